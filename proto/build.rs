@@ -1,4 +1,5 @@
-//! Compiles the `.proto` files with a compiler written in Rust, so that no installed protoc is needed.
+//! Compiles the `.proto` files with a compiler written in Rust, so that no installed protoc is
+//! needed.
 
 use std::{env, error::Error, fs, path::PathBuf};
 
@@ -24,12 +25,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     tonic_prost_build::configure()
         // Files can have megabytes, and a request is copied when it is planned twice.
         .bytes(".switchyard.v1.File.content")
-        // Released with these traits, which prost does not derive for a message that has a list of messages.
+        // Released with these traits, which prost does not derive for a message that has a list of
+        // messages.
         .message_attribute(".switchyard.v1.Stage", "#[derive(Eq, Hash)]")
         .message_attribute(".switchyard.v1.PlannedStage", "#[derive(Eq, Hash)]")
         .message_attribute(".switchyard.v1.RolloutStage", "#[derive(Eq, Hash)]")
         .message_attribute(".switchyard.v1.StoredPlan", "#[derive(Eq, Hash)]")
-        // These hold kubeconfigs, designs, manifests or credentials, which their handwritten Debug leaves out.
+        // These hold kubeconfigs, designs, manifests or credentials, which their handwritten Debug
+        // leaves out.
         .skip_debug([
             ".switchyard.v1.Chart",
             ".switchyard.v1.Design",
@@ -49,7 +52,8 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".meshes.ProvisionRequest",
         ])
         .compile_fds(compiler.file_descriptor_set())?;
-    // A second version of the executor's servers, in which some messages stay encoded. It uses the message types generated above.
+    // A second version of the executor's servers, in which some messages stay encoded. It uses the
+    // message types generated above.
     let mut serving = compiler.file_descriptor_set();
     let services = ["switchyard/v1/executor_service.proto", "switchyard/v1/rollout_service.proto"];
     serving.file.retain(|file| services.contains(&file.name()));

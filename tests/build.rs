@@ -1,5 +1,6 @@
-//! Generates the client of each release from its descriptor set, and makes a function of its README's example. Also turns
-//! the variable `SWITCHYARD_EXHAUSTIVE` into `cfg(exhaustive)`, since only an attribute can make a test count as ignored.
+//! Generates the client of each release from its descriptor set, and makes a function of its
+//! README's example. Also turns the variable `SWITCHYARD_EXHAUSTIVE` into `cfg(exhaustive)`, since
+//! only an attribute can make a test count as ignored.
 
 use std::{env, error::Error, fs, path::PathBuf};
 

@@ -36,8 +36,8 @@ impl Terminal {
             Stdin::HasInput => File::open("/dev/tty"),
             Stdin::Free => io::stdin().as_fd().try_clone_to_owned().map(File::from),
         };
-        let none =
-            "there is no terminal to ask for approval; add --yes to go on without it, or --dry-run for the preview";
+        let none = "there is no terminal to ask for approval; add --yes to go on without it, or \
+                    --dry-run for the preview";
         let file = file.ok().filter(|file| file.is_terminal() && io::stderr().is_terminal());
         file.map(Self).ok_or_else(|| Error::Usage(none.into()))
     }
@@ -45,19 +45,28 @@ impl Terminal {
     pub(crate) async fn ask(self, question: &str, screen: &Screen) -> Result<(), Error> {
         screen.prompt(&format!("{question} [y/N] "));
         let answer = tokio::task::spawn_blocking(|| BufReader::new(self.0).lines().next()).await;
-        match answer.ok().flatten().and_then(Result::ok).map(|line| line.trim().to_lowercase()).as_deref() {
+        match answer
+            .ok()
+            .flatten()
+            .and_then(Result::ok)
+            .map(|line| line.trim().to_lowercase())
+            .as_deref()
+        {
             Some("y" | "yes") => Ok(()),
             _ => Err(Error::Declined),
         }
     }
 }
 
-/// Returns the states that the preview is based on. The executor refuses the run if an object has left its state.
+/// Returns the states that the preview is based on. The executor refuses the run if an object has
+/// left its state.
 pub(crate) fn expectations(preview: &Run<'_>) -> Vec<Expectation> {
     let direct = preview.steps.iter().filter(|step| step.route() == Route::Direct);
     let direct: HashSet<_> = direct.map(|step| &step.step_id).collect();
-    let observed =
-        preview.targets.iter().filter(|result| !result.observed.is_empty() && direct.contains(&result.step_id));
+    let observed = preview
+        .targets
+        .iter()
+        .filter(|result| !result.observed.is_empty() && direct.contains(&result.step_id));
     let expectations = observed.map(|result| Expectation {
         step_id: result.step_id.clone(),
         cluster: target_name(result).to_owned(),
@@ -66,23 +75,29 @@ pub(crate) fn expectations(preview: &Run<'_>) -> Vec<Expectation> {
     expectations.collect()
 }
 
-/// Returns cluster, name and uid of what a preview deletes. Expectations do not cover deletions, so the preview is repeated
-/// after the answer, and these are compared.
+/// Returns cluster, name and uid of what a preview deletes. Expectations do not cover deletions, so
+/// the preview is repeated after the answer, and these are compared.
 pub(crate) fn deletions(preview: &Run<'_>) -> BTreeSet<[String; 3]> {
-    let steps = preview.targets.iter().map(|result| (result.change(), target_name(result), result.object.as_ref()));
-    let left_overs = preview
-        .left_overs
+    let steps = preview
+        .targets
         .iter()
-        .map(|left_over| (left_over.change(), left_over.cluster.as_str(), left_over.object.as_ref()));
+        .map(|result| (result.change(), target_name(result), result.object.as_ref()));
+    let left_overs = preview.left_overs.iter().map(|left_over| {
+        (left_over.change(), left_over.cluster.as_str(), left_over.object.as_ref())
+    });
     let removed = steps.chain(left_overs).filter(|(change, ..)| *change == Change::Removed);
     let named = removed.map(|(_, cluster, object)| {
-        [cluster.to_owned(), object_label(object), object.map(|object| object.uid.clone()).unwrap_or_default()]
+        [
+            cluster.to_owned(),
+            object_label(object),
+            object.map(|object| object.uid.clone()).unwrap_or_default(),
+        ]
     });
     named.collect()
 }
 
-/// Keeps the run from pruning more than the preview has shown. Returns whether that withholds a prune which the preview
-/// could not carry out.
+/// Keeps the run from pruning more than the preview has shown. Returns whether that withholds a
+/// prune which the preview could not carry out.
 pub(crate) fn limit_prune(options: &mut RunOptions, preview: &Run<'_>) -> bool {
     if options.prune() != Prune::Delete || options.keep_objects {
         return false;
@@ -100,6 +115,7 @@ pub(crate) fn limit_prune(options: &mut RunOptions, preview: &Run<'_>) -> bool {
     }
     // The executor also counts a Namespace that it then keeps for its contents.
     let shown = u32::try_from((removed + failed).max(1)).unwrap_or(u32::MAX);
-    options.prune_at_most = if options.prune_at_most == 0 { shown } else { options.prune_at_most.min(shown) };
+    options.prune_at_most =
+        if options.prune_at_most == 0 { shown } else { options.prune_at_most.min(shown) };
     false
 }

@@ -55,7 +55,8 @@ pub(crate) fn parse(line: &[OsString]) -> Result<clap::ArgMatches, clap::Error> 
     })
 }
 
-// In the help of a subcommand or a flag, the words before the first `;`, `:` or `[` must stand alone, since `-h` shows only those.
+// In the help of a subcommand or a flag, the words before the first `;`, `:` or `[` must stand
+// alone, since `-h` shows only those.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Check files against the schemas of their kinds; shows every problem, and contacts no cluster
@@ -86,8 +87,9 @@ pub(crate) enum Command {
     /// Print the objects that would be sent to each cluster
     #[command(after_help = examples::RENDER)]
     Render(Render),
-    /// Show what a deployment would change, or what has drifted; without files, compares the clusters with their current revision.
-    /// Exits with 1 if they differ, and with 4 if an object would be refused
+    /// Show what a deployment would change, or what has drifted; without files, compares the
+    /// clusters with their current revision. Exits with 1 if they differ, and with 4 if an object
+    /// would be refused
     #[command(after_help = examples::DIFF, override_usage = examples::DIFF_USAGE)]
     Diff {
         #[command(flatten)]
@@ -131,7 +133,8 @@ pub(crate) enum Command {
     /// List the deployments on clusters
     #[command(after_help = examples::LIST, alias = "ls")]
     List(List),
-    /// Show the health of a deployment's objects; exits with 4 if one is unhealthy, and with 5 if that is not known
+    /// Show the health of a deployment's objects; exits with 4 if one is unhealthy, and with 5 if
+    /// that is not known
     #[command(after_help = examples::STATUS)]
     Status {
         #[command(flatten)]
@@ -143,12 +146,16 @@ pub(crate) enum Command {
         watch: bool,
     },
     /// List the revisions of a deployment, which the cluster keeps
-    #[command(after_help = examples::HISTORY, mut_arg("deployment", |name| name.required_unless_present("name")))]
+    #[command(
+        after_help = examples::HISTORY,
+        mut_arg("deployment", |name| name.required_unless_present("name")),
+    )]
     History(DeploymentArgs),
     /// Print the manifests, the values or the notes of a revision
     #[command(after_help = examples::GET)]
     Get(Get),
-    /// Go back to an earlier revision; shows what would change, and asks. It can also deploy the plan of an earlier run again
+    /// Go back to an earlier revision; shows what would change, and asks. It can also deploy the
+    /// plan of an earlier run again
     #[command(after_help = examples::ROLLBACK)]
     Rollback(Rollback),
     /// Follow and steer a deployment that goes to a fleet in stages; `deploy --fleet` starts it
@@ -235,9 +242,14 @@ pub(crate) struct Input {
     #[arg(long = "patch", value_name = "FILE")]
     pub(crate) patches: Vec<PathBuf>,
     /// Replace an image, as in web:1.4.2 or web=registry.example/web:1.4.2; can be repeated
-    #[arg(long = "image", value_name = "IMAGE", value_parser = switchyard_planner::fleet::parse_image)]
+    #[arg(
+        long = "image",
+        value_name = "IMAGE",
+        value_parser = switchyard_planner::fleet::parse_image,
+    )]
     pub(crate) images: Vec<v1::Image>,
-    /// Refuse keys that look misspelled or misplaced instead of warning; `validate` also refuses what does not match its schema
+    /// Refuse keys that look misspelled or misplaced instead of warning; `validate` also refuses
+    /// what does not match its schema
     #[arg(long)]
     strict: bool,
     #[command(flatten)]
@@ -254,10 +266,12 @@ pub(crate) struct Input {
     /// Also what depends on those of --only
     #[arg(long, requires = "only")]
     with_dependents: bool,
-    /// Deploy objects or components to some of the clusters only, as in db,cache=east; can be repeated
+    /// Deploy objects or components to some of the clusters only, as in db,cache=east; can be
+    /// repeated
     #[arg(long, value_name = "COMPONENTS=CONTEXTS", value_parser = pair)]
     placement: Vec<(String, String)>,
-    /// Model registry that routes models to adapters and names their charts [default: apply every model directly]
+    /// Model registry that routes models to adapters and names their charts [default: apply every
+    /// model directly]
     #[arg(long, value_name = "PATH", conflicts_with = "planner")]
     pub(crate) registry: Option<PathBuf>,
     /// Registrant of models that the registry does not list; `kubernetes` applies them directly
@@ -277,11 +291,17 @@ pub(crate) struct RunArgs {
     pub(crate) input: Input,
     #[command(flatten)]
     pub(crate) executor: ExecutorArgs,
-    /// Delete objects that the files no longer have; with a project, also the deployments that it no longer has
+    /// Delete objects that the files no longer have; with a project, also the deployments that it
+    /// no longer has
     #[arg(long)]
     pub(crate) prune: bool,
     /// Delete none of them if there are more than N
-    #[arg(long, value_name = "N", requires = "prune", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(
+        long,
+        value_name = "N",
+        requires = "prune",
+        value_parser = clap::value_parser!(u32).range(1..),
+    )]
     prune_at_most: Option<u32>,
     /// Prune even if the files look like another deployment
     #[arg(long, requires = "prune")]
@@ -294,7 +314,8 @@ pub(crate) struct RunArgs {
     existing: Existing,
     #[command(flatten)]
     hooks: HookFlags,
-    /// Timeout of each step, such as 5m [default: 60s, 5m for a hook, 10m through an adapter and for a workload that makes progress]
+    /// Timeout of each step, such as 5m [default: 60s, 5m for a hook, 10m through an adapter and
+    /// for a workload that makes progress]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
     /// Maximum number of writes in flight per cluster [default: adapted to the cluster]
@@ -303,7 +324,8 @@ pub(crate) struct RunArgs {
     /// What the other steps do once one has failed [default: continue]
     #[arg(long, value_enum, value_name = "HOW")]
     on_failure: Option<OnFailureArg>,
-    /// What the executor of --executor does if the connection is lost; only `continue` can be resumed in full
+    /// What the executor of --executor does if the connection is lost; only `continue` can be
+    /// resumed in full
     #[arg(long, value_enum, default_value_t, value_name = "HOW")]
     on_disconnect: OnDisconnect,
     /// Labels to find the run by
@@ -354,14 +376,16 @@ pub(crate) struct Apply {
     /// Take over fields that other field managers own
     #[arg(long)]
     force_conflicts: bool,
-    /// Take over the fields of these field managers, such as helm or kubectl-edit; what the files do not have is removed
+    /// Take over the fields of these field managers, such as helm or kubectl-edit; what the files
+    /// do not have is removed
     #[arg(long, value_name = "MANAGER", value_delimiter = ',')]
     take_over_managers: Vec<String>,
-    /// Take over the Helm release of this name, with its values unless others are given, and then remove Helm's record of it
+    /// Take over the Helm release of this name, with its values unless others are given, and then
+    /// remove Helm's record of it
     #[arg(long, conflicts_with_all = ["only", "except", "placement", "instance"])]
     pub(crate) from_helm: bool,
-    /// Delete and create objects in which an immutable field changes, except PersistentVolumes, PersistentVolumeClaims and what owns them,
-    /// Namespaces and CRDs
+    /// Delete and create objects in which an immutable field changes, except PersistentVolumes,
+    /// PersistentVolumeClaims and what owns them, Namespaces and CRDs
     #[arg(long)]
     recreate_immutable: bool,
     /// Take over objects of other deployments; the same as --existing take-over
@@ -370,14 +394,15 @@ pub(crate) struct Apply {
     /// Create namespaces that do not exist
     #[arg(long)]
     create_namespace: bool,
-    /// Wait until objects are ready; one that does not become ready fails the run, and what depends on it is not applied
+    /// Wait until objects are ready; one that does not become ready fails the run, and what depends
+    /// on it is not applied
     #[arg(long, visible_alias = "require-ready")]
     wait: bool,
     /// Like --wait, but an object that does not become ready is only reported, and fails nothing
     #[arg(long, conflicts_with = "wait")]
     wait_until_ready: bool,
-    /// Wait, and revert everything on a failure; also if the run is interrupted. The same as --wait --on-failure roll-back
-    /// --rollback-on-cancel
+    /// Wait, and revert everything on a failure; also if the run is interrupted. The same as --wait
+    /// --on-failure roll-back --rollback-on-cancel
     #[arg(long, conflicts_with_all = ["on_failure", "wait_until_ready"])]
     atomic: bool,
     /// The same as --atomic
@@ -418,7 +443,8 @@ pub(crate) struct Remove {
     /// Uninstall the Helm charts that were installed for the components
     #[arg(long)]
     remove_dependencies: bool,
-    /// Delete no object and run no hook, but give the objects up, as for another tool; the revisions are removed
+    /// Delete no object and run no hook, but give the objects up, as for another tool; the
+    /// revisions are removed
     #[arg(long, conflicts_with_all = ["delete_foreign", "remove_dependencies", "hooks"])]
     pub(crate) keep_objects: bool,
 }
@@ -443,7 +469,17 @@ pub(crate) struct Approval {
 pub(crate) struct ExecutorArgs {
     /// Use this executor instead of one in this process; --context then names its contexts
     #[arg(long = "executor", env = "SWITCHYARD_EXECUTOR", value_name = "URL")]
-    #[arg(conflicts_with_all = ["kubeconfig", "lock_namespace", "run_lock", "helm", "adapter_allow", "adapter_ca", "health_rules"])]
+    #[arg(
+        conflicts_with_all = [
+            "kubeconfig",
+            "lock_namespace",
+            "run_lock",
+            "helm",
+            "adapter_allow",
+            "adapter_ca",
+            "health_rules",
+        ]
+    )]
     pub(crate) url: Option<String>,
     /// Kubeconfig [default: $KUBECONFIG, or ~/.kube/config]
     #[arg(long, value_name = "PATH")]
@@ -476,8 +512,8 @@ pub(crate) struct ExecutorArgs {
 /// The store of the executor in this process.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Store {
-    /// Where runs are kept: sqlite://PATH, postgres://… or none [env: SWITCHYARD_STORE] [default: switchyard/runs.db in
-    /// $XDG_STATE_HOME or ~/.local/state]
+    /// Where runs are kept: sqlite://PATH, postgres://… or none [env: SWITCHYARD_STORE] [default:
+    /// switchyard/runs.db in $XDG_STATE_HOME or ~/.local/state]
     #[arg(long, value_name = "URL", conflicts_with = "url")]
     pub(crate) store: Option<String>,
     /// File with the keys that encrypt the store [default: for SQLite PATH.key, which is created]
@@ -533,7 +569,8 @@ pub(crate) struct Rollback {
     /// Number of the revision; the same as --to
     #[arg(value_name = "REVISION", conflicts_with = "to")]
     revision: Option<String>,
-    /// Revision to go back to [default: the last good one]; without a name, the id of a run or its first characters
+    /// Revision to go back to [default: the last good one]; without a name, the id of a run or its
+    /// first characters
     #[arg(long, value_name = "REVISION|RUN", required_unless_present = "deployment-name")]
     to: Option<String>,
     /// Instance of the deployment
@@ -551,7 +588,8 @@ pub(crate) struct Rollback {
         requires = "deployment-name"
     )]
     pub(crate) contexts: Vec<String>,
-    /// Number of revisions that each cluster keeps in Secrets; 0 stores none [default: as in that run]
+    /// Number of revisions that each cluster keeps in Secrets; 0 stores none [default: as in that
+    /// run]
     #[arg(long, env = "SWITCHYARD_HISTORY_MAX", value_name = "N", value_parser = history_max())]
     history_max: Option<u32>,
     #[command(flatten)]
@@ -560,7 +598,12 @@ pub(crate) struct Rollback {
     #[arg(long)]
     prune: bool,
     /// Delete none of them if there are more than N
-    #[arg(long, value_name = "N", requires = "prune", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(
+        long,
+        value_name = "N",
+        requires = "prune",
+        value_parser = clap::value_parser!(u32).range(1..),
+    )]
     prune_at_most: Option<u32>,
     /// Take over fields that other field managers own
     #[arg(long)]
@@ -568,13 +611,20 @@ pub(crate) struct Rollback {
     /// Take over the fields of these field managers, besides those that the run named
     #[arg(long, value_name = "MANAGER", value_delimiter = ',')]
     take_over_managers: Vec<String>,
-    /// Delete and create objects in which an immutable field changes, except PersistentVolumes, PersistentVolumeClaims, Namespaces and CRDs
+    /// Delete and create objects in which an immutable field changes, except PersistentVolumes,
+    /// PersistentVolumeClaims, Namespaces and CRDs
     #[arg(long)]
     recreate_immutable: bool,
     #[command(flatten)]
     hooks: HookFlags,
     /// Wait until objects are ready; what is not fails the run [default: as in that run]
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(
+        long,
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+    )]
     wait: Option<bool>,
     /// Timeout of each step, such as 5m [default: as in that run]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
@@ -589,7 +639,8 @@ pub(crate) struct Rollback {
     pub(crate) output: RunOutput,
     #[command(flatten)]
     pub(crate) executor: ExecutorArgs,
-    /// What the executor of --executor does if the connection is lost; only `continue` can be resumed in full
+    /// What the executor of --executor does if the connection is lost; only `continue` can be
+    /// resumed in full
     #[arg(long, value_enum, default_value_t, value_name = "HOW")]
     on_disconnect: OnDisconnect,
     /// Labels to find the run by
@@ -601,7 +652,8 @@ pub(crate) struct Rollback {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Credentials {
-    /// File with a bearer token for the services, read again for each call; sent only over TLS or to loopback
+    /// File with a bearer token for the services, read again for each call; sent only over TLS or
+    /// to loopback
     #[arg(
         long,
         env = "SWITCHYARD_TOKEN_FILE",
@@ -610,7 +662,8 @@ pub(crate) struct Credentials {
         value_parser = PathBufValueParser::new().map(TokenFile::new)
     )]
     pub(crate) token_file: Option<TokenFile>,
-    /// PEM file with the authorities that the services are verified with [default: those of the system]
+    /// PEM file with the authorities that the services are verified with [default: those of the
+    /// system]
     #[arg(long = "tls-ca", value_name = "PATH")]
     pub(crate) ca: Option<PathBuf>,
     /// PEM file with a client certificate for the services
@@ -753,7 +806,8 @@ impl Rollback {
         self.to.as_deref().or(self.revision.as_deref())
     }
 
-    /// Returns the part for a run. That an earlier run was allowed to prune, force or recreate does not allow it to this one.
+    /// Returns the part for a run. That an earlier run was allowed to prune, force or recreate does
+    /// not allow it to this one.
     pub(crate) fn stored(&self, run_id: String) -> v1::StoredPlan {
         v1::StoredPlan {
             run_id,
@@ -780,7 +834,8 @@ impl Rollback {
     }
 }
 
-/// Refuses the flags that would be ignored, because they mean nothing for a project or without files.
+/// Refuses the flags that would be ignored, because they mean nothing for a project or without
+/// files.
 pub(crate) fn check_flags(command: &Command, matches: &clap::ArgMatches) -> Result<(), String> {
     if command.is_for_a_project() {
         project::check_flags(matches)
@@ -794,28 +849,42 @@ fn given_flags(matches: &clap::ArgMatches) -> (&str, Vec<clap::Arg>) {
     let Some((verb, given)) = matches.subcommand() else { return ("", Vec::new()) };
     let all = Args::command();
     let arguments = all.find_subcommand(verb).into_iter().flat_map(clap::Command::get_arguments);
-    let is_given =
-        |argument: &&clap::Arg| given.value_source(argument.get_id().as_str()) == Some(ValueSource::CommandLine);
-    (verb, arguments.filter(is_given).filter(|argument| argument.get_long().is_some()).cloned().collect())
+    let is_given = |argument: &&clap::Arg| {
+        given.value_source(argument.get_id().as_str()) == Some(ValueSource::CommandLine)
+    };
+    (
+        verb,
+        arguments
+            .filter(is_given)
+            .filter(|argument| argument.get_long().is_some())
+            .cloned()
+            .collect(),
+    )
 }
 
 impl Command {
     /// Reports whether standard output is JSON.
     pub(crate) fn is_json(&self) -> bool {
         match self {
-            Self::Validate { output, .. } | Self::Runs { output, .. } | Self::Cancel { output, .. } => output.is_json(),
+            Self::Validate { output, .. }
+            | Self::Runs { output, .. }
+            | Self::Cancel { output, .. } => output.is_json(),
             Self::Plan { output, .. } => *output == PlanFormat::Json,
-            Self::Diff { run, .. } | Self::Deploy { run, .. } | Self::Undeploy { run, .. } => run.output.is_json(),
-            Self::Test(Test { output, .. }) | Self::Rollback(Rollback { output, .. }) | Self::Watch { output, .. } => {
-                output.is_json()
+            Self::Diff { run, .. } | Self::Deploy { run, .. } | Self::Undeploy { run, .. } => {
+                run.output.is_json()
             }
+            Self::Test(Test { output, .. })
+            | Self::Rollback(Rollback { output, .. })
+            | Self::Watch { output, .. } => output.is_json(),
             Self::List(List { clusters, .. })
             | Self::Status { named: DeploymentArgs { clusters, .. }, .. }
             | Self::History(DeploymentArgs { clusters, .. }) => clusters.output.is_json(),
             Self::Render(Render { output, .. }) | Self::Get(Get { output, .. }) => output.is_json(),
             Self::Rollout(command) => command.is_json(),
             Self::Registry(Registry::List(flags)) => flags.output.is_json(),
-            Self::Report { .. } | Self::Registry(Registry::Import(_)) | Self::Completion { .. } => false,
+            Self::Report { .. } | Self::Registry(Registry::Import(_)) | Self::Completion { .. } => {
+                false
+            }
         }
     }
 }
@@ -857,14 +926,21 @@ impl Input {
         let list = |text: &str| text.split(',').map(str::to_owned).collect();
         let placements = self.placement.iter();
         let is_direct = self.registry.is_none() && self.planner.is_none();
-        let with_default = |default_registrant| v1::Registry { default_registrant, ..v1::Registry::default() };
+        let with_default =
+            |default_registrant| v1::Registry { default_registrant, ..v1::Registry::default() };
         PlanRequest {
-            design: Some(v1::Design { source: Some(v1::design::Source::Files(v1::Files::default())) }),
+            design: Some(v1::Design {
+                source: Some(v1::design::Source::Files(v1::Files::default())),
+            }),
             operation: v1::Operation::Deploy.into(),
             dry_run: false,
             clusters,
             include_dependencies: false,
-            registry: self.default_registrant.clone().map(with_default).or_else(|| is_direct.then(all_direct)),
+            registry: self
+                .default_registrant
+                .clone()
+                .map(with_default)
+                .or_else(|| is_direct.then(all_direct)),
             options: Some(RunOptions { default_namespace: namespace, ..RunOptions::default() }),
             encoded: true,
             problems_as_parts: true,
@@ -873,7 +949,10 @@ impl Input {
             with_dependencies: self.with_dependencies,
             with_dependents: self.with_dependents,
             placements: placements
-                .map(|(components, clusters)| v1::Placement { components: list(components), clusters: list(clusters) })
+                .map(|(components, clusters)| v1::Placement {
+                    components: list(components),
+                    clusters: list(clusters),
+                })
                 .collect(),
             instance: self.instance.clone().unwrap_or_default(),
             name: self.name.get().unwrap_or_default().to_owned(),
@@ -887,12 +966,17 @@ impl Input {
     }
 }
 
-/// Model and registrant that the planner knows without a registry. The executor applies their components itself.
+/// Model and registrant that the planner knows without a registry. The executor applies their
+/// components itself.
 pub(crate) const DIRECT: &str = "kubernetes";
 
 /// Returns what stands in for a registry if the user names none.
 pub(crate) fn all_direct() -> v1::Registry {
-    let registrants = vec![v1::Registrant { name: DIRECT.into(), kind: DIRECT.into(), ..v1::Registrant::default() }];
+    let registrants = vec![v1::Registrant {
+        name: DIRECT.into(),
+        kind: DIRECT.into(),
+        ..v1::Registrant::default()
+    }];
     v1::Registry { registrants, default_registrant: DIRECT.into(), ..v1::Registry::default() }
 }
 
@@ -916,8 +1000,15 @@ impl RunArgs {
         matches!(self.on_failure, Some(OnFailureArg::Continue | OnFailureArg::Stop))
     }
 
-    /// Sets the options of a request. Every field is named, so that a new option cannot be left without a flag.
-    pub(crate) fn configure(&self, request: &mut PlanRequest, apply: &Apply, remove: &Remove, has_no_files: bool) {
+    /// Sets the options of a request. Every field is named, so that a new option cannot be left
+    /// without a flag.
+    pub(crate) fn configure(
+        &self,
+        request: &mut PlanRequest,
+        apply: &Apply,
+        remove: &Remove,
+        has_no_files: bool,
+    ) {
         // Without files, everything that was deployed under the name is a left-over.
         let is_by_name = has_no_files && request.operation() != v1::Operation::Test;
         let existing = match self.existing {
@@ -927,8 +1018,12 @@ impl RunArgs {
             Existing::TakeOver => v1::Existing::TakeOver,
             Existing::RefuseUnmarked => v1::Existing::RefuseUnmarked,
         };
-        let on_failure =
-            if apply.is_atomic() { OnFailureArg::RollBack } else { self.on_failure.unwrap_or_default() }.option();
+        let on_failure = if apply.is_atomic() {
+            OnFailureArg::RollBack
+        } else {
+            self.on_failure.unwrap_or_default()
+        }
+        .option();
         let on_disconnect = self.on_disconnect.option(&self.executor);
         let prune = match (self.prune || is_by_name, self.ignore_left_overs) {
             (true, _) => v1::Prune::Delete,
@@ -958,7 +1053,8 @@ impl RunArgs {
             recreate_immutable: apply.recreate_immutable,
             take_over_managers: apply.take_over_managers.clone(),
             roll_back_on_cancel: apply.rollback_on_cancel || apply.is_atomic(),
-            // Helm does not upgrade the `crds` folder, so the cluster may have newer CRDs than the chart.
+            // Helm does not upgrade the `crds` folder, so the cluster may have newer CRDs than the
+            // chart.
             keep_crds_in_use: apply.keep_crds_in_use || apply.from_helm,
             hooks: self.hooks.option().unwrap_or_default().into(),
             is_rollback: false,
@@ -979,7 +1075,9 @@ fn history_max() -> clap::builder::RangedI64ValueParser<u32> {
 }
 
 fn pair(text: &str) -> Result<(String, String), &'static str> {
-    text.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned())).ok_or("it has no `=`")
+    text.split_once('=')
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .ok_or("it has no `=`")
 }
 
 #[cfg(test)]
@@ -991,7 +1089,9 @@ mod tests {
     fn options(line: &str) -> RunOptions {
         let mut request = PlanRequest::default();
         match Args::try_parse_from(line.split(' ')).unwrap().command {
-            Command::Deploy { run, apply, .. } => run.configure(&mut request, &apply, &Remove::default(), false),
+            Command::Deploy { run, apply, .. } => {
+                run.configure(&mut request, &apply, &Remove::default(), false)
+            }
             Command::Undeploy { run, remove, .. } => {
                 run.configure(&mut request, &Apply::default(), &remove, run.input.is_empty())
             }
@@ -1009,22 +1109,28 @@ mod tests {
     fn helms_atomic_waits_and_rolls_back() {
         for flag in ["--atomic", "--rollback-on-failure"] {
             let options = options(&format!("switchyard deploy -f a {flag}"));
-            assert_eq!((options.require_ready, options.on_failure()), (true, v1::OnFailure::RollBack));
+            assert_eq!(
+                (options.require_ready, options.on_failure()),
+                (true, v1::OnFailure::RollBack)
+            );
             assert!(options.roll_back_on_cancel);
         }
     }
 
     #[test]
     fn rollback_inherits_no_permission_to_destroy() {
-        let stored = |flags: &str| match Args::try_parse_from(format!("switchyard rollback --to a{flags}").split(' '))
-            .unwrap()
-            .command
+        let stored = |flags: &str| match Args::try_parse_from(
+            format!("switchyard rollback --to a{flags}").split(' '),
+        )
+        .unwrap()
+        .command
         {
             Command::Rollback(rollback) => rollback.stored("a".into()),
             other => panic!("{other:?}"),
         };
-        let told =
-            |stored: v1::StoredPlan| (stored.prune(), stored.force_conflicts, stored.recreate_immutable, stored.wait);
+        let told = |stored: v1::StoredPlan| {
+            (stored.prune(), stored.force_conflicts, stored.recreate_immutable, stored.wait)
+        };
         assert_eq!(told(stored("")), (v1::Prune::Report, Some(false), Some(false), None));
         let all = stored(" --prune --force-conflicts --recreate-immutable --wait");
         assert_eq!(told(all), (v1::Prune::Delete, Some(true), Some(true), Some(true)));
@@ -1039,7 +1145,11 @@ mod tests {
             ("switchyard undeploy -f a", v1::Prune::Report, false),
             ("switchyard undeploy --name a", v1::Prune::Delete, true),
         ] {
-            assert_eq!((options(line).prune(), options(line).allow_prune_all), (prune, all), "{line}");
+            assert_eq!(
+                (options(line).prune(), options(line).allow_prune_all),
+                (prune, all),
+                "{line}"
+            );
         }
     }
 }

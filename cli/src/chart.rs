@@ -1,11 +1,12 @@
 //! Renders a chart with the user's helm, for a cluster or without one.
 //!
-//! helm only reads. It keeps releases in memory here, which also gives it a client that sends no object anywhere, while
-//! `.Capabilities` and `lookup` still ask the cluster. With its usual client, a dry run fails on every custom resource whose CRD is
-//! in the chart, and on every object that helm does not own.
+//! helm only reads. It keeps releases in memory here, which also gives it a client that sends no
+//! object anywhere, while `.Capabilities` and `lookup` still ask the cluster. With its usual
+//! client, a dry run fails on every custom resource whose CRD is in the chart, and on every object
+//! that helm does not own.
 //!
-//! `helm template` alone prints the `crds` folders, but has no notes and always revision 1. A dry run of `helm install` or
-//! `helm upgrade` has the notes, the merged values and any revision.
+//! `helm template` alone prints the `crds` folders, but has no notes and always revision 1. A dry
+//! run of `helm install` or `helm upgrade` has the notes, the merged values and any revision.
 
 mod dependencies;
 mod fetch;
@@ -109,12 +110,16 @@ pub(crate) fn named(input: &args::Input) -> Result<Option<&Path>, Error> {
     let folder = input.files.iter().find(|path| path.join("Chart.yaml").is_file());
     let usage = |text: &str| Err(Error::Usage(text.into()));
     match (&input.chart.reference, folder) {
-        (Some(_), _) if !input.files.is_empty() => usage("-f names manifests; the values of --chart go after --values"),
+        (Some(_), _) if !input.files.is_empty() => {
+            usage("-f names manifests; the values of --chart go after --values")
+        }
         (None, Some(folder)) if input.files.len() + input.kustomize.len() > 1 => usage(&format!(
             "{0} is a chart, which is a deployment of its own; use --chart {0} --values FILE",
             folder.display()
         )),
-        (None, None) if input.chart.has_options() => usage("values and the other flags for charts need --chart"),
+        (None, None) if input.chart.has_options() => {
+            usage("values and the other flags for charts need --chart")
+        }
         (reference, folder) => Ok(reference.as_ref().or(folder).map(PathBuf::as_path)),
     }
 }
@@ -134,7 +139,9 @@ impl Chart {
 
     pub(crate) async fn contents(&self) -> &Contents {
         let path = self.fetched.path.clone();
-        let read = async || tokio::task::spawn_blocking(move || Contents::read(&path)).await.unwrap_or_default();
+        let read = async || {
+            tokio::task::spawn_blocking(move || Contents::read(&path)).await.unwrap_or_default()
+        };
         self.contents.get_or_init(read).await
     }
 
@@ -143,34 +150,50 @@ impl Chart {
         !self.flags.skip_crds && !self.contents().await.crds.is_empty()
     }
 
-    /// Reports whether the result may depend on `.Release.Revision`. Values count too, since a chart may render them with `tpl`.
+    /// Reports whether the result may depend on `.Release.Revision`. Values count too, since a
+    /// chart may render them with `tpl`.
     pub(crate) async fn may_use_revision(&self, release: &Release) -> bool {
-        let has_revision = |argument: &Argument| memchr::memmem::find(argument.content(), b".Revision").is_some();
+        let has_revision =
+            |argument: &Argument| memchr::memmem::find(argument.content(), b".Revision").is_some();
         self.contents().await.has_revision || self.arguments(release).any(has_revision)
     }
 
-    /// Returns what the chart may ask a cluster. `values` count too, since a chart may render them with `tpl`.
-    pub(crate) async fn questions<'a>(&self, values: impl Iterator<Item = &'a Argument> + Clone) -> Questions {
+    /// Returns what the chart may ask a cluster. `values` count too, since a chart may render them
+    /// with `tpl`.
+    pub(crate) async fn questions<'a>(
+        &self,
+        values: impl Iterator<Item = &'a Argument> + Clone,
+    ) -> Questions {
         let contents = self.contents().await;
-        let values_have = |word: &[u8]| values.clone().any(|file| memchr::memmem::find(file.content(), word).is_some());
+        let values_have = |word: &[u8]| {
+            values.clone().any(|file| memchr::memmem::find(file.content(), word).is_some())
+        };
         Questions {
             for_apis: contents.asks_for_apis || values_have(b"APIVersions"),
             for_objects: contents.has_lookup || values_have(b"lookup"),
         }
     }
 
-    /// Returns the digest of the chart and the values of the command; `None` if some of that cannot be read here.
+    /// Returns the digest of the chart and the values of the command; `None` if some of that cannot
+    /// be read here.
     pub(crate) async fn digest(&self) -> Option<Digest> {
         if self.values.are_from_a_plugin() {
             return None;
         }
         let folder = fetch::private_folder().ok()?;
         let path = &self.fetched.path;
-        let archive = if path.is_dir() { self.pack(folder.path()).await.ok()? } else { path.clone() };
-        let files = tokio::task::spawn_blocking(move || files::digest(&archive)).await.ok()?.ok()?;
-        let args::ChartArgs { skip_crds, reuse_values, post_renderer, post_renderer_args, .. } = &self.flags;
+        let archive =
+            if path.is_dir() { self.pack(folder.path()).await.ok()? } else { path.clone() };
+        let files =
+            tokio::task::spawn_blocking(move || files::digest(&archive)).await.ok()?.ok()?;
+        let args::ChartArgs { skip_crds, reuse_values, post_renderer, post_renderer_args, .. } =
+            &self.flags;
         let flags = format!("{skip_crds} {reuse_values} {post_renderer:?} {post_renderer_args:?}");
-        Some(digest::of([&files[..], &values::digest(self.arguments(&Release::default())), flags.as_bytes()]))
+        Some(digest::of([
+            &files[..],
+            &values::digest(self.arguments(&Release::default())),
+            flags.as_bytes(),
+        ]))
     }
 
     /// Returns the digest of all values of a release.
@@ -178,22 +201,32 @@ impl Chart {
         values::digest(self.arguments(release))
     }
 
-    /// Returns an archive of the chart's folder. Only helm knows which files count, after `.helmignore`, links and packed dependencies.
+    /// Returns an archive of the chart's folder. Only helm knows which files count, after
+    /// `.helmignore`, links and packed dependencies.
     async fn pack(&self, into: &Path) -> Result<PathBuf, Error> {
         let mut helm = self.helm.command();
         helm.args(["package", "--destination"]).arg(into).arg("--").arg(&self.fetched.path);
-        self.helm.run(&mut helm, Pipes::default(), &format!("pack the chart {}", self.shown)).await?;
+        self.helm
+            .run(&mut helm, Pipes::default(), &format!("pack the chart {}", self.shown))
+            .await?;
         Ok(fetch::archive_in(into))
     }
 
     /// Renders an install without a cluster.
-    pub(crate) async fn render_offline(&self, release: &Release, offline: &args::Offline) -> Result<Manifests, Error> {
+    pub(crate) async fn render_offline(
+        &self,
+        release: &Release,
+        offline: &args::Offline,
+    ) -> Result<Manifests, Error> {
         let mut apis = offline.api_versions.clone();
         for api in self.own_apis(None).await.union(&release.provided_apis) {
             apis.extend([format!("{}/{}", api.api_version(), api.kind), api.api_version()]);
         }
-        let mut flags: Vec<_> =
-            offline.kube_version.iter().map(|version| format!("--kube-version={version}")).collect();
+        let mut flags: Vec<_> = offline
+            .kube_version
+            .iter()
+            .map(|version| format!("--kube-version={version}"))
+            .collect();
         if !apis.is_empty() {
             flags.push(format!("--api-versions={}", apis.join(",")));
         }
@@ -201,11 +234,17 @@ impl Chart {
     }
 
     /// Renders the chart for a cluster, as revision 1.
-    pub(crate) async fn template(&self, release: &Release, cluster: Option<&WithCrds>) -> Result<Manifests, Error> {
-        // Helm 3 needs `--validate` to ask the cluster for its APIs, and Helm 4 refuses that flag here. It gets one that Helm 3 refuses,
-        // so output proves that the guess was right: asking for the version takes as long as rendering a small chart.
+    pub(crate) async fn template(
+        &self,
+        release: &Release,
+        cluster: Option<&WithCrds>,
+    ) -> Result<Manifests, Error> {
+        // Helm 3 needs `--validate` to ask the cluster for its APIs, and Helm 4 refuses that flag
+        // here. It gets one that Helm 3 refuses, so output proves that the guess was right: asking
+        // for the version takes as long as rendering a small chart.
         let flags = |is_three| {
-            ["--dry-run=server", if is_three { "--validate" } else { "--force-conflicts=false" }].map(String::from)
+            ["--dry-run=server", if is_three { "--validate" } else { "--force-conflicts=false" }]
+                .map(String::from)
         };
         let marker_file = store::state_folder().ok().map(|folder| folder.join(WAS_THREE));
         let was_three = marker_file.as_ref().is_some_and(|marker_file| marker_file.exists());
@@ -229,12 +268,20 @@ impl Chart {
     ) -> Result<Rendering, Error> {
         let Release { name, namespace, is_upgrade, .. } = release;
         let earlier = json!({
-            "name": name, "namespace": namespace, "version": revision.saturating_sub(1), "info": {"status": "deployed"}, "chart": {"metadata": {}},
+            "name": name,
+            "namespace": namespace,
+            "version": revision.saturating_sub(1),
+            "info": {"status": "deployed"},
+            "chart": {"metadata": {}},
         });
-        let arguments = [if *is_upgrade { "upgrade" } else { "install" }, "--dry-run=server", "--output=json"];
-        let printed = self.dry_run(release, &arguments, is_upgrade.then_some(earlier), cluster).await;
-        let unknown = |_| Error::Usage(format!("helm has printed no release for the chart {}", self.shown));
-        let stored = printed.and_then(|json| serde_json::from_slice::<Stored>(&json).map_err(unknown));
+        let arguments =
+            [if *is_upgrade { "upgrade" } else { "install" }, "--dry-run=server", "--output=json"];
+        let printed =
+            self.dry_run(release, &arguments, is_upgrade.then_some(earlier), cluster).await;
+        let unknown =
+            |_| Error::Usage(format!("helm has printed no release for the chart {}", self.shown));
+        let stored =
+            printed.and_then(|json| serde_json::from_slice::<Stored>(&json).map_err(unknown));
         if stored.is_err() {
             self.helm.is_three().await?;
         }
@@ -243,8 +290,8 @@ impl Chart {
         Ok(Rendering { templates, values: stored.values(), notes: stored.info.notes })
     }
 
-    /// Returns a view of the cluster with the chart's CRDs; `None` if no template asks for them. `crds` are the files that are deployed;
-    /// until they are known, those of all subcharts count.
+    /// Returns a view of the cluster with the chart's CRDs; `None` if no template asks for them.
+    /// `crds` are the files that are deployed; until they are known, those of all subcharts count.
     pub(crate) async fn with_crds(
         &self,
         client: &kube::Client,
@@ -255,7 +302,9 @@ impl Chart {
         if apis.is_empty() && release.provided_apis.is_empty() {
             return Ok(None);
         }
-        let proxy = Proxy::start(client.clone(), &apis | &release.provided_apis).await.map_err(Error::System)?;
+        let proxy = Proxy::start(client.clone(), &apis | &release.provided_apis)
+            .await
+            .map_err(Error::System)?;
         Ok(Some(WithCrds { proxy, apis, cache: fetch::private_folder()? }))
     }
 
@@ -274,10 +323,14 @@ impl Chart {
         flags: &[String],
         cluster: Option<&WithCrds>,
     ) -> Result<Manifests, Error> {
-        let more = [(!self.flags.skip_crds).then_some("--include-crds"), release.is_upgrade.then_some("--is-upgrade")];
+        let more = [
+            (!self.flags.skip_crds).then_some("--include-crds"),
+            release.is_upgrade.then_some("--is-upgrade"),
+        ];
         let flags = flags.iter().map(String::as_str).chain(more.into_iter().flatten());
         let arguments: Vec<_> = ["template"].into_iter().chain(flags).collect();
-        let (printed, contents) = tokio::join!(self.dry_run(release, &arguments, None, cluster), self.contents());
+        let (printed, contents) =
+            tokio::join!(self.dry_run(release, &arguments, None, cluster), self.contents());
         let printed = self.text(printed?)?;
         let (crds, rest) = output::split_crds(&printed, &contents.crds);
         Ok(Manifests { crds, templates: self.templates(rest).await? })
@@ -299,32 +352,43 @@ impl Chart {
         let mut pipes = Pipes::default();
         pipes.stdin = Some(rendered.to_owned().into());
         let name = program.display();
-        let printed = program::output(Command::new(program).args(&self.flags.post_renderer_args), pipes).await;
+        let printed =
+            program::output(Command::new(program).args(&self.flags.post_renderer_args), pipes)
+                .await;
         let printed = self.text(printed.map_err(|failure| match failure {
-            ProgramFailure::Missing => {
-                Error::Usage(format!("--post-renderer {name} was not found; name a program on PATH, or its path"))
-            }
-            ProgramFailure::Said(said) => {
-                Error::Program { what: format!("the post-renderer {name} has failed"), said: self.values.masked(&said) }
-            }
+            ProgramFailure::Missing => Error::Usage(format!(
+                "--post-renderer {name} was not found; name a program on PATH, or its path"
+            )),
+            ProgramFailure::Said(said) => Error::Program {
+                what: format!("the post-renderer {name} has failed"),
+                said: self.values.masked(&said),
+            },
         })?)?;
-        // A chart may render nothing, but a script whose pipeline has failed must not make left-overs of all objects.
+        // A chart may render nothing, but a script whose pipeline has failed must not make
+        // left-overs of all objects.
         if printed.trim().is_empty() && !rendered.trim().is_empty() {
             return Err(Error::Usage(format!(
-                "the post-renderer {name} has printed nothing; it must print the manifests to deploy"
+                "the post-renderer {name} has printed nothing; it must print the manifests to \
+                 deploy"
             )));
         }
         Ok(printed)
     }
 
     fn text(&self, printed: Vec<u8>) -> Result<String, Error> {
-        String::from_utf8(printed)
-            .map_err(|_| Error::Usage(format!("the chart {} renders text that is not UTF-8", self.shown)))
+        String::from_utf8(printed).map_err(|_| {
+            Error::Usage(format!("the chart {} renders text that is not UTF-8", self.shown))
+        })
     }
 
     /// Returns the arguments for all values, those that take precedence last.
     fn arguments<'a>(&'a self, release: &'a Release) -> impl Iterator<Item = &'a Argument> {
-        release.reused.iter().chain(self.values.files()).chain(&release.overrides).chain(self.values.settings())
+        release
+            .reused
+            .iter()
+            .chain(self.values.files())
+            .chain(&release.overrides)
+            .chain(self.values.settings())
     }
 
     /// `earlier` is the release that helm finds.
@@ -342,18 +406,25 @@ impl Chart {
             helm.env("HELM_KUBEAPISERVER", &proxy.url).env("KUBECACHEDIR", cache.path());
         }
         let mut pipes = Pipes::default();
-        let releases = pipes.file(Value::from_iter(earlier).to_string().into(), "releases").map_err(Error::System)?;
-        helm.env("HELM_NAMESPACE", namespace).env("HELM_DRIVER", "memory").env("HELM_MEMORY_DRIVER_DATA", releases);
+        let releases = pipes
+            .file(Value::from_iter(earlier).to_string().into(), "releases")
+            .map_err(Error::System)?;
+        helm.env("HELM_NAMESPACE", namespace)
+            .env("HELM_DRIVER", "memory")
+            .env("HELM_MEMORY_DRIVER_DATA", releases);
         helm.args(arguments);
         for argument in self.arguments(release) {
             helm.arg(argument.pass(&mut pipes).map_err(Error::System)?);
         }
         helm.args(["--", name]).arg(&self.fetched.path);
-        let on = context.as_ref().map(|context| format!(" for cluster {context}")).unwrap_or_default();
-        let printed = self.helm.run(&mut helm, pipes, &format!("render the chart {}{on}", self.shown)).await;
+        let on =
+            context.as_ref().map(|context| format!(" for cluster {context}")).unwrap_or_default();
+        let printed =
+            self.helm.run(&mut helm, pipes, &format!("render the chart {}{on}", self.shown)).await;
         printed.map_err(|error| match error {
             Error::Program { what, said } => {
-                let said = cluster.map_or_else(|| said.clone(), |cluster| cluster.proxy.without_address(&said));
+                let said = cluster
+                    .map_or_else(|| said.clone(), |cluster| cluster.proxy.without_address(&said));
                 Error::Program { what, said: self.values.masked(&said) }
             }
             other => other,

@@ -26,11 +26,17 @@ use crate::{
     render::Screen,
 };
 
-pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
+pub(crate) async fn run(
+    command: Command,
+    screen: &Screen,
+    stop: &CancellationToken,
+) -> Result<Exit, Error> {
     if command.is_for_a_project() {
         return Box::pin(project::run(command, screen, stop)).await;
     }
-    let deploy = async |verb, flags, apply, remove| Subcommand { verb, flags, apply, remove }.run(screen, stop).await;
+    let deploy = async |verb, flags, apply, remove| {
+        Subcommand { verb, flags, apply, remove }.run(screen, stop).await
+    };
     match command {
         Command::Validate { input, offline, output, .. } => {
             interruptible(stop, plan::validate(&input, &offline, output, screen)).await
@@ -46,7 +52,9 @@ pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationTo
         Command::Deploy { run, apply, approval, .. } if run.input.is_only_a_name() => {
             Box::pin(repair::run(&run, &apply, &approval, screen, stop)).await
         }
-        Command::Diff { run, apply, .. } => deploy(DeployVerb::Diff, run, apply, Remove::default()).await,
+        Command::Diff { run, apply, .. } => {
+            deploy(DeployVerb::Diff, run, apply, Remove::default()).await
+        }
         Command::Deploy { run, apply, approval, webhooks, .. } => {
             deploy(DeployVerb::Deploy(approval, webhooks), run, apply, Remove::default()).await
         }
@@ -54,16 +62,22 @@ pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationTo
             deploy(DeployVerb::Undeploy(approval), run, Apply::default(), remove).await
         }
         Command::Test(flags) => {
-            deploy(DeployVerb::Test(flags.logs), flags.into(), Apply::default(), Remove::default()).await
+            deploy(DeployVerb::Test(flags.logs), flags.into(), Apply::default(), Remove::default())
+                .await
         }
-        Command::List(flags) => records::run(records::RecordsQuery::List(flags), screen, stop).await,
+        Command::List(flags) => {
+            records::run(records::RecordsQuery::List(flags), screen, stop).await
+        }
         Command::Status { named, .. } if named.name().is_empty() => Err(Error::Usage(
-            "name the deployment, as in `switchyard status NAME`, or a project with --project FILE".into(),
+            "name the deployment, as in `switchyard status NAME`, or a project with --project FILE"
+                .into(),
         )),
         Command::Status { named, watch, .. } => {
             records::run(records::RecordsQuery::Status { named, watch }, screen, stop).await
         }
-        Command::History(named) => records::run(records::RecordsQuery::History(named), screen, stop).await,
+        Command::History(named) => {
+            records::run(records::RecordsQuery::History(named), screen, stop).await
+        }
         Command::Rollback(flags) => rollback::run(&flags, screen, stop).await,
         Command::Rollout(command) => Box::pin(rollout::run(command, screen, stop)).await,
         Command::Runs { filters, history, output } => {
@@ -83,11 +97,16 @@ pub(crate) async fn run(command: Command, screen: &Screen, stop: &CancellationTo
         }
         Command::Cancel { run, reason, history, output } => {
             let executor = interruptible(stop, Executor::history(&history, screen)).await?;
-            let ended = runs::cancel(&executor, &run, reason.unwrap_or_default(), output, screen).await;
+            let ended =
+                runs::cancel(&executor, &run, reason.unwrap_or_default(), output, screen).await;
             executor.finish(ended).await
         }
-        Command::Registry(args::Registry::List(flags)) => interruptible(stop, registry::list(&flags, screen)).await,
-        Command::Registry(args::Registry::Import(flags)) => interruptible(stop, registry::import(&flags, screen)).await,
+        Command::Registry(args::Registry::List(flags)) => {
+            interruptible(stop, registry::list(&flags, screen)).await
+        }
+        Command::Registry(args::Registry::Import(flags)) => {
+            interruptible(stop, registry::import(&flags, screen)).await
+        }
         Command::Completion { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Args::command(), "switchyard", &mut script);

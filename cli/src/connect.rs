@@ -14,9 +14,9 @@ use switchyard_executor::embedded::{Embedded, Settings, StartError};
 use switchyard_planner::registry::watch::chain;
 use switchyard_proto::v1::{
     ExecutorServiceGetCapabilitiesRequest, PlannerServiceGetCapabilitiesRequest,
-    deployment_service_client::DeploymentServiceClient, executor_service_client::ExecutorServiceClient,
-    planner_service_client::PlannerServiceClient, registry_service_client::RegistryServiceClient,
-    rollout_service_client::RolloutServiceClient,
+    deployment_service_client::DeploymentServiceClient,
+    executor_service_client::ExecutorServiceClient, planner_service_client::PlannerServiceClient,
+    registry_service_client::RegistryServiceClient, rollout_service_client::RolloutServiceClient,
 };
 use switchyard_service::{program, status::ExtendedReason, telemetry};
 use tokio::sync::OnceCell;
@@ -51,7 +51,8 @@ pub(crate) struct Executor {
     pub(crate) client: Client,
     pub(crate) deployments: DeploymentServiceClient<Transport>,
     pub(crate) rollouts: RolloutServiceClient<Transport>,
-    /// What a later command needs to go on with an open rollout; `None` for a server, and without a store.
+    /// What a later command needs to go on with an open rollout; `None` for a server, and without a
+    /// store.
     pub(crate) what_to_keep: Option<String>,
     embedded: Option<Embedded>,
     /// The clients that [`Executor::cluster`] has made, by their contexts.
@@ -65,10 +66,14 @@ pub(crate) async fn planner(input: &args::Input) -> Result<Planner, Error> {
     }
     let mut settings = switchyard_planner::embedded::Settings::default();
     settings.registry.clone_from(&input.registry);
-    switchyard_planner::embedded::Embedded::new(settings).map(Planner::Embedded).map_err(not_started)
+    switchyard_planner::embedded::Embedded::new(settings)
+        .map(Planner::Embedded)
+        .map_err(not_started)
 }
 
-pub(crate) async fn registry(flags: &args::Models) -> Result<RegistryServiceClient<Transport>, Error> {
+pub(crate) async fn registry(
+    flags: &args::Models,
+) -> Result<RegistryServiceClient<Transport>, Error> {
     let mut settings = switchyard_planner::embedded::Settings::default();
     settings.registry.clone_from(&flags.registry);
     Ok(RegistryServiceClient::new(match &flags.planner {
@@ -80,8 +85,14 @@ pub(crate) async fn registry(flags: &args::Models) -> Result<RegistryServiceClie
 impl Planner {
     pub(crate) async fn has_feature(&self, feature: &str) -> Result<bool, Error> {
         let Self::Server(client) = self else { return Ok(true) };
-        let capabilities = client.clone().get_capabilities(PlannerServiceGetCapabilitiesRequest {}).await;
-        Ok(capabilities.map_err(Error::Refused)?.into_inner().features.iter().any(|known| known == feature))
+        let capabilities =
+            client.clone().get_capabilities(PlannerServiceGetCapabilitiesRequest {}).await;
+        Ok(capabilities
+            .map_err(Error::Refused)?
+            .into_inner()
+            .features
+            .iter()
+            .any(|known| known == feature))
     }
 }
 
@@ -115,7 +126,8 @@ impl Executor {
         if let Some(url) = &flags.url {
             return Self::server(url, &flags.credentials).await;
         }
-        let mut settings = settings_for_reading(flags.kubeconfig.as_deref(), flags.lock_namespace.as_deref())?;
+        let mut settings =
+            settings_for_reading(flags.kubeconfig.as_deref(), flags.lock_namespace.as_deref())?;
         settings.health_rules.clone_from(&flags.health_rules);
         Self::embed(settings).await
     }
@@ -184,9 +196,11 @@ impl Executor {
     }
 
     fn new(transport: Transport, embedded: Option<Embedded>) -> Self {
-        let deployments = DeploymentServiceClient::new(transport.clone()).max_decoding_message_size(MAX_BYTES);
+        let deployments =
+            DeploymentServiceClient::new(transport.clone()).max_decoding_message_size(MAX_BYTES);
         Self {
-            rollouts: RolloutServiceClient::new(transport.clone()).max_decoding_message_size(MAX_BYTES),
+            rollouts: RolloutServiceClient::new(transport.clone())
+                .max_decoding_message_size(MAX_BYTES),
             client: ExecutorServiceClient::new(transport).max_decoding_message_size(MAX_BYTES),
             deployments,
             what_to_keep: None,
@@ -200,8 +214,14 @@ impl Executor {
     }
 
     pub(crate) async fn has_feature(&self, feature: &str) -> Result<bool, Error> {
-        let capabilities = self.client.clone().get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await;
-        Ok(capabilities.map_err(Error::Refused)?.into_inner().features.iter().any(|known| known == feature))
+        let capabilities =
+            self.client.clone().get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await;
+        Ok(capabilities
+            .map_err(Error::Refused)?
+            .into_inner()
+            .features
+            .iter()
+            .any(|known| known == feature))
     }
 
     /// Returns the contexts that the user may use.
@@ -210,10 +230,12 @@ impl Executor {
         if let Some(embedded) = &self.embedded {
             return Ok(embedded.contexts());
         }
-        let capabilities = self.client.clone().get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await;
+        let capabilities =
+            self.client.clone().get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await;
         let contexts = capabilities.map_err(Error::Refused)?.into_inner().contexts;
         if contexts.len() >= MOST_LISTED {
-            let why = "the server of --executor has more contexts than it lists; name the clusters with --context";
+            let why = "the server of --executor has more contexts than it lists; name the \
+                       clusters with --context";
             return Err(Error::Usage(why.into()));
         }
         Ok(contexts)
@@ -224,12 +246,15 @@ impl Executor {
         let mut contexts = named.to_vec();
         if contexts.is_empty() {
             // Our current context says nothing about the contexts of a server.
-            let no_default =
-                || Error::Usage("--executor needs --context, which names contexts of that executor".into());
+            let no_default = || {
+                Error::Usage(
+                    "--executor needs --context, which names contexts of that executor".into(),
+                )
+            };
             let current = self.embedded.as_ref().ok_or_else(no_default)?.current_context();
             let in_pod = || env::var_os("KUBERNETES_SERVICE_HOST").map(|_| IN_CLUSTER.to_owned());
-            let none = "there is no current context; name a kubeconfig with --kubeconfig or KUBECONFIG, or a context \
-                        with --context";
+            let none = "there is no current context; name a kubeconfig with --kubeconfig or \
+                        KUBECONFIG, or a context with --context";
             contexts.push(current.or_else(in_pod).ok_or_else(|| Error::Usage(none.into()))?);
         }
         Ok(contexts)
@@ -246,14 +271,20 @@ impl Executor {
             return Ok((contexts, namespace.clone()));
         }
         let of = |context: &String| {
-            let in_pod = || if context == IN_CLUSTER { fs::read_to_string(NAMESPACE_OF_POD).ok() } else { None };
-            let named = self.embedded.as_ref().and_then(|embedded| embedded.namespace_of(context).or_else(in_pod));
+            let in_pod = || {
+                if context == IN_CLUSTER { fs::read_to_string(NAMESPACE_OF_POD).ok() } else { None }
+            };
+            let named = self
+                .embedded
+                .as_ref()
+                .and_then(|embedded| embedded.namespace_of(context).or_else(in_pod));
             named.map_or_else(|| "default".to_owned(), |name| name.trim().to_owned())
         };
         let namespace = of(&contexts[0]);
         match contexts.iter().find(|context| of(context) != namespace) {
             Some(other) => Err(Error::Usage(format!(
-                "context {} has the namespace {namespace}, and {other} has {}; choose one with --namespace",
+                "context {} has the namespace {namespace}, and {other} has {}; choose one with \
+                 --namespace",
                 contexts[0],
                 of(other)
             ))),
@@ -275,7 +306,8 @@ impl Executor {
         }
     }
 
-    /// Has an executor in this process connect to each cluster once, for many runs that write nothing.
+    /// Has an executor in this process connect to each cluster once, for many runs that write
+    /// nothing.
     pub(crate) fn keep_connections(&self) {
         if let Some(embedded) = &self.embedded {
             embedded.keep_connections();
@@ -289,7 +321,8 @@ impl Executor {
         }
     }
 
-    /// Reports whether the executor takes an option. That of an earlier release would refuse a plan with one that it does not know.
+    /// Reports whether the executor takes an option. That of an earlier release would refuse a plan
+    /// with one that it does not know.
     pub(crate) async fn knows(&self, option: &str) -> bool {
         !self.is_server() || self.has_feature(option).await.unwrap_or(false)
     }
@@ -302,12 +335,18 @@ impl Executor {
     /// Returns a client for a cluster of the executor in this process.
     pub(crate) async fn cluster(&self, context: &str) -> Result<kube::Client, String> {
         let embedded = self.embedded.as_ref().ok_or("only the server of --executor reaches it")?;
-        let client =
-            self.clients.lock().unwrap_or_else(PoisonError::into_inner).entry(context.into()).or_default().clone();
+        let client = self
+            .clients
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(context.into())
+            .or_default()
+            .clone();
         client.get_or_try_init(|| embedded.client(context)).await.cloned()
     }
 
-    /// Lets an executor in this process send what its webhooks have not had, and warns of what remains.
+    /// Lets an executor in this process send what its webhooks have not had, and warns of what
+    /// remains.
     pub(crate) async fn send_events(&self, screen: &Screen) {
         let Some(embedded) = &self.embedded else { return };
         for warning in embedded.send_events().await {
@@ -315,21 +354,30 @@ impl Executor {
         }
     }
 
-    /// Waits until an executor in this process has released its locks, and returns how the command has `ended`.
+    /// Waits until an executor in this process has released its locks, and returns how the command
+    /// has `ended`.
     pub(crate) async fn finish<T>(self, ended: Result<T, Error>) -> Result<T, Error> {
         let Some(embedded) = self.embedded else { return ended };
         embedded.finish().await;
         let is_of_store = |status: &tonic::Status| {
-            matches!(reason(status), Some(ExtendedReason::StoreUnavailable | ExtendedReason::StoreUnreadable))
+            matches!(
+                reason(status),
+                Some(ExtendedReason::StoreUnavailable | ExtendedReason::StoreUnreadable)
+            )
         };
         ended.map_err(|error| match error {
-            Error::Refused(status) if is_of_store(&status) => Error::Store(status.message().to_owned()),
+            Error::Refused(status) if is_of_store(&status) => {
+                Error::Store(status.message().to_owned())
+            }
             other => other,
         })
     }
 }
 
-fn settings_for_reading(kubeconfig: Option<&Path>, lock_namespace: Option<&str>) -> Result<Settings, Error> {
+fn settings_for_reading(
+    kubeconfig: Option<&Path>,
+    lock_namespace: Option<&str>,
+) -> Result<Settings, Error> {
     let mut settings = Settings::default();
     settings.kubeconfig = find_kubeconfig(kubeconfig)?;
     settings.lock_namespace = lock_namespace.map_or(settings.lock_namespace, String::from);
@@ -353,20 +401,29 @@ fn not_started(error: program::Error) -> Error {
 
 fn transport<S>(service: S) -> Transport
 where
-    S: Service<http::Request<Body>, Response = http::Response<Body>> + Clone + Send + Sync + 'static,
+    S: Service<http::Request<Body>, Response = http::Response<Body>>
+        + Clone
+        + Send
+        + Sync
+        + 'static,
     S::Error: Into<BoxError>,
     S::Future: Send,
 {
-    BoxCloneSyncService::new(service.map_err(|error: S::Error| tonic::Status::from_error(error.into())))
+    BoxCloneSyncService::new(
+        service.map_err(|error: S::Error| tonic::Status::from_error(error.into())),
+    )
 }
 
 async fn dial(address: &str, credentials: &args::Credentials) -> Result<Transport, Error> {
     let url = url(address, credentials.ca.is_some() || credentials.cert.is_some())?;
     let token_file = credentials.token_file.clone();
-    let (target, fallback) = if token_file.is_some() { targets_for_token(&url)? } else { (url.clone(), None) };
+    let (target, fallback) =
+        if token_file.is_some() { targets_for_token(&url)? } else { (url.clone(), None) };
     if let Some(file) = token_file.clone() {
         // A pipe blocks until its writer is done, and an interrupt must still work.
-        tokio::task::spawn_blocking(move || file.header()).await.map_err(|error| Error::System(error.into()))??;
+        tokio::task::spawn_blocking(move || file.header())
+            .await
+            .map_err(|error| Error::System(error.into()))??;
     }
     let mut connected = endpoint(target, credentials)?.connect().await;
     if connected.is_err()
@@ -374,13 +431,16 @@ async fn dial(address: &str, credentials: &args::Credentials) -> Result<Transpor
     {
         connected = endpoint(fallback, credentials)?.connect().await.or(connected);
     }
-    let channel = connected.map_err(|error| Error::Unreachable { url: url.to_string(), cause: chain(&error) })?;
+    let channel = connected
+        .map_err(|error| Error::Unreachable { url: url.to_string(), cause: chain(&error) })?;
     Ok(transport(tower::service_fn(move |mut request: http::Request<Body>| {
         telemetry::inject_current(request.headers_mut());
         let channel = channel.clone();
         let token = token_file.as_ref().map(TokenFile::header).transpose();
         async move {
-            if let Some(token) = token.map_err(|error| tonic::Status::unauthenticated(error.to_string()))? {
+            if let Some(token) =
+                token.map_err(|error| tonic::Status::unauthenticated(error.to_string()))?
+            {
                 request.headers_mut().insert(http::header::AUTHORIZATION, token);
             }
             channel.oneshot(request).await.map_err(BoxError::from)
@@ -398,7 +458,8 @@ fn endpoint(url: http::Uri, credentials: &args::Credentials) -> Result<Endpoint,
         return Ok(endpoint);
     }
     let read = |path: &PathBuf| {
-        switchyard_service::file::lossy_text(path).map_err(|source| Error::Unreadable { path: path.clone(), source })
+        switchyard_service::file::lossy_text(path)
+            .map_err(|source| Error::Unreadable { path: path.clone(), source })
     };
     let mut config = match &credentials.ca {
         Some(ca) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read(ca)?)),
@@ -407,22 +468,25 @@ fn endpoint(url: http::Uri, credentials: &args::Credentials) -> Result<Endpoint,
     if let Some((cert, key)) = credentials.cert.as_ref().zip(credentials.key.as_ref()) {
         config = config.identity(Identity::from_pem(read(cert)?, read(key)?));
     }
-    let unusable = |error| Error::Usage(format!("the TLS settings cannot be used: {}", chain(&error)));
+    let unusable =
+        |error| Error::Usage(format!("the TLS settings cannot be used: {}", chain(&error)));
     endpoint.tls_config(config).map_err(unusable)
 }
 
-/// Returns where to connect with a token, and where else if that fails. In plaintext, `localhost` is not looked up, because a
-/// resolver may answer with another machine.
+/// Returns where to connect with a token, and where else if that fails. In plaintext, `localhost`
+/// is not looked up, because a resolver may answer with another machine.
 fn targets_for_token(url: &http::Uri) -> Result<(http::Uri, Option<http::Uri>), Error> {
     let host = url.host().unwrap_or_default();
     if url.scheme_str() == Some("https") || is_loopback_ip(host) {
         return Ok((url.clone(), None));
     }
-    let at = |ip: &str| format!("http://{ip}:{}", url.port_u16().unwrap_or(80)).parse::<http::Uri>().ok();
+    let at = |ip: &str| {
+        format!("http://{ip}:{}", url.port_u16().unwrap_or(80)).parse::<http::Uri>().ok()
+    };
     let refused = || {
         Error::Usage(format!(
-            "{url} is plaintext and not loopback, so the token of --token-file is not sent; use https://, or a \
-             tunnel to localhost such as `kubectl port-forward`"
+            "{url} is plaintext and not loopback, so the token of --token-file is not sent; use \
+             https://, or a tunnel to localhost such as `kubectl port-forward`"
         ))
     };
     if !host.eq_ignore_ascii_case("localhost") {
@@ -435,11 +499,14 @@ fn is_loopback_ip(host: &str) -> bool {
     host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
-/// Completes an address. Plans hold secrets, so beyond loopback they travel in plaintext only if the address says `http://`.
+/// Completes an address. Plans hold secrets, so beyond loopback they travel in plaintext only if
+/// the address says `http://`.
 fn url(address: &str, has_tls_flags: bool) -> Result<http::Uri, Error> {
     let invalid = || {
         let shown = switchyard_proto::without_userinfo(address);
-        Error::Usage(format!("`{shown}` is not an address such as localhost:7002 or https://executor.example:7002"))
+        Error::Usage(format!(
+            "`{shown}` is not an address such as localhost:7002 or https://executor.example:7002"
+        ))
     };
     let url: http::Uri = address.parse().map_err(|_| invalid())?;
     if address.contains('@') {
@@ -448,7 +515,9 @@ fn url(address: &str, has_tls_flags: bool) -> Result<http::Uri, Error> {
     let host = url.host().ok_or_else(invalid)?;
     let is_loopback = host == "localhost" || is_loopback_ip(host);
     match url.scheme_str() {
-        None if is_loopback && !has_tls_flags => format!("http://{address}").parse().map_err(|_| invalid()),
+        None if is_loopback && !has_tls_flags => {
+            format!("http://{address}").parse().map_err(|_| invalid())
+        }
         None => format!("https://{address}").parse().map_err(|_| invalid()),
         Some("http") if has_tls_flags => {
             Err(Error::Usage(format!("{address} is plaintext; with TLS flags, use https://")))
@@ -475,7 +544,14 @@ mod tests {
     fn token_travels_over_tls_or_to_a_loopback_address() {
         let targets = |address: &str| {
             let (target, fallback) = targets_for_token(&url(address, false).unwrap())?;
-            Ok::<_, Error>([target].iter().chain(&fallback).map(ToString::to_string).collect::<Vec<_>>().join(" "))
+            Ok::<_, Error>(
+                [target]
+                    .iter()
+                    .chain(&fallback)
+                    .map(ToString::to_string)
+                    .collect::<Vec<_>>()
+                    .join(" "),
+            )
         };
         for (address, expected) in [
             ("executor.example:7002", "https://executor.example:7002/"),
@@ -487,7 +563,14 @@ mod tests {
         ] {
             assert_eq!(targets(address).unwrap(), expected);
         }
-        for host in ["executor.example", "localhost.example", "a.localhost", "127.0.0.1.example", "0.0.0.0", "[::]"] {
+        for host in [
+            "executor.example",
+            "localhost.example",
+            "a.localhost",
+            "127.0.0.1.example",
+            "0.0.0.0",
+            "[::]",
+        ] {
             let refused = targets(&format!("http://{host}:7002")).unwrap_err();
             assert!(refused.to_string().contains("is not sent"), "{refused}");
         }
@@ -505,7 +588,11 @@ mod tests {
             ("https://me:password@executor.example", false, None),
             ("ftp://executor.example", false, None),
         ] {
-            assert_eq!(url(address, has_tls_flags).ok().map(|uri| uri.to_string()).as_deref(), expected, "{address}");
+            assert_eq!(
+                url(address, has_tls_flags).ok().map(|uri| uri.to_string()).as_deref(),
+                expected,
+                "{address}"
+            );
         }
     }
 }

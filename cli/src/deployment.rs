@@ -1,7 +1,8 @@
 //! A deployment as its user describes it, and the request for the planner that follows from it.
 //!
-//! The subcommands make a [`Deployment`] of their flags, and that its [`Inputs`]; a project makes those of its file. What differs between manifests, a chart and a mere name is decided here
-//! and in [`origin`].
+//! The subcommands make a [`Deployment`] of their flags, and that its [`Inputs`]; a project makes
+//! those of its file. What differs between manifests, a chart and a mere name is decided here and
+//! in [`origin`].
 
 mod calls;
 mod chart;
@@ -93,7 +94,8 @@ pub(crate) enum DeploymentSource {
     /// Manifests, a design, or what kustomize has built.
     Files {
         files: Vec<v1::File>,
-        /// What the user has named a namespace with, such as `--namespace`, if kustomize has built all of them.
+        /// What the user has named a namespace with, such as `--namespace`, if kustomize has built
+        /// all of them.
         namespace_setting: Option<&'static str>,
     },
     Chart(Box<ChartSource>),
@@ -133,7 +135,10 @@ pub(crate) enum FromHelm {
 
 impl ChartSource {
     /// Returns `None` if the input names no chart.
-    pub(crate) async fn named(input: &args::Input, sops: &mut Sops<'_>) -> Result<Option<Box<Self>>, Error> {
+    pub(crate) async fn named(
+        input: &args::Input,
+        sops: &mut Sops<'_>,
+    ) -> Result<Option<Box<Self>>, Error> {
         let Some(reference) = crate::chart::named(input)? else { return Ok(None) };
         let values = values::Values::read(&input.chart, sops).await?;
         Ok(Some(Box::new(Self { values, ..Self::without_values(reference, input.chart.clone()) })))
@@ -145,8 +150,13 @@ impl ChartSource {
 
     pub(crate) async fn fetch(&self) -> Result<Arc<Chart>, Error> {
         let fetch = async || {
-            let helm = Helm::new(self.helm.as_deref(), connect::find_kubeconfig(self.kubeconfig.as_deref())?);
-            Chart::fetch(helm, &self.reference, &self.flags, self.values.clone()).await.map(Arc::new)
+            let helm = Helm::new(
+                self.helm.as_deref(),
+                connect::find_kubeconfig(self.kubeconfig.as_deref())?,
+            );
+            Chart::fetch(helm, &self.reference, &self.flags, self.values.clone())
+                .await
+                .map(Arc::new)
         };
         self.fetched.get_or_try_init(fetch).await.cloned()
     }
@@ -166,7 +176,8 @@ impl DeploymentSource {
         let (folders, paths): (Vec<_>, Vec<_>) =
             input.files.iter().cloned().partition(|path| kustomize::is_kustomization(path));
         let mut files = read_manifests(paths, &input.chart.tls, sops).await?;
-        let namespace_setting = if files.is_empty() && input.namespace.is_some() { Some("--namespace") } else { None };
+        let namespace_setting =
+            if files.is_empty() && input.namespace.is_some() { Some("--namespace") } else { None };
         for folder in folders.iter().chain(&input.kustomize) {
             files.push(kustomize::build(folder, sops).await?);
         }
@@ -180,7 +191,8 @@ pub(crate) async fn read_manifests(
     tls: &args::Tls,
     sops: &mut Sops<'_>,
 ) -> Result<Vec<v1::File>, Error> {
-    let (urls, paths): (Vec<_>, Vec<_>) = paths.into_iter().partition(|path| download::url_in(path).is_some());
+    let (urls, paths): (Vec<_>, Vec<_>) =
+        paths.into_iter().partition(|path| download::url_in(path).is_some());
     let read = tokio::task::spawn_blocking(move || input::read(&paths));
     let mut files = read.await.map_err(|error| Error::System(error.into()))??;
     for url in urls {
@@ -224,26 +236,41 @@ impl Deployment<'_> {
         Ok(Plan { sources, ..problems::show_findings(planned, &request, is_json, screen)? })
     }
 
-    /// Adds the fleet to the request, and groups its clusters by the values that these give a chart.
+    /// Adds the fleet to the request, and groups its clusters by the values that these give a
+    /// chart.
     async fn inputs(self) -> Result<Inputs, Error> {
         let Self { source, fleet, request, mut sops } = self;
         let common = sops.take_secret_values();
         let Some(fleet) = fleet else {
-            let all =
-                ClusterGroup { clusters: request.clusters.clone(), secret_values: common, ..ClusterGroup::default() };
+            let all = ClusterGroup {
+                clusters: request.clusters.clone(),
+                secret_values: common,
+                ..ClusterGroup::default()
+            };
             return Ok(Inputs { source, request, groups: vec![all] });
         };
         let mut groups = Vec::new();
         for ClusterValueFiles { clusters, files } in fleet.values(&request.clusters)? {
             let mut overrides = Vec::new();
             // A deployment by its name has no chart, and so needs no key.
-            for path in if matches!(source, DeploymentSource::Chart(_)) { files } else { Vec::new() } {
+            for path in
+                if matches!(source, DeploymentSource::Chart(_)) { files } else { Vec::new() }
+            {
                 overrides.push(Argument::read(&path, &args::Tls::default(), &mut sops).await?);
             }
             let secret_values = [common.clone(), sops.take_secret_values()].concat();
-            groups.push(ClusterGroup { clusters, overrides, secret_values, ..ClusterGroup::default() });
+            groups.push(ClusterGroup {
+                clusters,
+                overrides,
+                secret_values,
+                ..ClusterGroup::default()
+            });
         }
-        Ok(Inputs { source, request: PlanRequest { fleet: Some(fleet.input()), one_plan: true, ..request }, groups })
+        Ok(Inputs {
+            source,
+            request: PlanRequest { fleet: Some(fleet.input()), one_plan: true, ..request },
+            groups,
+        })
     }
 }
 
@@ -286,7 +313,12 @@ impl Inputs {
         let of_group = |group: &ClusterGroup| {
             let files = digest::of(group.files.iter().map(|file| &file.content));
             let values = values::digest(group.overrides.iter());
-            digest::of([digest::of(&group.clusters), files, values, group.changes.unwrap_or_default()])
+            digest::of([
+                digest::of(&group.clusters),
+                files,
+                values,
+                group.changes.unwrap_or_default(),
+            ])
         };
         let request = digest::of([self.request.encode_to_vec()]);
         digest::of([request].into_iter().chain(self.groups.iter().map(of_group)))
@@ -295,15 +327,22 @@ impl Inputs {
     /// Returns the request with the files of the source, unless that is a chart.
     fn request_with_files<'a>(&self, planner: &'a Planner) -> PlannerRequest<'a> {
         let sources = sources_of_files(&self.groups);
-        let mut request = PlannerRequest { planner, message: self.request.clone(), sources, namespace_setting: None };
+        let mut request = PlannerRequest {
+            planner,
+            message: self.request.clone(),
+            sources,
+            namespace_setting: None,
+        };
         if let DeploymentSource::Files { files, namespace_setting } = &self.source {
             let of_group = |group: &ClusterGroup| OfClusters {
                 clusters: group.clusters.clone(),
                 files: [&files[..], &group.files].concat(),
             };
-            request.message.design = Some(files::design(self.groups.iter().map(of_group).collect()));
+            request.message.design =
+                Some(files::design(self.groups.iter().map(of_group).collect()));
             // What an earlier release has deployed like that can still be removed.
-            request.namespace_setting = namespace_setting.filter(|_| self.request.operation() == v1::Operation::Deploy);
+            request.namespace_setting =
+                namespace_setting.filter(|_| self.request.operation() == v1::Operation::Deploy);
         }
         request
     }
@@ -320,7 +359,8 @@ impl Inputs {
         let mut rendered = Vec::new();
         for ClusterGroup { clusters, overrides, .. } in self.groups {
             let provided_apis = source.apis_provided_on(&clusters[0]);
-            let release = Release { provided_apis, ..release_without_cluster(&request.message, overrides) };
+            let release =
+                Release { provided_apis, ..release_without_cluster(&request.message, overrides) };
             let manifests = chart.render_offline(&release, offline).await?;
             rendered.push(OfClusters { clusters, files: manifests.into_files() });
         }

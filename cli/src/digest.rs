@@ -4,7 +4,8 @@ use sha2::{Digest as _, Sha256};
 
 pub(crate) type Digest = [u8; 32];
 
-/// Returns the digest of a list. Two lists with the same bytes, but other borders between their parts, have different digests.
+/// Returns the digest of a list. Two lists with the same bytes, but other borders between their
+/// parts, have different digests.
 pub(crate) fn of(parts: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Digest {
     let mut all = Sha256::new();
     for part in parts {

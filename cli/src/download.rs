@@ -1,4 +1,5 @@
-//! Downloads manifests, values and charts. The command does that itself, so that no password in a URL becomes an argument of helm.
+//! Downloads manifests, values and charts. The command does that itself, so that no password in a
+//! URL becomes an argument of helm.
 
 use std::{path::Path, time::Duration};
 
@@ -65,7 +66,8 @@ pub(crate) fn without_credentials(text: &str) -> String {
     text.split_inclusive(char::is_whitespace).map(hide).collect()
 }
 
-/// Returns the body at a URL. The `login`, or the one in the URL, goes only to the server that the URL names.
+/// Returns the body at a URL. The `login`, or the one in the URL, goes only to the server that the
+/// URL names.
 pub(crate) async fn get(url: &str, login: Option<&Login>, tls: &Tls) -> Result<Bytes, Error> {
     let login = login.cloned().or_else(|| Login::in_url(url));
     let downloaded = follow(&without_userinfo(url), login, tls).await;
@@ -76,20 +78,27 @@ async fn follow(url: &str, login: Option<Login>, tls: &Tls) -> Result<Bytes, Str
     let first = parse(url)?;
     let mut url = first.clone();
     for _ in 0..=MOST_REDIRECTS {
-        let login =
-            if (url.scheme(), url.authority()) == (first.scheme(), first.authority()) { login.as_ref() } else { None };
+        let login = if (url.scheme(), url.authority()) == (first.scheme(), first.authority()) {
+            login.as_ref()
+        } else {
+            None
+        };
         let response = timeout(SILENCE, send(&url, login, tls)).await.map_err(|_| silent())??;
         let status = response.status();
         if status.is_success() {
             return body(response).await;
         }
-        let location = response.headers().get(header::LOCATION).and_then(|location| location.to_str().ok());
+        let location =
+            response.headers().get(header::LOCATION).and_then(|location| location.to_str().ok());
         let next = match location {
             Some(location) if status.is_redirection() => parse(&resolve(&url, location))?,
             _ => return Err(format!("the server has responded with {status}")),
         };
         if next.scheme_str() != Some("https") && next.scheme() != url.scheme() {
-            return Err(format!("the server redirects to {}, which is not https", presentable(&next.to_string())));
+            return Err(format!(
+                "the server redirects to {}, which is not https",
+                presentable(&next.to_string())
+            ));
         }
         url = next;
     }
@@ -97,7 +106,11 @@ async fn follow(url: &str, login: Option<Login>, tls: &Tls) -> Result<Bytes, Str
 }
 
 fn parse(url: &str) -> Result<Uri, String> {
-    url.split('#').next().unwrap_or_default().parse().map_err(|error| format!("that is no URL: {error}"))
+    url.split('#')
+        .next()
+        .unwrap_or_default()
+        .parse()
+        .map_err(|error| format!("that is no URL: {error}"))
 }
 
 /// Returns the URL that a redirect names.
@@ -113,35 +126,48 @@ fn resolve(from: &Uri, location: &str) -> String {
     }
 }
 
-async fn send(uri: &Uri, login: Option<&Login>, settings: &Tls) -> Result<Response<Incoming>, String> {
+async fn send(
+    uri: &Uri,
+    login: Option<&Login>,
+    settings: &Tls,
+) -> Result<Response<Incoming>, String> {
     install_crypto();
     let mut config = kube::Config::new(uri.clone());
     if let Some(ca) = &settings.ca_file {
-        let authorities =
-            tls::certificates(ca).map_err(|error| format!("--ca-file cannot be used: {}", chain(&error)))?;
-        config.root_cert = Some(authorities.iter().map(|certificate| certificate.to_vec()).collect());
+        let authorities = tls::certificates(ca)
+            .map_err(|error| format!("--ca-file cannot be used: {}", chain(&error)))?;
+        config.root_cert =
+            Some(authorities.iter().map(|certificate| certificate.to_vec()).collect());
     } else if uri.scheme_str() == Some("http") {
         // A machine without any authorities can still use plaintext.
         config.root_cert = Some(Vec::new());
     }
     config.accept_invalid_certs = settings.insecure_skip_tls_verify;
-    config.auth_info.client_certificate = settings.cert_file.as_ref().map(|path| path.display().to_string());
+    config.auth_info.client_certificate =
+        settings.cert_file.as_ref().map(|path| path.display().to_string());
     config.auth_info.client_key = settings.key_file.as_ref().map(|path| path.display().to_string());
     let proxy = Proxy::of(uri, None)?;
-    let https =
-        connector(&config, proxy.as_ref(), HttpConnector::new(), Version::Http1).map_err(|error| chain(&error))?;
-    let mut request = Request::get(uri).header(header::USER_AGENT, concat!("switchyard/", env!("CARGO_PKG_VERSION")));
+    let https = connector(&config, proxy.as_ref(), HttpConnector::new(), Version::Http1)
+        .map_err(|error| chain(&error))?;
+    let mut request = Request::get(uri)
+        .header(header::USER_AGENT, concat!("switchyard/", env!("CARGO_PKG_VERSION")));
     if let Some(login) = login {
         request = request.header(header::AUTHORIZATION, format!("Basic {}", login.encoded()));
     }
     let request = request.body(Empty::<Bytes>::new()).map_err(|error| error.to_string())?;
-    Client::builder(TokioExecutor::new()).build(https).request(request).await.map_err(|error| chain(&error))
+    Client::builder(TokioExecutor::new())
+        .build(https)
+        .request(request)
+        .await
+        .map_err(|error| chain(&error))
 }
 
 async fn body(mut response: Response<Incoming>) -> Result<Bytes, String> {
     let mut content = Vec::new();
     while let Some(frame) = timeout(SILENCE, response.frame()).await.map_err(|_| silent())? {
-        content.extend_from_slice(&frame.map_err(|error| chain(&error))?.into_data().unwrap_or_default());
+        content.extend_from_slice(
+            &frame.map_err(|error| chain(&error))?.into_data().unwrap_or_default(),
+        );
         if content.len() > MAX_BYTES {
             return Err("it exceeds 256 MiB".into());
         }

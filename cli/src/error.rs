@@ -39,7 +39,8 @@ impl Exit {
 }
 
 /// Why a rollout may not be found, as on the fresh machine of a CI job.
-pub(crate) const OTHER_STORE: &str = "a rollout is only in the store in which it was started, so give the same --store and its key, or the same --executor";
+pub(crate) const OTHER_STORE: &str = "a rollout is only in the store in which it was started, so \
+                                      give the same --store and its key, or the same --executor";
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
@@ -48,7 +49,10 @@ pub(crate) enum Error {
     #[error("cannot read {}: {source}", path.display())]
     Unreadable { path: PathBuf, source: io::Error },
     /// The problems themselves have been shown.
-    #[error("the input has {0} problem{s}; nothing was changed", s = if *.0 == 1 { "" } else { "s" })]
+    #[error(
+        "the input has {0} problem{s}; nothing was changed",
+        s = if *.0 == 1 { "" } else { "s" },
+    )]
     Problems(usize),
     /// What helm or kustomize has said, in any number of lines.
     #[error("{what}")]
@@ -61,7 +65,8 @@ pub(crate) enum Error {
     NotFound(String),
     /// `--from-helm` may have labelled objects before it failed.
     #[error(
-        "{0}. Objects of the release may have the deployment's label now, and Helm's record stays; repeat the command"
+        "{0}. Objects of the release may have the deployment's label now, and Helm's record \
+         stays; repeat the command"
     )]
     Takeover(String),
     #[error("cannot connect to {url}: {cause}")]
@@ -69,11 +74,17 @@ pub(crate) enum Error {
     #[error("{}", .0.message())]
     Refused(Status),
     /// The store of the executor in this process cannot be used.
-    #[error("{}. `--store none` deploys without a history, but not in stages", .0.trim_end_matches('.'))]
+    #[error(
+        "{}. `--store none` deploys without a history, but not in stages",
+        .0.trim_end_matches('.'),
+    )]
     Store(String),
     #[error("not approved; nothing was changed")]
     Declined,
-    #[error("what would be deleted has changed since the preview; nothing was changed. Run the command again")]
+    #[error(
+        "what would be deleted has changed since the preview; nothing was changed. Run the \
+         command again"
+    )]
     Outdated,
     #[error("the result is unknown: {}. {advice}", status.message())]
     Lost { status: Status, advice: String },
@@ -97,7 +108,8 @@ pub(crate) fn reason(status: &Status) -> Option<ExtendedReason> {
     ExtendedReason::all().find(|reason| reason.as_str() == name)
 }
 
-/// Returns what the details of a refusal list: each field, cluster or object, and what is wrong with it.
+/// Returns what the details of a refusal list: each field, cluster or object, and what is wrong
+/// with it.
 pub(crate) fn violations(status: &Status) -> Vec<(String, String)> {
     let details = status.get_error_details();
     let fields = details
@@ -105,8 +117,10 @@ pub(crate) fn violations(status: &Status) -> Vec<(String, String)> {
         .into_iter()
         .flat_map(|detail| &detail.field_violations)
         .map(|violation| (&violation.field, &violation.description));
-    let conditions = details.precondition_failure().into_iter().flat_map(|detail| &detail.violations);
-    let all = fields.chain(conditions.map(|violation| (&violation.subject, &violation.description)));
+    let conditions =
+        details.precondition_failure().into_iter().flat_map(|detail| &detail.violations);
+    let all =
+        fields.chain(conditions.map(|violation| (&violation.subject, &violation.description)));
     all.map(|(what, why)| (what.clone(), why.clone())).collect()
 }
 
@@ -114,27 +128,34 @@ impl Error {
     /// Returns what to do about a service that does not let the caller in.
     pub(crate) fn hint(&self) -> Option<&'static str> {
         let (Self::Refused(status) | Self::Lost { status, .. }) = self else { return None };
-        if status.code() == Code::Aborted && status.get_details_error_info()?.metadata.contains_key("rollout_id") {
+        if status.code() == Code::Aborted
+            && status.get_details_error_info()?.metadata.contains_key("rollout_id")
+        {
             return Some(
-                "`switchyard rollout status ID` shows that rollout, and `switchyard rollout abort ID` ends it",
+                "`switchyard rollout status ID` shows that rollout, and `switchyard rollout abort \
+                 ID` ends it",
             );
         }
         match reason(status)? {
             ExtendedReason::Unauthenticated => Some(
-                "pass a current token for the service's audience with --token-file, or a client certificate with \
-                 --tls-cert; `kubectl create token SERVICEACCOUNT --audience AUDIENCE` prints a token",
+                "pass a current token for the service's audience with --token-file, or a client \
+                 certificate with --tls-cert; `kubectl create token SERVICEACCOUNT --audience \
+                 AUDIENCE` prints a token",
             ),
             ExtendedReason::PermissionDenied => Some(
-                "an administrator of the auth cluster can grant permissions with a ClusterRole for the API group \
-                 switchyard.dev",
+                "an administrator of the auth cluster can grant permissions with a ClusterRole \
+                 for the API group switchyard.dev",
             ),
             ExtendedReason::RolloutUnknown => Some(OTHER_STORE),
-            ExtendedReason::AuthUnavailable => Some("the service cannot check callers at the moment; try again later"),
+            ExtendedReason::AuthUnavailable => {
+                Some("the service cannot check callers at the moment; try again later")
+            }
             _ => None,
         }
     }
 
-    /// Keeps a refusal from claiming that nothing was written, if `--from-helm` `has_written` before it.
+    /// Keeps a refusal from claiming that nothing was written, if `--from-helm` `has_written`
+    /// before it.
     pub(crate) fn after_adoption(self, has_written: bool) -> Self {
         match self {
             Self::Refused(status) if has_written => {
@@ -147,7 +168,9 @@ impl Error {
 
     pub(crate) fn exit(&self) -> Exit {
         match self {
-            Self::Usage(_) | Self::Unreadable { .. } | Self::Problems(_) | Self::Program { .. } => Exit::Invalid,
+            Self::Usage(_) | Self::Unreadable { .. } | Self::Problems(_) | Self::Program { .. } => {
+                Exit::Invalid
+            }
             Self::Refused(status) if status.code() == Code::InvalidArgument => Exit::Invalid,
             Self::Unreachable { .. }
             | Self::Refused(_)

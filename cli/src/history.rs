@@ -1,4 +1,5 @@
-//! Finds runs in an executor's history. Executors of earlier releases ignore some filters, so those are applied here too.
+//! Finds runs in an executor's history. Executors of earlier releases ignore some filters, so those
+//! are applied here too.
 
 use std::{future::ready, pin::pin};
 
@@ -10,17 +11,25 @@ use crate::{args::Filters, connect::Executor, error::Error};
 /// Number of runs that are named if a prefix matches several.
 const NAMED: usize = 4;
 
-/// Returns the id of the run that `prefix` stands for. An unknown one is returned as it is, for the executor to refuse.
+/// Returns the id of the run that `prefix` stands for. An unknown one is returned as it is, for the
+/// executor to refuse.
 pub(crate) async fn resolve(executor: &Executor, prefix: &str) -> Result<String, Error> {
     if prefix.is_empty() {
-        return Err(Error::Usage("the id of the run is empty; `switchyard runs` lists the runs".into()));
+        return Err(Error::Usage(
+            "the id of the run is empty; `switchyard runs` lists the runs".into(),
+        ));
     }
     if prefix.len() >= uuid::fmt::Hyphenated::LENGTH {
         return Ok(prefix.to_owned());
     }
-    let request = ListRunsRequest { run_id_prefix: prefix.to_owned(), page_size: NAMED as u32, ..Default::default() };
+    let request = ListRunsRequest {
+        run_id_prefix: prefix.to_owned(),
+        page_size: NAMED as u32,
+        ..Default::default()
+    };
     let ids = all(executor, request).map_ok(|run| run.run_id);
-    let mut ids: Vec<_> = ids.try_filter(|id| ready(id.starts_with(prefix))).take(NAMED).try_collect().await?;
+    let mut ids: Vec<_> =
+        ids.try_filter(|id| ready(id.starts_with(prefix))).take(NAMED).try_collect().await?;
     if ids.len() > 1 {
         return Err(Error::Usage(format!(
             "several runs begin with {prefix}, such as {}; give more of the id",
@@ -36,7 +45,10 @@ pub(crate) async fn get(executor: &Executor, prefix: &str) -> Result<GetRunRespo
 }
 
 /// Returns the newest runs that pass the filters, and whether there are more.
-pub(crate) async fn list(executor: &Executor, filters: &Filters) -> Result<(Vec<RunInfo>, bool), Error> {
+pub(crate) async fn list(
+    executor: &Executor,
+    filters: &Filters,
+) -> Result<(Vec<RunInfo>, bool), Error> {
     let mut request = filters.request();
     let before = match &filters.before {
         Some(run) => get(executor, run).await?.run,
@@ -47,11 +59,16 @@ pub(crate) async fn list(executor: &Executor, filters: &Filters) -> Result<(Vec<
     let start = |run: &RunInfo| run.started.map(|time| (time.seconds, time.nanos));
     // The run of --before is not in the list if it does not pass the filters.
     let is_newer = |run: &RunInfo| {
-        before.as_ref().is_some_and(|before| before.run_id != run.run_id && start(run) >= start(before))
+        before
+            .as_ref()
+            .is_some_and(|before| before.run_id != run.run_id && start(run) >= start(before))
     };
     let is_wanted = |run: &RunInfo| {
-        let is_named = |name: &str| run.design.as_ref().is_some_and(|design| design.name == name || design.id == name);
-        filters.name.get().is_none_or(is_named) && before.as_ref().is_none_or(|before| before.run_id != run.run_id)
+        let is_named = |name: &str| {
+            run.design.as_ref().is_some_and(|design| design.name == name || design.id == name)
+        };
+        filters.name.get().is_none_or(is_named)
+            && before.as_ref().is_none_or(|before| before.run_id != run.run_id)
     };
     let older = all(executor, request).try_skip_while(|run| ready(Ok(is_newer(run))));
     let mut wanted = pin!(older.try_filter(|run| ready(is_wanted(run))));
@@ -61,10 +78,19 @@ pub(crate) async fn list(executor: &Executor, filters: &Filters) -> Result<(Vec<
 }
 
 /// Returns the runs of all pages, newest first. Pages after the first are as large as they can be.
-fn all(executor: &Executor, request: ListRunsRequest) -> impl Stream<Item = Result<RunInfo, Error>> {
+fn all(
+    executor: &Executor,
+    request: ListRunsRequest,
+) -> impl Stream<Item = Result<RunInfo, Error>> {
     let pages = stream::try_unfold(Some(request), move |request| async move {
         let Some(request) = request else { return Ok::<_, Error>(None) };
-        let page = executor.client.clone().list_runs(request.clone()).await.map_err(Error::Refused)?.into_inner();
+        let page = executor
+            .client
+            .clone()
+            .list_runs(request.clone())
+            .await
+            .map_err(Error::Refused)?
+            .into_inner();
         let next = ListRunsRequest { page_token: page.next_page_token, page_size: 0, ..request };
         let runs = stream::iter(page.runs).map(Ok::<_, Error>);
         Ok(Some((runs, Some(next).filter(|next| !next.page_token.is_empty()))))

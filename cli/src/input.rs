@@ -37,7 +37,11 @@ pub(crate) fn read(paths: &[PathBuf]) -> Result<Vec<File>, Error> {
             (path.display().to_string(), read)
         };
         read.map_err(|source| Error::Unreadable { path, source })?;
-        let too_large = || Error::Usage(format!("with {name}, the input exceeds 256 MiB; split it into deployments"));
+        let too_large = || {
+            Error::Usage(format!(
+                "with {name}, the input exceeds 256 MiB; split it into deployments"
+            ))
+        };
         room = room.checked_sub(content.len()).ok_or_else(too_large)?;
         files.push(File { name, content: content.into(), ..File::default() });
     }
@@ -51,7 +55,10 @@ fn is_stdin(path: &Path) -> bool {
 /// Returns the content of one file, or of standard input.
 pub(crate) fn content(path: &Path) -> Result<Vec<u8>, Error> {
     if path.is_dir() {
-        return Err(Error::Unreadable { path: path.to_owned(), source: io::ErrorKind::IsADirectory.into() });
+        return Err(Error::Unreadable {
+            path: path.to_owned(),
+            source: io::ErrorKind::IsADirectory.into(),
+        });
     }
     Ok(read(&[path.to_owned()])?.into_iter().flat_map(|file| file.content).collect())
 }
@@ -59,17 +66,25 @@ pub(crate) fn content(path: &Path) -> Result<Vec<u8>, Error> {
 /// Reads a file that is named by a flag of its own, or downloads it.
 pub(crate) async fn file_or_url(path: &Path, tls: &Tls) -> Result<File, Error> {
     let Some(url) = download::url_in(path) else { return one_file(path).await };
-    Ok(File { name: presentable(url), content: download::get(url, None, tls).await?, ..File::default() })
+    Ok(File {
+        name: presentable(url),
+        content: download::get(url, None, tls).await?,
+        ..File::default()
+    })
 }
 
 /// Reads a file that is named by a flag of its own.
 pub(crate) async fn one_file(path: &Path) -> Result<File, Error> {
     if let Some(url) = download::url_in(path) {
-        return Err(Error::Usage(format!("{} is a URL, where a file is needed; download it first", presentable(url))));
+        return Err(Error::Usage(format!(
+            "{} is a URL, where a file is needed; download it first",
+            presentable(url)
+        )));
     }
     let owned = path.to_owned();
-    let content =
-        tokio::task::spawn_blocking(move || content(&owned)).await.map_err(|error| Error::System(error.into()))??;
+    let content = tokio::task::spawn_blocking(move || content(&owned))
+        .await
+        .map_err(|error| Error::System(error.into()))??;
     Ok(File { name: path.display().to_string(), content: content.into(), ..File::default() })
 }
 
@@ -80,26 +95,38 @@ fn expand(path: &Path) -> Result<Vec<PathBuf>, Error> {
     let is_hidden = |entry: &DirEntry| entry.depth() > 0 && has_hidden_name(entry.path());
     let mut found = Vec::new();
     // A file that is skipped would be pruned, so links are followed and every error counts.
-    for entry in
-        WalkDir::new(path).follow_links(true).sort_by_file_name().into_iter().filter_entry(|entry| !is_hidden(entry))
+    for entry in WalkDir::new(path)
+        .follow_links(true)
+        .sort_by_file_name()
+        .into_iter()
+        .filter_entry(|entry| !is_hidden(entry))
     {
         let entry = match entry {
             Ok(entry) => entry,
             // The link is followed before the filter sees it.
-            Err(error) if error.depth() > 0 && error.path().is_some_and(has_hidden_name) => continue,
+            Err(error) if error.depth() > 0 && error.path().is_some_and(has_hidden_name) => {
+                continue;
+            }
             Err(error) => {
                 let path = error.path().unwrap_or(path).to_owned();
-                let source = error.into_io_error().unwrap_or_else(|| io::Error::other("the link forms a loop"));
+                let source = error
+                    .into_io_error()
+                    .unwrap_or_else(|| io::Error::other("the link forms a loop"));
                 return Err(Error::Unreadable { path, source });
             }
         };
         let extension = entry.path().extension().unwrap_or_default();
-        if entry.file_type().is_file() && EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known)) {
+        if entry.file_type().is_file()
+            && EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known))
+        {
             found.push(entry.into_path());
         }
     }
     if found.is_empty() {
-        return Err(Error::Usage(format!("the folder {} has no .yaml, .yml or .json file", path.display())));
+        return Err(Error::Usage(format!(
+            "the folder {} has no .yaml, .yml or .json file",
+            path.display()
+        )));
     }
     Ok(found)
 }
@@ -128,7 +155,8 @@ mod tests {
 
         let files = read(&[root.join("in"), root.join("in/b.YAML")]).unwrap();
 
-        let contents: Vec<_> = files.iter().map(|file| String::from_utf8_lossy(&file.content)).collect();
+        let contents: Vec<_> =
+            files.iter().map(|file| String::from_utf8_lossy(&file.content)).collect();
         assert_eq!(contents, ["in/a/z.json", "in/b.YAML", "out/c.yml"]);
     }
 

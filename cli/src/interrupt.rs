@@ -1,4 +1,5 @@
-//! Ctrl-C and SIGTERM: the first stops the work, and the second ends the process. The loss of the terminal stops the work too.
+//! Ctrl-C and SIGTERM: the first stops the work, and the second ends the process. The loss of the
+//! terminal stops the work too.
 
 use std::io::IsTerminal as _;
 
@@ -9,7 +10,10 @@ use tokio_util::sync::CancellationToken;
 use crate::{error::Error, render::Screen};
 
 /// Returns a future that cancels `stop` at the first signal, and ends at the second.
-pub(crate) fn listen(stop: &CancellationToken, screen: &Screen) -> std::io::Result<impl Future<Output = ()>> {
+pub(crate) fn listen(
+    stop: &CancellationToken,
+    screen: &Screen,
+) -> std::io::Result<impl Future<Output = ()>> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut hangup = if survives_hangup() { None } else { Some(signal(SignalKind::hangup())?) };
@@ -31,10 +35,13 @@ pub(crate) fn listen(stop: &CancellationToken, screen: &Screen) -> std::io::Resu
     })
 }
 
-/// Reports whether the process was started with SIGHUP ignored, as by `nohup`. A handler would undo that.
+/// Reports whether the process was started with SIGHUP ignored, as by `nohup`. A handler would undo
+/// that.
 fn survives_hangup() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    let ignored = status
+        .lines()
+        .find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
     // Without /proc, the sign of `nohup` is that it has redirected the output.
     ignored.map_or_else(|| !std::io::stderr().is_terminal(), |signals| signals & 1 == 1)
 }

@@ -45,15 +45,24 @@ pub(crate) async fn build(folder: &Path, sops: &mut Sops<'_>) -> Result<File, Er
 
 async fn run(folder: &Path, name: &str) -> Result<Vec<u8>, Error> {
     for (program, verb) in [("kustomize", "build"), ("kubectl", "kustomize")] {
-        match program::output(Command::new(program).args([verb, "--"]).arg(folder), Pipes::default()).await {
+        match program::output(
+            Command::new(program).args([verb, "--"]).arg(folder),
+            Pipes::default(),
+        )
+        .await
+        {
             Ok(content) => return Ok(content),
             Err(ProgramFailure::Said(said)) => {
                 let mut said = download::without_credentials(&said);
-                // A URL may also be taken for a path, which has lost the second slash of its scheme.
+                // A URL may also be taken for a path, which has lost the second slash of its
+                // scheme.
                 if let Some(credentials) = userinfo(&folder.to_string_lossy()) {
                     said = said.replace(&format!("{credentials}@"), "");
                 }
-                return Err(Error::Program { what: format!("{program} cannot build {name}"), said });
+                return Err(Error::Program {
+                    what: format!("{program} cannot build {name}"),
+                    said,
+                });
             }
             Err(ProgramFailure::Missing) => {}
         }
@@ -64,8 +73,8 @@ async fn run(folder: &Path, name: &str) -> Result<Vec<u8>, Error> {
     )))
 }
 
-/// Adds the local files and folders that a kustomization names, and those of its bases. Any text counts that is the path of one, so
-/// that no field of kustomize is missed.
+/// Adds the local files and folders that a kustomization names, and those of its bases. Any text
+/// counts that is the path of one, so that no field of kustomize is missed.
 fn add_used(folder: &Path, paths: &mut BTreeSet<PathBuf>) {
     let content = kustomization_in(folder).and_then(|path| fs::read(path).ok()).unwrap_or_default();
     let mut open = yaml::documents(&content);

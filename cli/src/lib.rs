@@ -1,4 +1,5 @@
-//! The `switchyard` command: a client of planner and executor that renders their results and decides nothing about a run.
+//! The `switchyard` command: a client of planner and executor that renders their results and
+//! decides nothing about a run.
 
 mod approval;
 mod args;
@@ -67,7 +68,13 @@ pub fn main() -> ExitCode {
                 ended
             };
             tokio::select! {
-                ended = telemetry::trace_command("switchyard", env!("CARGO_PKG_VERSION"), Box::pin(work)) => ended,
+                ended = telemetry::trace_command(
+                    "switchyard",
+                    env!("CARGO_PKG_VERSION"),
+                    Box::pin(work),
+                ) => {
+                    ended
+                }
                 () = interrupts => Err(Error::Aborted),
             }
         });
@@ -88,14 +95,19 @@ pub fn main() -> ExitCode {
 /// Returns the subcommand and the name of its deployment, such as `deploy shop`.
 fn span_name(matches: &clap::ArgMatches) -> String {
     let Some((verb, flags)) = matches.subcommand() else { return String::new() };
-    match ["name", "deployment"].into_iter().find_map(|id| flags.try_get_one::<String>(id).ok().flatten()) {
+    match ["name", "deployment"]
+        .into_iter()
+        .find_map(|id| flags.try_get_one::<String>(id).ok().flatten())
+    {
         Some(name) => format!("{verb} {name}"),
         None => verb.to_owned(),
     }
 }
 
-/// Returns why a command has ended before it could start a run. The span of a run has its own error.
+/// Returns why a command has ended before it could start a run. The span of a run has its own
+/// error.
 fn span_error(ended: &Result<Exit, Error>) -> Option<String> {
     let error = ended.as_ref().err()?;
-    (!matches!(error, Error::Declined) && error.exit() != Exit::Interrupted).then(|| error.to_string())
+    (!matches!(error, Error::Declined) && error.exit() != Exit::Interrupted)
+        .then(|| error.to_string())
 }

@@ -6,7 +6,8 @@ use switchyard_proto::v1::PlanStep;
 
 use crate::model::names::Label;
 
-const LEGEND: &str = "An arrow leads to the later step. Solid: it depends on the other. Dashed: it only runs after it.";
+const LEGEND: &str = "An arrow leads to the later step. Solid: it depends on the other. Dashed: \
+                      it only runs after it.";
 
 /// Returns the steps and their order as a Mermaid flowchart.
 pub fn mermaid(steps: &[PlanStep]) -> String {
@@ -28,7 +29,8 @@ pub fn dot(steps: &[PlanStep]) -> String {
         text += &format!("  n{ix} [label=\"{}\"];\n", label(step, dot_text, "\\n"));
     }
     for Edge { from, to, is_declared } in edges(steps) {
-        text += &format!("  n{from} -> n{to}{};\n", if is_declared { "" } else { " [style=dashed]" });
+        text +=
+            &format!("  n{from} -> n{to}{};\n", if is_declared { "" } else { " [style=dashed]" });
     }
     text + "}\n"
 }
@@ -42,14 +44,17 @@ pub(crate) struct Edge {
     pub(crate) is_declared: bool,
 }
 
-/// Returns the edges of a plan, one for each pair of steps, sorted by the later step and then the earlier.
+/// Returns the edges of a plan, one for each pair of steps, sorted by the later step and then the
+/// earlier.
 pub(crate) fn edges(steps: &[PlanStep]) -> Vec<Edge> {
     let mut earlier = HashMap::new();
     let mut edges = Vec::new();
     for (to, step) in steps.iter().enumerate() {
         let mut before = BTreeMap::new();
         for (ids, is_declared) in [(&step.runs_after, false), (&step.depends_on, true)] {
-            before.extend(ids.iter().filter_map(|id| earlier.get(id)).map(|&from| (from, is_declared)));
+            before.extend(
+                ids.iter().filter_map(|id| earlier.get(id)).map(|&from| (from, is_declared)),
+            );
         }
         edges.extend(before.into_iter().map(|(from, is_declared)| Edge { from, to, is_declared }));
         earlier.insert(&step.id, to);
@@ -57,12 +62,15 @@ pub(crate) fn edges(steps: &[PlanStep]) -> Vec<Edge> {
     edges
 }
 
-/// Spells out the characters that control a terminal or change the direction of text, except those in `kept`.
+/// Spells out the characters that control a terminal or change the direction of text, except those
+/// in `kept`.
 pub(crate) fn visible(text: &str, kept: &[char]) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
-        let is_layout =
-            matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        let is_layout = matches!(
+            c,
+            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}',
+        );
         if (c.is_control() || is_layout) && !kept.contains(&c) {
             shown.extend(c.escape_default());
         } else {
@@ -75,24 +83,30 @@ pub(crate) fn visible(text: &str, kept: &[char]) -> String {
 fn label(step: &PlanStep, escape: fn(&str) -> String, line_break: &str) -> String {
     let label = Label::of_step(step);
     let lines = [label.kind.clone(), label.path()];
-    let lines = lines.iter().filter(|line| !line.is_empty()).map(|line| escape(&visible(line, &[])));
+    let lines =
+        lines.iter().filter(|line| !line.is_empty()).map(|line| escape(&visible(line, &[])));
     lines.collect::<Vec<_>>().join(line_break)
 }
 
-/// Mermaid finds HTML, Markdown, formulas, icons and its own keywords even in a quoted label. So everything becomes an
-/// entity, except letters, digits and the punctuation within a name. Markdown would make a link of `www.`.
+/// Mermaid finds HTML, Markdown, formulas, icons and its own keywords even in a quoted label. So
+/// everything becomes an entity, except letters, digits and the punctuation within a name. Markdown
+/// would make a link of `www.`.
 fn mermaid_text(text: &str) -> String {
     let mut escaped = String::new();
     for (at, c) in text.char_indices() {
         let before = &text[..at];
         let after = &text[at + c.len_utf8()..];
-        let is_within = before.ends_with(char::is_alphanumeric) && after.starts_with(char::is_alphanumeric);
-        if c.is_alphanumeric() || (is_within && matches!(c, '-' | '.' | '/') && !before.ends_with("www")) {
+        let is_within =
+            before.ends_with(char::is_alphanumeric) && after.starts_with(char::is_alphanumeric);
+        if c.is_alphanumeric()
+            || (is_within && matches!(c, '-' | '.' | '/') && !before.ends_with("www"))
+        {
             escaped.push(c);
         } else {
             escaped += &format!("#{};", u32::from(c));
         }
-        // Formulas, line breaks and icons are found after entities are decoded. A zero-width space breaks them up.
+        // Formulas, line breaks and icons are found after entities are decoded. A zero-width space
+        // breaks them up.
         if ["$$", "\\n", ":fa-"].iter().any(|marker| text[at..].starts_with(marker)) {
             escaped += "#8203;";
         }
@@ -119,7 +133,10 @@ mod tests {
         PlanStep {
             id: id.into(),
             object: Some(ObjectIdentity { api_version: "v1".into(), kind, namespace, name }),
-            route: Some(Route::Direct(DirectRoute { clusters: Vec::new(), manifest: "hunter2".into() })),
+            route: Some(Route::Direct(DirectRoute {
+                clusters: Vec::new(),
+                manifest: "hunter2".into(),
+            })),
             ..Default::default()
         }
     }
@@ -138,7 +155,13 @@ mod tests {
         ];
         assert_eq!(
             mermaid(&steps).lines().skip(2).map(str::trim).collect::<Vec<_>>(),
-            [r#"n0["Namespace<br>shop"]"#, r#"n1["Secret<br>shop/web-1.0"]"#, r#"n2["c"]"#, "n0 -.-> n1", "n1 --> n2"]
+            [
+                r#"n0["Namespace<br>shop"]"#,
+                r#"n1["Secret<br>shop/web-1.0"]"#,
+                r#"n2["c"]"#,
+                "n0 -.-> n1",
+                "n1 --> n2"
+            ]
         );
         assert_eq!(
             dot(&steps).lines().skip(4).map(str::trim).collect::<Vec<_>>(),
@@ -156,7 +179,11 @@ mod tests {
     #[test]
     fn markup_stays_text() {
         let steps = [step("a", "", "", "\"]<b>&lt;\\N\n\u{1b}")];
-        assert!(mermaid(&steps).contains(r##"n0["#34;#93;#60;b#62;#38;lt#59;#92;N#92;#8203;n#92;u#123;1b#125;"]"##));
+        assert!(
+            mermaid(&steps).contains(
+                r##"n0["#34;#93;#60;b#62;#38;lt#59;#92;N#92;#8203;n#92;u#123;1b#125;"]"##
+            )
+        );
         assert!(dot(&steps).contains(r#"n0 [label="\"]<b>&amp;lt;\\N\\n\\u{1b}"];"#));
         assert_eq!(mermaid_text("$$ fa:fa-car"), "#36;#8203;#36;#32;fa#58;#8203;fa-car");
     }

@@ -6,8 +6,8 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 use switchyard_proto::merge::clusters_of;
 use switchyard_proto::v1::{
-    self, EncodedPart, PlanHeader, PlanPartKind, PlanRequest, PlanStep, Problem, StoredPlan, plan_response::Part,
-    plan_step::Route,
+    self, EncodedPart, PlanHeader, PlanPartKind, PlanRequest, PlanStep, Problem, StoredPlan,
+    plan_response::Part, plan_step::Route,
 };
 use tonic::Status;
 
@@ -24,7 +24,8 @@ pub(crate) struct Plan {
     /// Stands for the parts if the executor has them.
     pub(crate) stored: Option<StoredPlan>,
     pub(crate) header: PlanHeader,
-    /// Without manifests, declarations and credentials, so that no output can show a secret. The variants of a step are one here.
+    /// Without manifests, declarations and credentials, so that no output can show a secret. The
+    /// variants of a step are one here.
     pub(crate) steps: Vec<PlanStep>,
     /// The number of variants of the steps that have some, by their ids.
     pub(crate) variants: HashMap<String, usize>,
@@ -55,7 +56,9 @@ impl Plan {
             *self.variants.entry(step.id.clone()).or_default() += 1;
         }
         match self.steps.last_mut().filter(|last| last.id == step.id).and_then(clusters_of) {
-            Some(known) => known.extend(clusters_of(&mut step).map(std::mem::take).unwrap_or_default()),
+            Some(known) => {
+                known.extend(clusters_of(&mut step).map(std::mem::take).unwrap_or_default())
+            }
             None => self.steps.push(masked(step)),
         }
     }
@@ -93,30 +96,45 @@ pub(crate) async fn plan(planner: &Planner, request: PlanRequest) -> Result<Plan
         return Err(too_old_for_one_plan());
     }
     let responses = match planner {
-        Planner::Server(client) => client.clone().plan(request).await.map(|response| response.into_inner().boxed()),
+        Planner::Server(client) => {
+            client.clone().plan(request).await.map(|response| response.into_inner().boxed())
+        }
         Planner::Embedded(planner) => planner.plan(request).await,
     };
     let mut responses = responses.map_err(Refusal::Status)?;
     let mut plan = Plan::default();
     let mut parts = Vec::new();
     let mut problems = Vec::new();
-    let damaged = |error| Refusal::Status(Status::data_loss(format!("the planner's response is damaged: {error}")));
+    let damaged = |error| {
+        Refusal::Status(Status::data_loss(format!("the planner's response is damaged: {error}")))
+    };
     loop {
         match responses.try_next().await {
-            // The command makes the strategy itself, since it also has the clusters that get no plan.
+            // The command makes the strategy itself, since it also has the clusters that get no
+            // plan.
             Ok(Some(response)) if response.strategy.is_some() => {}
             Ok(Some(response)) => match response.part {
                 Some(Part::Problem(problem)) => problems.push(problem),
                 Some(Part::Encoded(part)) => {
                     match part.kind() {
-                        PlanPartKind::Header if !parts.is_empty() => return Err(too_old_for_one_plan()),
-                        PlanPartKind::Header => plan.header = PlanHeader::decode(&*part.bytes).map_err(damaged)?,
-                        PlanPartKind::Step => plan.add(PlanStep::decode(&*part.bytes).map_err(damaged)?),
+                        PlanPartKind::Header if !parts.is_empty() => {
+                            return Err(too_old_for_one_plan());
+                        }
+                        PlanPartKind::Header => {
+                            plan.header = PlanHeader::decode(&*part.bytes).map_err(damaged)?
+                        }
+                        PlanPartKind::Step => {
+                            plan.add(PlanStep::decode(&*part.bytes).map_err(damaged)?)
+                        }
                         PlanPartKind::Trailer | PlanPartKind::Unspecified => {}
                     }
                     parts.push(part);
                 }
-                _ => return Err(Refusal::Status(Status::unimplemented("the planner is older than this command"))),
+                _ => {
+                    return Err(Refusal::Status(Status::unimplemented(
+                        "the planner is older than this command",
+                    )));
+                }
             },
             Ok(None) => return Ok(Plan { parts: Arc::new(parts), ..plan }),
             Err(status) if problems.is_empty() => return Err(Refusal::Status(status)),
@@ -132,7 +150,8 @@ fn may_have_ciphertext(object: &serde_json::Value) -> bool {
 
 fn too_old_for_one_plan() -> Refusal {
     Refusal::Status(Status::unimplemented(
-        "the clusters differ, and the server of --planner is too old to plan them together; upgrade it, or leave --planner out",
+        "the clusters differ, and the server of --planner is too old to plan them together; \
+         upgrade it, or leave --planner out",
     ))
 }
 

@@ -23,8 +23,8 @@ pub(crate) enum ProgramFailure {
     Said(String),
 }
 
-/// What one call of a program reads. Every user of a machine sees the arguments of a process, and a temporary file outlives a process
-/// that is killed, so secret values go through pipes.
+/// What one call of a program reads. Every user of a machine sees the arguments of a process, and a
+/// temporary file outlives a process that is killed, so secret values go through pipes.
 #[derive(Default)]
 pub(crate) struct Pipes {
     pub(crate) stdin: Option<Bytes>,
@@ -43,7 +43,12 @@ impl Pipes {
     /// Returns a path at which the program can read `content` once.
     pub(crate) fn file(&mut self, content: Bytes, shown: &str) -> io::Result<String> {
         let (reader, writer) = io::pipe()?;
-        let pipe = Pipe { reader, writer: Sender::from_owned_fd(writer.into())?, content, shown: shown.to_owned() };
+        let pipe = Pipe {
+            reader,
+            writer: Sender::from_owned_fd(writer.into())?,
+            content,
+            shown: shown.to_owned(),
+        };
         let path = pipe.path();
         self.files.push(pipe);
         Ok(path)
@@ -57,7 +62,10 @@ impl Pipe {
 }
 
 /// Returns the standard output of a program. Dropping the future kills it.
-pub(crate) async fn output(command: &mut Command, Pipes { stdin, files }: Pipes) -> Result<Vec<u8>, ProgramFailure> {
+pub(crate) async fn output(
+    command: &mut Command,
+    Pipes { stdin, files }: Pipes,
+) -> Result<Vec<u8>, ProgramFailure> {
     let mut names: Vec<_> = files.iter().map(|pipe| (pipe.path(), pipe.shown.clone())).collect();
     // `/dev/fd/3` is also the beginning of `/dev/fd/31`.
     names.sort_by_key(|(path, _)| std::cmp::Reverse(path.len()));
@@ -69,24 +77,33 @@ pub(crate) async fn output(command: &mut Command, Pipes { stdin, files }: Pipes)
         }
         let mut child = piped.kill_on_drop(true).spawn()?;
         // This closes the readers here, so that no later program inherits them.
-        let writes: Vec<_> = files.into_iter().map(|pipe| write(Some(pipe.writer), pipe.content)).collect();
+        let writes: Vec<_> =
+            files.into_iter().map(|pipe| write(Some(pipe.writer), pipe.content)).collect();
         let to_stdin = write(child.stdin.take(), stdin.unwrap_or_default());
         let writing = async {
             tokio::join!(join_all(writes), to_stdin);
             std::future::pending().await
         };
         let (out, said) = tokio::select! {
-            read = async { tokio::try_join!(read(child.stdout.take()), read(child.stderr.take())) } => read?,
+            read = async {
+                tokio::try_join!(read(child.stdout.take()), read(child.stderr.take()))
+            } => {
+                read?
+            }
             never = writing => never,
         };
         Ok::<_, io::Error>((child.wait().await?, out, said))
     };
     match ran.await {
         Ok((status, out, _)) if status.success() => Ok(out),
-        Ok((status, _, said)) if said.trim_ascii().is_empty() => Err(ProgramFailure::Said(status.to_string())),
+        Ok((status, _, said)) if said.trim_ascii().is_empty() => {
+            Err(ProgramFailure::Said(status.to_string()))
+        }
         Ok((.., said)) => {
             let said = String::from_utf8_lossy(&said).into_owned();
-            Err(ProgramFailure::Said(names.iter().fold(said, |text, (path, shown)| text.replace(path, shown))))
+            Err(ProgramFailure::Said(
+                names.iter().fold(said, |text, (path, shown)| text.replace(path, shown)),
+            ))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(ProgramFailure::Missing),
         Err(error) => Err(ProgramFailure::Said(error.to_string())),
@@ -105,5 +122,9 @@ async fn read(pipe: Option<impl AsyncRead + Unpin>) -> io::Result<Vec<u8>> {
     if let Some(pipe) = pipe {
         pipe.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes).await?;
     }
-    if bytes.len() > MAX_BYTES { Err(io::Error::other("its output exceeds 256 MiB")) } else { Ok(bytes) }
+    if bytes.len() > MAX_BYTES {
+        Err(io::Error::other("its output exceeds 256 MiB"))
+    } else {
+        Ok(bytes)
+    }
 }

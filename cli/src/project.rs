@@ -1,7 +1,8 @@
-//! A project: the deployments of a team in one file, with their order, their environments and their variables.
+//! A project: the deployments of a team in one file, with their order, their environments and their
+//! variables.
 //!
-//! [`Project::read`] finds the deployments of one environment and their clusters. [`Project::describe`] reads the files of one of
-//! them. Neither contacts a cluster.
+//! [`Project::read`] finds the deployments of one environment and their clusters.
+//! [`Project::describe`] reads the files of one of them. Neither contacts a cluster.
 
 pub(crate) mod changes;
 mod deployments;
@@ -45,7 +46,8 @@ pub(crate) struct Project<'a> {
     pub(crate) deployments: Vec<Declared>,
     environment: Environment<'a>,
     variables: Variables,
-    /// The names of `--var` that the file neither declares nor has, and that no other file has used so far.
+    /// The names of `--var` that the file neither declares nor has, and that no other file has used
+    /// so far.
     unused: RefCell<HashSet<String>>,
 }
 
@@ -77,7 +79,8 @@ impl<'a> Project<'a> {
         let mut reader = ProjectReader::new(map, &variables, ClusterVariables::None);
         let outline = outline(&mut reader, &root);
         let (name, fields) = reader.finish(outline).map_err(|problems| files.show(&problems))?;
-        let environments = fields.get("environments").and_then(Node::as_map).cloned().unwrap_or_default();
+        let environments =
+            fields.get("environments").and_then(Node::as_map).cloned().unwrap_or_default();
         let chosen = environment::choose(&environments, flags.environment.as_deref())?;
 
         variables.environment = chosen.key.to_string();
@@ -89,15 +92,20 @@ impl<'a> Project<'a> {
         for vars in [fields.get("vars"), chosen.node.get(&["vars"])].into_iter().flatten() {
             vars::add(&mut variables, vars, &flags.vars, files).await?;
         }
-        unused.retain(|name| !variables.declared.contains_key(name) && !environment::any_declares(&environments, name));
+        unused.retain(|name| {
+            !variables.declared.contains_key(name)
+                && !environment::any_declares(&environments, name)
+        });
         let text = to_json(&root);
         unused.retain(|name| !variables::names_in(&text).any(|used| used == name));
         vars::set(&mut variables, &flags.vars);
 
         let mut reader = ProjectReader::new(map, &variables, ClusterVariables::None);
         let read = deployments::read(&mut reader, &fields, &environments, &variables.environment);
-        let (deployments, warnings) = reader.finish(read).map_err(|problems| files.show(&problems))?;
-        let environment = Environment::read(&chosen.node, &deployments, &variables, extent, files).await?;
+        let (deployments, warnings) =
+            reader.finish(read).map_err(|problems| files.show(&problems))?;
+        let environment =
+            Environment::read(&chosen.node, &deployments, &variables, extent, files).await?;
         unused.retain(|name| !environment.used.contains(name));
         let project = Self { name, deployments, environment, variables, unused: unused.into() };
         if extent == Extent::All {
@@ -119,8 +127,13 @@ impl<'a> Project<'a> {
         if self.environment.overrides.is_empty() { None } else { self.fleet().name() }
     }
 
-    /// Shows what is valid in its selectors, and most likely not meant. With `is_strict`, that is a problem.
-    pub(crate) fn check_selectors(&self, is_strict: bool, files: &ProjectFiles<'_>) -> Result<(), Error> {
+    /// Shows what is valid in its selectors, and most likely not meant. With `is_strict`, that is a
+    /// problem.
+    pub(crate) fn check_selectors(
+        &self,
+        is_strict: bool,
+        files: &ProjectFiles<'_>,
+    ) -> Result<(), Error> {
         let fleet_warnings = self.fleet().warnings();
         if is_strict && !fleet_warnings.is_empty() {
             return Err(files.show(&fleet_warnings));
@@ -133,9 +146,17 @@ impl<'a> Project<'a> {
     pub(crate) fn check_vars(&self) -> Result<(), Error> {
         let unused = self.unused.borrow();
         let Some(name) = unused.iter().min() else { return Ok(()) };
-        let declared = self.variables.declared.keys().filter(|known| !unused.contains(*known)).map(String::as_str);
-        let advice = suggestion(name, declared).unwrap_or_else(|| "declare it in `vars`, or leave the flag out".into());
-        Err(Error::Usage(format!("--var names {name}, which is no variable of the project; {advice}")))
+        let declared = self
+            .variables
+            .declared
+            .keys()
+            .filter(|known| !unused.contains(*known))
+            .map(String::as_str);
+        let advice = suggestion(name, declared)
+            .unwrap_or_else(|| "declare it in `vars`, or leave the flag out".into());
+        Err(Error::Usage(format!(
+            "--var names {name}, which is no variable of the project; {advice}"
+        )))
     }
 
     /// Returns those of `clusters` that a deployment is for.
@@ -144,14 +165,17 @@ impl<'a> Project<'a> {
         clusters.iter().filter(|cluster| self.fleet().selects(selector, cluster)).cloned().collect()
     }
 
-    /// Returns the deployments that the flags choose and that have one of these clusters, each after its needs.
+    /// Returns the deployments that the flags choose and that have one of these clusters, each
+    /// after its needs.
     pub(crate) fn choose(
         &self,
         selection: &Selection,
         clusters: &[String],
     ) -> Result<Vec<SelectedDeployment<'_>>, Error> {
-        let names: Vec<_> = self.deployments.iter().map(|declared| declared.name.as_str()).collect();
-        let needs: Vec<_> = self.deployments.iter().map(|declared| declared.needs.clone()).collect();
+        let names: Vec<_> =
+            self.deployments.iter().map(|declared| declared.name.as_str()).collect();
+        let needs: Vec<_> =
+            self.deployments.iter().map(|declared| declared.needs.clone()).collect();
         let place = format!("project {} in environment {}", self.name, self.environment());
         let chosen = order::chosen(&names, &needs, selection).map_err(|name| {
             let advice = suggestion(name, names.iter().copied());
@@ -159,9 +183,12 @@ impl<'a> Project<'a> {
             Error::Usage(format!("{place} has no deployment {name}; {advice}"))
         })?;
         let clusters_of = |position: usize| self.clusters_of(&self.deployments[position], clusters);
-        let part: Vec<_> = chosen.into_iter().filter(|&position| !clusters_of(position).is_empty()).collect();
+        let part: Vec<_> =
+            chosen.into_iter().filter(|&position| !clusters_of(position).is_empty()).collect();
         if part.is_empty() {
-            return Err(Error::Usage(format!("no deployment of {place} is left by --only, --except and --context")));
+            return Err(Error::Usage(format!(
+                "no deployment of {place} is left by --only, --except and --context"
+            )));
         }
         let with_needs = part.iter().zip(order::within(&needs, &part));
         let chosen = |(&position, needs)| SelectedDeployment {
@@ -194,29 +221,39 @@ fn outline(reader: &mut ProjectReader<'_>, root: &Node<'static>) -> Option<(Stri
     let name = field(&fields, "name")?;
     let text = reader.plain_text(name)?;
     if !is_word(&text) {
-        return reader.refuse(name.node.at, "the name of a project can have up to 63 letters, digits and `-_.`");
+        return reader.refuse(
+            name.node.at,
+            "the name of a project can have up to 63 letters, digits and `-_.`",
+        );
     }
     Some((text, fields))
 }
 
 /// Reports whether a text can be the name of a project or an environment.
 fn is_word(text: &str) -> bool {
-    (1..=63).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+    (1..=63).contains(&text.len())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
 /// Returns a question about the most similar of the `known` names; `None` if none is similar.
 fn suggestion<'k>(name: &str, known: impl Iterator<Item = &'k str>) -> Option<String> {
-    let distances =
-        known.map(|known| (strsim::damerau_levenshtein(&name.to_lowercase(), &known.to_lowercase()), known));
+    let distances = known.map(|known| {
+        (strsim::damerau_levenshtein(&name.to_lowercase(), &known.to_lowercase()), known)
+    });
     let (distance, nearest) = distances.min()?;
-    if distance <= name.len().div_ceil(3).min(2) { Some(format!("did you mean `{nearest}`?")) } else { None }
+    if distance <= name.len().div_ceil(3).min(2) {
+        Some(format!("did you mean `{nearest}`?"))
+    } else {
+        None
+    }
 }
 
 fn warn(problems: &[Problem], files: &ProjectFiles<'_>) {
     for problem in problems {
         let Problem { message, at, files: names, .. } = files.map().original_problem(problem);
         let file = names.into_iter().next().unwrap_or_default();
-        let warning = Warning { code: "PROJECT_DOUBTFUL".into(), message, at, file, ..Warning::default() };
+        let warning =
+            Warning { code: "PROJECT_DOUBTFUL".into(), message, at, file, ..Warning::default() };
         files.screen().note(&render::warning(&warning, &originals(files.screen())));
     }
 }

@@ -42,7 +42,8 @@ pub(crate) fn is_lost(status: &Status) -> bool {
     codes.contains(&status.code()) && status.get_details_error_info().is_none()
 }
 
-/// Reports whether the executor is shutting down, or without its store or auth cluster, so that a later call may succeed.
+/// Reports whether the executor is shutting down, or without its store or auth cluster, so that a
+/// later call may succeed.
 pub(crate) fn is_passing(status: &Status) -> bool {
     status.code() == Code::Unavailable && status.get_details_error_info().is_some()
 }

@@ -33,8 +33,8 @@ pub(crate) use self::{
     tables::{plan_with_variants, runs},
 };
 pub use self::{
-    changes::changes, findings::refusal, live::Live, live_rollout::LiveRollout, screen::Screen, summary::summary,
-    tables::plan,
+    changes::changes, findings::refusal, live::Live, live_rollout::LiveRollout, screen::Screen,
+    summary::summary, tables::plan,
 };
 use self::{markdown::markdown, summary::summary_of};
 use crate::{
@@ -43,10 +43,13 @@ use crate::{
     model::{project::Outcome, run::Run},
 };
 
-/// Returns an error without the values that were encrypted, if it quotes a file or another program. The executor masks its own.
+/// Returns an error without the values that were encrypted, if it quotes a file or another program.
+/// The executor masks its own.
 pub(crate) fn masked(failure: Error, screen: &Screen) -> Error {
     match failure {
-        Error::Program { what, said } => Error::Program { what: screen.masked(&what), said: screen.masked(&said) },
+        Error::Program { what, said } => {
+            Error::Program { what: screen.masked(&what), said: screen.masked(&said) }
+        }
         Error::Usage(text) => Error::Usage(screen.masked(&text)),
         other => other,
     }
@@ -70,7 +73,8 @@ pub(crate) fn conclude_project(screen: &Screen, format: Format, outcome: &Outcom
     });
 }
 
-/// Prints what a run has done, or what a dry run or a comparison has found. As JSON, its events have said it all.
+/// Prints what a run has done, or what a dry run or a comparison has found. As JSON, its events
+/// have said it all.
 pub(crate) fn conclude(screen: &Screen, format: Format, run: &Run<'_>) {
     match format {
         Format::Json => {}

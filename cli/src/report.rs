@@ -12,7 +12,9 @@ mod timeline;
 use std::time::Duration;
 
 use askama::Template;
-use switchyard_proto::v1::{CancelledBy, Change, ExecuteResponse, Operation, PlanStep, RolloutClusterState, Verdict};
+use switchyard_proto::v1::{
+    CancelledBy, Change, ExecuteResponse, Operation, PlanStep, RolloutClusterState, Verdict,
+};
 
 use crate::{
     model::{
@@ -25,8 +27,9 @@ use crate::{
 
 /// Returns the report of the run that has these `events`. They may end before the summary.
 ///
-/// `steps` is the run's plan, or empty if that is not known. `preview` has the events of the dry run that came before,
-/// if any: a real run reports no diffs. Manifests and declarations are never read, since they hold secrets.
+/// `steps` is the run's plan, or empty if that is not known. `preview` has the events of the dry
+/// run that came before, if any: a real run reports no diffs. Manifests and declarations are never
+/// read, since they hold secrets.
 pub fn html(
     steps: &[PlanStep],
     preview: &[ExecuteResponse],
@@ -127,7 +130,8 @@ fn title(run: &Run) -> String {
 
 fn state(run: &Run) -> Option<&'static str> {
     let summary = run.summary?;
-    let verdict_says_all = summary.verdict() == Verdict::Succeeded || run.summary_of_rollback().is_some();
+    let verdict_says_all =
+        summary.verdict() == Verdict::Succeeded || run.summary_of_rollback().is_some();
     if verdict_says_all { None } else { state_of(summary) }
 }
 
@@ -143,9 +147,13 @@ fn verdict(run: &Run) -> StateLabel {
     match summary.verdict() {
         Verdict::Cancelled => StateLabel::new("cancelled", Tone::Warn),
         _ if run.started.comparison && differs() => StateLabel::DIFFERS,
-        Verdict::Succeeded if run.started.comparison => StateLabel::new("no differences", Tone::Good),
+        Verdict::Succeeded if run.started.comparison => {
+            StateLabel::new("no differences", Tone::Good)
+        }
         Verdict::Succeeded => StateLabel::SUCCEEDED,
-        Verdict::Partial if state_name(summary.state()).is_none() => StateLabel::new("partial", Tone::Warn),
+        Verdict::Partial if state_name(summary.state()).is_none() => {
+            StateLabel::new("partial", Tone::Warn)
+        }
         Verdict::Partial | Verdict::Failed => StateLabel::new("failed", Tone::Bad),
         Verdict::Unspecified => StateLabel::new("unknown verdict", Tone::Warn),
     }
@@ -154,19 +162,35 @@ fn verdict(run: &Run) -> StateLabel {
 fn facts(run: &Run) -> Vec<(&'static str, String)> {
     let started = &run.started;
     let took = run.summary.and_then(|summary| Duration::try_from(summary.elapsed?).ok());
-    let mut labels: Vec<_> = started.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let mut labels: Vec<_> =
+        started.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
     labels.sort();
     let facts = [
-        ("Clusters", started.clusters.iter().map(|cluster| cluster.name.as_str()).collect::<Vec<_>>().join(", ")),
+        (
+            "Clusters",
+            started
+                .clusters
+                .iter()
+                .map(|cluster| cluster.name.as_str())
+                .collect::<Vec<_>>()
+                .join(", "),
+        ),
         ("Started", run.began.map(date_and_time).unwrap_or_default()),
         ("Caller", started.caller.clone()),
         ("Took", took.map(timeline::time).unwrap_or_default()),
-        ("Version", started.design.as_ref().map(|design| design.version.clone()).unwrap_or_default()),
+        (
+            "Version",
+            started.design.as_ref().map(|design| design.version.clone()).unwrap_or_default(),
+        ),
         ("Labels", labels.join(", ")),
         ("Run", started.run_id.clone()),
         ("Trace", started.trace_id.clone()),
     ];
-    let states = run.summary.into_iter().flat_map(clusters_by_state).map(|(state, names)| (state, names.join(", ")));
+    let states = run
+        .summary
+        .into_iter()
+        .flat_map(clusters_by_state)
+        .map(|(state, names)| (state, names.join(", ")));
     states.chain(facts).filter(|(_, value)| !value.is_empty()).collect()
 }
 
@@ -174,8 +198,8 @@ fn notices(run: &Run) -> Vec<String> {
     let mut notices = Vec::new();
     if run.summary.is_none() {
         notices.push(
-            "The events end before the summary. The run may have gone on, and components without a result may have \
-             been changed."
+            "The events end before the summary. The run may have gone on, and components without \
+             a result may have been changed."
                 .into(),
         );
     }

@@ -14,16 +14,20 @@ pub(crate) struct ClusterRevision<'a> {
 
 impl<'a> ClusterRevision<'a> {
     /// Chooses the revision that was last applied. The error follows the name of the deployment.
-    pub(crate) fn current(cluster: &'a str, deployment: &'a v1::Deployment) -> Result<Self, &'static str> {
+    pub(crate) fn current(
+        cluster: &'a str,
+        deployment: &'a v1::Deployment,
+    ) -> Result<Self, &'static str> {
         match deployment.revisions.iter().find(|revision| revision.number == deployment.revision) {
-            _ if deployment.in_progress => Err("has a run in progress; try again when that has ended"),
+            _ if deployment.in_progress => {
+                Err("has a run in progress; try again when that has ended")
+            }
             Some(revision) => Ok(Self { cluster, deployment, revision }),
-            None if deployment.revisions.is_empty() => {
-                Err("has no revisions; give its files, which `switchyard deploy` also stores as a revision")
-            }
-            None => {
-                Err("has no current revision, since its last run was partial, unfinished or reverted; give its files")
-            }
+            None if deployment.revisions.is_empty() => Err("has no revisions; give its files, \
+                                                            which `switchyard deploy` also \
+                                                            stores as a revision"),
+            None => Err("has no current revision, since its last run was partial, unfinished or \
+                         reverted; give its files"),
         }
     }
 
@@ -32,13 +36,18 @@ impl<'a> ClusterRevision<'a> {
     }
 }
 
-/// Adds the revisions of at least one cluster to `options`. Also returns what is known of the plan's header.
-pub(crate) fn plan(all: &[ClusterRevision<'_>], options: v1::StoredPlan) -> (v1::StoredPlan, v1::PlanHeader) {
+/// Adds the revisions of at least one cluster to `options`. Also returns what is known of the
+/// plan's header.
+pub(crate) fn plan(
+    all: &[ClusterRevision<'_>],
+    options: v1::StoredPlan,
+) -> (v1::StoredPlan, v1::PlanHeader) {
     let mut groups = Vec::<(ClusterRevision<'_>, Vec<String>)>::new();
     for chosen in all {
         // Equal objects may come from other values, and each cluster gets its own back.
         let is_same = |known: &v1::Revision| {
-            known.digest == chosen.revision.digest && known.source_digest == chosen.revision.source_digest
+            known.digest == chosen.revision.digest
+                && known.source_digest == chosen.revision.source_digest
         };
         match groups.iter_mut().find(|(first, _)| is_same(first.revision)) {
             Some((_, clusters)) => clusters.push(chosen.cluster.to_owned()),
@@ -50,7 +59,11 @@ pub(crate) fn plan(all: &[ClusterRevision<'_>], options: v1::StoredPlan) -> (v1:
     let version = if clusters_differ { String::new() } else { revision.version.clone() };
     let header = v1::PlanHeader {
         operation: v1::Operation::Deploy.into(),
-        design: Some(v1::DesignRef { id: deployment.design_id.clone(), name: deployment.name.clone(), version }),
+        design: Some(v1::DesignRef {
+            id: deployment.design_id.clone(),
+            name: deployment.name.clone(),
+            version,
+        }),
         clusters: all.iter().map(|chosen| chosen.cluster.to_owned()).collect(),
         clusters_differ,
         instance: deployment.instance.clone(),
@@ -58,7 +71,11 @@ pub(crate) fn plan(all: &[ClusterRevision<'_>], options: v1::StoredPlan) -> (v1:
     };
     let mut stored = options;
     for (first, clusters) in groups {
-        stored.revisions.push(records::stored_revision(first.deployment, first.revision.number, clusters));
+        stored.revisions.push(records::stored_revision(
+            first.deployment,
+            first.revision.number,
+            clusters,
+        ));
     }
     // The executor of an earlier release knows only that field.
     if !clusters_differ {

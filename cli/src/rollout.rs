@@ -20,7 +20,13 @@ pub(crate) fn list(
 ) -> impl Stream<Item = Result<RolloutInfo, Error>> {
     let pages = stream::try_unfold(Some(request), move |request| async move {
         let Some(request) = request else { return Ok(None) };
-        let page = executor.rollouts.clone().list_rollouts(request.clone()).await.map_err(Error::Refused)?.into_inner();
+        let page = executor
+            .rollouts
+            .clone()
+            .list_rollouts(request.clone())
+            .await
+            .map_err(Error::Refused)?
+            .into_inner();
         let next = Some(page.next_page_token)
             .filter(|token| !token.is_empty())
             .map(|page_token| ListRolloutsRequest { page_token, ..request });
@@ -35,14 +41,16 @@ enum DryRunFilter {
     Count,
 }
 
-/// Returns the id of the rollout that a person means: the open or else the latest one of a deployment, or the one whose id begins so.
+/// Returns the id of the rollout that a person means: the open or else the latest one of a
+/// deployment, or the one whose id begins so.
 pub(crate) async fn resolve(executor: &Executor, text: &str) -> Result<String, Error> {
     if uuid::Uuid::try_parse(text).is_ok() {
         return Ok(text.to_owned());
     }
     let not_found = || {
         Error::NotFound(format!(
-            "no rollout has the name or id {text}; `switchyard rollout list` shows them. Note that {OTHER_STORE}"
+            "no rollout has the name or id {text}; `switchyard rollout list` shows them. Note \
+             that {OTHER_STORE}"
         ))
     };
     // An empty filter would match every rollout.
@@ -60,13 +68,15 @@ pub(crate) async fn resolve(executor: &Executor, text: &str) -> Result<String, E
         (prefixed, DryRunFilter::Count, 2),
     ];
     for (request, dry_runs, most) in searches {
-        let found = list(executor, request).try_filter(|info| ready(dry_runs == DryRunFilter::Count || !info.dry_run));
+        let found = list(executor, request)
+            .try_filter(|info| ready(dry_runs == DryRunFilter::Count || !info.dry_run));
         match &found.take(most).try_collect::<Vec<_>>().await?[..] {
             [] => {}
             [one] => return Ok(one.rollout_id.clone()),
             _ => {
                 return Err(Error::Usage(format!(
-                    "several rollouts match {text}; name one by its id from `switchyard rollout list`"
+                    "several rollouts match {text}; name one by its id from `switchyard rollout \
+                     list`"
                 )));
             }
         }
@@ -77,7 +87,8 @@ pub(crate) async fn resolve(executor: &Executor, text: &str) -> Result<String, E
 /// Returns a rollout as it is now.
 pub(crate) async fn get(executor: &Executor, id: &str, screen: &Screen) -> Result<View, Error> {
     let request = v1::GetRolloutRequest { rollout_id: id.into() };
-    let state = executor.rollouts.clone().get_rollout(request).await.map_err(Error::Refused)?.into_inner();
+    let state =
+        executor.rollouts.clone().get_rollout(request).await.map_err(Error::Refused)?.into_inner();
     if state.clusters_left_out == 0 {
         return Ok(View::from(state));
     }
@@ -87,7 +98,8 @@ pub(crate) async fn get(executor: &Executor, id: &str, screen: &Screen) -> Resul
     Ok(view)
 }
 
-/// Adds the events so far to the view, and further ones until it `is_done`. `each` gets every event once.
+/// Adds the events so far to the view, and further ones until it `is_done`. `each` gets every event
+/// once.
 pub(crate) async fn follow(
     executor: &Executor,
     view: &mut View,
@@ -100,13 +112,20 @@ pub(crate) async fn follow(
     loop {
         let reading = async {
             let mut client = executor.rollouts.clone();
-            let so_far =
-                client.get_rollout(v1::GetRolloutRequest { rollout_id: id.clone() }).await?.into_inner().last_sequence;
-            let request = v1::WatchRolloutRequest { rollout_id: id.clone(), after_sequence: view.sequence };
+            let so_far = client
+                .get_rollout(v1::GetRolloutRequest { rollout_id: id.clone() })
+                .await?
+                .into_inner()
+                .last_sequence;
+            let request =
+                v1::WatchRolloutRequest { rollout_id: id.clone(), after_sequence: view.sequence };
             let mut events = client.watch_rollout(request).await?.into_inner();
             outage.end();
             while view.sequence < so_far || !is_done(view) {
-                let event = events.message().await?.ok_or_else(|| Status::unavailable("the stream ended early"))?;
+                let event = events
+                    .message()
+                    .await?
+                    .ok_or_else(|| Status::unavailable("the stream ended early"))?;
                 each(&event);
                 view.take(event);
             }
@@ -114,12 +133,15 @@ pub(crate) async fn follow(
         };
         let Err(status) = reading.await else { return Ok(()) };
         // A rollout can outlast a token, and the file may have a new one by now.
-        let may_pass =
-            is_lost(&status) || is_passing(&status) || (status.code() == Code::Unauthenticated && !outage.has_begun());
+        let may_pass = is_lost(&status)
+            || is_passing(&status)
+            || (status.code() == Code::Unauthenticated && !outage.has_begun());
         if !may_pass || outage.is_too_long() {
             return Err(Error::Lost {
                 status,
-                advice: format!("`switchyard rollout status {id}` shows how far the rollout has got"),
+                advice: format!(
+                    "`switchyard rollout status {id}` shows how far the rollout has got"
+                ),
             });
         }
         if !outage.has_begun() {

@@ -4,8 +4,8 @@ use std::{cell::RefCell, collections::HashMap, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream, stream::BoxStream};
 use switchyard_proto::v1::{
-    self, CancelRunRequest, EncodedPart, ExecuteRequest, ExecuteResponse, Expectation, WatchRunRequest,
-    execute_request::Part, execute_response::Event,
+    self, CancelRunRequest, EncodedPart, ExecuteRequest, ExecuteResponse, Expectation,
+    WatchRunRequest, execute_request::Part, execute_response::Event,
 };
 use switchyard_service::status::ExtendedReason;
 use tokio::time::Instant;
@@ -50,7 +50,8 @@ type Events = BoxStream<'static, Result<ExecuteResponse, Status>>;
 struct RunEventFollower<'a> {
     executor: &'a Executor,
     stop: &'a CancellationToken,
-    /// The call and its request id, with which a repeated call joins the run instead of starting another.
+    /// The call and its request id, with which a repeated call joins the run instead of starting
+    /// another.
     call: Option<(Box<RunCall>, String)>,
     run_id: Option<String>,
     sequence: u64,
@@ -58,8 +59,8 @@ struct RunEventFollower<'a> {
     opened: Option<Instant>,
 }
 
-/// Passes each event to `each` once and in order, up to the complete summary. `stop` cancels a run that this call started,
-/// and only stops watching any other.
+/// Passes each event to `each` once and in order, up to the complete summary. `stop` cancels a run
+/// that this call started, and only stops watching any other.
 pub(crate) async fn follow(
     executor: &Executor,
     source: EventSource,
@@ -82,30 +83,44 @@ pub(crate) async fn follow(
         }
         let is_first_call = follower.sequence == 0 && !outage.has_begun();
         // Waiting for the auth cluster is only worth it for a run that may have started.
-        let may_pass =
-            is_passing(&status) && !(is_first_call && reason(&status) == Some(ExtendedReason::AuthUnavailable));
-        // The watch of another caller's run ends with its token, and the file may have a new token by now.
-        let has_expired = status.code() == Code::Unauthenticated && only_watches && follower.opened.is_some();
+        let may_pass = is_passing(&status)
+            && !(is_first_call && reason(&status) == Some(ExtendedReason::AuthUnavailable));
+        // The watch of another caller's run ends with its token, and the file may have a new token
+        // by now.
+        let has_expired =
+            status.code() == Code::Unauthenticated && only_watches && follower.opened.is_some();
         let is_lost = is_lost(&status) || (executor.is_server() && (may_pass || has_expired));
-        // A refusal of the first call proves that nothing has started. A refusal of a repeated call does not.
+        // A refusal of the first call proves that nothing has started. A refusal of a repeated call
+        // does not.
         if !is_lost && is_first_call {
-            return Err(if stop.is_cancelled() { Error::Interrupted } else { Error::Refused(status) });
+            return Err(if stop.is_cancelled() {
+                Error::Interrupted
+            } else {
+                Error::Refused(status)
+            });
         }
         let was_steady = follower.opened.take().is_some_and(|opened| opened.elapsed() > STEADY);
         if follower.sequence > before || was_steady {
             outage.end();
         }
         if !is_lost || !executor.is_server() || outage.is_too_long() {
-            let may_go_on = executor.is_server() && (is_lost || status.code() == Code::Unauthenticated);
+            let may_go_on =
+                executor.is_server() && (is_lost || status.code() == Code::Unauthenticated);
             let advice = match follower.run_id {
                 Some(id) if may_go_on => format!("`switchyard watch {id}` shows how the run ends"),
-                _ => "`switchyard diff` shows what the clusters have; running the command again is safe".into(),
+                _ => "`switchyard diff` shows what the clusters have; running the command again \
+                      is safe"
+                    .into(),
             };
             return Err(Error::Lost { status, advice });
         }
         if !outage.has_begun() {
             let has_reason = is_passing(&status) || has_expired;
-            let why = if has_reason { status.message() } else { "the connection to the executor was lost" };
+            let why = if has_reason {
+                status.message()
+            } else {
+                "the connection to the executor was lost"
+            };
             screen.note(&render::remark(&format!("{why}; connecting again")));
         }
         outage.wait().await;
@@ -132,7 +147,9 @@ impl RunEventFollower<'_> {
         let mut has_told = self.run_id.is_none();
         loop {
             let event = tokio::select! {
-                event = events.try_next() => event?.ok_or_else(|| Status::unavailable("the stream ended early"))?,
+                event = events.try_next() => {
+                    event?.ok_or_else(|| Status::unavailable("the stream ended early"))?
+                }
                 () = self.stop.cancelled(), if !has_told => {
                     self.cancel().await?;
                     has_told = true;
@@ -157,7 +174,10 @@ impl RunEventFollower<'_> {
         if self.call.is_none() {
             return Err(Status::cancelled("stopped watching"));
         }
-        let request = CancelRunRequest { run_id: self.run_id.clone().unwrap_or_default(), reason: CANCELLED.into() };
+        let request = CancelRunRequest {
+            run_id: self.run_id.clone().unwrap_or_default(),
+            reason: CANCELLED.into(),
+        };
         self.executor.client.clone().cancel_run(request).await.map(drop)
     }
 
@@ -165,23 +185,31 @@ impl RunEventFollower<'_> {
         let mut client = self.executor.client.clone();
         let (Some((call, request_id)), None) = (&self.call, &self.run_id) else {
             let run_id = self.run_id.clone().unwrap_or_default();
-            let events = client.watch_run(WatchRunRequest { run_id, after_sequence: self.sequence }).await?;
-            return Ok(events.into_inner().map_ok(|response| response.event.unwrap_or_default()).boxed());
+            let events =
+                client.watch_run(WatchRunRequest { run_id, after_sequence: self.sequence }).await?;
+            return Ok(events
+                .into_inner()
+                .map_ok(|response| response.event.unwrap_or_default())
+                .boxed());
         };
-        let start = Part::Start(v1::Start { request_id: request_id.clone(), labels: call.labels.clone() });
+        let start =
+            Part::Start(v1::Start { request_id: request_id.clone(), labels: call.labels.clone() });
         let parts = call.parts.clone();
-        // Expectations and sources have to come after the header, which is the first part, and before the trailer.
+        // Expectations and sources have to come after the header, which is the first part, and
+        // before the trailer.
         let mut plan = (0..parts.len()).map(move |ix| Part::Encoded(parts[ix].clone()));
         let expectations = call.expectations.clone().into_iter().map(Part::Expect);
         let sources = call.sources.clone().into_iter().map(Part::Source);
-        let all = [start].into_iter().chain(plan.next()).chain(sources).chain(expectations).chain(plan);
+        let all =
+            [start].into_iter().chain(plan.next()).chain(sources).chain(expectations).chain(plan);
         let all = all.chain(call.stored.clone().map(Part::Stored));
         let stop = self.stop.clone();
         let cancel = stream::once(async move {
             stop.cancelled().await;
             Part::Cancel(v1::Cancel { reason: CANCELLED.into() })
         });
-        let requests = stream::iter(all).chain(cancel).map(|part| ExecuteRequest { part: Some(part) }).boxed();
+        let requests =
+            stream::iter(all).chain(cancel).map(|part| ExecuteRequest { part: Some(part) }).boxed();
         let events = match call.method {
             Method::Execute => client.execute(requests).await,
             Method::Compare => client.compare(requests).await,

@@ -27,7 +27,8 @@ pub(crate) enum WithoutKey {
     UsePlaceholders,
 }
 
-/// Decrypts files one after the other, since `sops` may ask for a passphrase, and collects their secret values.
+/// Decrypts files one after the other, since `sops` may ask for a passphrase, and collects their
+/// secret values.
 pub(crate) struct Sops<'a> {
     without_key: WithoutKey,
     screen: &'a Screen,
@@ -62,14 +63,20 @@ impl<'a> Sops<'a> {
     }
 
     /// Returns `None` if the file is not encrypted.
-    async fn decrypt(&mut self, name: &str, content: &Bytes) -> Result<Option<DecryptedFile>, Error> {
+    async fn decrypt(
+        &mut self,
+        name: &str,
+        content: &Bytes,
+    ) -> Result<Option<DecryptedFile>, Error> {
         let Some(format) = SopsFormat::of(name, content) else { return Ok(None) };
         if !self.by_content.contains_key(content) {
             let decrypted = match run(name, format, content.clone()).await {
                 Ok(plain) => format.compare(content, plain),
                 Err(error) if self.without_key == WithoutKey::UsePlaceholders => {
-                    let text =
-                        format!("{error}; its encrypted values are replaced by placeholders, and are not checked");
+                    let text = format!(
+                        "{error}; its encrypted values are replaced by placeholders, and are not \
+                         checked"
+                    );
                     self.screen.note(&render::caution(&text));
                     DecryptedFile {
                         secret_values: Vec::new(),
@@ -103,8 +110,11 @@ async fn run(name: &str, format: SopsFormat, content: Bytes) -> Result<Bytes, Er
     sops.args(["--decrypt", "--input-type", format.name(), "--output-type", format.name(), &path]);
     program::output(&mut sops, pipes).await.map(Bytes::from).map_err(|failure| match failure {
         ProgramFailure::Missing => Error::Usage(format!(
-            "{name} is encrypted with SOPS, and sops is not on PATH; install it as https://getsops.io/docs/ describes"
+            "{name} is encrypted with SOPS, and sops is not on PATH; install it as \
+             https://getsops.io/docs/ describes"
         )),
-        ProgramFailure::Said(said) => Error::Program { what: format!("sops cannot decrypt {name}"), said },
+        ProgramFailure::Said(said) => {
+            Error::Program { what: format!("sops cannot decrypt {name}"), said }
+        }
     })
 }

@@ -1,7 +1,8 @@
-//! Leads from a position in a file that the command has generated back to the file that its user has written.
+//! Leads from a position in a file that the command has generated back to the file that its user
+//! has written.
 //!
-//! Variables are replaced in a parsed file, and the result goes to the planner as JSON. Each value gets a line of its own there, so
-//! the line of a problem names the value.
+//! Variables are replaced in a parsed file, and the result goes to the planner as JSON. Each value
+//! gets a line of its own there, so the line of a problem names the value.
 
 use std::{
     collections::HashMap,
@@ -53,8 +54,13 @@ struct Writer {
 }
 
 impl SourceMap {
-    /// Returns the documents of a file. With `may_repeat_keys`, the last value of a key counts, as for Helm.
-    pub(crate) fn parse(&self, file: &File, may_repeat_keys: bool) -> Result<Vec<Node<'static>>, Vec<Problem>> {
+    /// Returns the documents of a file. With `may_repeat_keys`, the last value of a key counts, as
+    /// for Helm.
+    pub(crate) fn parse(
+        &self,
+        file: &File,
+        may_repeat_keys: bool,
+    ) -> Result<Vec<Node<'static>>, Vec<Problem>> {
         let decoded = encoding::decode(&file.content);
         let text = decoded.as_deref().unwrap_or_default();
         let start = {
@@ -70,10 +76,15 @@ impl SourceMap {
             let mut problem = self.problem(found.kind.as_str(), found.at, found.message);
             if self.line_at(found.at).contains("${{") {
                 // The planner takes such braces for the template of a chart.
-                problem
-                    .message
-                    .truncate(problem.message.find(". If this is a template").unwrap_or(problem.message.len()));
-                problem.hint = "Within {} or [], a variable needs quotes, as in {tag: \"${{ vars.tag }}\"}.".into();
+                problem.message.truncate(
+                    problem
+                        .message
+                        .find(". If this is a template")
+                        .unwrap_or(problem.message.len()),
+                );
+                problem.hint = "Within {} or [], a variable needs quotes, as in {tag: \"${{ \
+                                vars.tag }}\"}."
+                    .into();
             }
             problem
         };
@@ -101,7 +112,8 @@ impl SourceMap {
     }
 
     pub(crate) fn problem(&self, code: &str, at: At, message: impl Into<String>) -> Problem {
-        let mut problem = Problem { code: code.into(), message: message.into(), ..Problem::default() };
+        let mut problem =
+            Problem { code: code.into(), message: message.into(), ..Problem::default() };
         self.add_position(&mut problem, at);
         problem
     }
@@ -113,7 +125,8 @@ impl SourceMap {
         }
     }
 
-    /// Returns where the key of a value is written. Only values have a position, and one that is a block begins on a later line.
+    /// Returns where the key of a value is written. Only values have a position, and one that is a
+    /// block begins on a later line.
     pub(crate) fn start_of_key(&self, key: &str, value: At) -> At {
         self.files().start_of_key(key, value)
     }
@@ -136,7 +149,11 @@ impl SourceMap {
     pub(crate) fn line_at(&self, at: At) -> String {
         let files = self.files();
         let Some((_, before, after)) = files.split(at) else { return String::new() };
-        format!("{}{}", before.rsplit('\n').next().unwrap_or_default(), after.lines().next().unwrap_or_default())
+        format!(
+            "{}{}",
+            before.rsplit('\n').next().unwrap_or_default(),
+            after.lines().next().unwrap_or_default()
+        )
     }
 
     pub(crate) fn originals(&self) -> Vec<File> {
@@ -154,7 +171,8 @@ impl SourceMap {
         for (name, position) in problem.files.iter_mut().zip(&mut problem.at) {
             let Some(original) = files.original(name, *position) else { continue };
             (*name, *position) = original;
-            // Its path is that in a generated fleet, and its hint speaks of a fleet file, which the user may not have.
+            // Its path is that in a generated fleet, and its hint speaks of a fleet file, which the
+            // user may not have.
             if problem.code == "FLEET_INVALID" {
                 problem.code = "PROJECT_INVALID".into();
                 problem.field.clear();
@@ -165,7 +183,8 @@ impl SourceMap {
     }
 
     pub(crate) fn original_warning(&self, warning: &Warning) -> Warning {
-        let original = warning.at.first().and_then(|position| self.files().original(&warning.file, *position));
+        let original =
+            warning.at.first().and_then(|position| self.files().original(&warning.file, *position));
         match original {
             Some((file, position)) => Warning { file, at: vec![position], ..warning.clone() },
             None => warning.clone(),
@@ -196,7 +215,10 @@ impl SourceFiles {
     fn position(&self, at: At) -> Option<(String, Position)> {
         let (original, before, _) = self.split(at)?;
         let place = Text::new(&original.text).places().find(At::new(before.len()));
-        Some((original.name.clone(), Position { line: place.line as u32, column: place.column as u32 }))
+        Some((
+            original.name.clone(),
+            Position { line: place.line as u32, column: place.column as u32 },
+        ))
     }
 
     fn start_of_key(&self, key: &str, value: At) -> At {
@@ -212,7 +234,9 @@ impl SourceFiles {
         let lines = self.lines.get(name).or_else(without_cluster)?;
         let line = lines.get((position.line as usize).checked_sub(1)?)?;
         match &line.key {
-            Some(key) if position.column as usize <= key.len() + 2 => self.position(self.start_of_key(key, line.at)),
+            Some(key) if position.column as usize <= key.len() + 2 => {
+                self.position(self.start_of_key(key, line.at))
+            }
             _ => self.position(line.at),
         }
     }
@@ -260,7 +284,11 @@ mod tests {
     #[test]
     fn generated_file_has_the_values_and_its_lines_lead_back_to_them() {
         let map = SourceMap::default();
-        let file = |name: &str, text: &'static str| File { name: name.into(), content: text.into(), ..File::default() };
+        let file = |name: &str, text: &'static str| File {
+            name: name.into(),
+            content: text.into(),
+            ..File::default()
+        };
         map.parse(&file("first.yaml", "a: 1\n"), false).unwrap();
         let text = "# note\nspec:\n  list: [é, yes]\n  empty: {}\n---\nb: \"x\\ny\"\n";
         let documents = map.parse(&file("second.yaml", text), false).unwrap();
@@ -270,15 +298,26 @@ mod tests {
         let read = crate::yaml::documents(&generated.content);
         assert_eq!(
             read,
-            [serde_json::json!({"spec": {"list": ["é", true], "empty": {}}}), serde_json::json!({"b": "x\ny"})]
+            [
+                serde_json::json!({"spec": {"list": ["é", true], "empty": {}}}),
+                serde_json::json!({"b": "x\ny"})
+            ]
         );
         let lines: Vec<_> = str::from_utf8(&generated.content).unwrap().lines().collect();
-        for (start, column, wanted) in [("true", 1, (3, 13)), ("\"spec\"", 1, (2, 1)), ("\"b\"", 6, (6, 4))] {
+        for (start, column, wanted) in
+            [("true", 1, (3, 13)), ("\"spec\"", 1, (2, 1)), ("\"b\"", 6, (6, 4))]
+        {
             let line = lines.iter().position(|line| line.starts_with(start)).unwrap() as u32 + 1;
             let files = vec![format!("{} for east", generated.name)];
-            let found =
-                map.original_problem(&Problem { at: vec![Position { line, column }], files, ..Problem::default() });
-            assert_eq!((&*found.files[0], (found.at[0].line, found.at[0].column)), ("second.yaml", wanted));
+            let found = map.original_problem(&Problem {
+                at: vec![Position { line, column }],
+                files,
+                ..Problem::default()
+            });
+            assert_eq!(
+                (&*found.files[0], (found.at[0].line, found.at[0].column)),
+                ("second.yaml", wanted)
+            );
         }
     }
 }

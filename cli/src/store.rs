@@ -35,25 +35,37 @@ pub(crate) fn configure(
     screen: &Screen,
 ) -> Result<(), Error> {
     // Not read by clap, for which the variable would conflict with --executor.
-    let named = flags.store.clone().or_else(|| env::var("SWITCHYARD_STORE").ok()).filter(|url| !url.is_empty());
-    let no_history = |why: &str| Error::Usage(format!("there is no history: {why}; name --store or --executor"));
+    let named = flags
+        .store
+        .clone()
+        .or_else(|| env::var("SWITCHYARD_STORE").ok())
+        .filter(|url| !url.is_empty());
+    let no_history =
+        |why: &str| Error::Usage(format!("there is no history: {why}; name --store or --executor"));
     // Another store may be that of executors, which keep their runs for longer.
-    settings.retention = flags.retention.unwrap_or(if named.is_some() { Duration::MAX } else { settings.retention });
+    settings.retention =
+        flags.retention.unwrap_or(if named.is_some() { Duration::MAX } else { settings.retention });
     // What is no plain path may hold a password. The store refuses it without quoting it.
     let is_missing = |url: &str| {
-        url.strip_prefix("sqlite://").is_some_and(|path| !path.contains([':', '?']) && !Path::new(path).exists())
+        url.strip_prefix("sqlite://")
+            .is_some_and(|path| !path.contains([':', '?']) && !Path::new(path).exists())
     };
     let url = match (named, need) {
         (_, Need::Nothing) => return Ok(()),
         (Some(url), Need::Record) if url == NONE => return Ok(()),
         (Some(url), Need::History) if url == NONE => return Err(no_history("the store is `none`")),
-        (Some(url), Need::History) if is_missing(&url) => return Err(no_history(&format!("{url} does not exist"))),
+        (Some(url), Need::History) if is_missing(&url) => {
+            return Err(no_history(&format!("{url} does not exist")));
+        }
         (Some(url), _) => url,
         (None, Need::History) => default_url().map_err(|why| no_history(&why))?,
         (None, Need::Record) => match default_url() {
             Ok(url) => url,
             Err(why) => {
-                let text = format!("this run is not recorded: {why}. Name a store with --store, or use --store none");
+                let text = format!(
+                    "this run is not recorded: {why}. Name a store with --store, or use --store \
+                     none"
+                );
                 screen.note(&crate::render::caution(&text));
                 return Ok(());
             }
@@ -64,12 +76,13 @@ pub(crate) fn configure(
     Ok(())
 }
 
-/// Says what a command on another machine needs to go on with a rollout in this store. The URL of a database may hold a password,
-/// and is not shown.
+/// Says what a command on another machine needs to go on with a rollout in this store. The URL of a
+/// database may hold a password, and is not shown.
 pub(crate) fn what_to_keep(settings: &Settings) -> Option<String> {
     let Some(file) = settings.store.as_ref()?.strip_prefix("sqlite://") else {
-        let advice = "the rollout stays open in the database. The command that goes on with it, such as a later CI job, needs the \
-                      same --store and the same key in --store-key-file";
+        let advice = "the rollout stays open in the database. The command that goes on with it, \
+                      such as a later CI job, needs the same --store and the same key in \
+                      --store-key-file";
         return Some(advice.into());
     };
     let file = std::path::absolute(file).unwrap_or_else(|_| file.into());
@@ -79,8 +92,9 @@ pub(crate) fn what_to_keep(settings: &Settings) -> Option<String> {
         "One of them is the key, so keep them secret"
     };
     Some(format!(
-        "the rollout stays open, and only the store on this machine has it. If a later CI job is to go on with it, the files {}* \
-         must survive. {key}. With --store postgres://… or --executor, jobs need not pass files on",
+        "the rollout stays open, and only the store on this machine has it. If a later CI job is \
+         to go on with it, the files {}* must survive. {key}. With --store postgres://… or \
+         --executor, jobs need not pass files on",
         file.display()
     ))
 }
@@ -95,17 +109,24 @@ fn default_url() -> Result<String, String> {
     Ok(format!("sqlite://{path}"))
 }
 
-/// Returns the folder of the default store, where the command keeps other state too. Only its user may enter it.
+/// Returns the folder of the default store, where the command keeps other state too. Only its user
+/// may enter it.
 pub(crate) fn state_folder() -> io::Result<PathBuf> {
     let folder = folder(env::var_os("XDG_STATE_HOME"), env::var_os("HOME"));
-    let folder = folder.ok_or_else(|| io::Error::other("neither XDG_STATE_HOME nor HOME is an absolute path"))?;
+    let folder = folder
+        .ok_or_else(|| io::Error::other("neither XDG_STATE_HOME nor HOME is an absolute path"))?;
     DirBuilder::new().recursive(true).mode(0o700).create(&folder).map(|()| folder)
 }
 
 /// Follows the XDG Base Directory Specification, which ignores relative paths.
 fn folder(state_home: Option<OsString>, home: Option<OsString>) -> Option<PathBuf> {
-    let absolute = |path: Option<OsString>| path.map(PathBuf::from).filter(|path| path.is_absolute());
-    Some(absolute(state_home).or_else(|| Some(absolute(home)?.join(".local/state")))?.join("switchyard"))
+    let absolute =
+        |path: Option<OsString>| path.map(PathBuf::from).filter(|path| path.is_absolute());
+    Some(
+        absolute(state_home)
+            .or_else(|| Some(absolute(home)?.join(".local/state")))?
+            .join("switchyard"),
+    )
 }
 
 fn prepare(folder: &Path, file: &Path) -> io::Result<()> {
@@ -125,7 +146,11 @@ mod tests {
     #[test]
     fn advice_names_the_files_of_a_store_and_never_a_url() {
         for (store, key_file, wanted) in [
-            ("sqlite:///state/runs.db", None, "the files /state/runs.db* must survive. One of them is the key"),
+            (
+                "sqlite:///state/runs.db",
+                None,
+                "the files /state/runs.db* must survive. One of them is the key",
+            ),
             (
                 "sqlite:///state/runs.db",
                 Some("k"),
@@ -150,7 +175,10 @@ mod tests {
             (Some("relative"), Some(""), None),
             (None, None, None),
         ] {
-            assert_eq!(folder(state_home.map(Into::into), home.map(Into::into)), expected.map(PathBuf::from));
+            assert_eq!(
+                folder(state_home.map(Into::into), home.map(Into::into)),
+                expected.map(PathBuf::from)
+            );
         }
     }
 }

@@ -28,13 +28,16 @@ impl TokenFile {
         Self { path, piped: Arc::default() }
     }
 
-    /// Returns the `authorization` header. A regular file is read each time, because tokens are rotated.
+    /// Returns the `authorization` header. A regular file is read each time, because tokens are
+    /// rotated.
     pub(crate) fn header(&self) -> Result<HeaderValue, Error> {
         if let Some(header) = self.piped.get() {
             return Ok(header.clone());
         }
-        let unusable = |why: &dyn fmt::Display| Error::Usage(format!("--token-file {}: {why}", self.shown()));
-        let (content, is_regular) = self.read().map_err(|error| unusable(&format!("cannot read the file: {error}")))?;
+        let unusable =
+            |why: &dyn fmt::Display| Error::Usage(format!("--token-file {}: {why}", self.shown()));
+        let (content, is_regular) =
+            self.read().map_err(|error| unusable(&format!("cannot read the file: {error}")))?;
         let header = header(&content).map_err(|why| unusable(&why))?;
         Ok(if is_regular { header } else { self.piped.get_or_init(|| header).clone() })
     }
@@ -56,8 +59,8 @@ impl TokenFile {
 
 /// The errors never quote the content.
 fn header(content: &[u8]) -> Result<HeaderValue, &'static str> {
-    const NO_TOKEN: &str = "the file has spaces or characters that no token has; it must hold only the token, \
-                            without `Bearer`";
+    const NO_TOKEN: &str = "the file has spaces or characters that no token has; it must hold \
+                            only the token, without `Bearer`";
     if content.len() as u64 > MAX_BYTES {
         return Err("the file is larger than 64 KiB; it must hold only the token");
     }
@@ -72,7 +75,8 @@ fn header(content: &[u8]) -> Result<HeaderValue, &'static str> {
     if !token.iter().all(u8::is_ascii_graphic) {
         return Err(NO_TOKEN);
     }
-    let mut header = HeaderValue::from_bytes(&[b"Bearer ".as_slice(), token].concat()).map_err(|_| NO_TOKEN)?;
+    let mut header =
+        HeaderValue::from_bytes(&[b"Bearer ".as_slice(), token].concat()).map_err(|_| NO_TOKEN)?;
     header.set_sensitive(true);
     Ok(header)
 }
@@ -87,7 +91,9 @@ mod tests {
     fn file_is_trimmed_and_read_for_each_call() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let token = TokenFile::new(file.path().into());
-        for (content, expected) in [("first\n", "Bearer first"), ("\u{feff} second\r\n\n", "Bearer second")] {
+        for (content, expected) in
+            [("first\n", "Bearer first"), ("\u{feff} second\r\n\n", "Bearer second")]
+        {
             fs::write(&file, content).unwrap();
             let header = token.header().unwrap();
             assert_eq!(header, expected);

@@ -1,4 +1,5 @@
-//! Reads and writes YAML for the command's own purposes. What is wrong with a manifest is left for the planner to report.
+//! Reads and writes YAML for the command's own purposes. What is wrong with a manifest is left for
+//! the planner to report.
 
 use serde_json::Value;
 use switchyard_planner::document::{self, Limits, Text};
@@ -8,7 +9,8 @@ use crate::limits::MAX_BYTES;
 /// Splits a text before each line that starts a document.
 pub(crate) fn parts(text: &str) -> impl Iterator<Item = &str> {
     let is_marker = |at: &usize| text.as_bytes().get(at + 3).is_none_or(u8::is_ascii_whitespace);
-    let starts = memchr::memmem::find_iter(text.as_bytes(), "\n---").map(|at| at + 1).filter(is_marker);
+    let starts =
+        memchr::memmem::find_iter(text.as_bytes(), "\n---").map(|at| at + 1).filter(is_marker);
     let mut start = 0;
     starts.chain([text.len()]).map(move |end| &text[std::mem::replace(&mut start, end)..end])
 }
@@ -16,7 +18,11 @@ pub(crate) fn parts(text: &str) -> impl Iterator<Item = &str> {
 /// Returns one document as JSON; `None` if it is empty or has a mistake.
 pub(crate) fn as_json(part: &str) -> Option<String> {
     let (node, problems) = document::read(Text::new(part), &Limits::for_bytes(MAX_BYTES));
-    if problems.is_empty() { node.filter(|node| !node.is_null()).as_ref().map(document::to_json) } else { None }
+    if problems.is_empty() {
+        node.filter(|node| !node.is_null()).as_ref().map(document::to_json)
+    } else {
+        None
+    }
 }
 
 pub(crate) fn read(part: &str) -> Option<Value> {

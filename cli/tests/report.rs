@@ -25,7 +25,10 @@ struct Run {
 }
 
 fn millis(millis: i64) -> Option<prost_types::Duration> {
-    Some(prost_types::Duration { seconds: millis / 1000, nanos: (millis % 1000) as i32 * 1_000_000 })
+    Some(prost_types::Duration {
+        seconds: millis / 1000,
+        nanos: (millis % 1000) as i32 * 1_000_000,
+    })
 }
 
 fn strings(texts: &[&str]) -> Vec<String> {
@@ -42,8 +45,12 @@ fn failed(reason: &str, message: &str) -> TargetResult {
 }
 
 fn configured(path: &str, before: Value, after: Value) -> TargetResult {
-    let field =
-        FieldDiff { path: path.into(), before: before.to_string(), after: after.to_string(), ..Default::default() };
+    let field = FieldDiff {
+        path: path.into(),
+        before: before.to_string(),
+        after: after.to_string(),
+        ..Default::default()
+    };
     TargetResult { diff: vec![field], ..done(Change::Configured) }
 }
 
@@ -53,7 +60,10 @@ impl Run {
             run_id: "0b6f3c1e-52a7-4d19-9c84-7e2d5a90f3b6".into(),
             operation: Operation::Deploy.into(),
             design: Some(DesignRef { name: design.into(), ..Default::default() }),
-            clusters: clusters.iter().map(|&name| ClusterInfo { name: name.into(), ..Default::default() }).collect(),
+            clusters: clusters
+                .iter()
+                .map(|&name| ClusterInfo { name: name.into(), ..Default::default() })
+                .collect(),
             ..Default::default()
         };
         adjust(&mut started);
@@ -63,32 +73,55 @@ impl Run {
     }
 
     fn event(&mut self, at: i64, event: Event) {
-        let time = millis(at)
-            .map(|offset| prost_types::Timestamp { seconds: 1_790_000_000 + offset.seconds, nanos: offset.nanos });
-        self.events.push(ExecuteResponse { sequence: self.events.len() as u64 + 1, time, event: Some(event) });
+        let time = millis(at).map(|offset| prost_types::Timestamp {
+            seconds: 1_790_000_000 + offset.seconds,
+            nanos: offset.nanos,
+        });
+        self.events.push(ExecuteResponse {
+            sequence: self.events.len() as u64 + 1,
+            time,
+            event: Some(event),
+        });
     }
 
-    /// Adds a step with the id `Kind name`. All but the first are in the namespace `shop`, and run after the first.
+    /// Adds a step with the id `Kind name`. All but the first are in the namespace `shop`, and run
+    /// after the first.
     fn step(&mut self, id: &str, depends_on: &[&str]) -> StepResult {
         let (kind, name) = id.split_once(' ').expect("a kind and a name");
         let kind = kind.to_owned();
         let name = name.to_owned();
-        let component = Some(Component { name: name.clone(), kind: kind.clone(), ..Default::default() });
+        let component =
+            Some(Component { name: name.clone(), kind: kind.clone(), ..Default::default() });
         let namespace = if self.steps.is_empty() { "" } else { "shop" }.into();
         self.steps.push(PlanStep {
             id: id.into(),
             component: component.clone(),
             object: Some(ObjectIdentity { api_version: "v1".into(), kind, namespace, name }),
             depends_on: strings(depends_on),
-            runs_after: self.steps.first().map(|first_step| first_step.id.clone()).into_iter().collect(),
-            route: Some(plan_step::Route::Direct(DirectRoute { clusters: Vec::new(), manifest: SECRET.into() })),
+            runs_after: self
+                .steps
+                .first()
+                .map(|first_step| first_step.id.clone())
+                .into_iter()
+                .collect(),
+            route: Some(plan_step::Route::Direct(DirectRoute {
+                clusters: Vec::new(),
+                manifest: SECRET.into(),
+            })),
             ..Default::default()
         });
         StepResult { step_id: id.into(), component, ..Default::default() }
     }
 
-    /// Adds a step that was attempted. The last of `results` also stands for the remaining clusters.
-    fn ran(&mut self, id: &str, depends_on: &[&str], (from, to): (i64, i64), results: &[TargetResult]) -> StepResult {
+    /// Adds a step that was attempted. The last of `results` also stands for the remaining
+    /// clusters.
+    fn ran(
+        &mut self,
+        id: &str,
+        depends_on: &[&str],
+        (from, to): (i64, i64),
+        results: &[TargetResult],
+    ) -> StepResult {
         let mut step = StepResult { elapsed: millis(to - from), ..self.step(id, depends_on) };
         for (ix, cluster) in self.clusters.clone().into_iter().enumerate() {
             let took = (to - from) * 8 / (8 + ix as i64);
@@ -107,8 +140,10 @@ impl Run {
     }
 
     fn withheld(&mut self, id: &str, by: &str, root: &str) {
-        let withheld = Some(Withheld { step_id: by.into(), root_step_id: root.into(), ..Default::default() });
-        let step = StepResult { outcome: Outcome::Withheld.into(), withheld, ..self.step(id, &[by]) };
+        let withheld =
+            Some(Withheld { step_id: by.into(), root_step_id: root.into(), ..Default::default() });
+        let step =
+            StepResult { outcome: Outcome::Withheld.into(), withheld, ..self.step(id, &[by]) };
         self.event(0, Event::StepResult(step));
     }
 
@@ -119,7 +154,13 @@ impl Run {
         let elapsed = millis(at);
         self.event(
             at,
-            Event::Summary(RunSummary { complete: true, verdict, critical_path, elapsed, ..Default::default() }),
+            Event::Summary(RunSummary {
+                complete: true,
+                verdict,
+                critical_path,
+                elapsed,
+                ..Default::default()
+            }),
         );
     }
 
@@ -131,15 +172,23 @@ impl Run {
 /// A deployment to two clusters that fails on one, or the dry run before it.
 fn shop(dry_run: bool) -> Run {
     let mut run = Run::new("shop", &["east", "west"], |started| started.dry_run = dry_run);
-    let changed =
-        |path, before, after| if dry_run { configured(path, before, after) } else { done(Change::Configured) };
+    let changed = |path, before, after| {
+        if dry_run { configured(path, before, after) } else { done(Change::Configured) }
+    };
     let same = [done(Change::Unchanged)];
     let created = [done(Change::Created)];
-    let image = || changed("spec.template.spec.containers[0].image", json!("shop:1.4"), json!("shop:1.5"));
-    let settings =
-        changed("data.settings", json!("port: 80\ncache: 60\nlog: info\n"), json!("port: 80\ncache: 300\nlog: info\n"));
-    let refused =
-        if dry_run { image() } else { failed("CONFLICT", "spec.replicas is owned by the field manager kubectl-scale") };
+    let image =
+        || changed("spec.template.spec.containers[0].image", json!("shop:1.4"), json!("shop:1.5"));
+    let settings = changed(
+        "data.settings",
+        json!("port: 80\ncache: 60\nlog: info\n"),
+        json!("port: 80\ncache: 300\nlog: info\n"),
+    );
+    let refused = if dry_run {
+        image()
+    } else {
+        failed("CONFLICT", "spec.replicas is owned by the field manager kubectl-scale")
+    };
     run.ran("Namespace shop", &[], (10, 160), &same);
     run.ran("Secret database", &[], (160, 340), &same);
     run.ran("ConfigMap settings", &[], (160, 420), &[settings]);
@@ -147,8 +196,14 @@ fn shop(dry_run: bool) -> Run {
     run.ran("StatefulSet database", &["Secret database"], (340, 3900), &same);
     run.ran("Deployment payments", &["ConfigMap settings"], (420, 1300), &[image(), refused]);
     run.ran("Deployment cache", &["Service cache"], (380, 2400), &created);
-    let warned = TargetResult { warnings: strings(&["the container has no memory limit"]), ..image() };
-    run.ran("Deployment catalog", &["StatefulSet database", "ConfigMap settings"], (3900, 6100), &[warned]);
+    let warned =
+        TargetResult { warnings: strings(&["the container has no memory limit"]), ..image() };
+    run.ran(
+        "Deployment catalog",
+        &["StatefulSet database", "ConfigMap settings"],
+        (3900, 6100),
+        &[warned],
+    );
     run.ran("Service catalog", &["Deployment catalog"], (6100, 6350), &same);
     if dry_run {
         run.ran("Deployment checkout", &["Deployment payments"], (1300, 1400), &[image()]);
@@ -156,13 +211,31 @@ fn shop(dry_run: bool) -> Run {
         run.withheld("Deployment checkout", "Deployment payments", "Deployment payments");
         run.withheld("Ingress checkout", "Deployment checkout", "Deployment payments");
     }
-    let object = ObjectRef { kind: "PersistentVolumeClaim".into(), name: "uploads".into(), ..Default::default() };
-    let kept = Some(KeptObject { reason: "KEEP_ANNOTATION".into(), message: "it is marked to be kept".into() });
+    let object = ObjectRef {
+        kind: "PersistentVolumeClaim".into(),
+        name: "uploads".into(),
+        ..Default::default()
+    };
+    let kept = Some(KeptObject {
+        reason: "KEEP_ANNOTATION".into(),
+        message: "it is marked to be kept".into(),
+    });
     run.event(
         6400,
-        Event::LeftOver(LeftOver { object: Some(object), cluster: "east".into(), kept, ..Default::default() }),
+        Event::LeftOver(LeftOver {
+            object: Some(object),
+            cluster: "east".into(),
+            kept,
+            ..Default::default()
+        }),
     );
-    let path = ["Namespace shop", "Secret database", "StatefulSet database", "Deployment catalog", "Service catalog"];
+    let path = [
+        "Namespace shop",
+        "Secret database",
+        "StatefulSet database",
+        "Deployment catalog",
+        "Service catalog",
+    ];
     run.end(6400, Verdict::Partial, &path);
     run
 }
@@ -178,7 +251,10 @@ fn text(page: &str, id: &str) -> String {
         "header" => ("<header".into(), "</header>"),
         id => (format!("\n<details id=\"{id}\""), "\n</details>"),
     };
-    let part = page.split_once(&from).and_then(|(_, rest)| rest.split_once(to)).map_or("", |halves| halves.0);
+    let part = page
+        .split_once(&from)
+        .and_then(|(_, rest)| rest.split_once(to))
+        .map_or("", |halves| halves.0);
     let texts = part
         .split('<')
         .filter_map(|fragment| fragment.split_once('>'))
@@ -196,7 +272,11 @@ fn assert_says(page: &str, id: &str, expected: &str) {
 fn a_failure_has_its_cause_and_what_it_withheld() {
     let page = shop_page();
     assert_says(&page, "header", "Deploy shop partial 8 succeeded 1 failed 2 withheld");
-    assert_says(&page, "failures", "Deployment shop/payments failed CONFLICT on west spec.replicas is owned");
+    assert_says(
+        &page,
+        "failures",
+        "Deployment shop/payments failed CONFLICT on west spec.replicas is owned",
+    );
     assert_says(&page, "failures", "Withheld 2 Deployment shop/checkout Ingress shop/checkout");
     assert_says(&page, "left-overs", "PersistentVolumeClaim uploads kept east KEEP_ANNOTATION");
     assert_says(&page, "warnings", "east, west the container has no memory limit");
@@ -207,7 +287,11 @@ fn a_failure_has_its_cause_and_what_it_withheld() {
 #[test]
 fn diffs_of_the_preview_are_shown_once_and_with_what_became_of_them() {
     let page = shop_page();
-    assert_says(&page, "changes", "settings configured on east, west data.settings port: 80 cache: 60 cache: 300 log");
+    assert_says(
+        &page,
+        "changes",
+        "settings configured on east, west data.settings port: 80 cache: 60 cache: 300 log",
+    );
     assert_says(&page, "changes", "payments configured on east spec");
     assert_says(&page, "changes", "payments would be configured failed on west spec");
     assert_says(&page, "changes", "checkout would be configured withheld on east, west spec");
@@ -230,7 +314,11 @@ fn a_field_that_changes_on_all_clusters_is_shown_once() {
 
     let page = run.page();
 
-    assert_says(&page, "changes", "configured on all 4 clusters image 1 2 on b, c, d replicas 1 5 on a replicas 1 3");
+    assert_says(
+        &page,
+        "changes",
+        "configured on all 4 clusters image 1 2 on b, c, d replicas 1 5 on a replicas 1 3",
+    );
     assert_says(&page, "changes", "image");
 }
 
@@ -271,8 +359,22 @@ fn the_title_says_what_a_run_was_for_and_a_rollback_is_judged_by_its_state() {
     let purpose = "switchyard.dev/purpose";
     for (label, verdict, state, is_down, title, tone) in [
         ((purpose, "prune"), Verdict::Succeeded, Deployed, false, "Prune shop: succeeded", "good"),
-        (("switchyard.dev/rollback-to", "1"), Verdict::Succeeded, Deployed, false, "Roll back shop: succeeded", "good"),
-        ((purpose, "rollback"), Verdict::Cancelled, RolledBack, false, "Roll back shop: rolled back", "good"),
+        (
+            ("switchyard.dev/rollback-to", "1"),
+            Verdict::Succeeded,
+            Deployed,
+            false,
+            "Roll back shop: succeeded",
+            "good",
+        ),
+        (
+            (purpose, "rollback"),
+            Verdict::Cancelled,
+            RolledBack,
+            false,
+            "Roll back shop: rolled back",
+            "good",
+        ),
         (
             (purpose, "rollback"),
             Verdict::Cancelled,
@@ -281,13 +383,35 @@ fn the_title_says_what_a_run_was_for_and_a_rollback_is_judged_by_its_state() {
             "Roll back shop: rolled back but not ready",
             "bad",
         ),
-        ((purpose, "rollback"), Verdict::Cancelled, PartlyChanged, false, "Roll back shop: partly changed", "bad"),
-        ((purpose, "deploy"), Verdict::Cancelled, RolledBack, false, "Deploy shop: cancelled, rolled back", "warn"),
+        (
+            (purpose, "rollback"),
+            Verdict::Cancelled,
+            PartlyChanged,
+            false,
+            "Roll back shop: partly changed",
+            "bad",
+        ),
+        (
+            (purpose, "deploy"),
+            Verdict::Cancelled,
+            RolledBack,
+            false,
+            "Deploy shop: cancelled, rolled back",
+            "warn",
+        ),
     ] {
-        let mut run = Run::new("shop", &["east"], |started| started.labels = [(label.0.into(), label.1.into())].into());
-        let clusters = vec![ClusterState { not_ready_after_rollback: is_down, ..Default::default() }];
-        let summary =
-            RunSummary { verdict: verdict.into(), state: state.into(), clusters, complete: true, ..Default::default() };
+        let mut run = Run::new("shop", &["east"], |started| {
+            started.labels = [(label.0.into(), label.1.into())].into()
+        });
+        let clusters =
+            vec![ClusterState { not_ready_after_rollback: is_down, ..Default::default() }];
+        let summary = RunSummary {
+            verdict: verdict.into(),
+            state: state.into(),
+            clusters,
+            complete: true,
+            ..Default::default()
+        };
         run.event(10, Event::Summary(summary));
         let page = run.page();
         assert!(page.contains(&format!("<title>{title}</title>")), "{}", text(&page, "header"));
@@ -300,7 +424,11 @@ fn a_difference_in_a_comparison_is_no_failure() {
     let mut run = Run::new("shop", &["east", "west"], |started| started.comparison = true);
     let mut diff = configured("spec.replicas", json!(5), json!(2)).diff;
     diff[0].changed_by = Some(FieldOwner { manager: "kubectl-scale".into(), ..Default::default() });
-    let differs = TargetResult { standing: Standing::Differs.into(), diff, ..failed("NOT_AS_ASKED", "differs") };
+    let differs = TargetResult {
+        standing: Standing::Differs.into(),
+        diff,
+        ..failed("NOT_AS_ASKED", "differs")
+    };
     let same = TargetResult { standing: Standing::AsAsked.into(), ..done(Change::Unchanged) };
     run.ran("Service web", &[], (0, 10), std::slice::from_ref(&same));
     run.ran("Deployment web", &[], (0, 10), &[same, differs]);
@@ -315,11 +443,15 @@ fn chromium() -> Option<PathBuf> {
     let folders: Vec<_> = env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect();
     let names = ["chromium", "chromium-browser", "google-chrome"];
     let on_path = || {
-        names.iter().flat_map(|name| folders.iter().map(move |folder| folder.join(name))).find(|path| path.is_file())
+        names
+            .iter()
+            .flat_map(|name| folders.iter().map(move |folder| folder.join(name)))
+            .find(|path| path.is_file())
     };
     let found = env::var_os("SWITCHYARD_SANDBOX_CHROMIUM").map(PathBuf::from).or_else(on_path);
     if found.is_none() {
-        let advice = "no browser for the tests of the report: install chromium, or set SWITCHYARD_SANDBOX_CHROMIUM";
+        let advice = "no browser for the tests of the report: install chromium, or set \
+                      SWITCHYARD_SANDBOX_CHROMIUM";
         assert!(env::var_os("CI").is_none(), "{advice}");
         // The test harness hides what `eprintln!` prints in a test that passes.
         writeln!(std::io::stderr(), "SKIPPED: {advice}").expect("stderr is open");
@@ -327,12 +459,19 @@ fn chromium() -> Option<PathBuf> {
     found
 }
 
-/// Opens the page, and returns what the body of a JavaScript function returns there. `None` without a browser.
+/// Opens the page, and returns what the body of a JavaScript function returns there. `None` without
+/// a browser.
 fn in_browser(name: &str, page: &str, script: &str) -> Option<Value> {
     let kept = Path::new(env!("CARGO_TARGET_TMPDIR")).join("report");
-    fs::create_dir_all(&kept).and_then(|()| fs::write(kept.join(format!("{name}.html")), page)).expect("a copy");
+    fs::create_dir_all(&kept)
+        .and_then(|()| fs::write(kept.join(format!("{name}.html")), page))
+        .expect("a copy");
     let chromium = chromium()?;
-    let nonce = page.split_once("<script nonce=\"").and_then(|halves| halves.1.split_once('"')).expect("a nonce").0;
+    let nonce = page
+        .split_once("<script nonce=\"")
+        .and_then(|halves| halves.1.split_once('"'))
+        .expect("a nonce")
+        .0;
     let probe = format!(
         r#"<script nonce="{nonce}">addEventListener("load", () => {{
             const shown = (selector) => [...document.querySelectorAll(selector)].filter((element) => element.checkVisibility());
@@ -352,8 +491,19 @@ fn in_browser(name: &str, page: &str, script: &str) -> Option<Value> {
     // Chromium does not start as root with its sandbox.
     let is_root = fs::metadata(&file).expect("the file").uid() == 0;
     let output = Command::new(&chromium)
-        .args(["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-sync", "--dump-dom"])
-        .args(["--disable-background-networking", "--disable-component-update", "--window-size=1280,900"])
+        .args([
+            "--headless",
+            "--disable-gpu",
+            "--disable-quic",
+            "--no-first-run",
+            "--disable-sync",
+            "--dump-dom",
+        ])
+        .args([
+            "--disable-background-networking",
+            "--disable-component-update",
+            "--window-size=1280,900",
+        ])
         .arg("--host-resolver-rules=MAP * ~NOTFOUND")
         .args(is_root.then_some("--no-sandbox"))
         .arg(format!("--user-data-dir={}", folder.path().join("profile").display()))
@@ -376,14 +526,27 @@ fn page_with(text: &str) -> String {
     let [first, second, third] = [1, 2, 3].map(|ix| format!("{text} {text}{ix}"));
     let kept = Some(KeptObject { reason: text.into(), message: text.into() });
     let changed = configured(text, json!(format!("{text}\n")), json!(format!("{text}!\n")));
-    run.ran(&first, &[], (0, 10), &[TargetResult { warnings: strings(&[text]), kept: kept.clone(), ..changed }]);
+    run.ran(
+        &first,
+        &[],
+        (0, 10),
+        &[TargetResult { warnings: strings(&[text]), kept: kept.clone(), ..changed }],
+    );
     let mut refused = failed(text, text);
     let cause = Cause { field: text.into(), reason: text.into(), message: text.into() };
     refused.error.iter_mut().for_each(|failure| failure.causes.push(cause.clone()));
     run.ran(&second, &[&first], (10, 20), &[refused]);
     run.withheld(&third, &second, &second);
-    let object = Some(ObjectRef { kind: text.into(), namespace: text.into(), name: text.into(), ..Default::default() });
-    run.event(20, Event::LeftOver(LeftOver { object, cluster: text.into(), kept, ..Default::default() }));
+    let object = Some(ObjectRef {
+        kind: text.into(),
+        namespace: text.into(),
+        name: text.into(),
+        ..Default::default()
+    });
+    run.event(
+        20,
+        Event::LeftOver(LeftOver { object, cluster: text.into(), kept, ..Default::default() }),
+    );
     run.end(20, Verdict::Partial, &[&first, &second]);
     run.page()
 }
@@ -400,7 +563,10 @@ fn markup_in_names_creates_no_element_and_runs_no_script() {
     let page = page_with(hostile).replace("Content-Security-Policy", "none");
     let Some(seen) = in_browser("markup", &page, script) else { return };
     let Some(plain) = in_browser("plain", &page_with("plain"), script) else { return };
-    assert_eq!(seen, json!({"elements": plain["elements"], "ran": false, "title": format!("Deploy {hostile}")}));
+    assert_eq!(
+        seen,
+        json!({"elements": plain["elements"], "ran": false, "title": format!("Deploy {hostile}")})
+    );
 }
 
 #[test]
@@ -435,8 +601,12 @@ fn the_filter_and_the_graph_select_components_in_every_section() {
     assert_eq!(
         seen,
         json!({
-            "all": all, "words": [1, 0, 2, 1, 1], "withheld": [2, 1, 0, 1, 2], "nothing": [0, 0, 0, 0, 0],
-            "selected": [1, 1, 2, 2, 1], "cleared": all,
+            "all": all,
+            "words": [1, 0, 2, 1, 1],
+            "withheld": [2, 1, 0, 1, 2],
+            "nothing": [0, 0, 0, 0, 0],
+            "selected": [1, 1, 2, 2, 1],
+            "cleared": all,
         })
     );
 }
@@ -450,7 +620,12 @@ fn a_thousand_components_on_five_clusters_fit_and_can_be_found() {
             500 => failed("INVALID", "refused"),
             _ => configured("data.version", json!(ix), json!(ix + 1)),
         };
-        run.ran(&format!("ConfigMap map-{ix:03}"), &[], (50 + ix * 4, 150 + ix * 4 + ix % 70), &[result]);
+        run.ran(
+            &format!("ConfigMap map-{ix:03}"),
+            &[],
+            (50 + ix * 4, 150 + ix * 4 + ix % 70),
+            &[result],
+        );
     }
     for ix in 0..99 {
         let id = format!("Deployment app-{ix}");
@@ -473,6 +648,14 @@ fn a_thousand_components_on_five_clusters_fit_and_can_be_found() {
     let Some(seen) = in_browser("thousand", &run.page(), script) else { return };
     assert_eq!(
         seen,
-        json!({"rows": 1000, "changes": 999, "bars": 5000, "drawn": 1000, "boxes": 22, "fits": true, "found": [1, 3, 1]})
+        json!({
+            "rows": 1000,
+            "changes": 999,
+            "bars": 5000,
+            "drawn": 1000,
+            "boxes": 22,
+            "fits": true,
+            "found": [1, 3, 1],
+        })
     );
 }

@@ -1,7 +1,8 @@
-//! What is done for one step on one target. The driver asks for it through the trait [`Actions`], and knows no kind of work.
+//! What is done for one step on one target. The driver asks for it through the trait [`Actions`],
+//! and knows no kind of work.
 //!
-//! The trait has three implementations: [`Execute`], [`DryRun`] and [`Compare`]. What a write would do is decided for all of them
-//! in [`apply`].
+//! The trait has three implementations: [`Execute`], [`DryRun`] and [`Compare`]. What a write would
+//! do is decided for all of them in [`apply`].
 
 mod adapter;
 mod apply;
@@ -83,13 +84,14 @@ use crate::{
 /// One cluster of a plan, and the access to it.
 pub(crate) struct ClusterHandle {
     pub(crate) cluster: Arc<Cluster>,
-    /// Kubeconfig for adapters: self-contained, with access to this cluster only. Empty if the plan calls no adapter.
+    /// Kubeconfig for adapters: self-contained, with access to this cluster only. Empty if the plan
+    /// calls no adapter.
     pub(crate) for_adapters: String,
 }
 
 impl ClusterHandle {
-    /// Returns the kubeconfig for a call of an adapter, with the current credential. If there is none, that from the start of the
-    /// run may still be valid.
+    /// Returns the kubeconfig for a call of an adapter, with the current credential. If there is
+    /// none, that from the start of the run may still be valid.
     pub(crate) async fn for_adapter_call(&self) -> String {
         self.cluster
             .cluster_config()
@@ -105,7 +107,8 @@ pub(crate) struct AttemptRequest {
     pub(crate) target: Target,
     /// Number of the attempt, from 1.
     pub(crate) attempt: u32,
-    /// Start of the first attempt, if an attempt since then may have been carried out although its answer was lost.
+    /// Start of the first attempt, if an attempt since then may have been carried out although its
+    /// answer was lost.
     pub(crate) lost_since: Option<Instant>,
     /// Deadline for an answer.
     pub(crate) response_deadline: Instant,
@@ -150,8 +153,8 @@ pub(crate) struct ProgressReporter {
 }
 
 impl ProgressReporter {
-    /// Reports that the write is done and only waiting is left. This frees the attempt's place among the writes in
-    /// flight, and releases the steps that wait only for the write.
+    /// Reports that the write is done and only waiting is left. This frees the attempt's place
+    /// among the writes in flight, and releases the steps that wait only for the write.
     pub(crate) fn written(&self) {
         self.updates.send(Update::Written { step: self.step, target: self.target }).ok();
     }
@@ -169,7 +172,8 @@ impl ProgressReporter {
 /// The place of a unit in a rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reversal {
-    /// It decides whether other writes are admitted, and may refuse them all while it is as the run has left it.
+    /// It decides whether other writes are admitted, and may refuse them all while it is as the run
+    /// has left it.
     First,
     /// It is restored, in the order of the plan.
     Restore,
@@ -226,9 +230,23 @@ pub(crate) struct Observed {
 
 impl AttemptResult {
     /// Returns an attempt with this result, which sent this many writes.
-    pub(crate) fn new(result: Result<UnitSuccess, Verdict>, sent: u32, warnings: Vec<String>) -> Self {
+    pub(crate) fn new(
+        result: Result<UnitSuccess, Verdict>,
+        sent: u32,
+        warnings: Vec<String>,
+    ) -> Self {
         let checked = Vec::new();
-        Self { result, sent, took: None, warnings, checked, observed: None, kept: None, changed: None, hook: None }
+        Self {
+            result,
+            sent,
+            took: None,
+            warnings,
+            checked,
+            observed: None,
+            kept: None,
+            changed: None,
+            hook: None,
+        }
     }
 
     /// Returns an attempt with proven success.
@@ -245,13 +263,18 @@ impl AttemptResult {
     pub(crate) fn may_have_changed(&self) -> bool {
         self.sent > 0
             && self.hook.is_none()
-            && self.result.as_ref().map_or(true, |done| done.change != v1::Change::Unchanged || done.recorded_use)
+            && self
+                .result
+                .as_ref()
+                .map_or(true, |done| done.change != v1::Change::Unchanged || done.recorded_use)
     }
 
     /// Reports whether the object was waited for and is not ready on some cluster (L10).
     pub(crate) fn is_not_ready(&self) -> bool {
         let own = self.result.as_ref().ok().and_then(|done| done.readiness.as_ref());
-        let all = own.into_iter().chain(self.checked.iter().filter_map(|checked| checked.readiness.as_ref()));
+        let all = own
+            .into_iter()
+            .chain(self.checked.iter().filter_map(|checked| checked.readiness.as_ref()));
         all.into_iter().any(|ready| ready.readiness != v1::Readiness::Ready)
     }
 
@@ -316,13 +339,17 @@ pub(crate) struct ObjectId {
 }
 
 impl From<v1::ObjectRef> for ObjectId {
-    fn from(v1::ObjectRef { api_version, kind, namespace, name, uid, resource_version }: v1::ObjectRef) -> Self {
+    fn from(
+        v1::ObjectRef { api_version, kind, namespace, name, uid, resource_version }: v1::ObjectRef,
+    ) -> Self {
         Self { api_version, kind, namespace, name, uid, resource_version }
     }
 }
 
 impl From<ObjectId> for v1::ObjectRef {
-    fn from(ObjectId { api_version, kind, namespace, name, uid, resource_version }: ObjectId) -> Self {
+    fn from(
+        ObjectId { api_version, kind, namespace, name, uid, resource_version }: ObjectId,
+    ) -> Self {
         Self { api_version, kind, namespace, name, uid, resource_version }
     }
 }
@@ -378,11 +405,15 @@ impl Ready {
     }
 
     /// Masks `secrets` in a report: a controller's message may repeat values of the object.
-    pub(crate) fn masked(ReadinessReport { readiness, note, .. }: ReadinessReport, secrets: &Secrets) -> Self {
+    pub(crate) fn masked(
+        ReadinessReport { readiness, note, .. }: ReadinessReport,
+        secrets: &Secrets,
+    ) -> Self {
         Self { readiness, note: note.map(|note| secrets.render(&note)), log: None }
     }
 
-    /// Does the same for the final report on an object, and adds the log of the container that it blames.
+    /// Does the same for the final report on an object, and adds the log of the container that it
+    /// blames.
     async fn with_log(
         cluster: &Cluster,
         mut report: ReadinessReport,
@@ -390,7 +421,10 @@ impl Ready {
         stop: &CancellationToken,
     ) -> Self {
         let log = match report.blamed.take() {
-            Some(blamed) => stop.run_until_cancelled(Box::pin(logs::end(cluster, &blamed, &secrets))).await.flatten(),
+            Some(blamed) => stop
+                .run_until_cancelled(Box::pin(logs::end(cluster, &blamed, &secrets)))
+                .await
+                .flatten(),
             None => None,
         };
         let secrets = if report.note.is_some() { secrets() } else { Secrets::default() };
@@ -433,7 +467,11 @@ impl PrerequisiteOutcome {
         };
         Some(Self {
             cluster: plan.clusters.position(|name| *name == recorded.cluster)?,
-            namespace: recorded.chart.as_ref().map(|chart| chart.namespace.clone()).unwrap_or_default(),
+            namespace: recorded
+                .chart
+                .as_ref()
+                .map(|chart| chart.namespace.clone())
+                .unwrap_or_default(),
             release: recorded.release.clone(),
             result: match &recorded.error {
                 None => Ok(NeedDone { change: recorded.change(), note: recorded.note.clone() }),
@@ -454,7 +492,8 @@ pub(crate) type Needs = Vec<PrerequisiteOutcome>;
 
 /// Carries out attempts, and prepares what they need.
 pub(crate) trait Actions: Send + Sync + 'static {
-    /// Prepares what a unit needs before its first attempt. If `stop` is cancelled it ends early, but cleanly.
+    /// Prepares what a unit needs before its first attempt. If `stop` is cancelled it ends early,
+    /// but cleanly.
     fn prepare(
         self: Arc<Self>,
         step: StepIx,
@@ -463,16 +502,26 @@ pub(crate) trait Actions: Send + Sync + 'static {
     ) -> impl Future<Output = Needs> + Send + 'static;
 
     /// Makes one attempt and waits for its end.
-    fn attempt(self: Arc<Self>, order: AttemptRequest) -> impl Future<Output = AttemptResult> + Send + 'static;
+    fn attempt(
+        self: Arc<Self>,
+        order: AttemptRequest,
+    ) -> impl Future<Output = AttemptResult> + Send + 'static;
 
-    /// Reverts what the run has changed on the order's target (L9). The change is unspecified if there was nothing to revert, as
-    /// always where nothing is written.
-    fn roll_back(self: Arc<Self>, _: AttemptRequest) -> impl Future<Output = AttemptResult> + Send + 'static {
+    /// Reverts what the run has changed on the order's target (L9). The change is unspecified if
+    /// there was nothing to revert, as always where nothing is written.
+    fn roll_back(
+        self: Arc<Self>,
+        _: AttemptRequest,
+    ) -> impl Future<Output = AttemptResult> + Send + 'static {
         ready(AttemptResult::nothing_to_revert())
     }
 
-    /// Finds out, without changing anything, whether [`roll_back`](Self::roll_back) would leave the object as it is. That is a failure.
-    fn check_rollback(self: Arc<Self>, _: AttemptRequest) -> impl Future<Output = AttemptResult> + Send + 'static {
+    /// Finds out, without changing anything, whether [`roll_back`](Self::roll_back) would leave the
+    /// object as it is. That is a failure.
+    fn check_rollback(
+        self: Arc<Self>,
+        _: AttemptRequest,
+    ) -> impl Future<Output = AttemptResult> + Send + 'static {
         ready(AttemptResult::nothing_to_revert())
     }
 
@@ -481,21 +530,27 @@ pub(crate) trait Actions: Send + Sync + 'static {
         Reversal::Last
     }
 
-    /// Reports whether the run has created a step's object on some cluster, so that a rollback deletes it.
+    /// Reports whether the run has created a step's object on some cluster, so that a rollback
+    /// deletes it.
     fn has_created(&self, _: StepIx) -> bool {
         false
     }
 
-    /// Returns those of the objects that an undeploy or a rollback is about to delete which give the run its rights.
+    /// Returns those of the objects that an undeploy or a rollback is about to delete which give
+    /// the run its rights.
     fn own_rights(self: Arc<Self>) -> impl Future<Output = Arc<OwnRights>> + Send + 'static {
         ready(Arc::default())
     }
 
-    /// Notes that a unit of an undeploy or a rollback has not succeeded, so that what its object needs stays too.
+    /// Notes that a unit of an undeploy or a rollback has not succeeded, so that what its object
+    /// needs stays too.
     fn not_removed(&self, _: StepIx, _: Target, _: Option<&KeepDecision>) {}
 
     /// Waits until what was restored on the order's target is ready.
-    fn await_restored(self: Arc<Self>, _: AttemptRequest) -> impl Future<Output = AttemptResult> + Send + 'static {
+    fn await_restored(
+        self: Arc<Self>,
+        _: AttemptRequest,
+    ) -> impl Future<Output = AttemptResult> + Send + 'static {
         ready(AttemptResult::nothing_to_revert())
     }
 
@@ -509,9 +564,13 @@ pub(crate) trait Actions: Send + Sync + 'static {
     }
 
     /// Cleans up what a unit that succeeded no longer needs.
-    fn clear_up(self: Arc<Self>, progress: ProgressReporter) -> impl Future<Output = Needs> + Send + 'static;
+    fn clear_up(
+        self: Arc<Self>,
+        progress: ProgressReporter,
+    ) -> impl Future<Output = Needs> + Send + 'static;
 
-    /// Reports whether no cluster has a record of an earlier run of the design, so that no left-overs are expected.
+    /// Reports whether no cluster has a record of an earlier run of the design, so that no
+    /// left-overs are expected.
     fn is_first_run(&self) -> bool {
         false
     }
@@ -526,8 +585,9 @@ pub(crate) trait Actions: Send + Sync + 'static {
         ready(())
     }
 
-    /// Records in the clusters, which are in these states, what later runs need to know of the hooks. Returns warnings. The flag states
-    /// that the design has no objects beside those of the plan.
+    /// Records in the clusters, which are in these states, what later runs need to know of the
+    /// hooks. Returns warnings. The flag states that the design has no objects beside those of the
+    /// plan.
     fn end_hooks(
         self: Arc<Self>,
         _: Clusters<v1::DeploymentState>,
@@ -536,12 +596,17 @@ pub(crate) trait Actions: Send + Sync + 'static {
         ready(Vec::new())
     }
 
-    /// Prunes the left-overs that depend on objects which the steps of an undeploy are about to remove.
-    fn before_steps(self: Arc<Self>, _: CancellationToken) -> impl Future<Output = LeftOverResults> + Send + 'static {
+    /// Prunes the left-overs that depend on objects which the steps of an undeploy are about to
+    /// remove.
+    fn before_steps(
+        self: Arc<Self>,
+        _: CancellationToken,
+    ) -> impl Future<Output = LeftOverResults> + Send + 'static {
         ready(LeftOverResults::default())
     }
 
-    /// Reports or removes the objects that the plan no longer has, after every step has ended with this verdict.
+    /// Reports or removes the objects that the plan no longer has, after every step has ended with
+    /// this verdict.
     fn left_overs(
         self: Arc<Self>,
         verdict: v1::Verdict,

@@ -1,4 +1,5 @@
-//! The ways into the executor: its flags, its gRPC service, and the same service inside another program.
+//! The ways into the executor: its flags, its gRPC service, and the same service inside another
+//! program.
 
 pub(crate) mod config;
 pub mod embedded;

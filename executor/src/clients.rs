@@ -1,4 +1,5 @@
-//! Clients of adapters, helm, Prometheus and webhooks, and what they share with the client of API servers.
+//! Clients of adapters, helm, Prometheus and webhooks, and what they share with the client of API
+//! servers.
 
 pub(crate) mod adapter;
 pub(crate) mod addresses;

@@ -1,12 +1,14 @@
-//! The life of a run, without a call. A plan is accepted ([`intake`]), and its [`request`] joins a run or [`start`]s one: the
-//! clusters are checked ([`preflight`]) and locked ([`locks`]), and the run becomes a [`task`] of its own. [`runs`] holds it for
-//! those who watch it ([`feed`]), look it up or cancel it ([`queries`]), if they have one of the [`permits`].
+//! The life of a run, without a call. A plan is accepted ([`intake`]), and its [`request`] joins a
+//! run or [`start`]s one: the clusters are checked ([`preflight`]) and locked ([`locks`]), and the
+//! run becomes a [`task`] of its own. [`runs`] holds it for those who watch it ([`feed`]), look it
+//! up or cancel it ([`queries`]), if they have one of the [`permits`].
 //!
 //! Clusters keep a [`record`] of each run, which [`deployments`] reads.
 //!
-//! With a store ([`history`]), executors hold [`claims`] on their runs, and a run can change hands ([`takeover`]). One [`poll`]
-//! serves all who wait at the [`tail`] of a [`stored_run`] or a rollout. [`rollouts`] start runs of their own ([`child`]), and
-//! keep others from their deployments ([`reservations`]).
+//! With a store ([`history`]), executors hold [`claims`] on their runs, and a run can change hands
+//! ([`takeover`]). One [`poll`] serves all who wait at the [`tail`] of a [`stored_run`] or a
+//! rollout. [`rollouts`] start runs of their own ([`child`]), and keep others from their
+//! deployments ([`reservations`]).
 
 pub(crate) mod callers;
 mod child;

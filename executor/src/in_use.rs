@@ -50,7 +50,10 @@ impl<K: Ord, V> InUse<K, V> {
     where
         K: Clone,
     {
-        self.values().iter().filter_map(|(key, value)| Some((key.clone(), value.upgrade()?))).collect()
+        self.values()
+            .iter()
+            .filter_map(|(key, value)| Some((key.clone(), value.upgrade()?)))
+            .collect()
     }
 
     fn values(&self) -> MutexGuard<'_, BTreeMap<K, Weak<V>>> {

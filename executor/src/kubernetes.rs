@@ -1,5 +1,5 @@
-//! Requests to API servers: the connection ([`client`]), what is done to [`objects`], and the [`locks`] of a design. Nothing here
-//! knows a run.
+//! Requests to API servers: the connection ([`client`]), what is done to [`objects`], and the
+//! [`locks`] of a design. Nothing here knows a run.
 
 pub(crate) mod client;
 pub(crate) mod locks;

@@ -1,5 +1,5 @@
-//! The executor: receives a plan, applies it to the selected clusters, and streams each component's result as it happens,
-//! followed by a summary.
+//! The executor: receives a plan, applies it to the selected clusters, and streams each component's
+//! result as it happens, followed by a summary.
 //!
 //! `ARCHITECTURE.md` says how the modules work together.
 

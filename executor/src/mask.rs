@@ -1,9 +1,10 @@
 //! Masks secret values in texts from outside, before they reach a
 //! caller, the log or a span (D25, cases 138, 140 and 231 to 237).
 //!
-//! API servers, adapters, helm, and whatever answers in their place quote their input. Their texts arrive as
-//! [`Unmasked`], which cannot be printed. [`Secrets::render`] makes them printable: it first masks the secret values,
-//! in whatever notation they appear, and then cuts the text to a reasonable length.
+//! API servers, adapters, helm, and whatever answers in their place quote their input. Their texts
+//! arrive as [`Unmasked`], which cannot be printed. [`Secrets::render`] makes them printable: it
+//! first masks the secret values, in whatever notation they appear, and then cuts the text to a
+//! reasonable length.
 //!
 //! [`Secrets`] are collected only when there is a text to mask.
 
@@ -28,16 +29,17 @@ use self::{dictionary::Dictionary, values::SecretValues};
 pub(crate) const MASK: &str = "[redacted]";
 /// Maximum length of a text from outside, in bytes.
 const MAX_TEXT: usize = 4096;
-/// Number of bytes that are read beyond the part that is shown. A value that is cut off within them leaves no trace in
-/// the part that is shown.
+/// Number of bytes that are read beyond the part that is shown. A value that is cut off within them
+/// leaves no trace in the part that is shown.
 const MARGIN: usize = 1024;
-/// Minimum length, in bytes, of values that are masked because another component's Secret holds them. Shorter words
-/// such as `admin` occur in many Secrets and in many harmless sentences.
+/// Minimum length, in bytes, of values that are masked because another component's Secret holds
+/// them. Shorter words such as `admin` occur in many Secrets and in many harmless sentences.
 const FOREIGN: usize = 8;
 /// Replacement for a quoted diff.
 const NO_DIFF: &str = "[diff left out, as it shows values of the object in the cluster]";
 
-/// A text from outside, which may contain secrets. It can be searched and rendered, but not printed.
+/// A text from outside, which may contain secrets. It can be searched and rendered, but not
+/// printed.
 #[derive(Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Unmasked(String);
@@ -86,13 +88,15 @@ impl Unmasked {
 #[derive(Clone, Default)]
 pub(crate) struct Secrets {
     own: Dictionary,
-    /// Values that the user has declared to be secret, by encrypting them. They are masked in names and images too.
+    /// Values that the user has declared to be secret, by encrypting them. They are masked in names
+    /// and images too.
     encrypted: Dictionary,
     foreign: Option<Arc<Secrets>>,
 }
 
-/// Secret values of a whole run: those of the Secrets in its design, which any component may repeat (case 140), and those that these
-/// Secrets have had so far. They are read on first use, since only refusals, warnings and diffs need them.
+/// Secret values of a whole run: those of the Secrets in its design, which any component may repeat
+/// (case 140), and those that these Secrets have had so far. They are read on first use, since only
+/// refusals, warnings and diffs need them.
 #[derive(Default)]
 pub(crate) struct OfDesign {
     manifests: Vec<Bytes>,
@@ -135,10 +139,16 @@ impl OfDesign {
     pub(crate) fn add_former(&self, cluster: &str, secret: &Value) {
         let values = Self::values_of(secret);
         let mut former = self.former();
-        let [namespace, name] = ["namespace", "name"].map(|key| secret["metadata"][key].as_str().unwrap_or_default());
+        let [namespace, name] =
+            ["namespace", "name"].map(|key| secret["metadata"][key].as_str().unwrap_or_default());
         former.secrets.entry([cluster, namespace, name].map(String::from)).or_insert_with(|| {
             // Items of a list do not name their kind.
-            json!({"apiVersion": "v1", "kind": "Secret", "metadata": secret["metadata"], "data": secret["data"]})
+            json!({
+                "apiVersion": "v1",
+                "kind": "Secret",
+                "metadata": secret["metadata"],
+                "data": secret["data"],
+            })
         });
         for value in values {
             if former.values.insert(value) {
@@ -158,16 +168,22 @@ impl OfDesign {
         if values.is_empty() && encrypted.is_empty() {
             return self.planned().clone();
         }
-        let former =
-            || Secrets { own: Dictionary::new(values.iter().cloned().collect()), ..Secrets::of_encrypted(&*encrypted) };
+        let former = || Secrets {
+            own: Dictionary::new(values.iter().cloned().collect()),
+            ..Secrets::of_encrypted(&*encrypted)
+        };
         all.get_or_insert_with(|| Arc::new(former().and(Secrets::clone(self.planned())))).clone()
     }
 
     fn planned(&self) -> &Arc<Secrets> {
         self.planned.get_or_init(|| {
-            let objects = self.manifests.iter().filter_map(|manifest| serde_json::from_slice(manifest).ok());
+            let objects =
+                self.manifests.iter().filter_map(|manifest| serde_json::from_slice(manifest).ok());
             let values = objects.flat_map(|object| Self::values_of(&object)).collect();
-            Arc::new(Secrets { own: Dictionary::new(values), ..Secrets::of_encrypted(&self.encrypted) })
+            Arc::new(Secrets {
+                own: Dictionary::new(values),
+                ..Secrets::of_encrypted(&self.encrypted)
+            })
         })
     }
 
@@ -201,18 +217,23 @@ impl OfCluster {
 }
 
 impl Secrets {
-    /// Returns the secret values for a text about `manifest`: its own, and those of the design's Secrets.
+    /// Returns the secret values for a text about `manifest`: its own, and those of the design's
+    /// Secrets.
     pub(crate) fn around(manifest: &[u8], design: &OfDesign) -> Self {
-        let own = serde_json::from_slice(manifest).map(|object| Self::of_value(&object)).unwrap_or_default();
+        let own = serde_json::from_slice(manifest)
+            .map(|object| Self::of_value(&object))
+            .unwrap_or_default();
         Self { foreign: Some(design.secrets()), ..own }
     }
 
-    /// Returns the secret values for a text about how `found`, an object in a cluster, differs from `manifest`.
+    /// Returns the secret values for a text about how `found`, an object in a cluster, differs from
+    /// `manifest`.
     pub(crate) fn between(manifest: &[u8], found: &Value, design: &OfDesign) -> Self {
         Self::around(manifest, design).and(Self::of_value(found))
     }
 
-    /// Like [`Self::between`], without the former values of the design's Secrets. The result is the same in every run of a plan.
+    /// Like [`Self::between`], without the former values of the design's Secrets. The result is the
+    /// same in every run of a plan.
     pub(crate) fn as_planned(manifest: &[u8], found: &Value, design: &OfDesign) -> Self {
         let own = Self::between(manifest, found, &OfDesign::default());
         Self { foreign: Some(design.planned().clone()), ..own }
@@ -245,7 +266,10 @@ impl Secrets {
     }
 
     fn of_encrypted<'a>(values: impl IntoIterator<Item = &'a String>) -> Self {
-        Self { encrypted: Self::of_values(values.into_iter().map(String::as_str)).own, ..Self::default() }
+        Self {
+            encrypted: Self::of_values(values.into_iter().map(String::as_str)).own,
+            ..Self::default()
+        }
     }
 
     /// Collects all texts and numbers in the given values, at any depth.
@@ -260,7 +284,9 @@ impl Secrets {
 
     /// Collects the secret values of a component in the design's own format, in JSON.
     pub(crate) fn of_declaration(declaration: &str) -> Self {
-        let Ok(mut declaration) = serde_json::from_str::<Value>(declaration) else { return Self::default() };
+        let Ok(mut declaration) = serde_json::from_str::<Value>(declaration) else {
+            return Self::default();
+        };
         let mut object = declaration["configuration"].take();
         if let Some(object) = object.as_object_mut() {
             object.insert("kind".into(), declaration["component"]["kind"].take());
@@ -288,13 +314,15 @@ impl Secrets {
 
     /// Masks secret values in `text` and cuts it to at most `most` bytes.
     pub(crate) fn mask_within(&self, text: &str, most: usize) -> String {
-        let window = &text[..char_boundary_before(text, most.saturating_mul(2).saturating_add(2 * MARGIN))];
+        let window =
+            &text[..char_boundary_before(text, most.saturating_mul(2).saturating_add(2 * MARGIN))];
         let masked = self.mask(window);
         if window.len() == text.len() {
             return switchyard_service::status::capped(&masked, most);
         }
         // The text continues, so a secret value may begin at the end of the window.
-        let kept = &masked[..char_boundary_before(&masked, masked.len().saturating_sub(MARGIN).min(most))];
+        let kept =
+            &masked[..char_boundary_before(&masked, masked.len().saturating_sub(MARGIN).min(most))];
         format!("{kept}…")
     }
 
@@ -322,7 +350,11 @@ impl Secrets {
     }
 }
 
-fn replace<'a>(text: &str, dictionaries: impl Iterator<Item = &'a Dictionary>, by: impl Fn(&str) -> String) -> String {
+fn replace<'a>(
+    text: &str,
+    dictionaries: impl Iterator<Item = &'a Dictionary>,
+    by: impl Fn(&str) -> String,
+) -> String {
     let mut out = String::with_capacity(text.len());
     let mut at = 0;
     for range in merged(text, places(text, dictionaries)) {
@@ -345,7 +377,8 @@ fn places<'a>(text: &str, dictionaries: impl Iterator<Item = &'a Dictionary>) ->
                 let (start, end) = view.range(at, length);
                 end - start
             };
-            let found = dictionaries.iter().map(|dictionary| dictionary.find(&view.bytes, at, span)).max();
+            let found =
+                dictionaries.iter().map(|dictionary| dictionary.find(&view.bytes, at, span)).max();
             let Some(found) = found.filter(|found| found.length > 0) else { continue };
             let (start, end) = view.range(at, found.length);
             let place = SecretSpan { start, end, is_whole: found.is_whole };
@@ -387,8 +420,9 @@ fn char_boundary_before(text: &str, at: usize) -> usize {
     (0..=at.min(text.len())).rev().find(|&at| text.is_char_boundary(at)).unwrap_or_default()
 }
 
-/// Returns the ranges to mask, in order. Places that overlap share one. What only begins like a secret value is masked to the end of
-/// its word, since it may be an earlier token of the same issuer.
+/// Returns the ranges to mask, in order. Places that overlap share one. What only begins like a
+/// secret value is masked to the end of its word, since it may be an earlier token of the same
+/// issuer.
 fn merged(text: &str, mut places: Vec<SecretSpan>) -> Vec<Range<usize>> {
     places.sort_unstable_by_key(|place| place.start);
     let mut ranges = Vec::new();
@@ -398,7 +432,8 @@ fn merged(text: &str, mut places: Vec<SecretSpan>) -> Vec<Range<usize>> {
         loop {
             while places.next_if(|next| place.absorb(*next)).is_some() {}
             let end = text.ceil_char_boundary(place.end);
-            let is_of_word = |c: char| !place.is_whole && !c.is_whitespace() && !"\"'`\\".contains(c);
+            let is_of_word =
+                |c: char| !place.is_whole && !c.is_whitespace() && !"\"'`\\".contains(c);
             let word = text[end..].split(|c| !is_of_word(c)).next().unwrap_or_default();
             let end = end + word.trim_end_matches(['.', ',', ';', ':', ')', ']', '}', '…']).len();
             if end == place.end {
@@ -411,13 +446,14 @@ fn merged(text: &str, mut places: Vec<SecretSpan>) -> Vec<Range<usize>> {
     ranges
 }
 
-/// Removes the diff that a refusal quotes (kubernetes/kubernetes#8668). It shows the object as it is in the cluster,
-/// whose secret values are unknown here.
+/// Removes the diff that a refusal quotes (kubernetes/kubernetes#8668). It shows the object as it
+/// is in the cluster, whose secret values are unknown here.
 fn without_diff(text: &str) -> std::borrow::Cow<'_, str> {
     let unified = text.find("@@ ").or_else(|| text.find("@@\n"));
     // The format of Go's cmp package: lines with a sign and a tab.
     let is_signed = |line: &str| {
-        let rest = line.strip_prefix(['+', '-']).map(|rest| rest.trim_start_matches([' ', '\u{a0}']));
+        let rest =
+            line.strip_prefix(['+', '-']).map(|rest| rest.trim_start_matches([' ', '\u{a0}']));
         rest.is_some_and(|rest| rest.starts_with('\t'))
     };
     let compared = || text.lines().skip(1).any(is_signed).then(|| text.find('\n')).flatten();
@@ -427,7 +463,8 @@ fn without_diff(text: &str) -> std::borrow::Cow<'_, str> {
     }
 }
 
-/// Removes the long values that a refusal quotes for immutable fields. That of a Job is its whole pod template, as a Go struct.
+/// Removes the long values that a refusal quotes for immutable fields. That of a Job is its whole
+/// pod template, as a Go struct.
 fn without_dumps(text: &str) -> String {
     const BEFORE: &str = "Invalid value: ";
     const LONGEST: usize = 160;
@@ -436,7 +473,13 @@ fn without_dumps(text: &str) -> String {
         _ => part.to_owned(),
     };
     let mut parts = text.split(BEFORE);
-    parts.next().map(str::to_owned).into_iter().chain(parts.map(shorten)).collect::<Vec<_>>().join(BEFORE)
+    parts
+        .next()
+        .map(str::to_owned)
+        .into_iter()
+        .chain(parts.map(shorten))
+        .collect::<Vec<_>>()
+        .join(BEFORE)
 }
 
 #[cfg(test)]

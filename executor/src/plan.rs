@@ -45,7 +45,8 @@ pub(crate) struct Plan {
     pub(crate) design: v1::DesignRef,
     /// Name of the instance; empty if the request named none.
     pub(crate) instance: String,
-    /// Whether the id is that of the response around the design. Releases derived it from the design's name instead.
+    /// Whether the id is that of the response around the design. Releases derived it from the
+    /// design's name instead.
     pub(crate) has_outer_id: bool,
     /// Names of the clusters.
     pub(crate) clusters: Clusters<String>,
@@ -102,7 +103,8 @@ pub(crate) struct Options {
     /// Whether a component that is not ready holds back its dependents. Implies `wait_until_ready`.
     pub(crate) require_ready: bool,
     pub(crate) recreate_immutable: bool,
-    /// Those that the request names, and those of Helm if the run takes over a release or its objects.
+    /// Those that the request names, and those of Helm if the run takes over a release or its
+    /// objects.
     pub(crate) take_over_managers: Vec<String>,
     /// Whether the request allows the run to adopt the objects of any Helm release.
     pub(crate) adopts_from_helm: bool,
@@ -138,12 +140,14 @@ pub(crate) struct AdapterWork {
 pub(crate) struct DirectObject {
     /// In ascending order, without repeats.
     pub(crate) clusters: Vec<ClusterIx>,
-    /// The object as JSON, byte for byte as in the plan unless it has placeholders for a controller.
+    /// The object as JSON, byte for byte as in the plan unless it has placeholders for a
+    /// controller.
     pub(crate) manifest: Bytes,
     pub(crate) head: ManifestHead,
     /// Its position among the variants of its step.
     pub(crate) variant: u16,
-    /// Ids of the components that it declares to depend on, if its step has those of other clusters too.
+    /// Ids of the components that it declares to depend on, if its step has those of other clusters
+    /// too.
     pub(crate) own_dependencies: Option<Box<[String]>>,
     /// Step that defines the kind, if it is part of the design.
     pub(crate) kind_by: Option<StepIx>,
@@ -230,19 +234,23 @@ impl DirectObject {
         }
     }
 
-    /// Returns the manifest if it can have [`Relations`]. Most Secrets, roles and custom resources have none and can be large, so
-    /// they are searched before they are parsed.
+    /// Returns the manifest if it can have [`Relations`]. Most Secrets, roles and custom resources
+    /// have none and can be large, so they are searched before they are parsed.
     fn with_relations(&self) -> Option<Value> {
         let group = self.head.group();
         let kind = self.head.kind.as_str();
         let signs: &[&str] = match references::Kind::of(group, kind) {
             Some(references::Kind::Secret) => &[references::TOKEN_ACCOUNT],
             Some(references::Kind::ClusterRole) => &["aggregationRule"],
-            _ if references::is_custom(group) => &["\"containers\"", "\"volumes\"", "\"claimName\""],
+            _ if references::is_custom(group) => {
+                &["\"containers\"", "\"volumes\"", "\"claimName\""]
+            }
             _ if references::may_use(group, kind) => &[""],
             _ => return None,
         };
-        let text = str::from_utf8(&self.manifest).ok().filter(|text| signs.iter().any(|sign| text.contains(sign)));
+        let text = str::from_utf8(&self.manifest)
+            .ok()
+            .filter(|text| signs.iter().any(|sign| text.contains(sign)));
         serde_json::from_str(text?).ok()
     }
 
@@ -256,11 +264,12 @@ impl DirectObject {
     }
 }
 
-/// Default timeouts of a step on one cluster and through one adapter (contract, `RunOptions.step_timeout`). Adapters
-/// install whole service meshes, which takes minutes.
+/// Default timeouts of a step on one cluster and through one adapter (contract,
+/// `RunOptions.step_timeout`). Adapters install whole service meshes, which takes minutes.
 pub(crate) const ON_CLUSTER: Duration = Duration::from_secs(60);
 const THROUGH_ADAPTER: Duration = Duration::from_secs(600);
-/// The most that a workload gets if the plan sets no timeout. Kubernetes gives a Deployment as long to make progress.
+/// The most that a workload gets if the plan sets no timeout. Kubernetes gives a Deployment as long
+/// to make progress.
 const WHILE_IT_PROGRESSES: Duration = Duration::from_secs(600);
 /// Default time for a hook, as in Helm.
 const OF_HOOK: Duration = Duration::from_secs(300);
@@ -270,9 +279,15 @@ const OF_HOOK: Duration = Duration::from_secs(300);
 pub(crate) struct Extension;
 
 impl Extension {
-    /// Returns the deadline of a wait that would have ended at `deadline`, and has last seen progress at `progress`.
-    pub(crate) fn of<T: Ord + Copy + Add<Duration, Output = T>>(self, deadline: T, progress: T) -> T {
-        (progress + ON_CLUSTER).clamp(deadline, deadline + WHILE_IT_PROGRESSES.saturating_sub(ON_CLUSTER))
+    /// Returns the deadline of a wait that would have ended at `deadline`, and has last seen
+    /// progress at `progress`.
+    pub(crate) fn of<T: Ord + Copy + Add<Duration, Output = T>>(
+        self,
+        deadline: T,
+        progress: T,
+    ) -> T {
+        (progress + ON_CLUSTER)
+            .clamp(deadline, deadline + WHILE_IT_PROGRESSES.saturating_sub(ON_CLUSTER))
     }
 }
 
@@ -280,7 +295,9 @@ impl Plan {
     /// Returns the targets of a step. A dry run calls no adapter and asks the clusters instead.
     pub(crate) fn targets(&self, step: &Step) -> Vec<Target> {
         match step.first() {
-            Work::Adapter(adapter) if self.mode() == RunMode::Execute => vec![Target::Adapter(adapter.address)],
+            Work::Adapter(adapter) if self.mode() == RunMode::Execute => {
+                vec![Target::Adapter(adapter.address)]
+            }
             _ => step.clusters().iter().copied().map(Target::Cluster).collect(),
         }
     }
@@ -307,19 +324,35 @@ impl Plan {
     }
 
     pub(crate) fn relations(&self, object: &DirectObject) -> Relations {
-        let of =
-            |manifest| Relations::of(&object.head.api_version, &object.head.kind, self.namespace_of(object), &manifest);
+        let of = |manifest| {
+            Relations::of(
+                &object.head.api_version,
+                &object.head.kind,
+                self.namespace_of(object),
+                &manifest,
+            )
+        };
         object.with_relations().map(of).unwrap_or_default()
     }
 
     /// Returns the name by which other objects refer to this one, if they can.
     pub(crate) fn name_of(&self, object: &DirectObject) -> Option<Name> {
-        Name::of(&object.head.api_version, &object.head.kind, self.namespace_of(object), &object.head.metadata.name)
+        Name::of(
+            &object.head.api_version,
+            &object.head.kind,
+            self.namespace_of(object),
+            &object.head.metadata.name,
+        )
     }
 
     pub(crate) fn to_remove<'a>(&'a self, object: &'a DirectObject) -> removal::RemovalTarget<'a> {
         let ManifestHead { api_version, kind, metadata } = &object.head;
-        removal::RemovalTarget { api_version, kind, namespace: self.namespace_of(object), name: &metadata.name }
+        removal::RemovalTarget {
+            api_version,
+            kind,
+            namespace: self.namespace_of(object),
+            name: &metadata.name,
+        }
     }
 
     pub(crate) fn mode(&self) -> RunMode {
@@ -340,19 +373,22 @@ impl Plan {
         self.operation != v1::Operation::Undeploy && step.chart.is_some()
     }
 
-    /// Reports whether the run stops once a component has failed (L9). Undeploys cannot be rolled back, so that option has
-    /// no effect on them.
+    /// Reports whether the run stops once a component has failed (L9). Undeploys cannot be rolled
+    /// back, so that option has no effect on them.
     pub(crate) fn stops_on_failure(&self) -> bool {
-        self.mode() == RunMode::Execute && (self.options.on_failure == v1::OnFailure::Stop || self.rolls_back())
+        self.mode() == RunMode::Execute
+            && (self.options.on_failure == v1::OnFailure::Stop || self.rolls_back())
     }
 
     /// Reports whether the run reverts what it has changed once a component has failed (L9).
     pub(crate) fn rolls_back(&self) -> bool {
-        self.deploys() && self.mode() == RunMode::Execute && self.options.on_failure == v1::OnFailure::RollBack
+        self.deploys()
+            && self.mode() == RunMode::Execute
+            && self.options.on_failure == v1::OnFailure::RollBack
     }
 
-    /// Reports whether the run is rolled back if it is stopped in this way before it has reached its goal. A cluster whose lock is
-    /// lost has failed.
+    /// Reports whether the run is rolled back if it is stopped in this way before it has reached
+    /// its goal. A cluster whose lock is lost has failed.
     pub(crate) fn rolls_back_after(&self, stop: v1::CancelledBy) -> bool {
         let is_failure = matches!(stop, v1::CancelledBy::Failure | v1::CancelledBy::LockLost);
         self.rolls_back() && (is_failure || self.options.roll_back_on_cancel)
@@ -370,7 +406,8 @@ impl Plan {
 
     /// Returns the manifests of the Secrets of all clusters.
     pub(crate) fn secrets(&self) -> Vec<Bytes> {
-        let secrets = self.works().filter_map(Work::object_or_hook).filter(|object| object.head.is_secret());
+        let secrets =
+            self.works().filter_map(Work::object_or_hook).filter(|object| object.head.is_secret());
         secrets.map(|object| object.manifest.clone()).collect()
     }
 
@@ -394,20 +431,23 @@ impl Plan {
         self.options.step_timeout.unwrap_or(THROUGH_ADAPTER)
     }
 
-    /// Returns how long the step with the most variants may take through an adapter, which is called for one after the other.
+    /// Returns how long the step with the most variants may take through an adapter, which is
+    /// called for one after the other.
     pub(crate) fn time_through_adapter(&self) -> Duration {
         let of_adapters = self.steps.iter().filter(|step| step.first().adapter().is_some());
         let most_calls = of_adapters.map(|step| step.works().len()).max().unwrap_or(1);
         self.time_of_call().saturating_mul(u32::try_from(most_calls).unwrap_or(u32::MAX))
     }
 
-    /// Returns apiVersion and kind of the plan's objects on a cluster, including those that adapters write.
+    /// Returns apiVersion and kind of the plan's objects on a cluster, including those that
+    /// adapters write.
     pub(crate) fn kinds_on(&self, cluster: ClusterIx) -> impl Iterator<Item = (&str, &str)> {
-        self.objects_on(cluster).map(|object| (object.head.api_version.as_str(), object.head.kind.as_str()))
+        self.objects_on(cluster)
+            .map(|object| (object.head.api_version.as_str(), object.head.kind.as_str()))
     }
 
-    /// Returns apiVersion and kind of the objects that the executor writes to a cluster itself, without kinds that come with the
-    /// design.
+    /// Returns apiVersion and kind of the objects that the executor writes to a cluster itself,
+    /// without kinds that come with the design.
     pub(crate) fn served_kinds_on(&self, cluster: ClusterIx) -> impl Iterator<Item = (&str, &str)> {
         let direct = self.steps.iter().filter_map(move |step| match step.work_on(cluster)? {
             Work::Direct(direct) if direct.kind_by.is_none() => Some(direct),
@@ -430,7 +470,11 @@ impl Plan {
     }
 }
 
-/// Returns the key that identifies a design: its id, or else its name or the plan's id, since drafts may have no id.
+/// Returns the key that identifies a design: its id, or else its name or the plan's id, since
+/// drafts may have no id.
 pub(crate) fn design_key<'a>(design: &'a v1::DesignRef, plan_id: &'a str) -> &'a str {
-    [&design.id, &design.name].into_iter().find(|key| !key.is_empty()).map_or(plan_id, String::as_str)
+    [&design.id, &design.name]
+        .into_iter()
+        .find(|key| !key.is_empty())
+        .map_or(plan_id, String::as_str)
 }

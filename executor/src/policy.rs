@@ -1,4 +1,5 @@
-//! Decisions about objects and responses. They are pure: the facts come in as arguments, and no request is sent from here.
+//! Decisions about objects and responses. They are pure: the facts come in as arguments, and no
+//! request is sent from here.
 
 pub(crate) mod crd;
 pub(crate) mod deletion;

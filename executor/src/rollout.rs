@@ -1,7 +1,8 @@
-//! What a rollout does next. Pure: a person's [`RolloutCommand`] or a task's [`TaskReport`] goes in with the time, and entries of its log come out.
+//! What a rollout does next. Pure: a person's [`RolloutCommand`] or a task's [`TaskReport`] goes in
+//! with the time, and entries of its log come out.
 //!
-//! The [`state`] is the sum of these entries, so any executor can go on from the log. The state also says what there is to do: the
-//! state of a cluster names the [`Purpose`] of its task.
+//! The [`state`] is the sum of these entries, so any executor can go on from the log. The state
+//! also says what there is to do: the state of a cluster names the [`Purpose`] of its task.
 
 mod advance;
 pub(crate) mod awaited;

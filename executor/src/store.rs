@@ -1,7 +1,8 @@
-//! Runs and rollouts in a database, SQLite or PostgreSQL: their plans and events, and which executor owns them.
+//! Runs and rollouts in a database, SQLite or PostgreSQL: their plans and events, and which
+//! executor owns them.
 //!
-//! Of the executor, this module knows only the contract's messages. Every statement has a time limit. Dropping a call
-//! rolls its transaction back, unless the commit has been sent.
+//! Of the executor, this module knows only the contract's messages. Every statement has a time
+//! limit. Dropping a call rolls its transaction back, unless the commit has been sent.
 
 mod claims;
 mod connection;
@@ -33,7 +34,8 @@ use switchyard_proto::{Kept, v1};
 
 use self::{database::Database, keys::Keys};
 
-/// How the name of an owner begins that continues no runs. It claims only the runs of its like, and leaves the others to a server.
+/// How the name of an owner begins that continues no runs. It claims only the runs of its like, and
+/// leaves the others to a server.
 pub(crate) const COMMAND: &str = "command:";
 
 /// The digest that stands for a webhook.
@@ -44,7 +46,8 @@ pub(crate) type Subscriber = [u8; 16];
 pub(crate) struct Store {
     database: Arc<Database>,
     keys: Arc<Keys>,
-    /// Held while runs are added to the index, so that lists do not take all connections that write.
+    /// Held while runs are added to the index, so that lists do not take all connections that
+    /// write.
     indexing: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -54,7 +57,8 @@ pub(crate) enum Error {
     /// The URL, the key file or the database is not the right one. Trying again does not help.
     #[error("{0}")]
     Config(String),
-    /// The database cannot be reached, is locked or is full. A write may have been committed all the same.
+    /// The database cannot be reached, is locked or is full. A write may have been committed all
+    /// the same.
     #[error("{0}")]
     Unavailable(String),
     /// A file or value is damaged, or its key is not in the key file.
@@ -90,7 +94,8 @@ pub(crate) struct NewRun {
     pub(crate) parent: Option<(tasks::StoredTask, Vec<Bytes>)>,
 }
 
-/// The runs that a caller may see: its own, and those whose contexts are recorded and all among `contexts`.
+/// The runs that a caller may see: its own, and those whose contexts are recorded and all among
+/// `contexts`.
 pub(crate) struct Visible {
     pub(crate) caller: String,
     pub(crate) contexts: BTreeSet<String>,

@@ -1,8 +1,9 @@
 //! Runs many futures in one task and polls them in the order in which they were woken.
 //!
-//! A replacement for `FuturesUnordered`, which reschedules its task each time that all futures were polled or one of them wakes
-//! another. A tokio worker that schedules a task wakes another worker to share the load, so a task with few futures would move to
-//! another thread for every answer, which delays the requests that it was about to send.
+//! A replacement for `FuturesUnordered`, which reschedules its task each time that all futures were
+//! polled or one of them wakes another. A tokio worker that schedules a task wakes another worker
+//! to share the load, so a task with few futures would move to another thread for every answer,
+//! which delays the requests that it was about to send.
 
 use std::{
     collections::VecDeque,
@@ -20,7 +21,8 @@ use futures::{FutureExt, Stream, future::BoxFuture};
 /// Number of consecutive polls after which the task yields to others.
 const POLLS: u32 = 128;
 
-/// A set of futures, and the stream of their results. It ends when no future and no [`Spawner`] is left.
+/// A set of futures, and the stream of their results. It ends when no future and no [`Spawner`] is
+/// left.
 pub(crate) struct Together<T> {
     shared: Arc<SharedPollQueue<T>>,
     entries: Vec<FutureSlot<T>>,
@@ -64,7 +66,12 @@ struct One<T> {
 impl<T: Send + 'static> Together<T> {
     pub(crate) fn new() -> Self {
         let state = PollQueue { next: VecDeque::new(), attended: false, task: None, spawners: 0 };
-        Self { shared: Arc::new(SharedPollQueue(Mutex::new(state))), entries: Vec::new(), free: Vec::new(), polls: 0 }
+        Self {
+            shared: Arc::new(SharedPollQueue(Mutex::new(state))),
+            entries: Vec::new(),
+            free: Vec::new(),
+            polls: 0,
+        }
     }
 
     /// Adds a future. It is first polled when the stream is polled next.
@@ -84,8 +91,13 @@ impl<T: Send + 'static> Together<T> {
             return index;
         }
         let index = self.entries.len();
-        let one = Arc::new(One { shared: self.shared.clone(), index, is_woken: AtomicBool::new(false) });
-        self.entries.push(FutureSlot { future: Some(future), waker: Waker::from(one.clone()), one });
+        let one =
+            Arc::new(One { shared: self.shared.clone(), index, is_woken: AtomicBool::new(false) });
+        self.entries.push(FutureSlot {
+            future: Some(future),
+            waker: Waker::from(one.clone()),
+            one,
+        });
         index
     }
 
@@ -219,7 +231,10 @@ mod tests {
         }
     }
 
-    fn poll<T: Send + 'static>(together: &mut Together<T>, scheduled: &Arc<Scheduled>) -> Poll<Option<T>> {
+    fn poll<T: Send + 'static>(
+        together: &mut Together<T>,
+        scheduled: &Arc<Scheduled>,
+    ) -> Poll<Option<T>> {
         together.poll_next_unpin(&mut Context::from_waker(&Waker::from(scheduled.clone())))
     }
 
@@ -229,7 +244,8 @@ mod tests {
         let mut together = Together::new();
         let (ask, asked) = oneshot::channel();
         let (respond, responded) = oneshot::channel();
-        together.push(async { respond.send(asked.await.is_ok()).ok().map(|()| "answered") }.boxed());
+        together
+            .push(async { respond.send(asked.await.is_ok()).ok().map(|()| "answered") }.boxed());
         together.push(async { ask.send(()).ok().map(|()| "asked") }.boxed());
         together.push(async { responded.await.ok().and(Some("heard")) }.boxed());
         let ends: Vec<_> = std::iter::from_fn(|| match poll(&mut together, &scheduled) {
@@ -246,7 +262,8 @@ mod tests {
     fn outside_the_task_is_scheduled_once() {
         let scheduled = Arc::<Scheduled>::default();
         let mut together = Together::new();
-        let (senders, receivers): (Vec<_>, Vec<_>) = (0..3).map(|_| oneshot::channel::<usize>()).unzip();
+        let (senders, receivers): (Vec<_>, Vec<_>) =
+            (0..3).map(|_| oneshot::channel::<usize>()).unzip();
         for receiver in receivers {
             together.push(receiver.boxed());
         }
@@ -269,7 +286,9 @@ mod tests {
         let spawner = together.spawner();
         assert_eq!(poll(&mut together, &scheduled), Poll::Pending);
         let inner = spawner.clone();
-        spawner.spawn(async move { inner.spawn(future::ready("inner").boxed()) }.map(|()| "outer").boxed());
+        spawner.spawn(
+            async move { inner.spawn(future::ready("inner").boxed()) }.map(|()| "outer").boxed(),
+        );
         assert_eq!(scheduled.times(), 1);
         assert_eq!(poll(&mut together, &scheduled), Poll::Ready(Some("outer")));
         assert_eq!(poll(&mut together, &scheduled), Poll::Ready(Some("inner")));
@@ -297,7 +316,8 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
 
-        /// Every future that is woken is polled, also if woken from other threads, before its first poll or repeatedly.
+        /// Every future that is woken is polled, also if woken from other threads, before its first
+        /// poll or repeatedly.
         #[test]
         fn nobody_is_forgotten(waits in prop::collection::vec(0_usize..6, 0..120)) {
             let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_time().build().unwrap();

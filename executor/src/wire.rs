@@ -1,10 +1,12 @@
 //! Kubernetes API objects as they are read: of each shape, the fields that the engine needs.
 //!
-//! There is one type per shape, which takes a missing field for empty, as API servers leave out empty fields. A shape has a second
-//! type only if it is read without copying ([`borrowed`]), or if an empty field would be dangerous, because something is removed
-//! by it or taken for gone ([`IdentityMetadata`], [`Definition`](crd::Definition), [`Confirmation`]).
+//! There is one type per shape, which takes a missing field for empty, as API servers leave out
+//! empty fields. A shape has a second type only if it is read without copying ([`borrowed`]), or if
+//! an empty field would be dangerous, because something is removed by it or taken for gone
+//! ([`IdentityMetadata`], [`Definition`](crd::Definition), [`Confirmation`]).
 //!
-//! Manifests of a plan are no answers of an API server. The modules that need parts of them read these themselves.
+//! Manifests of a plan are no answers of an API server. The modules that need parts of them read
+//! these themselves.
 
 pub(crate) mod borrowed;
 pub(crate) mod crd;
@@ -45,7 +47,8 @@ pub(crate) struct OwnerReference {
     pub(crate) uid: String,
 }
 
-/// An entry of `managedFields`, without the fields themselves. [`crate::policy::managed_fields`] says what it means.
+/// An entry of `managedFields`, without the fields themselves. [`crate::policy::managed_fields`]
+/// says what it means.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub(crate) struct ManagedFields<S = String> {
@@ -54,7 +57,8 @@ pub(crate) struct ManagedFields<S = String> {
     pub(crate) operation: S,
     /// Empty for the object itself.
     pub(crate) subresource: S,
-    /// Time of the last write by the API server's clock, to the second, in RFC 3339 format; empty if it is not stated.
+    /// Time of the last write by the API server's clock, to the second, in RFC 3339 format; empty
+    /// if it is not stated.
     pub(crate) time: S,
 }
 
@@ -134,8 +138,9 @@ pub(crate) struct IdentityItem {
     pub(crate) metadata: IdentityMetadata,
 }
 
-/// The part of [`Metadata`] that identifies an object. It is read of every item of long lists, so it holds no maps and lists.
-/// The name is required: objects are removed by it, and without a name the path of an object is that of all objects.
+/// The part of [`Metadata`] that identifies an object. It is read of every item of long lists, so
+/// it holds no maps and lists. The name is required: objects are removed by it, and without a name
+/// the path of an object is that of all objects.
 #[derive(Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct IdentityMetadata {
@@ -162,7 +167,8 @@ impl<T> List<T> {
     }
 }
 
-/// Reads null as the default value. API servers write an empty list as null if the field is not optional.
+/// Reads null as the default value. API servers write an empty list as null if the field is not
+/// optional.
 fn null_as_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,

@@ -8,7 +8,8 @@ use switchyard_service::{
     program::{self, Program},
 };
 
-const PROGRAM: Program = Program { name: "switchyard-executor", version: "0", listen: "127.0.0.1:0" };
+const PROGRAM: Program =
+    Program { name: "switchyard-executor", version: "0", listen: "127.0.0.1:0" };
 
 /// Returns the error that the executor reports for a flag before it serves.
 async fn error(flag: &str, value: &str) -> String {
@@ -35,6 +36,9 @@ async fn flags_of_the_executor_are_checked_at_the_start() {
         ("--health-rules", "/dev/null"),
     ] {
         let error = error(flag, value).await;
-        assert!(error.contains(flag) && error.contains(value) && error.lines().count() == 1, "{flag} {value}: {error}");
+        assert!(
+            error.contains(flag) && error.contains(value) && error.lines().count() == 1,
+            "{flag} {value}: {error}"
+        );
     }
 }

@@ -1,8 +1,9 @@
 //! Measures the time and memory of planning: a chain, a fan and a layered design.
 //!
-//! Goals (release build): 10,000 components in under 100 ms, 100,000 in under 1 s, linear growth, and a peak memory under ten
-//! times the document. Run with `cargo bench -p switchyard-planner`. Add `-- json/chain` to run only a part, or
-//! `-- --once 'json/chain/10000$'` to plan once and do nothing else, for profiling.
+//! Goals (release build): 10,000 components in under 100 ms, 100,000 in under 1 s, linear growth,
+//! and a peak memory under ten times the document. Run with `cargo bench -p switchyard-planner`.
+//! Add `-- json/chain` to run only a part, or `-- --once 'json/chain/10000$'` to plan once and do
+//! nothing else, for profiling.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -26,21 +27,24 @@ enum Shape {
     Layered,
 }
 
-const SHAPES: [(&str, Shape); 3] = [("chain", Shape::Chain), ("fan", Shape::Fan), ("layered", Shape::Layered)];
+const SHAPES: [(&str, Shape); 3] =
+    [("chain", Shape::Chain), ("fan", Shape::Fan), ("layered", Shape::Layered)];
 const SIZES: [usize; 3] = [1_000, 10_000, 100_000];
 /// Each design is planned at least this often, and for at least this long.
 const LEAST_ROUNDS: usize = 10;
 const LEAST_TIME: Duration = Duration::from_secs(2);
 
 impl Shape {
-    /// Returns the dependencies of component `number`. Layers have ten components, each of which depends on three in the layer
-    /// before.
+    /// Returns the dependencies of component `number`. Layers have ten components, each of which
+    /// depends on three in the layer before.
     fn depends_on(self, number: usize) -> Vec<usize> {
         match self {
             Self::Chain => number.checked_sub(1).into_iter().collect(),
             Self::Fan => (number > 0).then_some(0).into_iter().collect(),
             Self::Layered if number < 10 => Vec::new(),
-            Self::Layered => (0..3).map(|k| number / 10 * 10 - 10 + (number + k * 3) % 10).collect(),
+            Self::Layered => {
+                (0..3).map(|k| number / 10 * 10 - 10 + (number + k * 3) % 10).collect()
+            }
         }
     }
 }
@@ -51,7 +55,8 @@ fn json(shape: Shape, size: usize) -> String {
         r#"{"id":"7d0f2f4e-3f0e-4f3b-9a52-0b4a51f6d001","name":"Bench","schemaVersion":"designs.meshery.io/v1beta3","version":"0.0.1","components":["#,
     );
     for number in 0..size {
-        let names: Vec<_> = shape.depends_on(number).iter().map(|other| format!("\"c-{other}\"")).collect();
+        let names: Vec<_> =
+            shape.depends_on(number).iter().map(|other| format!("\"c-{other}\"")).collect();
         let comma = if number == 0 { "" } else { "," };
         let names = names.join(",");
         let _ = write!(
@@ -65,17 +70,24 @@ fn json(shape: Shape, size: usize) -> String {
 
 fn yaml(shape: Shape, size: usize) -> String {
     let mut text = String::from(
-        "id: 7d0f2f4e-3f0e-4f3b-9a52-0b4a51f6d001\nname: Bench\nschemaVersion: designs.meshery.io/v1beta3\nversion: 0.0.1\ncomponents:\n",
+        "id: 7d0f2f4e-3f0e-4f3b-9a52-0b4a51f6d001\nname: Bench\n\
+         schemaVersion: designs.meshery.io/v1beta3\nversion: 0.0.1\ncomponents:\n",
     );
     for number in 0..size {
         let _ = write!(
             text,
-            "- id: 00000000-0000-4000-8000-{number:012}\n  displayName: c-{number}\n  component:\n    kind: ConfigMap\n    version: v1\n  modelReference:\n    name: kubernetes\n    model:\n      version: v1.32.0\n  metadata:\n    isAnnotation: false\n    dependsOn:\n"
+            "- id: 00000000-0000-4000-8000-{number:012}\n  displayName: c-{number}\n  \
+             component:\n    kind: ConfigMap\n    version: v1\n  modelReference:\n    \
+             name: kubernetes\n    model:\n      version: v1.32.0\n  metadata:\n    \
+             isAnnotation: false\n    dependsOn:\n"
         );
         for other in shape.depends_on(number) {
             let _ = writeln!(text, "    - c-{other}");
         }
-        text.push_str("  configuration:\n    metadata:\n      namespace: shop\n      labels:\n        app: bench\n    data:\n      colour: blue\n");
+        text.push_str(
+            "  configuration:\n    metadata:\n      namespace: shop\n      labels:\n        \
+             app: bench\n    data:\n      colour: blue\n",
+        );
     }
     text
 }
@@ -96,7 +108,8 @@ fn parts(request: v1::PlanRequest, registry: &Registry) -> Parts {
     intake.parts(planned, String::new())
 }
 
-/// Returns name and text of each design whose name contains `filter`, the smaller ones of a format first.
+/// Returns name and text of each design whose name contains `filter`, the smaller ones of a format
+/// first.
 fn designs(filter: &str) -> impl Iterator<Item = (String, String)> {
     let mut chosen = Vec::new();
     for (format, write) in [("json", json as fn(Shape, usize) -> String), ("yaml", yaml)] {
@@ -134,7 +147,11 @@ fn repeatedly(filter: &str) {
         times.sort();
         let rounds = times.len();
         let mean = times.iter().sum::<Duration>() / rounds as u32;
-        println!("{name}: mean {mean:.1?}, from {:.1?} to {:.1?} in {rounds} rounds", times[0], times[rounds - 1]);
+        println!(
+            "{name}: mean {mean:.1?}, from {:.1?} to {:.1?} in {rounds} rounds",
+            times[0],
+            times[rounds - 1]
+        );
     }
 }
 
@@ -145,15 +162,19 @@ fn peak() -> usize {
     line.split_whitespace().nth(1).and_then(|kib| kib.parse().ok()).unwrap_or_default()
 }
 
-/// Returns the CPU time of this thread. Unlike wall-clock time, it does not depend on how busy the machine is.
+/// Returns the CPU time of this thread. Unlike wall-clock time, it does not depend on how busy the
+/// machine is.
 fn processor() -> Duration {
     let stat = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-    Duration::from_nanos(stat.split_whitespace().next().and_then(|nanos| nanos.parse().ok()).unwrap_or_default())
+    Duration::from_nanos(
+        stat.split_whitespace().next().and_then(|nanos| nanos.parse().ok()).unwrap_or_default(),
+    )
 }
 
 fn once(filter: &str) {
     let registry = Registry::builtin();
-    // The allocator reuses freed memory for the next size, so the sizes have to be in ascending order.
+    // The allocator reuses freed memory for the next size, so the sizes have to be in ascending
+    // order.
     for (name, text) in designs(filter) {
         let request = request(&text);
         let _ = fs::write("/proc/self/clear_refs", "5");
@@ -164,7 +185,8 @@ fn once(filter: &str) {
         let took = processor().saturating_sub(start);
         let document = text.len() >> 10;
         println!(
-            "once {name}: {took:?} of CPU time, {used} KiB beside a document of {document} KiB, {:.1} times the document in total",
+            "once {name}: {took:?} of CPU time, {used} KiB beside a document of {document} KiB, \
+             {:.1} times the document in total",
             1.0 + used as f64 / document as f64
         );
         drop(black_box(made));
@@ -176,7 +198,8 @@ fn main() {
     let has_flag = |flag: &str| args.iter().any(|arg| arg == flag);
     let filter = args.iter().find(|arg| !arg.starts_with('-')).map_or("", String::as_str);
     once(filter);
-    // `cargo test --benches` does not pass `--bench`, and its unoptimised build would take many minutes.
+    // `cargo test --benches` does not pass `--bench`, and its unoptimised build would take many
+    // minutes.
     if has_flag("--bench") && !has_flag("--once") {
         repeatedly(filter);
     }

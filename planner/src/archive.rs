@@ -1,7 +1,8 @@
 //! Finds the designs, manifests or models in an archive.
 //!
-//! Meshery exports a design or a model as a tar.gz file, or as an image in a tar file whose layer is such a file. Everything is
-//! read in memory, so a name is only a label and cannot lead out of a folder.
+//! Meshery exports a design or a model as a tar.gz file, or as an image in a tar file whose layer
+//! is such a file. Everything is read in memory, so a name is only a label and cannot lead out of a
+//! folder.
 
 mod image;
 
@@ -12,7 +13,8 @@ use flate2::bufread::MultiGzDecoder;
 
 use crate::problem::quoted;
 
-/// Limit for the entries of an archive and of all archives in it. A large model has about a thousand.
+/// Limit for the entries of an archive and of all archives in it. A large model has about a
+/// thousand.
 const MAX_ENTRIES: usize = 20_000;
 /// Limit for archives within each other. An archive of exported models has three levels.
 const MAX_DEPTH: usize = 4;
@@ -41,28 +43,39 @@ impl std::fmt::Debug for Entry {
 #[non_exhaustive]
 pub enum Error {
     /// The unpacked size exceeds this number of bytes.
-    #[error("the archive unpacks to more than {0} bytes, which is the limit; remove the files that are not needed")]
+    #[error(
+        "the archive unpacks to more than {0} bytes, which is the limit; remove the files that \
+         are not needed"
+    )]
     TooLarge(usize),
     /// The archive has too many entries.
     #[error(
-        "the archive has more than {MAX_ENTRIES} entries, which is the limit; remove the files that are not needed"
+        "the archive has more than {MAX_ENTRIES} entries, which is the limit; remove the files \
+         that are not needed"
     )]
     TooManyEntries,
     /// Archives are nested too deep.
-    #[error("archives are nested more than {MAX_DEPTH} levels deep, which is the limit; use the inner archive")]
+    #[error(
+        "archives are nested more than {MAX_DEPTH} levels deep, which is the limit; use the inner \
+         archive"
+    )]
     TooDeep,
     /// The archive is damaged in the way described.
     #[error("the archive is damaged: {0}; export or download it again")]
     Damaged(String),
     /// The archive has the named format, which is not read.
-    #[error("{0} files are not supported; unpack the file and use its contents, or pack them as tar or tar.gz")]
+    #[error(
+        "{0} files are not supported; unpack the file and use its contents, or pack them as tar \
+         or tar.gz"
+    )]
     Format(&'static str),
     /// The archive is or contains a Helm chart.
     #[error("the archive contains a Helm chart; render it with `helm template` and use the output")]
     HelmChart,
     /// The named entry would be read if it were a regular file.
     #[error(
-        "{} in the archive is a link or a special file; pack the file itself, as `tar --dereference --hard-dereference` does",
+        "{} in the archive is a link or a special file; pack the file itself, as `tar \
+         --dereference --hard-dereference` does",
         quoted(.0)
     )]
     NotAFile(String),
@@ -70,7 +83,9 @@ pub enum Error {
     #[error("the archive {0}; export a single design or model, or pack the files as tar or tar.gz")]
     Image(&'static str),
     /// The archive contains nothing to read.
-    #[error("the archive contains no .yaml, .yml or .json file; check that it is the right archive")]
+    #[error(
+        "the archive contains no .yaml, .yml or .json file; check that it is the right archive"
+    )]
     Empty,
 }
 
@@ -81,15 +96,18 @@ impl Error {
     }
 }
 
-/// Returns the JSON and YAML files of an archive, at least one and sorted by name, or `None` if `bytes` is not an archive.
+/// Returns the JSON and YAML files of an archive, at least one and sorted by name, or `None` if
+/// `bytes` is not an archive.
 ///
-/// Reads tar, gzip, images in a tar file, and archives within archives. Hidden files and Artifact Hub's package description
-/// are left out. `max_bytes` limits both what is decompressed and what is returned.
+/// Reads tar, gzip, images in a tar file, and archives within archives. Hidden files and Artifact
+/// Hub's package description are left out. `max_bytes` limits both what is decompressed and what is
+/// returned.
 pub fn unpack(bytes: &[u8], max_bytes: usize) -> Result<Option<Vec<Entry>>, Error> {
     if format(bytes).is_none() {
         return Ok(None);
     }
-    let found = ArchiveReader { max_bytes, decompressed: 0, kept: 0, entries: 0 }.archive(bytes, 1, false)?;
+    let found = ArchiveReader { max_bytes, decompressed: 0, kept: 0, entries: 0 }
+        .archive(bytes, 1, false)?;
     if found.is_empty() {
         return Err(Error::Empty);
     }
@@ -101,13 +119,15 @@ pub(crate) fn is_document_name(name: &str) -> bool {
     has_extension(name, &["json", "yaml", "yml"])
 }
 
-/// Reports whether a file name is that of an archive. That includes formats that are refused, so that none is overlooked.
+/// Reports whether a file name is that of an archive. That includes formats that are refused, so
+/// that none is overlooked.
 pub(crate) fn is_archive_name(name: &str) -> bool {
     has_extension(name, &["tar", "tgz", "gz", "zip", "xz", "zst", "bz2"])
 }
 
 fn has_extension(name: &str, extensions: &[&str]) -> bool {
-    name.rsplit_once('.').is_some_and(|(_, end)| extensions.iter().any(|known| end.eq_ignore_ascii_case(known)))
+    name.rsplit_once('.')
+        .is_some_and(|(_, end)| extensions.iter().any(|known| end.eq_ignore_ascii_case(known)))
 }
 
 #[derive(PartialEq)]
@@ -124,9 +144,14 @@ fn format(bytes: &[u8]) -> Option<ArchiveFormat> {
         [b'P', b'K', 3, 4, ..] | [b'P', b'K', 5, 6, ..] => Some(ArchiveFormat::Unsupported("zip")),
         [0xfd, b'7', b'z', b'X', b'Z', ..] => Some(ArchiveFormat::Unsupported("xz")),
         [0x28, 0xb5, 0x2f, 0xfd, ..] => Some(ArchiveFormat::Unsupported("zstd")),
-        [b'B', b'Z', b'h', _, b'1', b'A', b'Y', b'&', ..] => Some(ArchiveFormat::Unsupported("bzip2")),
+        [b'B', b'Z', b'h', _, b'1', b'A', b'Y', b'&', ..] => {
+            Some(ArchiveFormat::Unsupported("bzip2"))
+        }
         // A tar file without entries consists of zeros.
-        _ if magic.starts_with(b"ustar\0") || magic.starts_with(b"ustar  \0") || bytes.starts_with(&[0; BLOCK]) => {
+        _ if magic.starts_with(b"ustar\0")
+            || magic.starts_with(b"ustar  \0")
+            || bytes.starts_with(&[0; BLOCK]) =>
+        {
             Some(ArchiveFormat::Tar)
         }
         _ => None,
@@ -148,7 +173,12 @@ struct ArchiveReader {
 
 impl ArchiveReader {
     /// Reads an archive. Anything else is a single file without a name.
-    fn archive(&mut self, bytes: &[u8], depth: usize, is_layer: bool) -> Result<ExtractedFiles, Error> {
+    fn archive(
+        &mut self,
+        bytes: &[u8],
+        depth: usize,
+        is_layer: bool,
+    ) -> Result<ExtractedFiles, Error> {
         let compressed = format(bytes) == Some(ArchiveFormat::Gzip);
         let plain = if compressed { &self.decompress(bytes)?[..] } else { bytes };
         match format(plain) {
@@ -175,7 +205,11 @@ impl ArchiveReader {
         let read = MultiGzDecoder::new(bytes).take(left.saturating_add(1)).read_to_end(&mut plain);
         read.map_err(|_| Error::Damaged("its gzip data is incomplete or invalid".into()))?;
         self.decompressed += plain.len();
-        if self.decompressed > self.max_bytes { Err(Error::TooLarge(self.max_bytes)) } else { Ok(plain) }
+        if self.decompressed > self.max_bytes {
+            Err(Error::TooLarge(self.max_bytes))
+        } else {
+            Ok(plain)
+        }
     }
 
     fn keep(&mut self, bytes: usize) -> Result<(), Error> {
@@ -185,8 +219,10 @@ impl ArchiveReader {
 
     /// Lists a tar file. Of two entries with one name the later one counts, as it does for `tar`.
     fn list<'a>(&mut self, bytes: &'a [u8], known_complete: bool) -> Result<Files<'a>, Error> {
-        // The library's messages quote the bytes of the header, which in a damaged archive may be those of a secret.
-        let invalid = |_: std::io::Error| Error::Damaged("a tar header is incomplete or invalid".into());
+        // The library's messages quote the bytes of the header, which in a damaged archive may be
+        // those of a secret.
+        let invalid =
+            |_: std::io::Error| Error::Damaged("a tar header is incomplete or invalid".into());
         let cut_off = || Error::Damaged("it is cut off".into());
         let mut files = Files::new();
         let mut end = 0;
@@ -202,16 +238,19 @@ impl ArchiveReader {
             let kind = entry.header().entry_type();
             let mut content = None;
             if kind.is_file() {
-                content = Some(bytes.get(start..).and_then(|rest| rest.get(..size)).ok_or_else(cut_off)?);
+                content =
+                    Some(bytes.get(start..).and_then(|rest| rest.get(..size)).ok_or_else(cut_off)?);
             }
             end = start + content.map_or(0, <[u8]>::len).next_multiple_of(BLOCK);
             if !kind.is_dir() && !kind.is_pax_global_extensions() {
                 let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
-                let parts: Vec<_> = path.split(['/', '\\']).filter(|part| !matches!(*part, "" | ".")).collect();
+                let parts: Vec<_> =
+                    path.split(['/', '\\']).filter(|part| !matches!(*part, "" | ".")).collect();
                 files.insert(parts.join("/"), content);
             }
         }
-        // Only the closing block of zeros tells a whole tar file from one that was cut off between two entries.
+        // Only the closing block of zeros tells a whole tar file from one that was cut off between
+        // two entries.
         if !known_complete && bytes.len() < end + BLOCK {
             return Err(cut_off());
         }
@@ -219,16 +258,24 @@ impl ArchiveReader {
     }
 
     /// Reads the layers of an image. A file of a later layer replaces that of an earlier one.
-    fn layers(&mut self, layers: &[image::Layer<'_>], depth: usize) -> Result<ExtractedFiles, Error> {
+    fn layers(
+        &mut self,
+        layers: &[image::Layer<'_>],
+        depth: usize,
+    ) -> Result<ExtractedFiles, Error> {
         let mut found = ExtractedFiles::new();
         for layer in layers {
             for (name, content) in self.archive(layer.content, depth + 1, true)? {
                 if !name.is_empty() {
                     found.insert(name, content);
-                } else if layers.len() == 1 || (is_document_name(&layer.name) && !is_description(&layer.name)) {
+                } else if layers.len() == 1
+                    || (is_document_name(&layer.name) && !is_description(&layer.name))
+                {
                     found.insert(layer.name.clone(), content);
                 } else if !layer.name.contains('.') {
-                    return Err(Error::Image("is an image with a layer that is neither an archive nor a named file"));
+                    return Err(Error::Image(
+                        "is an image with a layer that is neither an archive nor a named file",
+                    ));
                 }
             }
         }
@@ -236,7 +283,12 @@ impl ArchiveReader {
     }
 
     /// Chooses the files to read.
-    fn select(&mut self, files: &Files<'_>, depth: usize, is_layer: bool) -> Result<ExtractedFiles, Error> {
+    fn select(
+        &mut self,
+        files: &Files<'_>,
+        depth: usize,
+        is_layer: bool,
+    ) -> Result<ExtractedFiles, Error> {
         if files.keys().any(|name| base_name(name) == "Chart.yaml") {
             return Err(Error::HelmChart);
         }
@@ -254,15 +306,25 @@ impl ArchiveReader {
             }
             let content = content.ok_or_else(|| Error::NotAFile(name.clone()))?;
             for (inner, content) in self.archive(content, depth + 1, false)? {
-                if inner.is_empty() && !is_design && !is_document_name(name.strip_suffix(".gz").unwrap_or(name)) {
-                    // A compressed log, for example. A file that is named like an archive of files must be one.
+                if inner.is_empty()
+                    && !is_design
+                    && !is_document_name(name.strip_suffix(".gz").unwrap_or(name))
+                {
+                    // A compressed log, for example. A file that is named like an archive of files
+                    // must be one.
                     if has_extension(name, &["gz"]) && !name.ends_with(".tar.gz") {
                         continue;
                     }
-                    return Err(Error::Damaged(format!("{} in it is not an archive", quoted(name))));
+                    return Err(Error::Damaged(format!(
+                        "{} in it is not an archive",
+                        quoted(name)
+                    )));
                 }
                 self.keep(name.len())?;
-                found.insert(if inner.is_empty() { name.clone() } else { format!("{name}/{inner}") }, content);
+                found.insert(
+                    if inner.is_empty() { name.clone() } else { format!("{name}/{inner}") },
+                    content,
+                );
             }
         }
         Ok(found)

@@ -1,13 +1,14 @@
 //! Limits the memory for planning one request.
 //!
-//! Everything that planning allocates for a request (values, copies made for aliases and references, edges, objects, the
-//! response) is drawn from the request's [`Budget`] first. The budget in turn draws from the request's [`Share`] of what all
-//! requests may hold. The amounts are estimates on the high side; they need not be exact, because the limit leaves room.
-//! Problems and warnings have limits of their own, beyond which they are counted and not listed.
+//! Everything that planning allocates for a request (values, copies made for aliases and
+//! references, edges, objects, the response) is drawn from the request's [`Budget`] first. The
+//! budget in turn draws from the request's [`Share`] of what all requests may hold. The amounts are
+//! estimates on the high side; they need not be exact, because the limit leaves room. Problems and
+//! warnings have limits of their own, beyond which they are counted and not listed.
 //!
-//! A spent budget stays spent. Code that runs into it returns early with any result, and [`crate::plan`] then returns the
-//! reason. Planning ends the same way when its caller has gone. There is no clock here: a caller with a time limit calls
-//! [`Budget::stop`].
+//! A spent budget stays spent. Code that runs into it returns early with any result, and
+//! [`crate::plan`] then returns the reason. Planning ends the same way when its caller has gone.
+//! There is no clock here: a caller with a time limit calls [`Budget::stop`].
 
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
@@ -38,7 +39,8 @@ pub enum Spent {
 /// Memory budget of one request.
 #[derive(Debug)]
 pub struct Budget {
-    /// The request's share of what all requests may hold. `None` for documents that do not come from a request.
+    /// The request's share of what all requests may hold. `None` for documents that do not come
+    /// from a request.
     share: Option<Mutex<Share>>,
     limit: u64,
     /// Bytes spent. Never above `drawn`, unless the budget is spent.
@@ -60,8 +62,9 @@ pub(crate) struct BudgetCheckpoint {
 }
 
 impl Budget {
-    /// Creates the budget of a request whose size is `bytes`. Up to three copies of it are held: as received, as the decoded
-    /// message, and as texts with their escapes resolved. If there is no room for them, the budget is spent from the start.
+    /// Creates the budget of a request whose size is `bytes`. Up to three copies of it are held: as
+    /// received, as the decoded message, and as texts with their escapes resolved. If there is no
+    /// room for them, the budget is spent from the start.
     pub fn of_request(bytes: usize, all: &budget::Budget) -> Self {
         // At most half, or the request could not be served even alone.
         let share = all.share((all.total() / 2).saturating_sub(CHUNK as usize));
@@ -72,7 +75,8 @@ impl Budget {
         budget
     }
 
-    /// Creates the budget for planning a document of `bytes` bytes that does not come from a request.
+    /// Creates the budget for planning a document of `bytes` bytes that does not come from a
+    /// request.
     pub fn of_document(bytes: usize) -> Self {
         Self::new(BASE.saturating_add(PER_BYTE.saturating_mul(bytes as u64)))
     }
@@ -103,7 +107,11 @@ impl Budget {
     pub fn spend(&self, bytes: usize) -> Result<(), Spent> {
         let used = self.used.load(Relaxed).saturating_add(bytes as u64);
         self.used.store(used, Relaxed);
-        if used <= self.drawn.load(Relaxed) && !self.stop.load(Relaxed) { Ok(()) } else { self.draw(used) }
+        if used <= self.drawn.load(Relaxed) && !self.stop.load(Relaxed) {
+            Ok(())
+        } else {
+            self.draw(used)
+        }
     }
 
     /// Checks that the budget is not spent and planning was not stopped.
@@ -115,8 +123,9 @@ impl Budget {
         self.spend(0)
     }
 
-    /// Counts bytes that an alias or a reference adds to the document against `limit`. Returns false if that exceeds the limit:
-    /// a mistake in the design, which can write the values out instead.
+    /// Counts bytes that an alias or a reference adds to the document against `limit`. Returns
+    /// false if that exceeds the limit: a mistake in the design, which can write the values out
+    /// instead.
     #[must_use]
     pub fn expand(&self, bytes: usize, limit: usize) -> bool {
         self.expanded.fetch_add(bytes as u64, Relaxed).saturating_add(bytes as u64) <= limit as u64
@@ -132,7 +141,8 @@ impl Budget {
         self.used.load(Relaxed)
     }
 
-    /// Returns to an earlier result of [`Self::taken`], because what was allocated since then has been freed.
+    /// Returns to an earlier result of [`Self::taken`], because what was allocated since then has
+    /// been freed.
     pub fn back_to(&self, taken: u64) {
         self.used.fetch_min(taken, Relaxed);
     }

@@ -1,4 +1,5 @@
-//! Converts between the contract's messages and the planner's own types. Finds all mistakes in a request outside its design.
+//! Converts between the contract's messages and the planner's own types. Finds all mistakes in a
+//! request outside its design.
 
 mod files_by_cluster;
 mod fleet;
@@ -27,7 +28,8 @@ use crate::files::{Handling, Joined, Origins};
 use crate::fleet::Variant;
 use crate::manifest;
 use crate::plan::{
-    self, Extras, Object, Operation, Payload, Placement, Plan, Request, Selection, SetAside, Source, Step, Warning,
+    self, Extras, Object, Operation, Payload, Placement, Plan, Request, Selection, SetAside,
+    Source, Step, Warning,
 };
 use crate::problem::{Problem, quoted, shortened};
 use crate::registry::{Chart, Form, Layers, ModelValues, Protocol};
@@ -85,7 +87,8 @@ pub struct Intake {
     pub registry: Option<Form>,
     /// Values of the charts of those entries.
     values_of_request: ModelValues,
-    /// Values of the steps' charts by the model and version that their components name, once the request is planned.
+    /// Values of the steps' charts by the model and version that their components name, once the
+    /// request is planned.
     values_of_steps: ModelValues,
 }
 
@@ -96,17 +99,23 @@ enum DesignInput {
 }
 
 impl Intake {
-    /// Converts a request and fills in defaults: the operation, the namespace, the behaviour when a client disconnects. The step
-    /// timeout stays absent, because its default depends on the route.
+    /// Converts a request and fills in defaults: the operation, the namespace, the behaviour when a
+    /// client disconnects. The step timeout stays absent, because its default depends on the route.
     pub fn new(request: v1::PlanRequest, limits: Limits) -> Result<Self, Unfit> {
         let budget = Budget::of_document(request.registry.as_ref().map_or(0, Message::encoded_len));
         let intake = Self::within(request, limits, &budget)?;
-        let mistake = |spent: Spent| Mistake { field: "registry".into(), message: spent.to_string() };
+        let mistake =
+            |spent: Spent| Mistake { field: "registry".into(), message: spent.to_string() };
         budget.check().map(|()| intake).map_err(|spent| Unfit::Mistakes(vec![mistake(spent)]))
     }
 
-    /// Does the same as [`new`](Self::new) within the budget of the request, which [`plan`](Self::plan) must get too.
-    pub(crate) fn within(request: v1::PlanRequest, limits: Limits, budget: &Budget) -> Result<Self, Unfit> {
+    /// Does the same as [`new`](Self::new) within the budget of the request, which
+    /// [`plan`](Self::plan) must get too.
+    pub(crate) fn within(
+        request: v1::PlanRequest,
+        limits: Limits,
+        budget: &Budget,
+    ) -> Result<Self, Unfit> {
         let v1::PlanRequest {
             design,
             operation,
@@ -134,14 +143,22 @@ impl Intake {
         } = request;
         let mut mistakes = Mistakes::default();
         if !patches.is_empty() || !images.is_empty() {
-            mistakes.add("patches", "patches and images need the service, or the embedded planner".into());
+            mistakes.add(
+                "patches",
+                "patches and images need the service, or the embedded planner".into(),
+            );
         }
         if fleet.is_some() {
-            mistakes.add("fleet", "a fleet can give several plans; use the service, or the embedded planner".into());
+            mistakes.add(
+                "fleet",
+                "a fleet can give several plans; use the service, or the embedded planner".into(),
+            );
         }
         let tests = operation == v1::Operation::Test as i32;
         let operation = match v1::Operation::try_from(operation) {
-            Ok(v1::Operation::Unspecified | v1::Operation::Deploy | v1::Operation::Test) => Operation::Deploy,
+            Ok(v1::Operation::Unspecified | v1::Operation::Deploy | v1::Operation::Test) => {
+                Operation::Deploy
+            }
             Ok(v1::Operation::Undeploy) => Operation::Undeploy,
             Err(_) => {
                 mistakes.add("operation", format!("unknown operation {operation}"));
@@ -156,7 +173,9 @@ impl Intake {
             let name = quoted(&instance);
             mistakes.add(
                 "instance",
-                format!("{name} is not a valid name: use at most 63 lower-case letters, digits and `-`"),
+                format!(
+                    "{name} is not a valid name: use at most 63 lower-case letters, digits and `-`"
+                ),
             );
         }
         if !name.is_empty() && (name.len() > 63 || !name.split('.').all(manifest::is_label)) {
@@ -164,12 +183,14 @@ impl Intake {
             mistakes.add(
                 "name",
                 format!(
-                    "{name} is not a valid name: use at most 63 lower-case letters, digits, `-` and `.`, with a \
-                     letter or digit at both ends"
+                    "{name} is not a valid name: use at most 63 lower-case letters, digits, `-` \
+                     and `.`, with a letter or digit at both ends"
                 ),
             );
         }
-        let values = registry.as_ref().map(|registry| self::registry::values(registry, &mut mistakes, budget));
+        let values = registry
+            .as_ref()
+            .map(|registry| self::registry::values(registry, &mut mistakes, budget));
         let registry = registry.map(|registry| self::registry::form(registry, &mut mistakes));
         let design = match design.and_then(|design| design.source) {
             Some(v1::design::Source::Files(v1::Files { files })) => {
@@ -181,12 +202,16 @@ impl Intake {
                 Some(DesignInput::Files(files))
             }
             Some(v1::design::Source::FilesByCluster(_)) => {
-                let why = "these files are planned for each cluster; use the service, or the embedded planner";
+                let why = "these files are planned for each cluster; use the service, or the \
+                           embedded planner";
                 mistakes.add("design.files_by_cluster", why.into());
                 None
             }
             None => {
-                mistakes.add("design", "the design is missing; set `document`, `structured` or `files`".into());
+                mistakes.add(
+                    "design",
+                    "the design is missing; set `document`, `structured` or `files`".into(),
+                );
                 None
             }
             Some(v1::design::Source::Document(text)) if text.len() > limits.bytes => {
@@ -194,7 +219,8 @@ impl Intake {
             }
             Some(v1::design::Source::Document(text)) => Some(DesignInput::Text(text)),
             Some(v1::design::Source::Structured(structured)) => {
-                let (node, doubts) = structured::tree(structured, &limits).map_err(Unfit::Design)?;
+                let (node, doubts) =
+                    structured::tree(structured, &limits).map_err(Unfit::Design)?;
                 Some(DesignInput::Tree(node, doubts))
             }
         };
@@ -232,9 +258,15 @@ impl Intake {
     pub fn plan(&mut self, registries: Layers<'_>, budget: &Budget) -> Result<Plan, plan::Refusal> {
         let mut files = None;
         if let DesignInput::Files(given) = &mut self.design {
-            let joined = files.insert(Joined::with_capacity(given.iter().map(|file| file.content.len() + 1).sum()));
+            let joined = files.insert(Joined::with_capacity(
+                given.iter().map(|file| file.content.len() + 1).sum(),
+            ));
             for v1::File { name, content, keep, rendered, helm_release } in std::mem::take(given) {
-                joined.handling = Handling { keeps: keep, is_rendered: rendered, is_of_helm_release: helm_release };
+                joined.handling = Handling {
+                    keeps: keep,
+                    is_rendered: rendered,
+                    is_of_helm_release: helm_release,
+                };
                 joined.add(&name, &content, self.limits.bytes, budget)?;
             }
         }
@@ -251,7 +283,9 @@ impl Intake {
         let planned = plan::plan_with(self.request(), extras, registries, budget, &mut origins);
         self.origins = origins;
         let planned = planned?;
-        for Step { model, model_version, .. } in planned.steps.iter().filter(|step| step.chart.is_some()) {
+        for Step { model, model_version, .. } in
+            planned.steps.iter().filter(|step| step.chart.is_some())
+        {
             if let Some(values) = registries.values(model, model_version, &self.values_of_request) {
                 // Each step has its own copy once it is a message, which is kept and sent.
                 budget.spend(2 * values.len())?;
@@ -261,8 +295,9 @@ impl Intake {
         Ok(planned)
     }
 
-    /// Returns the request for [`plan::plan`], which has no instance, name, strictness, files or values of charts: use [`plan`](Self::plan) for
-    /// those. Takes the structured design out, so it can be called only once.
+    /// Returns the request for [`plan::plan`], which has no instance, name, strictness, files or
+    /// values of charts: use [`plan`](Self::plan) for those. Takes the structured design out, so it
+    /// can be called only once.
     pub fn request(&mut self) -> Request<'_> {
         let source = match &mut self.design {
             DesignInput::Text(text) => Source::Text(text),
@@ -289,8 +324,10 @@ impl Intake {
     fn without_effect(&self, partial: bool) -> impl Iterator<Item = v1::Warning> {
         let v1::RunOptions { upgrade_dependencies, remove_dependencies, .. } = self.options;
         let deploys_without = self.operation == Operation::Deploy && !self.include_dependencies;
-        let rolls_back = self.operation == Operation::Undeploy && self.options.on_failure() == v1::OnFailure::RollBack;
-        let on_cancel = self.options.roll_back_on_cancel && self.options.on_failure() != v1::OnFailure::RollBack;
+        let rolls_back = self.operation == Operation::Undeploy
+            && self.options.on_failure() == v1::OnFailure::RollBack;
+        let on_cancel = self.options.roll_back_on_cancel
+            && self.options.on_failure() != v1::OnFailure::RollBack;
         let of_charts = "has no effect unless include_dependencies is set";
         let prunes = partial && self.options.prune() == v1::Prune::Delete;
         let Selection { only, with_dependencies, with_dependents, .. } = &self.selection;
@@ -301,8 +338,16 @@ impl Intake {
             ("options.upgrade_dependencies", upgrade_dependencies && deploys_without, of_charts),
             ("options.remove_dependencies", remove_dependencies && deploys_without, of_charts),
             ("options.on_failure", rolls_back, "has no effect: undeploying cannot be rolled back"),
-            ("options.roll_back_on_cancel", on_cancel, "has no effect unless on_failure is ON_FAILURE_ROLL_BACK"),
-            ("options.prune", prunes, "has no effect: a plan for a part of a design removes nothing else"),
+            (
+                "options.roll_back_on_cancel",
+                on_cancel,
+                "has no effect unless on_failure is ON_FAILURE_ROLL_BACK",
+            ),
+            (
+                "options.prune",
+                prunes,
+                "has no effect: a plan for a part of a design removes nothing else",
+            ),
         ];
         set.into_iter().filter(|(_, is_idle, _)| *is_idle).map(|(field, _, why)| v1::Warning {
             component_id: String::new(),
@@ -337,18 +382,27 @@ impl Intake {
             Operation::Deploy => v1::Operation::Deploy,
             Operation::Undeploy => v1::Operation::Undeploy,
         };
-        let steps: Vec<_> = steps.into_iter().map(|step| self::step(step, &clusters, &self.values_of_steps)).collect();
-        let mut warnings: Vec<_> = warnings.into_iter().map(|warning| self::warning(warning, &self.origins)).collect();
+        let steps: Vec<_> = steps
+            .into_iter()
+            .map(|step| self::step(step, &clusters, &self.values_of_steps))
+            .collect();
+        let mut warnings: Vec<_> =
+            warnings.into_iter().map(|warning| self::warning(warning, &self.origins)).collect();
         warnings.extend(self.without_effect(partial));
         let header = v1::PlanHeader {
             plan_id: String::new(),
             operation: operation.into(),
             dry_run,
-            design: Some(v1::DesignRef { id: design_id, name: design_name, version: design_version }),
+            design: Some(v1::DesignRef {
+                id: design_id,
+                name: design_name,
+                version: design_version,
+            }),
             clusters,
             include_dependencies: self.include_dependencies,
             options: Some(self.options),
-            step_count: u32::try_from(steps.len()).expect("a document cannot hold that many components"),
+            step_count: u32::try_from(steps.len())
+                .expect("a document cannot hold that many components"),
             set_aside: set_aside.into_iter().map(self::set_aside).collect(),
             warnings,
             traceparent: String::new(),
@@ -370,9 +424,13 @@ pub(crate) struct Messages {
 }
 
 impl Parts {
-    pub(crate) fn new(Messages { mut header, steps, encoded }: Messages, traceparent: String) -> Self {
+    pub(crate) fn new(
+        Messages { mut header, steps, encoded }: Messages,
+        traceparent: String,
+    ) -> Self {
         let mut digest = PlanDigest::new(&header);
-        let mut largest = (header.encoded_len(), "the header with its clusters, drawings and warnings");
+        let mut largest =
+            (header.encoded_len(), "the header with its clusters, drawings and warnings");
         for step in &steps {
             let bytes = digest.step(step);
             if bytes > largest.0 {
@@ -416,7 +474,8 @@ impl IntoIterator for Parts {
     fn into_iter(self) -> Self::IntoIter {
         use v1::plan_response::Part;
         let Self { header, steps, encoded, .. } = self;
-        let trailer = v1::PlanTrailer { plan_id: header.plan_id.clone(), step_count: header.step_count };
+        let trailer =
+            v1::PlanTrailer { plan_id: header.plan_id.clone(), step_count: header.step_count };
         let parts = std::iter::once(Part::Header(header))
             .chain(steps.into_iter().map(Part::Step))
             .chain(std::iter::once(Part::Trailer(trailer)));
@@ -442,7 +501,8 @@ fn encoded(part: v1::plan_response::Part) -> v1::plan_response::Part {
 struct Mistakes(Vec<Mistake>);
 
 impl Mistakes {
-    /// Maximum number of mistakes reported. More would not be read, and would not fit into a status.
+    /// Maximum number of mistakes reported. More would not be read, and would not fit into a
+    /// status.
     const MOST: usize = 1_000;
 
     fn add(&mut self, field: impl Into<String>, message: String) {
@@ -470,18 +530,23 @@ fn clusters(clusters: &[String], mistakes: &mut Mistakes) {
         mistakes.add("clusters", "no cluster is selected; select at least one".into());
     }
     if clusters.len() > MOST_CLUSTERS {
-        let message = format!("{} clusters are selected; the limit is {MOST_CLUSTERS}", clusters.len());
+        let message =
+            format!("{} clusters are selected; the limit is {MOST_CLUSTERS}", clusters.len());
         return mistakes.add("clusters", message);
     }
     let mut seen = HashSet::new();
     for (index, cluster) in clusters.iter().enumerate() {
         if cluster.len() > MOST_NAME {
-            let message = format!("the cluster name has {} bytes; the limit is {MOST_NAME}", cluster.len());
+            let message =
+                format!("the cluster name has {} bytes; the limit is {MOST_NAME}", cluster.len());
             mistakes.add(format!("clusters[{index}]"), message);
         } else if cluster.trim().is_empty() {
             mistakes.add(format!("clusters[{index}]"), "the cluster name is empty".into());
         } else if !seen.insert(cluster) {
-            mistakes.add(format!("clusters[{index}]"), format!("cluster {} is selected twice", quoted(cluster)));
+            mistakes.add(
+                format!("clusters[{index}]"),
+                format!("cluster {} is selected twice", quoted(cluster)),
+            );
         }
     }
 }
@@ -489,36 +554,60 @@ fn clusters(clusters: &[String], mistakes: &mut Mistakes) {
 fn files(files: &[v1::File], name: &str, mistakes: &mut Mistakes) {
     const MOST_PATH: usize = 1_024;
     if files.is_empty() && name.is_empty() {
-        mistakes
-            .add("design.files", "there are no files; add some, or set `name` for a design without components".into());
+        mistakes.add(
+            "design.files",
+            "there are no files; add some, or set `name` for a design without components".into(),
+        );
     }
-    for (index, file) in files.iter().enumerate().filter(|(_, file)| !(1..=MOST_PATH).contains(&file.name.len())) {
-        let message = format!("the file's name has {} bytes; it must have 1 to {MOST_PATH}", file.name.len());
+    for (index, file) in
+        files.iter().enumerate().filter(|(_, file)| !(1..=MOST_PATH).contains(&file.name.len()))
+    {
+        let message =
+            format!("the file's name has {} bytes; it must have 1 to {MOST_PATH}", file.name.len());
         mistakes.add(format!("design.files.files[{index}].name"), message);
     }
 }
 
-fn placements(placements: Vec<v1::Placement>, all: &[String], mistakes: &mut Mistakes) -> Vec<Placement> {
-    let all: HashSet<&String> = if placements.is_empty() { HashSet::new() } else { all.iter().collect() };
-    let placements = placements.into_iter().enumerate().map(|(index, v1::Placement { components, clusters })| {
-        let field = format!("placements[{index}]");
-        if components.is_empty() {
-            mistakes.add(format!("{field}.components"), "no component is named; name at least one".into());
-        }
-        if clusters.is_empty() {
-            mistakes.add(format!("{field}.clusters"), "no cluster is named; name at least one".into());
-        }
-        let mut seen = HashSet::new();
-        for (index, cluster) in clusters.iter().enumerate() {
-            let name = quoted(cluster);
-            if !all.contains(cluster) {
-                mistakes.add(format!("{field}.clusters[{index}]"), format!("cluster {name} is not in `clusters`"));
-            } else if !seen.insert(cluster) {
-                mistakes.add(format!("{field}.clusters[{index}]"), format!("cluster {name} is named twice"));
+fn placements(
+    placements: Vec<v1::Placement>,
+    all: &[String],
+    mistakes: &mut Mistakes,
+) -> Vec<Placement> {
+    let all: HashSet<&String> =
+        if placements.is_empty() { HashSet::new() } else { all.iter().collect() };
+    let placements = placements.into_iter().enumerate().map(
+        |(index, v1::Placement { components, clusters })| {
+            let field = format!("placements[{index}]");
+            if components.is_empty() {
+                mistakes.add(
+                    format!("{field}.components"),
+                    "no component is named; name at least one".into(),
+                );
             }
-        }
-        Placement { components, clusters: clusters.into() }
-    });
+            if clusters.is_empty() {
+                mistakes.add(
+                    format!("{field}.clusters"),
+                    "no cluster is named; name at least one".into(),
+                );
+            }
+            let mut seen = HashSet::new();
+            for (index, cluster) in clusters.iter().enumerate() {
+                let name = quoted(cluster);
+                if !all.contains(cluster) {
+                    mistakes.add(
+                        format!("{field}.clusters[{index}]"),
+                        format!("cluster {name} is not in `clusters`"),
+                    );
+                } else if !seen.insert(cluster) {
+                    mistakes.add(
+                        format!("{field}.clusters[{index}]"),
+                        format!("cluster {name} is named twice"),
+                    );
+                }
+            }
+            Placement { components, clusters: clusters.into() }
+        },
+    );
     placements.collect()
 }
 
@@ -535,7 +624,8 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
     match v1::OnDisconnect::try_from(options.on_disconnect) {
         Ok(v1::OnDisconnect::Unspecified) => options.set_on_disconnect(v1::OnDisconnect::Stop),
         Ok(_) => {}
-        Err(_) => mistakes.add("options.on_disconnect", format!("unknown value {}", options.on_disconnect)),
+        Err(_) => mistakes
+            .add("options.on_disconnect", format!("unknown value {}", options.on_disconnect)),
     }
     derived::fill_defaults(&mut options);
     for (field, unknown) in [
@@ -551,26 +641,42 @@ fn options(mut options: v1::RunOptions, mistakes: &mut Mistakes) -> v1::RunOptio
     }
     let managers = &options.take_over_managers;
     if managers.len() > 32 || managers.iter().any(|name| name.is_empty() || name.len() > 128) {
-        mistakes.add("options.take_over_managers", "must be at most 32 names of 1 to 128 bytes".into());
-    } else if let Some(name) = managers.iter().find(|name| name.split('/').next() == Some("switchyard")) {
-        let message =
-            format!("{} is the field manager of a design; set `existing` to EXISTING_TAKE_OVER instead", quoted(name));
+        mistakes
+            .add("options.take_over_managers", "must be at most 32 names of 1 to 128 bytes".into());
+    } else if let Some(name) =
+        managers.iter().find(|name| name.split('/').next() == Some("switchyard"))
+    {
+        let message = format!(
+            "{} is the field manager of a design; set `existing` to EXISTING_TAKE_OVER instead",
+            quoted(name)
+        );
         mistakes.add("options.take_over_managers", message);
     }
     options.wait_until_ready |= options.require_ready;
-    let fits = |timeout| Duration::try_from(timeout).is_ok_and(|time| !time.is_zero() && time <= LONGEST_STEP);
+    let fits = |timeout| {
+        Duration::try_from(timeout).is_ok_and(|time| !time.is_zero() && time <= LONGEST_STEP)
+    };
     if options.step_timeout.is_some_and(|timeout| !fits(timeout)) {
         let message = "must be more than 0 and at most 7 days; omit it for the default";
         mistakes.add("options.step_timeout", message.into());
     }
     if options.history_max > switchyard_proto::MAX_HISTORY {
-        mistakes.add("options.history_max", format!("must be at most {}", switchyard_proto::MAX_HISTORY));
+        mistakes.add(
+            "options.history_max",
+            format!("must be at most {}", switchyard_proto::MAX_HISTORY),
+        );
     }
     if options.app_version.len() > switchyard_proto::MAX_APP_VERSION {
-        mistakes.add("options.app_version", format!("must have at most {} bytes", switchyard_proto::MAX_APP_VERSION));
+        mistakes.add(
+            "options.app_version",
+            format!("must have at most {} bytes", switchyard_proto::MAX_APP_VERSION),
+        );
     }
     if options.fleet_name.len() > switchyard_proto::MAX_FLEET_NAME {
-        mistakes.add("options.fleet_name", format!("must have at most {} bytes", switchyard_proto::MAX_FLEET_NAME));
+        mistakes.add(
+            "options.fleet_name",
+            format!("must have at most {} bytes", switchyard_proto::MAX_FLEET_NAME),
+        );
     }
     options
 }
@@ -603,11 +709,21 @@ fn step(step: Step, clusters: &[String], values: &ModelValues) -> v1::PlanStep {
             Protocol::ProcessOam => v1::AdapterProtocol::ProcessOam,
         };
         let protocol = protocol.into();
-        v1::plan_step::Route::Adapter(v1::AdapterRoute { host, port, clusters, declaration, protocol })
+        v1::plan_step::Route::Adapter(v1::AdapterRoute {
+            host,
+            port,
+            clusters,
+            declaration,
+            protocol,
+        })
     };
     let route = match route {
-        Route::Direct => v1::plan_step::Route::Direct(v1::DirectRoute { clusters, manifest: payload }),
-        Route::Adapter { host, port, protocol } => adapter(clusters, payload, host, port.into(), protocol),
+        Route::Direct => {
+            v1::plan_step::Route::Direct(v1::DirectRoute { clusters, manifest: payload })
+        }
+        Route::Adapter { host, port, protocol } => {
+            adapter(clusters, payload, host, port.into(), protocol)
+        }
         // The contract has no other way to express it.
         Route::Unusable { host, protocol, .. } => adapter(clusters, payload, host, 0, protocol),
     };
@@ -618,12 +734,23 @@ fn step(step: Step, clusters: &[String], values: &ModelValues) -> v1::PlanStep {
         name,
     });
     let chart = chart.map(|Chart { url, version, namespace }| {
-        let values = values.get(&model, &model_version).map(ToString::to_string).unwrap_or_default();
+        let values =
+            values.get(&model, &model_version).map(ToString::to_string).unwrap_or_default();
         v1::Chart { url, version, namespace, values }
     });
-    let component = v1::Component { name, kind, api_version, model, model_version, registrant, registrant_kind };
+    let component = v1::Component {
+        name,
+        kind,
+        api_version,
+        model,
+        model_version,
+        registrant,
+        registrant_kind,
+    };
     let hook_events = match &route {
-        v1::plan_step::Route::Direct(direct) => switchyard_proto::hooks::event_names(&id, &direct.manifest),
+        v1::plan_step::Route::Direct(direct) => {
+            switchyard_proto::hooks::event_names(&id, &direct.manifest)
+        }
         v1::plan_step::Route::Adapter(_) => Vec::new(),
     };
     v1::PlanStep {

@@ -1,7 +1,9 @@
-//! Reads a document as a [`Design`]. Each format generation has its own reader. All problems are collected, with positions.
+//! Reads a document as a [`Design`]. Each format generation has its own reader. All problems are
+//! collected, with positions.
 //!
-//! References `$(#ref.…)` are looked up first, by their position in the whole document (D5). Everything that a design carries
-//! under `model.registrant.metadata`, which includes whole kubeconfigs, is dropped here and goes no further (D25).
+//! References `$(#ref.…)` are looked up first, by their position in the whole document (D5).
+//! Everything that a design carries under `model.registrant.metadata`, which includes whole
+//! kubeconfigs, is dropped here and goes no further (D25).
 
 mod current;
 mod fields;
@@ -50,12 +52,13 @@ pub struct Ignored {
     pub count: usize,
 }
 
-/// The components of a design in document order. Each is read only when it is requested, so that its unused parts are freed
-/// before the next one is read.
+/// The components of a design in document order. Each is read only when it is requested, so that
+/// its unused parts are freed before the next one is read.
 pub struct Components<'t> {
     listed: Unread<'t>,
     context: fields::Context<'t>,
-    /// The typos in the component that was read last; before the first, those at the top of the design.
+    /// The typos in the component that was read last; before the first, those at the top of the
+    /// design.
     typos: Vec<Typo>,
 }
 
@@ -127,7 +130,8 @@ pub struct Dependency<'t> {
     pub at: At,
 }
 
-/// Place of a component in its document. It includes the generation, because each has its fields under different keys.
+/// Place of a component in its document. It includes the generation, because each has its fields
+/// under different keys.
 #[derive(Clone, PartialEq)]
 pub enum Position<'t> {
     /// Index in `components`.
@@ -160,16 +164,19 @@ impl<'t> Components<'t> {
         Self { listed, context, typos: Vec::new() }
     }
 
-    /// Takes the typos in the component that was read last, with paths relative to it; before the first, those of the design.
+    /// Takes the typos in the component that was read last, with paths relative to it; before the
+    /// first, those of the design.
     pub(crate) fn typos(&mut self) -> Vec<Typo> {
         std::mem::take(&mut self.typos)
     }
 
-    /// Returns the next component and reports its problems. Entries that are not components are reported and skipped.
+    /// Returns the next component and reports its problems. Entries that are not components are
+    /// reported and skipped.
     pub fn next(&mut self, problems: &mut Problems) -> Option<Component<'t>> {
         let Self { listed, context, typos } = self;
         let mut check = |map: Option<&Map<'t>>, format| {
-            *typos = map.map(|map| typos::of_component(map, format, context.source)).unwrap_or_default();
+            *typos =
+                map.map(|map| typos::of_component(map, format, context.source)).unwrap_or_default();
         };
         match listed {
             Unread::Current(nodes) => nodes.find_map(|(index, node)| {
@@ -180,9 +187,9 @@ impl<'t> Components<'t> {
                 check(service.node.as_map(), ComponentFormat::Legacy);
                 legacy::component(service, context, problems)
             }),
-            Unread::Manifests(objects) => {
-                objects.next().inspect(|component| check(Some(&component.configuration), ComponentFormat::Manifest))
-            }
+            Unread::Manifests(objects) => objects.next().inspect(|component| {
+                check(Some(&component.configuration), ComponentFormat::Manifest)
+            }),
         }
     }
 
@@ -197,8 +204,8 @@ impl<'t> Components<'t> {
 }
 
 impl Position<'_> {
-    /// The position of a Kubernetes manifest, whose paths start at the object. It is no variant of its own, because callers may
-    /// match this type exhaustively.
+    /// The position of a Kubernetes manifest, whose paths start at the object. It is no variant of
+    /// its own, because callers may match this type exhaustively.
     const MANIFEST: Self = Self::Current(usize::MAX);
 
     /// Returns the path of the component.
@@ -224,7 +231,8 @@ impl Position<'_> {
         }
     }
 
-    /// Returns the component's key in a legacy file. Dependencies there refer to keys first, then to names.
+    /// Returns the component's key in a legacy file. Dependencies there refer to keys first, then
+    /// to names.
     pub fn key(&self) -> Option<&str> {
         match self {
             Self::Current(_) => None,
@@ -255,7 +263,12 @@ impl Component<'_> {
     }
 
     /// Creates a problem with one of its fields.
-    pub fn problem(&self, kind: Kind, field: impl Into<Location>, message: impl Into<String>) -> Problem {
+    pub fn problem(
+        &self,
+        kind: Kind,
+        field: impl Into<Location>,
+        message: impl Into<String>,
+    ) -> Problem {
         let field = field.into();
         Problem::new(kind, self.path(field), self.at(field), message).of(self.subject())
     }
@@ -271,14 +284,15 @@ impl fmt::Debug for Component<'_> {
     }
 }
 
-/// Reads a design of any generation, except for its components. Returns `None` if the document is not a design; `problems`
-/// then has the reason.
+/// Reads a design of any generation, except for its components. Returns `None` if the document is
+/// not a design; `problems` then has the reason.
 ///
-/// The structure determines the generation: a list of `components` is current, a map of `services` is legacy.
-/// `schemaVersion` matters only if both or neither are present. (Meshery uses `schemaVersion` alone, and reads a current
-/// design without one as an empty legacy design.)
+/// The structure determines the generation: a list of `components` is current, a map of `services`
+/// is legacy. `schemaVersion` matters only if both or neither are present. (Meshery uses
+/// `schemaVersion` alone, and reads a current design without one as an empty legacy design.)
 ///
-/// `text` is the text that the tree was read from, if any. It is faster to search for references than the tree.
+/// `text` is the text that the tree was read from, if any. It is faster to search for references
+/// than the tree.
 pub fn read<'t>(
     root: Node<'t>,
     text: Option<&Text<'t>>,
@@ -290,7 +304,10 @@ pub fn read<'t>(
         problems.push(not_a_design(&root));
         return None;
     };
-    let stated = map.get("schemaVersion").and_then(Node::as_str).is_some_and(|v| v.starts_with("designs.meshery.io/"));
+    let stated = map
+        .get("schemaVersion")
+        .and_then(Node::as_str)
+        .is_some_and(|v| v.starts_with("designs.meshery.io/"));
     let components = map.get("components");
     let services = map.get("services").filter(|services| !services.is_null());
     let listed = components.is_some_and(|components| components.as_list().is_some());
@@ -305,10 +322,14 @@ pub fn read<'t>(
         (None, Some(_)) => false,
         (None, None) if stated => true,
         (None, None) => {
-            problems.push(match typos.into_iter().find(|typo| typo.impact == TypoImpact::Empties) {
-                Some(Typo { field, at, message, .. }) => Problem::new(Kind::NotADesign, field, at, message),
-                None => not_a_design(&root),
-            });
+            problems.push(
+                match typos.into_iter().find(|typo| typo.impact == TypoImpact::Empties) {
+                    Some(Typo { field, at, message, .. }) => {
+                        Problem::new(Kind::NotADesign, field, at, message)
+                    }
+                    None => not_a_design(&root),
+                },
+            );
             return None;
         }
     };
@@ -327,7 +348,8 @@ pub fn read<'t>(
     Some(design)
 }
 
-/// Reports whether a component is the frame that Kanvas puts around grouped shapes. It is a drawing, but not marked as one.
+/// Reports whether a component is the frame that Kanvas puts around grouped shapes. It is a
+/// drawing, but not marked as one.
 fn is_group(api_version: &str, kind: &str) -> bool {
     kind == "Group" && api_version.starts_with("core.meshery.io/")
 }
@@ -335,7 +357,8 @@ fn is_group(api_version: &str, kind: &str) -> bool {
 fn not_a_design(root: &Node<'_>) -> Problem {
     if let Some(designs) = foreign::search_results(root).filter(|designs| designs.len() != 1) {
         let message = format!(
-            "the document is a search result of Meshery with {} designs; narrow the search to one, or fetch it by its id",
+            "the document is a search result of Meshery with {} designs; narrow the search to \
+             one, or fetch it by its id",
             designs.len()
         );
         return Problem::new(Kind::NotADesign, "", root.at, message);
@@ -346,11 +369,15 @@ fn not_a_design(root: &Node<'_>) -> Problem {
         Value::Map(map) if map.get("kind").is_some() && map.get("apiVersion").is_some() => {
             "the document is a Kubernetes manifest"
         }
-        Value::Map(_) => "the document has neither `components` nor `services`, nor the `kind` of a manifest",
+        Value::Map(_) => {
+            "the document has neither `components` nor `services`, nor the `kind` of a manifest"
+        }
         _ => "the document is a single value",
     };
-    let message =
-        format!("{found}; a design is a map with a list of `components` (or, before 2024, a map of `services`)");
+    let message = format!(
+        "{found}; a design is a map with a list of `components` (or, before 2024, a map of \
+         `services`)"
+    );
     Problem::new(Kind::NotADesign, "", root.at, message)
 }
 
@@ -359,8 +386,8 @@ pub fn derived_id(design: &str, position: &str) -> String {
     switchyard_proto::derived::id(design, position)
 }
 
-/// Length of the longest component id in bytes. Every step that depends on the component repeats its id. This is also the
-/// length of the longest object name.
+/// Length of the longest component id in bytes. Every step that depends on the component repeats
+/// its id. This is also the length of the longest object name.
 const MOST_ID: usize = 253;
 
 /// Reports whether an id is missing. Meshery writes the nil UUID for "none".

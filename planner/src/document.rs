@@ -1,8 +1,9 @@
 //! Reads JSON and YAML into a tree of values with positions.
 //!
-//! Designs and registries are both read with this module. The tree borrows from the text where it can, keeps numbers and the
-//! order of keys as they were written, and stores the byte offset of every value. Line and column are computed only for
-//! reported problems. Reading is iterative and bounded by [`Limits`], so that a hostile document costs little.
+//! Designs and registries are both read with this module. The tree borrows from the text where it
+//! can, keeps numbers and the order of keys as they were written, and stores the byte offset of
+//! every value. Line and column are computed only for reported problems. Reading is iterative and
+//! bounded by [`Limits`], so that a hostile document costs little.
 
 mod block;
 mod build;
@@ -48,14 +49,16 @@ pub fn read<'t>(text: Text<'t>, limits: &Limits) -> (Option<Node<'t>>, Vec<Probl
     (node, problems)
 }
 
-/// Reads JSON or YAML and draws the memory from `budget`. If the budget is spent, the result is meaningless.
+/// Reads JSON or YAML and draws the memory from `budget`. If the budget is spent, the result is
+/// meaningless.
 ///
-/// A text that starts like JSON is read as JSON, and if that fails as YAML, because `{a: b}` is YAML too. If both fail, the
-/// problem of the JSON reader is returned, because the text was most likely meant to be JSON. Problems that leave the tree
-/// usable, such as duplicate keys, are returned with it, so that they can be reported together with problems of the design.
+/// A text that starts like JSON is read as JSON, and if that fails as YAML, because `{a: b}` is
+/// YAML too. If both fail, the problem of the JSON reader is returned, because the text was most
+/// likely meant to be JSON. Problems that leave the tree usable, such as duplicate keys, are
+/// returned with it, so that they can be reported together with problems of the design.
 ///
-/// A text that starts like JSON but is YAML comes with a doubt at the position of the first JSON error: a missing comma can
-/// join two values into one string.
+/// A text that starts like JSON but is YAML comes with a doubt at the position of the first JSON
+/// error: a missing comma can join two values into one string.
 pub fn read_within<'t>(
     text: Text<'t>,
     limits: &Limits,
@@ -63,7 +66,8 @@ pub fn read_within<'t>(
 ) -> (Option<Node<'t>>, Vec<Problem>, Option<Doubt>) {
     if text.len() > limits.bytes {
         let message = format!(
-            "the document has {} bytes; the limit is {}. Split the design, or raise the planner's limit",
+            "the document has {} bytes; the limit is {}. Split the design, or raise the planner's \
+             limit",
             text.len(),
             limits.bytes
         );
@@ -80,15 +84,16 @@ pub fn read_within<'t>(
     }
     match json::read(text, limits, budget) {
         (None, problems)
-            if problems
-                .iter()
-                .all(|problem| problem.kind == Kind::Syntax && !json::is_comment(text.as_str(), problem.at)) =>
+            if problems.iter().all(|problem| {
+                problem.kind == Kind::Syntax && !json::is_comment(text.as_str(), problem.at)
+            }) =>
         {
             budget.back_to(taken);
             match yaml::read(text, limits, budget) {
                 (None, _) => (None, problems, None),
                 (read, others) => {
-                    let doubt = problems.into_iter().next_back().map(|problem| not_json(text, problem));
+                    let doubt =
+                        problems.into_iter().next_back().map(|problem| not_json(text, problem));
                     (read, others, doubt)
                 }
             }
@@ -97,24 +102,36 @@ pub fn read_within<'t>(
     }
 }
 
-/// Reads the documents of a file as kubectl does, or with `may_repeat_keys` as Helm does. Positions count from `start`.
+/// Reads the documents of a file as kubectl does, or with `may_repeat_keys` as Helm does. Positions
+/// count from `start`.
 #[doc(hidden)]
-pub fn read_as_kubectl(text: &str, start: usize, may_repeat_keys: bool) -> Result<Vec<Node<'static>>, Vec<Problem>> {
+pub fn read_as_kubectl(
+    text: &str,
+    start: usize,
+    may_repeat_keys: bool,
+) -> Result<Vec<Node<'static>>, Vec<Problem>> {
     let moved = |at: At| At::new(start + at.offset());
     let limits = Limits::for_bytes(text.len().max(Limits::default().bytes));
     let mut stream = Stream { is_rendered: may_repeat_keys, ..Stream::default() };
-    let spent = stream.read(text, 0..text.len(), |_| true, &limits, &Budget::of_document(text.len()));
+    let spent =
+        stream.read(text, 0..text.len(), |_| true, &limits, &Budget::of_document(text.len()));
     let mut problems = stream.problems.into_parts().0;
-    problems.extend(spent.err().map(|why| Problem::new(Kind::LimitExceeded, "", At::START, why.to_string())));
+    problems.extend(
+        spent.err().map(|why| Problem::new(Kind::LimitExceeded, "", At::START, why.to_string())),
+    );
     if problems.is_empty() {
         return Ok(stream.documents.iter().map(|document| document.owned(&moved)).collect());
     }
-    Err(problems.into_iter().map(|found| Problem { at: moved(found.at), earlier: None, ..found }).collect())
+    Err(problems
+        .into_iter()
+        .map(|found| Problem { at: moved(found.at), earlier: None, ..found })
+        .collect())
 }
 
 fn not_json(text: Text<'_>, Problem { at, field, message, .. }: Problem) -> Doubt {
     let place = text.places().find(at);
-    let message = format!("starts like JSON but was read as YAML, because it is {message} ({place})");
+    let message =
+        format!("starts like JSON but was read as YAML, because it is {message} ({place})");
     Doubt { at, field, message }
 }
 

@@ -23,11 +23,13 @@ const MAX_PLANNING_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Settings {
-    /// Registry file, model archive, or folder of them; read once. `None`: only the model `kubernetes` is known.
+    /// Registry file, model archive, or folder of them; read once. `None`: only the model
+    /// `kubernetes` is known.
     pub registry: Option<PathBuf>,
 }
 
-/// A planner that is called without gRPC, which saves several copies of the request and of the plan.
+/// A planner that is called without gRPC, which saves several copies of the request and of the
+/// plan.
 pub struct Embedded(Planner);
 
 impl Embedded {
@@ -42,9 +44,10 @@ impl Embedded {
             Some(path) => read(&path)?,
             None => Registry::builtin(),
         };
-        let bounds = Bounds { limits: Limits::for_bytes(MAX_MESSAGE_BYTES), time: MAX_PLANNING_TIME };
-        // There are no other users to leave memory for. Each request keeps the limit that follows from its size, which stops a
-        // downloaded design that expands without end.
+        let bounds =
+            Bounds { limits: Limits::for_bytes(MAX_MESSAGE_BYTES), time: MAX_PLANNING_TIME };
+        // There are no other users to leave memory for. Each request keeps the limit that follows
+        // from its size, which stops a downloaded design that expands without end.
         Ok(Self(Planner::new(Shared::new(registry), bounds, Budget::new(usize::MAX))))
     }
 
@@ -64,10 +67,11 @@ impl fmt::Debug for Embedded {
     }
 }
 
-/// Returns `switchyard.v1.PlannerService` and `switchyard.v1.RegistryService` as a tower service, which their clients take.
+/// Returns `switchyard.v1.PlannerService` and `switchyard.v1.RegistryService` as a tower service,
+/// which their clients take.
 ///
-/// Nothing is started: no task, signal handler or log subscriber. Calls need a Tokio runtime with timers. Messages may have up
-/// to 256 MiB; raise the client's limit for responses to match.
+/// Nothing is started: no task, signal handler or log subscriber. Calls need a Tokio runtime with
+/// timers. Messages may have up to 256 MiB; raise the client's limit for responses to match.
 ///
 /// # Errors
 ///
@@ -81,10 +85,12 @@ pub fn routes(settings: Settings) -> Result<Routes, Error> {
 
 fn read(path: &Path) -> Result<Registry, Error> {
     let registry = file::read(path).map_err(|error| Error::usage(watch::chain(&error)))?.registry;
-    // The service only logs this. Here nobody may read the log, and the registry is not loaded again.
+    // The service only logs this. Here nobody may read the log, and the registry is not loaded
+    // again.
     if registry.size() == (0, 0) {
         return Err(Error::usage(format!(
-            "{} contains no models and no registrants; name a registry file, a model archive or a folder of them",
+            "{} contains no models and no registrants; name a registry file, a model archive or a \
+             folder of them",
             path.display()
         )));
     }

@@ -11,7 +11,8 @@ use crate::{archive, encoding};
 /// The decoded files of a request.
 #[derive(Default)]
 pub(crate) struct Joined {
-    /// The texts of all files, each followed by a line break, so that every file has a position of its own.
+    /// The texts of all files, each followed by a line break, so that every file has a position of
+    /// its own.
     pub(crate) text: String,
     pub(crate) origins: Origins,
     /// Problems of the files that could not be decoded.
@@ -76,14 +77,25 @@ impl Joined {
         Self { text: String::with_capacity(bytes), ..Self::default() }
     }
 
-    /// Adds a file, or the files in it if it is an archive. Archives are unpacked while all files have at most `limit` bytes.
-    pub(crate) fn add(&mut self, name: &str, content: &[u8], limit: usize, budget: &Budget) -> Result<(), Spent> {
+    /// Adds a file, or the files in it if it is an archive. Archives are unpacked while all files
+    /// have at most `limit` bytes.
+    pub(crate) fn add(
+        &mut self,
+        name: &str,
+        content: &[u8],
+        limit: usize,
+        budget: &Budget,
+    ) -> Result<(), Spent> {
         match archive::unpack(content, limit.saturating_sub(self.text.len()).min(budget.left())) {
             Ok(None) => self.decode(name.to_owned(), content, budget),
             Ok(Some(entries)) => entries.into_iter().try_for_each(|entry| {
                 budget.spend(entry.content.len())?;
                 let slash = if entry.name.is_empty() { "" } else { "/" };
-                self.decode(format!("{name}{slash}{}", shortened(&entry.name)), &entry.content, budget)
+                self.decode(
+                    format!("{name}{slash}{}", shortened(&entry.name)),
+                    &entry.content,
+                    budget,
+                )
             }),
             Err(error) => {
                 let kind = if error.is_limit() { Kind::LimitExceeded } else { Kind::Syntax };
@@ -103,10 +115,16 @@ impl Joined {
         Ok(())
     }
 
-    /// Reports a file that cannot be read. Empty lines stand in for it, so that the problem has a position.
+    /// Reports a file that cannot be read. Empty lines stand in for it, so that the problem has a
+    /// position.
     fn refuse(&mut self, name: String, kind: Kind, line: usize, message: &str) {
         let before = "\n".repeat(line.saturating_sub(1));
-        self.problems.push(Problem::new(kind, "", At::new(self.text.len() + before.len()), message));
+        self.problems.push(Problem::new(
+            kind,
+            "",
+            At::new(self.text.len() + before.len()),
+            message,
+        ));
         self.push(name, &before);
     }
 
@@ -127,7 +145,15 @@ impl Joined {
 impl Origins {
     /// Returns the origins of a text that is one whole file.
     pub(crate) fn one(name: String) -> Self {
-        Self(vec![Origin { name, range: 0..usize::MAX, lines_before: 0, handling: Handling::default() }], Vec::new())
+        Self(
+            vec![Origin {
+                name,
+                range: 0..usize::MAX,
+                lines_before: 0,
+                handling: Handling::default(),
+            }],
+            Vec::new(),
+        )
     }
 
     /// `files` are in the order of their positions.
@@ -149,7 +175,10 @@ impl Origins {
 
     /// Returns the name of the file that contains a position; empty if there are no files.
     pub(crate) fn name(&self, at: At) -> &str {
-        self.fleet(at).map(|file| &file.name).or(self.of(at).map(|file| &file.name)).map_or("", String::as_str)
+        self.fleet(at)
+            .map(|file| &file.name)
+            .or(self.of(at).map(|file| &file.name))
+            .map_or("", String::as_str)
     }
 
     /// Returns the handling of the file that contains a position.
@@ -161,13 +190,15 @@ impl Origins {
     pub(crate) fn within_file(&self, at: At, place: Option<Place>) -> Option<Place> {
         match self.fleet(at) {
             Some(fleet) => fleet.place(at),
-            None => {
-                place.map(|place| Place { line: place.line - self.of(at).map_or(0, |file| file.lines_before), ..place })
-            }
+            None => place.map(|place| Place {
+                line: place.line - self.of(at).map_or(0, |file| file.lines_before),
+                ..place
+            }),
         }
     }
 
-    /// Converts the lines of a problem to those in their files. A problem of the request is in no file.
+    /// Converts the lines of a problem to those in their files. A problem of the request is in no
+    /// file.
     pub(crate) fn localize(&self, problem: &mut Problem) {
         let place = problem.place.filter(|_| self.0.is_empty() || !problem.is_of_request());
         problem.place = self.within_file(problem.at, place);

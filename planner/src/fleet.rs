@@ -1,5 +1,5 @@
-//! A fleet: which labels a cluster has, which overrides it gets, and in which stage it is. Pure. The `switchyard` command reads it
-//! too, for its contexts and for the values of a chart.
+//! A fleet: which labels a cluster has, which overrides it gets, and in which stage it is. Pure.
+//! The `switchyard` command reads it too, for its contexts and for the values of a chart.
 
 pub(crate) mod change;
 mod image;
@@ -90,7 +90,8 @@ impl Fleet {
         self.entries.iter().map(|entry| entry.name.clone()).collect()
     }
 
-    /// Returns those of `contexts` that are in the fleet, in its order. An entry that has none is most likely misspelled.
+    /// Returns those of `contexts` that are in the fleet, in its order. An entry that has none is
+    /// most likely misspelled.
     pub fn members(&self, contexts: &[String]) -> Result<Vec<String>, Invalid> {
         let mut members = vec![Vec::new(); self.entries.len()];
         contexts
@@ -106,12 +107,19 @@ impl Fleet {
                 format!("{} matches no context that you can use; {advice}", quoted(&entry.name)),
             )
         }))?;
-        members.iter_mut().for_each(|all| all.sort_by(|one, other| natural(one).cmp(natural(other))));
+        members
+            .iter_mut()
+            .for_each(|all| all.sort_by(|one, other| natural(one).cmp(natural(other))));
         Ok(members.concat())
     }
 
-    /// Groups clusters by their overrides, in their own order. `values_applied` states that the caller takes care of values.
-    pub fn groups(&self, clusters: &[String], values_applied: bool) -> Result<Vec<Vec<String>>, Invalid> {
+    /// Groups clusters by their overrides, in their own order. `values_applied` states that the
+    /// caller takes care of values.
+    pub fn groups(
+        &self,
+        clusters: &[String],
+        values_applied: bool,
+    ) -> Result<Vec<Vec<String>>, Invalid> {
         let strangers = clusters.iter().filter(|cluster| self.position(cluster).is_none());
         self.check(strangers.map(|cluster| {
             problem(
@@ -127,29 +135,46 @@ impl Fleet {
             groups.resize_with(positions.len(), Vec::new);
             groups[position].push(cluster.clone());
         }
-        let used = groups.iter().flat_map(|group| self.overrides_of(&group[0])).filter(|_| !values_applied);
-        let with_values = used.filter_map(|&ix| Some((ix, self.overrides[usize::from(ix)].values.first()?.1))).take(1);
+        let used = groups
+            .iter()
+            .flat_map(|group| self.overrides_of(&group[0]))
+            .filter(|_| !values_applied);
+        let with_values = used
+            .filter_map(|&ix| Some((ix, self.overrides[usize::from(ix)].values.first()?.1)))
+            .take(1);
         self.check(with_values.map(|(ix, at)| {
-            problem(format!("overrides[{ix}]"), at, "`values` are for a chart, and the input is none; use `patches`")
+            problem(
+                format!("overrides[{ix}]"),
+                at,
+                "`values` are for a chart, and the input is none; use `patches`",
+            )
         }))?;
         Ok(groups)
     }
 
-    /// Returns the files with values for a cluster, as they are written. `read` fails with the reason why one cannot be used.
-    pub fn values<T>(&self, cluster: &str, read: impl Fn(&str) -> Result<T, String>) -> Result<Vec<T>, Invalid> {
-        let all = self
-            .overrides_of(cluster)
-            .iter()
-            .flat_map(|&ix| self.overrides[usize::from(ix)].values.iter().map(move |values_file| (ix, values_file)));
+    /// Returns the files with values for a cluster, as they are written. `read` fails with the
+    /// reason why one cannot be used.
+    pub fn values<T>(
+        &self,
+        cluster: &str,
+        read: impl Fn(&str) -> Result<T, String>,
+    ) -> Result<Vec<T>, Invalid> {
+        let all = self.overrides_of(cluster).iter().flat_map(|&ix| {
+            self.overrides[usize::from(ix)].values.iter().map(move |values_file| (ix, values_file))
+        });
         all.map(|(ix, (name, at))| {
-            read(name).map_err(|why| self.invalid(vec![problem(format!("overrides[{ix}]"), *at, why)]))
+            read(name)
+                .map_err(|why| self.invalid(vec![problem(format!("overrides[{ix}]"), *at, why)]))
         })
         .collect()
     }
 
     /// Returns the files with values that any override names, as they are written.
     pub fn all_values(&self) -> impl Iterator<Item = &str> {
-        self.overrides.iter().flat_map(|overriding| &overriding.values).map(|(name, _)| name.as_str())
+        self.overrides
+            .iter()
+            .flat_map(|overriding| &overriding.values)
+            .map(|(name, _)| name.as_str())
     }
 
     /// Returns the value of a cluster's label.
@@ -160,7 +185,8 @@ impl Fleet {
     /// Reports whether a cluster matches the `select` of an override.
     pub fn selects(&self, selector: &str, cluster: &str) -> bool {
         selector == "*"
-            || Selector::parse(selector).is_some_and(|parsed| parsed.matches(|key| self.label(cluster, key)))
+            || Selector::parse(selector)
+                .is_some_and(|parsed| parsed.matches(|key| self.label(cluster, key)))
     }
 
     /// Returns what is valid, and most likely not meant.
@@ -200,24 +226,35 @@ impl Fleet {
             strategy.set_on_failure(v1::OnStageFailure::WithChecks);
             strategy.set_on_failure_with_checks(self.on_failure);
             strategy.prometheus.clone_from(&self.prometheus);
-            strategy.labeled = clusters.iter().filter_map(|cluster| self.labeled(cluster)).collect();
+            strategy.labeled =
+                clusters.iter().filter_map(|cluster| self.labeled(cluster)).collect();
         }
         Some(strategy)
     }
 
-    /// Returns a cluster with the labels that the queries of its stage name; `None` if they name none.
+    /// Returns a cluster with the labels that the queries of its stage name; `None` if they name
+    /// none.
     fn labeled(&self, cluster: &str) -> Option<v1::FleetCluster> {
         let entry = &self.entries[self.position(cluster)?];
         let keys = self.stages[entry.stage?].checks.iter().flat_map(|check| &check.labels);
         let labels: HashMap<_, _> =
             keys.filter_map(|key| Some((key.clone(), entry.labels.get(key)?.clone()))).collect();
-        if labels.is_empty() { None } else { Some(v1::FleetCluster { name: cluster.to_owned(), labels }) }
+        if labels.is_empty() {
+            None
+        } else {
+            Some(v1::FleetCluster { name: cluster.to_owned(), labels })
+        }
     }
 
     fn position(&self, cluster: &str) -> Option<usize> {
         self.by_name
             .get(cluster)
-            .or_else(|| self.patterns.iter().find(|pattern| pattern.0.matches(cluster)).map(|pattern| &pattern.1))
+            .or_else(|| {
+                self.patterns
+                    .iter()
+                    .find(|pattern| pattern.0.matches(cluster))
+                    .map(|pattern| &pattern.1)
+            })
             .copied()
     }
 
@@ -240,9 +277,13 @@ impl Fleet {
 
 impl Variant {
     pub(crate) fn changes(&self) -> Changes<'_> {
-        let Some((fleet, cluster)) = &self.fleet else { return Changes::new(self.common.changes.iter(), Vec::new()) };
-        let overrides =
-            fleet.overrides_of(cluster).iter().flat_map(|&position| &fleet.overrides[usize::from(position)].changes);
+        let Some((fleet, cluster)) = &self.fleet else {
+            return Changes::new(self.common.changes.iter(), Vec::new());
+        };
+        let overrides = fleet
+            .overrides_of(cluster)
+            .iter()
+            .flat_map(|&position| &fleet.overrides[usize::from(position)].changes);
         Changes::new(self.common.changes.iter().chain(overrides), fleet.warnings.clone())
     }
 
@@ -254,6 +295,7 @@ impl Variant {
 
 /// Returns a key by which `eu-9` comes before `eu-10`.
 fn natural(name: &str) -> impl Iterator<Item = (usize, &[u8])> {
-    let parts = name.as_bytes().chunk_by(|one, other| one.is_ascii_digit() == other.is_ascii_digit());
+    let parts =
+        name.as_bytes().chunk_by(|one, other| one.is_ascii_digit() == other.is_ascii_digit());
     parts.map(|part| (if part[0].is_ascii_digit() { part.len() } else { 0 }, part))
 }

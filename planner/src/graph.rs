@@ -1,6 +1,8 @@
-//! Resolves names to edges, finds cycles and sorts components. Pure, iterative, and linear in components and dependencies.
+//! Resolves names to edges, finds cycles and sorts components. Pure, iterative, and linear in
+//! components and dependencies.
 //!
-//! Components are numbered in document order. An edge means "before": a component comes after those it depends on.
+//! Components are numbered in document order. An edge means "before": a component comes after those
+//! it depends on.
 
 mod implicit;
 mod names;
@@ -20,8 +22,8 @@ pub struct Graph {
 /// A cycle of declared dependencies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cycle {
-    /// The components on the cycle, each depending on the next and the last on the first. For a long cycle, only the first few
-    /// and the last few.
+    /// The components on the cycle, each depending on the next and the last on the first. For a
+    /// long cycle, only the first few and the last few.
     pub shown: Vec<u32>,
     /// Number of components that are missing from `shown`, after the first [`Cycle::HEAD`].
     pub left_out: usize,
@@ -38,10 +40,12 @@ impl Cycle {
 }
 
 impl Graph {
-    /// Creates a graph of `size` components. In each edge, the first component comes before the second.
+    /// Creates a graph of `size` components. In each edge, the first component comes before the
+    /// second.
     pub fn new(size: usize, edges: impl IntoIterator<Item = (u32, u32)>) -> Self {
         let edges: Vec<(u32, u32)> = edges.into_iter().collect();
-        // First the number of components before each one, then the start of each list, then, once it is filled, its end.
+        // First the number of components before each one, then the start of each list, then, once
+        // it is filled, its end.
         let mut ends = vec![0; size];
         for &(_, second) in &edges {
             ends[second as usize] += 1;
@@ -94,16 +98,19 @@ impl Graph {
 
     /// Returns all edges; in each, the first component comes before the second.
     pub fn edges(&self) -> impl Iterator<Item = (u32, u32)> {
-        (0..self.len() as u32).flat_map(|second| self.before(second).iter().map(move |&first| (first, second)))
+        (0..self.len() as u32)
+            .flat_map(|second| self.before(second).iter().map(move |&first| (first, second)))
     }
 
-    /// Returns the graph of the components for which `kept` is true, numbered anew in the same order.
+    /// Returns the graph of the components for which `kept` is true, numbered anew in the same
+    /// order.
     #[must_use]
     pub fn within(&self, kept: &[bool]) -> Self {
         let mut numbers = vec![None; kept.len()];
         let kept = (0..kept.len()).filter(|&component| kept[component]).zip(0..);
         let size = kept.map(|(component, number)| numbers[component] = Some(number)).count();
-        let edges = self.edges().filter_map(|(a, b)| Some((numbers[a as usize]?, numbers[b as usize]?)));
+        let edges =
+            self.edges().filter_map(|(a, b)| Some((numbers[a as usize]?, numbers[b as usize]?)));
         Self::new(size, edges)
     }
 
@@ -113,10 +120,11 @@ impl Graph {
         Self::new(self.len(), self.edges().map(|(first, second)| (second, first)))
     }
 
-    /// Finds cycles that cover every mistake: without the declarations that close them, the graph has no cycle. Returns the first
-    /// `most` cycles and the number of further ones.
+    /// Finds cycles that cover every mistake: without the declarations that close them, the graph
+    /// has no cycle. Returns the first `most` cycles and the number of further ones.
     ///
-    /// Walks depth-first in document order. Each edge back to a component on the current path closes one cycle.
+    /// Walks depth-first in document order. Each edge back to a component on the current path
+    /// closes one cycle.
     pub fn cycles(&self, most: usize) -> (Vec<Cycle>, usize) {
         #[derive(Clone, Copy, PartialEq)]
         enum VisitState {
@@ -157,12 +165,15 @@ impl Graph {
         (cycles, more)
     }
 
-    /// Returns, for every component, the length of the longest chain before it. The graph must have no cycle.
+    /// Returns, for every component, the length of the longest chain before it. The graph must have
+    /// no cycle.
     pub fn waves(&self) -> Vec<u32> {
         let after = self.reversed();
-        let mut waiting: Vec<usize> = self.starts.windows(2).map(|pair| pair[1] - pair[0]).collect();
+        let mut waiting: Vec<usize> =
+            self.starts.windows(2).map(|pair| pair[1] - pair[0]).collect();
         let mut waves = vec![0; self.len()];
-        let mut ready: Vec<u32> = (0..self.len() as u32).filter(|&c| waiting[c as usize] == 0).collect();
+        let mut ready: Vec<u32> =
+            (0..self.len() as u32).filter(|&c| waiting[c as usize] == 0).collect();
         let mut next = 0;
         while let Some(&component) = ready.get(next) {
             next += 1;
@@ -188,7 +199,8 @@ pub fn order(waves: &[u32]) -> Vec<u32> {
 }
 
 fn cycle(path: &[(u32, usize)], from: u32, to: u32) -> Cycle {
-    let components = |part: &[(u32, usize)]| part.iter().map(|&(component, _)| component).collect::<Vec<_>>();
+    let components =
+        |part: &[(u32, usize)]| part.iter().map(|&(component, _)| component).collect::<Vec<_>>();
     let left_out = path.len().saturating_sub(Cycle::HEAD + Cycle::TAIL);
     let shown = if left_out == 0 {
         components(path)
@@ -208,7 +220,10 @@ mod tests {
         let graph = Graph::new(4, [(1, 0), (2, 1), (0, 2), (1, 2), (3, 3)]);
         let (cycles, more) = graph.cycles(9);
         let cycles: Vec<_> = cycles.into_iter().map(|c| (c.shown, c.from, c.to)).collect();
-        assert_eq!((cycles, more), (vec![(vec![0, 1, 2], 2, 0), (vec![1, 2], 2, 1), (vec![3], 3, 3)], 0));
+        assert_eq!(
+            (cycles, more),
+            (vec![(vec![0, 1, 2], 2, 0), (vec![1, 2], 2, 1), (vec![3], 3, 3)], 0)
+        );
         assert_eq!(graph.cycles(1).1, 2);
     }
 
@@ -235,10 +250,12 @@ mod tests {
             let graph = Graph::new(size, (1..size as u32).map(|i| (i - 1, i)));
             assert!(graph.cycles(9).0.is_empty());
             assert_eq!(graph.waves().last(), Some(&99_999));
-            let candidates: Vec<_> = (0..1000).map(|i| Candidate { before: i, after: i + 50_000 }).collect();
+            let candidates: Vec<_> =
+                (0..1000).map(|i| Candidate { before: i, after: i + 50_000 }).collect();
             assert!(accept(&graph, &candidates).into_iter().all(|accepted| accepted));
         };
-        let thread = std::thread::Builder::new().stack_size(256 << 10).spawn(walk).expect("a thread");
+        let thread =
+            std::thread::Builder::new().stack_size(256 << 10).spawn(walk).expect("a thread");
         thread.join().expect("no overflow");
     }
 }

@@ -1,4 +1,5 @@
-//! Makes a registry file of Meshery's models and of what clusters serve, for the `switchyard` command.
+//! Makes a registry file of Meshery's models and of what clusters serve, for the `switchyard`
+//! command.
 
 use std::io;
 use std::path::Path;
@@ -11,7 +12,8 @@ use crate::registry::{EntrySource, KUBERNETES, ModelKind, Registrant, file};
 pub struct Import(Vec<StoredModel>);
 
 impl Import {
-    /// Adds Meshery's models in a file, archive or folder. Returns the number of their entries, and the number of other files.
+    /// Adds Meshery's models in a file, archive or folder. Returns the number of their entries, and
+    /// the number of other files.
     pub fn add_models(&mut self, path: &Path) -> Result<(usize, usize), file::Error> {
         let file::Read { registry, skipped } = file::read(path)?;
         let before = self.0.len();
@@ -19,11 +21,19 @@ impl Import {
         Ok((self.0.len() - before, skipped.len()))
     }
 
-    /// Adds a cluster with the kinds that it serves, each after its apiVersion. As in Meshery, they are of the model `kubernetes`.
+    /// Adds a cluster with the kinds that it serves, each after its apiVersion. As in Meshery, they
+    /// are of the model `kubernetes`.
     pub fn add_cluster(&mut self, name: &str, kinds: Vec<(String, String)>) {
         let registrant = Registrant { kind: KUBERNETES.into(), ..Registrant::named(name) };
-        let kinds: Vec<_> = kinds.into_iter().map(|(api_version, kind)| ModelKind { kind, api_version }).collect();
-        self.0.push(StoredModel::new((KUBERNETES, ""), EntrySource::Cluster, Some(&registrant), "", &kinds));
+        let kinds: Vec<_> =
+            kinds.into_iter().map(|(api_version, kind)| ModelKind { kind, api_version }).collect();
+        self.0.push(StoredModel::new(
+            (KUBERNETES, ""),
+            EntrySource::Cluster,
+            Some(&registrant),
+            "",
+            &kinds,
+        ));
     }
 
     pub fn text(&self) -> String {

@@ -1,9 +1,10 @@
 //! The planner turns a design and a registry into a plan.
 //!
-//! The core is pure: [`plan::plan`] reads the design ([`design`], [`document`]), looks up the registrant of each component
-//! ([`registry`]), orders the components ([`graph`]), routes them ([`route`]) and builds their objects ([`manifest`]). It
-//! returns a plan, or every problem of the design ([`problem`]). [`convert`] maps the contract to the planner's own types,
-//! and [`service`] serves it over gRPC. The planner connects to no cluster but the one that checks its callers.
+//! The core is pure: [`plan::plan`] reads the design ([`design`], [`document`]), looks up the
+//! registrant of each component ([`registry`]), orders the components ([`graph`]), routes them
+//! ([`route`]) and builds their objects ([`manifest`]). It returns a plan, or every problem of the
+//! design ([`problem`]). [`convert`] maps the contract to the planner's own types, and [`service`]
+//! serves it over gRPC. The planner connects to no cluster but the one that checks its callers.
 
 pub mod archive;
 pub mod budget;
@@ -45,7 +46,8 @@ use crate::registry::Registry;
 use crate::registry::file::Paths;
 use crate::registry::watch::{self, Shared, Watch};
 
-/// The methods that every authenticated caller may call. Planning reads and changes nothing, so it needs no permission.
+/// The methods that every authenticated caller may call. Planning reads and changes nothing, so it
+/// needs no permission.
 const METHODS: &[&str] = &[
     "/switchyard.v1.PlannerService/Plan",
     "/switchyard.v1.PlannerService/GetCapabilities",
@@ -61,14 +63,21 @@ pub struct Args {
 
     /// Registry file, model archive, or folder of them, that maps models to registrants.
     ///
-    /// Either in the JSON form of switchyard.v1.Registry, written as JSON or YAML, or Meshery's own connections, models and
-    /// components. Reloaded when it changes; an invalid new version is logged and the old one stays in use. Without this flag
-    /// the planner knows one model, kubernetes, which the executor applies itself.
+    /// Either in the JSON form of switchyard.v1.Registry, written as JSON or YAML, or Meshery's own
+    /// connections, models and components. Reloaded when it changes; an invalid new version is
+    /// logged and the old one stays in use. Without this flag the planner knows one model,
+    /// kubernetes, which the executor applies itself.
     #[arg(long, env = "SWITCHYARD_REGISTRY", value_name = "PATH")]
     pub registry: Option<PathBuf>,
 
     /// Time limit for planning one request, and for its wait before planning starts, such as 5s.
-    #[arg(long, env = "SWITCHYARD_MAX_PLANNING_TIME", value_name = "DURATION", default_value = "5s", value_parser = config::duration)]
+    #[arg(
+        long,
+        env = "SWITCHYARD_MAX_PLANNING_TIME",
+        value_name = "DURATION",
+        default_value = "5s",
+        value_parser = config::duration,
+    )]
     pub max_planning_time: Duration,
 }
 
@@ -80,9 +89,10 @@ impl AsRef<ServeArgs> for Args {
 
 /// Turns designs into ordered deployment plans.
 ///
-/// Serves switchyard.v1.PlannerService. Reads designs in every Meshery format, as JSON or YAML. Connects to no cluster
-/// but that of --auth-cluster.
-// All flags of the program. New ones go here: other crates can build `Args` by a literal, which a new field would break.
+/// Serves switchyard.v1.PlannerService. Reads designs in every Meshery format, as JSON or YAML.
+/// Connects to no cluster but that of --auth-cluster.
+// All flags of the program. New ones go here: other crates can build `Args` by a literal, which a
+// new field would break.
 #[derive(Debug, Parser)]
 #[non_exhaustive]
 pub struct Flags {
@@ -92,8 +102,9 @@ pub struct Flags {
 
     /// Registrant of models that the registry does not list.
     ///
-    /// The name of one of the registry's registrants, or kubernetes to let the executor apply these models itself. Replaces the
-    /// registry's defaultRegistrant. Without either, a design with such a model is refused.
+    /// The name of one of the registry's registrants, or kubernetes to let the executor apply these
+    /// models itself. Replaces the registry's defaultRegistrant. Without either, a design with such
+    /// a model is refused.
     #[arg(long, env = "SWITCHYARD_DEFAULT_REGISTRANT", value_name = "NAME")]
     pub default_registrant: Option<String>,
 
@@ -101,7 +112,8 @@ pub struct Flags {
     #[command(flatten)]
     pub auth: AuthArgs,
 
-    /// Kubeconfig with the context of --auth-cluster, or several separated by colons. Not used for anything else. Default: none.
+    /// Kubeconfig with the context of --auth-cluster, or several separated by colons. Not used for
+    /// anything else. Default: none.
     #[arg(long, env = "SWITCHYARD_KUBECONFIG", value_name = "PATH", help_heading = "Callers")]
     pub kubeconfig: Option<PathBuf>,
 
@@ -117,7 +129,11 @@ impl AsRef<ServeArgs> for Flags {
 }
 
 /// Like [`run_with`], with the defaults of the other [`Flags`].
-pub async fn run(args: Args, listener: TcpListener, shutdown: Shutdown) -> Result<Drained, program::Error> {
+pub async fn run(
+    args: Args,
+    listener: TcpListener,
+    shutdown: Shutdown,
+) -> Result<Drained, program::Error> {
     run_with(
         Flags {
             args,
@@ -133,15 +149,26 @@ pub async fn run(args: Args, listener: TcpListener, shutdown: Shutdown) -> Resul
 }
 
 /// Serves on `listener` until `shutdown`, then drains.
-pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -> Result<Drained, program::Error> {
-    let Flags { args: Args { serve, registry, max_planning_time }, default_registrant, auth, kubeconfig, register } =
-        flags;
+pub async fn run_with(
+    flags: Flags,
+    listener: TcpListener,
+    shutdown: Shutdown,
+) -> Result<Drained, program::Error> {
+    let Flags {
+        args: Args { serve, registry, max_planning_time },
+        default_registrant,
+        auth,
+        kubeconfig,
+        register,
+    } = flags;
     let auth = Auth::new(&auth, kubeconfig.as_deref()).await?;
     // Templates of Deployments set variables that are not used to the empty string.
     let default_registrant = default_registrant.filter(|name| !name.is_empty());
     let endpoint = Endpoint::open(&register, registry.as_deref(), serve.insecure_listen).await?;
-    let registrations = endpoint.as_ref().map(|endpoint| endpoint.folder.clone()).or(register.register_folder);
-    let paths = (registry.is_some() || registrations.is_some()).then_some(Paths { registry, registrations });
+    let registrations =
+        endpoint.as_ref().map(|endpoint| endpoint.folder.clone()).or(register.register_folder);
+    let paths = (registry.is_some() || registrations.is_some())
+        .then_some(Paths { registry, registrations });
     let watch = paths.map(|paths| Watch::start_with(paths, default_registrant.clone())).transpose();
     let watch = watch.map_err(|error| program::Error::usage(watch::chain(&error)))?;
     let shared = match &watch {
@@ -149,7 +176,9 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
         None => {
             let mut registry = Registry::builtin();
             if let Some(name) = &default_registrant {
-                registry.set_default(name).map_err(|error| program::Error::usage(error.to_string()))?;
+                registry
+                    .set_default(name)
+                    .map_err(|error| program::Error::usage(error.to_string()))?;
             }
             Shared::new(registry)
         }
@@ -158,14 +187,17 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     let bounds = service::Bounds { limits: Limits::for_bytes(limit), time: max_planning_time };
     let server = Server::new(&serve, shutdown).auth(auth, METHODS);
     let planner = service::Planner::new(shared.clone(), bounds, server.budget());
-    let server =
-        server.add(service::Door::new(planner, limit)).add(service::Models::server(shared.clone())).serve(listener);
+    let server = server
+        .add(service::Door::new(planner, limit))
+        .add(service::Models::server(shared.clone()))
+        .serve(listener);
     match watch {
         None => Ok(server.await?),
         Some(watch) => tokio::select! {
             drained = server => Ok(drained?),
             Some(never) = async { Some(endpoint?.serve(shared).await) } => match never {},
-            // Ends only with the runtime, or because of a bug. It must not go unnoticed that the registry is no longer reloaded.
+            // Ends only with the runtime, or because of a bug. It must not go unnoticed that the
+            // registry is no longer reloaded.
             () = watch.run() => Err(program::Error::failed("the registry is no longer watched")),
         },
     }

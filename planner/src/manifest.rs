@@ -1,7 +1,7 @@
 //! Builds the Kubernetes object of a component (D10, D11), or its declaration for an adapter.
 //!
-//! Everything in the design is kept as it was written: numbers, `null`, empty maps and the order of keys. Only fields that the
-//! API server sets are removed, and the marks are added.
+//! Everything in the design is kept as it was written: numbers, `null`, empty maps and the order of
+//! keys. Only fields that the API server sets are removed, and the marks are added.
 
 pub(crate) mod annotations;
 mod clean;
@@ -31,8 +31,9 @@ use crate::document::{At, Entry, Map, Node, Value, entries_to_json};
 
 /// Returns the object of a component on the direct path as JSON.
 ///
-/// The namespace is always written, even the default one, except for kinds known to be cluster-scoped. For other kinds only
-/// the cluster knows, and the executor removes a namespace that does not belong there.
+/// The namespace is always written, even the default one, except for kinds known to be
+/// cluster-scoped. For other kinds only the cluster knows, and the executor removes a namespace
+/// that does not belong there.
 pub fn object<'a>(
     component: Component<'a>,
     name: Cow<'a, str>,
@@ -48,7 +49,8 @@ pub fn object<'a>(
         metadata.set("namespace", Node::string(At::START, namespace));
     }
     if let Some(Value::Map(given)) = given {
-        let rest = given.0.into_iter().filter(|entry| !matches!(entry.key.as_ref(), "name" | "namespace"));
+        let rest =
+            given.0.into_iter().filter(|entry| !matches!(entry.key.as_ref(), "name" | "namespace"));
         metadata.0.extend(rest);
     }
     marks.put(&mut metadata, id.into_text());
@@ -61,11 +63,12 @@ pub fn object<'a>(
     entries_to_json(head.iter().chain(configuration.iter()), budget)
 }
 
-/// Returns the declaration for an adapter: the component in the format of the current generation, with marks, as JSON. Legacy
-/// components are converted as Meshery does it, and their traits that do not describe a drawing are added.
+/// Returns the declaration for an adapter: the component in the format of the current generation,
+/// with marks, as JSON. Legacy components are converted as Meshery does it, and their traits that
+/// do not describe a drawing are added.
 ///
-/// As on the direct path, `displayName` is the name of the object and the namespace is always written: existing adapters have
-/// no default, and some of them panic without one.
+/// As on the direct path, `displayName` is the name of the object and the namespace is always
+/// written: existing adapters have no default, and some of them panic without one.
 pub fn declaration<'a>(
     component: Component<'a>,
     name: Cow<'a, str>,
@@ -73,7 +76,17 @@ pub fn declaration<'a>(
     marks: &'a Marks,
     budget: &Budget,
 ) -> Result<String, Spent> {
-    let Component { position, id, kind, api_version, model, model_version, mut configuration, rest, .. } = component;
+    let Component {
+        position,
+        id,
+        kind,
+        api_version,
+        model,
+        model_version,
+        mut configuration,
+        rest,
+        ..
+    } = component;
     let id = id.into_text();
     let metadata = configuration.map_mut("metadata");
     match namespace {

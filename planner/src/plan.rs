@@ -236,13 +236,15 @@ pub struct Step {
 /// The Kubernetes object that a component is. Its apiVersion and kind are those of the step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Object {
-    /// The namespace: the one in the design, else the default one. Empty if the kind is known to be cluster-scoped.
+    /// The namespace: the one in the design, else the default one. Empty if the kind is known to be
+    /// cluster-scoped.
     pub namespace: String,
     /// The name.
     pub name: String,
 }
 
-/// A Kubernetes object or an adapter's declaration as JSON. It may contain secrets, so `Debug` prints only its length (D25).
+/// A Kubernetes object or an adapter's declaration as JSON. It may contain secrets, so `Debug`
+/// prints only its length (D25).
 #[derive(Clone, PartialEq, Eq)]
 pub struct Payload(pub String);
 
@@ -295,8 +297,13 @@ pub fn plan(request: Request<'_>, registries: Layers<'_>) -> Result<Plan, Refusa
 ///
 /// # Errors
 ///
-/// Fails if the design has problems, if an address is invalid, or if the budget is spent, which takes precedence.
-pub fn plan_within(request: Request<'_>, registries: Layers<'_>, budget: &Budget) -> Result<Plan, Refusal> {
+/// Fails if the design has problems, if an address is invalid, or if the budget is spent, which
+/// takes precedence.
+pub fn plan_within(
+    request: Request<'_>,
+    registries: Layers<'_>,
+    budget: &Budget,
+) -> Result<Plan, Refusal> {
     plan_with(request, Extras::default(), registries, budget, &mut Origins::default())
 }
 
@@ -318,7 +325,8 @@ pub(crate) struct Extras {
     pub(crate) files: Option<Joined>,
 }
 
-/// Plans a request. Sets `origins` to the files that the positions of problems and warnings refer to.
+/// Plans a request. Sets `origins` to the files that the positions of problems and warnings refer
+/// to.
 pub(crate) fn plan_with(
     request: Request<'_>,
     extras: Extras,
@@ -326,7 +334,16 @@ pub(crate) fn plan_with(
     budget: &Budget,
     origins: &mut Origins,
 ) -> Result<Plan, Refusal> {
-    let Request { source, operation, dry_run, clusters, charts, selection, default_namespace, limits } = request;
+    let Request {
+        source,
+        operation,
+        dry_run,
+        clusters,
+        charts,
+        selection,
+        default_namespace,
+        limits,
+    } = request;
     let Extras { instance, name, strict, check_schemas, tests, variant, mut files } = extras;
     let mut options = PlanOptions {
         instance,
@@ -355,8 +372,10 @@ pub(crate) fn plan_with(
     };
     budget.spend(3 * inner.len())?;
     options.outer_id = outer_id;
-    // Lines and columns refer to the design's own text, which is what its author sees, and not to the file around it.
-    let within = read.origins.files().first().map(|file| Origins::one(format!("{}/patternFile", file.name)));
+    // Lines and columns refer to the design's own text, which is what its author sees, and not to
+    // the file around it.
+    let within =
+        read.origins.files().first().map(|file| Origins::one(format!("{}/patternFile", file.name)));
     drop(read);
     planned(
         ParsedInput::of_design(&inner, within.unwrap_or_default(), &limits, budget),
@@ -400,13 +419,19 @@ fn planned(
     let mut warnings = Warnings::default();
     let are_manifests = matches!(content, InputContent::Manifests(_));
     let design = match content {
-        InputContent::Design(node) => {
-            node.and_then(|node| design::read(node, text.as_ref(), &options.limits, budget, &mut problems))
-        }
+        InputContent::Design(node) => node.and_then(|node| {
+            design::read(node, text.as_ref(), &options.limits, budget, &mut problems)
+        }),
         InputContent::Manifests(documents) => {
             let default_namespace = options.default_namespace.as_str();
             let problems = &mut problems;
-            let reader = manifests::ManifestReader { source: text, origins, default_namespace, problems, budget };
+            let reader = manifests::ManifestReader {
+                source: text,
+                origins,
+                default_namespace,
+                problems,
+                budget,
+            };
             input::of_manifests(documents, reader, &options, &mut warnings)?
         }
     };
@@ -421,12 +446,20 @@ fn planned(
 
     for Doubt { at, field, message } in doubts {
         let code = Code::ValueSuspicious;
-        warnings.add(|| Warning { at, place: None, component: String::new(), field, code, message });
+        warnings.add(|| Warning {
+            at,
+            place: None,
+            component: String::new(),
+            field,
+            code,
+            message,
+        });
     }
     let Design { id, mut name, version, components, ignored } = design;
     for (field, text) in [("name", &name), ("version", &version)] {
         if text.len() > MOST_TEXT {
-            let message = format!("the design's {field} has {} bytes; the limit is {MOST_TEXT}", text.len());
+            let message =
+                format!("the design's {field} has {} bytes; the limit is {MOST_TEXT}", text.len());
             problems.push(Problem::new(Kind::LimitExceeded, field, At::START, message));
         }
     }
@@ -437,20 +470,25 @@ fn planned(
         name = options.name.clone().into();
     } else if !options.name.is_empty() {
         let message = format!(
-            "the name {} is not used, because the design has an id of its own; for a second copy, set `instance`",
+            "the name {} is not used, because the design has an id of its own; for a second copy, \
+             set `instance`",
             problem::quoted(&options.name)
         );
         warnings.add(|| Warning::of_design("name", Code::OptionWithoutEffect, message));
     }
     let mut marks = marks(&id, &name, &version, &mut warnings);
     if outer_id.is_some() {
-        let message = format!("the design has no id; it takes {}, the id of the response around it", marks.design);
+        let message = format!(
+            "the design has no id; it takes {}, the id of the response around it",
+            marks.design
+        );
         warnings.add(|| Warning::of_design(INNER_ID, Code::ValueSuspicious, message));
     }
     marks.design = switchyard_proto::derived::instance_id(&marks.design, &options.instance);
     if let Some(design::Ignored { field, count }) = ignored {
         let message = format!(
-            "the design has components under both `components` and `services`; the {count} under `{field}` are ignored"
+            "the design has components under both `components` and `services`; the {count} under \
+             `{field}` are ignored"
         );
         warnings.add(|| Warning::of_design(field, Code::ComponentsIgnored, message));
     }
@@ -460,11 +498,17 @@ fn planned(
         ..Default::default()
     };
     // Without components, the plan removes or tests what the clusters have.
-    drafts.variant = options
-        .variant
-        .clone()
-        .filter(|_| components.left() > 0 || (options.operation == Operation::Deploy && !options.tests));
-    drafts.take(components, registries, &options.default_namespace, &mut problems, &mut warnings, budget)?;
+    drafts.variant = options.variant.clone().filter(|_| {
+        components.left() > 0 || (options.operation == Operation::Deploy && !options.tests)
+    });
+    drafts.take(
+        components,
+        registries,
+        &options.default_namespace,
+        &mut problems,
+        &mut warnings,
+        budget,
+    )?;
     if options.check_schemas {
         schemas::check(&drafts.semantic, options.strict, (&mut problems, &mut warnings), budget)?;
     }
@@ -472,7 +516,8 @@ fn planned(
     let part = options.selection.resolve(&drafts, &edges, &mut problems, budget)?;
     // A design is refused as a whole; an address matters only if it is needed.
     let part = part.filter(|_| problems.is_empty());
-    let partial = part.is_some_and(|part| part.take(&mut drafts, &mut edges, options.operation, &mut warnings));
+    let partial = part
+        .is_some_and(|part| part.take(&mut drafts, &mut edges, options.operation, &mut warnings));
     let addresses = drafts.bad_addresses();
     if !problems.is_empty() {
         return refused(problems, addresses);
@@ -493,8 +538,11 @@ fn planned(
         drafts.warn_of_charts(&options.default_namespace, &mut warnings);
     }
     let set_aside = std::mem::take(&mut drafts.set_aside);
-    let step_options =
-        steps::StepOptions { operation: options.operation, charts: options.charts, clusters: &options.clusters };
+    let step_options = steps::StepOptions {
+        operation: options.operation,
+        charts: options.charts,
+        clusters: &options.clusters,
+    };
     let steps = steps::build(drafts, edges, &marks, step_options, budget)?;
     Ok(Plan {
         operation: options.operation,
@@ -510,7 +558,8 @@ fn planned(
     })
 }
 
-/// Returns the marks of a design. A design needs an id that is a valid label value, because its objects are found by it.
+/// Returns the marks of a design. A design needs an id that is a valid label value, because its
+/// objects are found by it.
 fn marks(id: &str, name: &str, version: &str, warnings: &mut Warnings) -> Marks {
     let inner = |b: u8| b.is_ascii_alphanumeric();
     let is_label = !id.is_empty()
@@ -525,14 +574,20 @@ fn marks(id: &str, name: &str, version: &str, warnings: &mut Warnings) -> Marks 
         let derived = design::derived_id(from, "");
         let message = match (id.is_empty(), name.is_empty()) {
             (false, _) => {
-                format!("the design's id is not a valid label value; its objects are marked with {derived} instead")
+                format!(
+                    "the design's id is not a valid label value; its objects are marked with \
+                     {derived} instead"
+                )
             }
             (true, false) => {
-                format!("the design has no id; its objects are marked with {derived}, derived from its name")
+                format!(
+                    "the design has no id; its objects are marked with {derived}, derived from \
+                     its name"
+                )
             }
             (true, true) => format!(
-                "the design has neither an id nor a name; its objects are marked with {derived}, like those of every \
-                 other such design. Set the design's `id`"
+                "the design has neither an id nor a name; its objects are marked with {derived}, \
+                 like those of every other such design. Set the design's `id`"
             ),
         };
         warnings.add(|| Warning::of_design("id", Code::ValueSuspicious, message));
@@ -541,21 +596,23 @@ fn marks(id: &str, name: &str, version: &str, warnings: &mut Warnings) -> Marks 
     Marks { design, version: version.to_owned() }
 }
 
-/// Maximum length of a design's name and version in bytes. The version is written to every object; the longest names in use
-/// have a few hundred bytes.
+/// Maximum length of a design's name and version in bytes. The version is written to every object;
+/// the longest names in use have a few hundred bytes.
 const MOST_TEXT: usize = 1_024;
 
 /// Field of the warning that the design takes the id of the response around it.
 const INNER_ID: &str = "patternFile.id";
 
 impl Warning {
-    /// Returns the code as it appears in plans. Some codes are no variants of [`Code`], because callers may match that
-    /// exhaustively.
+    /// Returns the code as it appears in plans. Some codes are no variants of [`Code`], because
+    /// callers may match that exhaustively.
     pub(crate) fn code_in_plan(&self) -> &'static str {
         match self.code {
             _ if self.field == INNER_ID && self.at == At::START => "OUTER_ID",
             Code::ValueSuspicious if self.is_of_unknown_key() => "UNKNOWN_KEY",
-            Code::ValueSuspicious if Subcode::of(&self.message) == Some(Subcode::ModelChosen) => "MODEL_CHOSEN",
+            Code::ValueSuspicious if Subcode::of(&self.message) == Some(Subcode::ModelChosen) => {
+                "MODEL_CHOSEN"
+            }
             Code::ComponentsIgnored if self.is_of_hook() => "HOOK_LEFT_OUT",
             code => code.as_str(),
         }
@@ -569,13 +626,21 @@ impl Warning {
         Subcode::of(&self.message) == Some(Subcode::UnknownKey)
     }
 
-    /// Reports whether it is about a place in the document. The first manifest and the first key start where the document does.
+    /// Reports whether it is about a place in the document. The first manifest and the first key
+    /// start where the document does.
     fn has_position(&self) -> bool {
         self.at != At::START || !self.component.is_empty() || self.is_of_unknown_key()
     }
 
     fn of_design(field: &str, code: Code, message: String) -> Self {
-        Self { at: At::START, place: None, component: String::new(), field: field.into(), code, message }
+        Self {
+            at: At::START,
+            place: None,
+            component: String::new(),
+            field: field.into(),
+            code,
+            message,
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Problems of a design, each with its component, its field and, for text, its line and column.
 //!
-//! Messages quote names, kinds and `dependsOn` entries, because a person needs them to find the mistake. They never quote
-//! values from `configuration` (D25).
+//! Messages quote names, kinds and `dependsOn` entries, because a person needs them to find the
+//! mistake. They never quote values from `configuration` (D25).
 
 mod found;
 
@@ -50,7 +50,8 @@ pub enum Kind {
     DependencyCycle,
     /// The component's model has no registrant (S6).
     NoRegistrant,
-    /// The request selects a component that does not exist, or one of several with the same name (L8).
+    /// The request selects a component that does not exist, or one of several with the same name
+    /// (L8).
     SelectionInvalid,
 }
 
@@ -108,41 +109,55 @@ impl Kind {
     /// Returns a hint on how to fix problems of this kind.
     pub fn hint(self) -> &'static str {
         match self {
-            Self::Syntax => "Fix the syntax here. In YAML, put text that contains special characters in quotes.",
+            Self::Syntax => {
+                "Fix the syntax here. In YAML, put text that contains special characters in quotes."
+            }
             Self::DuplicateKey => "Remove one of the two entries.",
             Self::LimitExceeded => {
-                "Shorten or split the design. YAML aliases and references count with everything they add."
+                "Shorten or split the design. YAML aliases and references count with everything \
+                 they add."
             }
             Self::NotADesign => {
-                "Send Kubernetes manifests, or one Meshery design: a document with `components`, or with `services` in the \
-                 format until 2024."
+                "Send Kubernetes manifests, or one Meshery design: a document with `components`, \
+                 or with `services` in the format until 2024."
             }
             Self::WrongType => "Change the value to the expected type.",
             Self::UnresolvedReference => {
-                "Use the path of a string in this document, such as `$(#ref.components.0.displayName)`."
+                "Use the path of a string in this document, such as \
+                 `$(#ref.components.0.displayName)`."
             }
-            Self::NameMissing => "Set the component's `displayName`, or `metadata.name` in a manifest.",
+            Self::NameMissing => {
+                "Set the component's `displayName`, or `metadata.name` in a manifest."
+            }
             Self::KindMissing => "Set the component's kind, such as `Deployment`.",
             Self::ApiVersionMissing => "Set the component's apiVersion, such as `v1` or `apps/v1`.",
-            Self::ApiVersionInvalid => "Write it as `version` or `group/version`, such as `v1` or `apps/v1`.",
+            Self::ApiVersionInvalid => {
+                "Write it as `version` or `group/version`, such as `v1` or `apps/v1`."
+            }
             Self::ListKind => "Make each object in the list a component of its own.",
             Self::DuplicateId => "Give one of the two components a different id.",
-            Self::DuplicateObject => "Give one of the two a different name or namespace, or remove it.",
+            Self::DuplicateObject => {
+                "Give one of the two a different name or namespace, or remove it."
+            }
             Self::InvalidDependency => {
-                "Write `dependsOn` as a list of component names, such as `[db, cache]`. In a manifest, name objects like \
-                 `apps/namespaces/shop/Deployment/db`."
+                "Write `dependsOn` as a list of component names, such as `[db, cache]`. In a \
+                 manifest, name objects like `apps/namespaces/shop/Deployment/db`."
             }
             Self::UnknownDependency => {
-                "Name a component of this design, spelled exactly the same, or remove the entry. `dependsOn` uses the \
-                 `displayName`."
+                "Name a component of this design, spelled exactly the same, or remove the entry. \
+                 `dependsOn` uses the `displayName`."
             }
-            Self::AmbiguousDependency => "Give the components that share this name different names.",
+            Self::AmbiguousDependency => {
+                "Give the components that share this name different names."
+            }
             Self::DependencyCycle => "Remove one of the dependencies that form the cycle.",
             Self::NoRegistrant => {
-                "Correct the model's name, add the model to the registry, or start the planner with \
-                 `--default-registrant kubernetes` to apply unlisted models directly."
+                "Correct the model's name, add the model to the registry, or start the planner \
+                 with `--default-registrant kubernetes` to apply unlisted models directly."
             }
-            Self::SelectionInvalid => "Select each component by its id, or by a name that no other component has.",
+            Self::SelectionInvalid => {
+                "Select each component by its id, or by a name that no other component has."
+            }
         }
     }
 }
@@ -203,7 +218,8 @@ pub struct Problem {
     pub kind: Kind,
     /// The component that it is about, or `None` if it is about the document.
     pub component: Option<Subject>,
-    /// Path in the document, such as `components[3].metadata.dependsOn[0]`; empty for the whole document.
+    /// Path in the document, such as `components[3].metadata.dependsOn[0]`; empty for the whole
+    /// document.
     pub field: String,
     /// Position in the document. Problems are sorted by it.
     pub at: At,
@@ -217,8 +233,9 @@ pub struct Problem {
 
 /// A code of responses that is more precise than a [`Kind`] or a warning's code.
 ///
-/// Released programs match those enums exhaustively and build problems and warnings by literals, so none of them can get a variant
-/// or a field. A subcode therefore travels as the fixed opening of the message, which only this type writes and reads.
+/// Released programs match those enums exhaustively and build problems and warnings by literals, so
+/// none of them can get a variant or a field. A subcode therefore travels as the fixed opening of
+/// the message, which only this type writes and reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Subcode {
     /// A key is misspelled or misplaced.
@@ -237,7 +254,9 @@ impl Subcode {
             Self::UnknownKey => "unknown key ",
             Self::ModelChosen => "the registry lists ",
             Self::InvalidAnnotation => "invalid annotation ",
-            Self::NameMissing => "Kubernetes manifests need a name, by which their objects are found again; ",
+            Self::NameMissing => {
+                "Kubernetes manifests need a name, by which their objects are found again; "
+            }
         }
     }
 
@@ -265,12 +284,19 @@ impl Problem {
     /// Returns the code and the hint as they appear in responses.
     pub(crate) fn code_and_hint(&self) -> (&'static str, &'static str) {
         match (self.kind, self.subcode()) {
-            (Kind::NotADesign, Some(Subcode::UnknownKey)) => ("UNKNOWN_KEY", "Correct, move or remove the key."),
-            (Kind::NotADesign, None) if self.at >= At::PATCHES => ("PATCH_INVALID", "Correct the patch or the image."),
-            (Kind::NotADesign, None) if self.at >= At::FLEET => ("FLEET_INVALID", "Correct the fleet file."),
-            (Kind::NotADesign, Some(Subcode::NameMissing)) => {
-                ("DESIGN_NAME_MISSING", "Choose a name, and use the same one for every later deploy and undeploy.")
+            (Kind::NotADesign, Some(Subcode::UnknownKey)) => {
+                ("UNKNOWN_KEY", "Correct, move or remove the key.")
             }
+            (Kind::NotADesign, None) if self.at >= At::PATCHES => {
+                ("PATCH_INVALID", "Correct the patch or the image.")
+            }
+            (Kind::NotADesign, None) if self.at >= At::FLEET => {
+                ("FLEET_INVALID", "Correct the fleet file.")
+            }
+            (Kind::NotADesign, Some(Subcode::NameMissing)) => (
+                "DESIGN_NAME_MISSING",
+                "Choose a name, and use the same one for every later deploy and undeploy.",
+            ),
             (Kind::WrongType, Some(Subcode::InvalidAnnotation)) => {
                 ("ANNOTATION_INVALID", "Correct or remove the annotation.")
             }
@@ -278,7 +304,10 @@ impl Problem {
             (kind @ (Kind::UnknownDependency | Kind::InvalidDependency), _)
                 if self.field.contains("kubernetes.io/depends-on") =>
             {
-                (kind.as_str(), "Each entry of the annotation names one object among the manifests.")
+                (
+                    kind.as_str(),
+                    "Each entry of the annotation names one object among the manifests.",
+                )
             }
             (kind, _) => (kind.as_str(), kind.hint()),
         }
@@ -286,7 +315,15 @@ impl Problem {
 
     /// Creates a problem of the whole document, or of a part that belongs to no component.
     pub fn new(kind: Kind, field: impl Into<String>, at: At, message: impl Into<String>) -> Self {
-        Self { kind, component: None, field: field.into(), at, place: None, earlier: None, message: message.into() }
+        Self {
+            kind,
+            component: None,
+            field: field.into(),
+            at,
+            place: None,
+            earlier: None,
+            message: message.into(),
+        }
     }
 
     /// Marks the problem as a duplicate of the entry at `at`.
@@ -375,7 +412,10 @@ mod tests {
             )
         }
         .of(Subject { id: "u2".into(), name: "api".into() });
-        assert_eq!(problem.to_string(), "component \"api\" (u2): depends on \"DB\" (line 12, column 9)");
+        assert_eq!(
+            problem.to_string(),
+            "component \"api\" (u2): depends on \"DB\" (line 12, column 9)"
+        );
     }
 
     #[test]

@@ -1,7 +1,8 @@
-//! The HTTP port on which Meshery's adapters register their components. It only writes files, which the registry reads like any other.
+//! The HTTP port on which Meshery's adapters register their components. It only writes files, which
+//! the registry reads like any other.
 //!
-//! An adapter repeats a refused request for ten minutes, and then gives up all that would have followed. So what is well-formed and
-//! only has no effect is answered with 202.
+//! An adapter repeats a refused request for ten minutes, and then gives up all that would have
+//! followed. So what is well-formed and only has no effect is answered with 202.
 
 mod folder;
 mod request;
@@ -25,12 +26,16 @@ use crate::problem::quoted;
 use crate::registry::watch::Shared;
 
 /// The route of shipped adapters, that of newer ones, and its deprecated alias.
-const ROUTES: [&str; 3] =
-    ["/api/meshmodel/components/register", "/api/registry/components", "/api/meshmodels/components"];
+const ROUTES: [&str; 3] = [
+    "/api/meshmodel/components/register",
+    "/api/registry/components",
+    "/api/meshmodels/components",
+];
 /// Maximum size of a body. The largest CRDs have about 1.5 MiB, and base64 adds a third.
 const MAX_BODY: usize = 4 << 20;
 const BODY_LIMIT: Duration = Duration::from_secs(10);
-/// Maximum number of requests in one [`PERIOD`]. Istio's adapter sends 2,700 at its start, and sometimes does so twice.
+/// Maximum number of requests in one [`PERIOD`]. Istio's adapter sends 2,700 at its start, and
+/// sometimes does so twice.
 const MAX_REQUESTS: u32 = 10_000;
 const PERIOD: Duration = Duration::from_secs(60);
 /// Maximum number of log lines in one period.
@@ -41,16 +46,28 @@ const MAX_LINES: usize = 50;
 #[command(next_help_heading = "Registration of adapters")]
 #[non_exhaustive]
 pub struct RegisterArgs {
-    /// Address on which Meshery's adapters register, in plain HTTP and without authentication, such as 127.0.0.1:9081. Default: none.
-    #[arg(long, env = "SWITCHYARD_REGISTER_LISTEN", value_name = "ADDRESS", requires = "register_allow")]
+    /// Address on which Meshery's adapters register, in plain HTTP and without authentication, such
+    /// as 127.0.0.1:9081. Default: none.
+    #[arg(
+        long,
+        env = "SWITCHYARD_REGISTER_LISTEN",
+        value_name = "ADDRESS",
+        requires = "register_allow"
+    )]
     pub register_listen: Option<SocketAddr>,
 
-    /// Addresses that adapters may register, such as *.meshery.svc:*, separated by commas. Default: none.
-    #[arg(long, env = "SWITCHYARD_REGISTER_ALLOW", value_name = "HOST:PORT", value_delimiter = ',')]
+    /// Addresses that adapters may register, such as *.meshery.svc:*, separated by commas. Default:
+    /// none.
+    #[arg(
+        long,
+        env = "SWITCHYARD_REGISTER_ALLOW",
+        value_name = "HOST:PORT",
+        value_delimiter = ','
+    )]
     pub register_allow: Vec<AddressPattern>,
 
-    /// Folder in which registrations are kept, and which is read as a part of the registry. Replicas must share it. Default:
-    /// `registrations` in the folder of --registry.
+    /// Folder in which registrations are kept, and which is read as a part of the registry.
+    /// Replicas must share it. Default: `registrations` in the folder of --registry.
     #[arg(long, env = "SWITCHYARD_REGISTER_FOLDER", value_name = "PATH")]
     pub register_folder: Option<PathBuf>,
 }
@@ -91,18 +108,28 @@ impl Endpoint {
         let usage = |why: &str| program::Error::usage(format!("--register-listen {address} {why}"));
         if !insecure_listen && !address.ip().to_canonical().is_loopback() {
             return Err(usage(
-                "is not loopback: give --insecure-listen, as adapters register in plaintext and without authentication",
+                "is not loopback: give --insecure-listen, as adapters register in plaintext and \
+                 without authentication",
             ));
         }
-        let folder =
-            args.register_folder.clone().or_else(|| Some(registry.filter(|path| path.is_dir())?.join("registrations")));
-        let folder = folder
-            .ok_or_else(|| usage("needs a folder to write to: give --register-folder, or a folder as --registry"))?;
-        folder::lock(&folder).map_err(|error| {
-            usage(&format!("cannot write to {}: {error}; name another folder with --register-folder", folder.display()))
+        let folder = args
+            .register_folder
+            .clone()
+            .or_else(|| Some(registry.filter(|path| path.is_dir())?.join("registrations")));
+        let folder = folder.ok_or_else(|| {
+            usage("needs a folder to write to: give --register-folder, or a folder as --registry")
         })?;
-        let unusable =
-            |error| program::Error::failed(format!("could not listen on {address} (--register-listen): {error}"));
+        folder::lock(&folder).map_err(|error| {
+            usage(&format!(
+                "cannot write to {}: {error}; name another folder with --register-folder",
+                folder.display()
+            ))
+        })?;
+        let unusable = |error| {
+            program::Error::failed(format!(
+                "could not listen on {address} (--register-listen): {error}"
+            ))
+        };
         let listener = TcpListener::bind(address).await.map_err(unusable)?;
         let address = listener.local_addr().map_err(unusable)?;
         tracing::info!(%address, folder = %folder.display(), "adapters can register");
@@ -112,20 +139,31 @@ impl Endpoint {
     /// Serves for as long as it is polled.
     pub(crate) async fn serve(self, registry: Shared) -> Infallible {
         let Self { listener, allowed, folder } = self;
-        let registrar =
-            Arc::new(Mutex::new(Registrar { allowed, folder, registry, period: Period::from(Instant::now()) }));
-        http1::serve(listener, move |request, peer| respond(registrar.clone(), request, peer.ip())).await
+        let registrar = Arc::new(Mutex::new(Registrar {
+            allowed,
+            folder,
+            registry,
+            period: Period::from(Instant::now()),
+        }));
+        http1::serve(listener, move |request, peer| respond(registrar.clone(), request, peer.ip()))
+            .await
     }
 }
 
 async fn respond(registrar: Arc<Mutex<Registrar>>, request: Request, peer: IpAddr) -> Response {
-    let late = |_| Err(Declined(StatusCode::REQUEST_TIMEOUT, format!("the body did not arrive within {BODY_LIMIT:?}")));
+    let late = |_| {
+        Err(Declined(
+            StatusCode::REQUEST_TIMEOUT,
+            format!("the body did not arrive within {BODY_LIMIT:?}"),
+        ))
+    };
     let body = tokio::time::timeout(BODY_LIMIT, body(request)).await.unwrap_or_else(late);
     // One at a time, so that registrations never take more than one processor from planning.
     let mut registrar = registrar.lock_owned().await;
     let response = tokio::task::spawn_blocking(move || registrar.respond(body, peer)).await;
-    response
-        .unwrap_or_else(|_| plain(StatusCode::INTERNAL_SERVER_ERROR, "the planner has failed; its log has the cause"))
+    response.unwrap_or_else(|_| {
+        plain(StatusCode::INTERNAL_SERVER_ERROR, "the planner has failed; its log has the cause")
+    })
 }
 
 async fn body(request: Request) -> Result<Vec<u8>, Declined> {
@@ -133,7 +171,8 @@ async fn body(request: Request) -> Result<Vec<u8>, Declined> {
     let mut bytes = Vec::new();
     // It is read to its end in any case, or the client would see a reset in place of the refusal.
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|_| Declined(StatusCode::BAD_REQUEST, "the body is incomplete".into()))?;
+        let frame = frame
+            .map_err(|_| Declined(StatusCode::BAD_REQUEST, "the body is incomplete".into()))?;
         if let Some(data) = frame.data_ref().filter(|_| bytes.len() <= MAX_BODY) {
             bytes.extend_from_slice(data);
         }
@@ -170,7 +209,9 @@ impl Registrar {
                 format!("there are more than {MAX_REQUESTS} requests a minute; try again later"),
             ))
         };
-        let Err(Declined(status, why)) = wait.map_or(body, too_many).and_then(|body| self.register(&body, peer)) else {
+        let Err(Declined(status, why)) =
+            wait.map_or(body, too_many).and_then(|body| self.register(&body, peer))
+        else {
             return plain(StatusCode::OK, "registered");
         };
         // Adapters log no response.
@@ -178,7 +219,9 @@ impl Registrar {
             tracing::warn!(%peer, status = status.as_u16(), why, "a registration has no effect");
         }
         let mut response = plain(status, &why);
-        response.headers_mut().extend(wait.map(|wait| (header::RETRY_AFTER, HeaderValue::from(wait.as_secs() + 1))));
+        response
+            .headers_mut()
+            .extend(wait.map(|wait| (header::RETRY_AFTER, HeaderValue::from(wait.as_secs() + 1))));
         response
     }
 
@@ -189,7 +232,8 @@ impl Registrar {
         let address = &sent.registrant.address;
         if self.registry.now().overrides(model) {
             let why = format!(
-                "the planner's own configuration decides who deploys model {}, so {address} does not get it",
+                "the planner's own configuration decides who deploys model {}, so {address} does \
+                 not get it",
                 quoted(model)
             );
             return Err(Declined(StatusCode::ACCEPTED, why));
@@ -231,10 +275,18 @@ mod tests {
     fn requests_beyond_the_rate_are_told_when_to_come_back() {
         let start = Instant::now();
         let registry = Shared::new(Registry::builtin());
-        let mut registrar = Registrar { allowed: Vec::new(), folder: PathBuf::new(), registry, period: start.into() };
+        let mut registrar = Registrar {
+            allowed: Vec::new(),
+            folder: PathBuf::new(),
+            registry,
+            period: start.into(),
+        };
         assert!((0..MAX_REQUESTS).all(|_| registrar.period.count(start).is_none()));
         let response = registrar.respond(Ok(Vec::new()), [127, 0, 0, 1].into());
-        assert_eq!((response.status().as_u16(), response.headers().contains_key(header::RETRY_AFTER)), (429, true));
+        assert_eq!(
+            (response.status().as_u16(), response.headers().contains_key(header::RETRY_AFTER)),
+            (429, true)
+        );
         assert_eq!(
             [PERIOD / 4, PERIOD].map(|after| registrar.period.count(start + after)),
             [Some(PERIOD * 3 / 4), None]

@@ -1,8 +1,9 @@
 //! Finds the registrant of a model (S1, S4).
 //!
-//! A registry belongs to the installation, never to the design. It comes from a file or folder ([`mod@file`]), in the JSON form
-//! of `switchyard.v1.Registry` ([`form`]) or as Meshery's own documents ([`meshery`]), and from the request, whose entries take
-//! precedence. Of a registrant's connection data only host and port are kept, because kubeconfigs have been found there (D25).
+//! A registry belongs to the installation, never to the design. It comes from a file or folder
+//! ([`mod@file`]), in the JSON form of `switchyard.v1.Registry` ([`form`]) or as Meshery's own
+//! documents ([`meshery`]), and from the request, whose entries take precedence. Of a registrant's
+//! connection data only host and port are kept, because kubeconfigs have been found there (D25).
 
 pub mod address;
 mod entries;
@@ -28,7 +29,8 @@ pub(crate) use values::ModelValues;
 use crate::graph;
 use crate::problem::quoted;
 
-/// Name of the model of Kubernetes' own kinds, and of the registrant of the direct path that every registry knows.
+/// Name of the model of Kubernetes' own kinds, and of the registrant of the direct path that every
+/// registry knows.
 pub(crate) const KUBERNETES: &str = "kubernetes";
 
 /// The registrant of a model.
@@ -36,7 +38,8 @@ pub(crate) const KUBERNETES: &str = "kubernetes";
 pub struct Registrant {
     /// The name.
     pub name: String,
-    /// The kind, such as `kubernetes`, `artifacthub`, `github`, `meshery`. Plays no part in routing (S2).
+    /// The kind, such as `kubernetes`, `artifacthub`, `github`, `meshery`. Plays no part in routing
+    /// (S2).
     pub kind: String,
     /// The address of its adapter.
     pub address: Address,
@@ -101,12 +104,14 @@ pub struct Found<'r> {
 }
 
 impl Registry {
-    /// Returns the registry that the planner uses if none is configured: the model `kubernetes`, applied directly.
+    /// Returns the registry that the planner uses if none is configured: the model `kubernetes`,
+    /// applied directly.
     pub fn builtin() -> Self {
         Self::from_form(Form::builtin(), None).expect("its registrant is always known")
     }
 
-    /// Builds a registry from entries. Registrants that they refer to but do not contain are taken from `known`.
+    /// Builds a registry from entries. Registrants that they refer to but do not contain are taken
+    /// from `known`.
     pub fn from_form(form: Form, known: Option<&Self>) -> Result<Self, Error> {
         Self::from_files(form, known, &[])
     }
@@ -119,10 +124,16 @@ impl Registry {
         for (index, registrant) in registrants.into_iter().enumerate() {
             let field = |name: &str| format!("registrants[{index}].{name}");
             if registrant.name.is_empty() {
-                return Err(Error { field: field("name"), message: "a registrant needs a name".into() });
+                return Err(Error {
+                    field: field("name"),
+                    message: "a registrant needs a name".into(),
+                });
             }
             if by_name.insert(registrant.name.clone(), registry.registrants.len()).is_some() {
-                let message = format!("there are two registrants {}; names must be unique", quoted(&registrant.name));
+                let message = format!(
+                    "there are two registrants {}; names must be unique",
+                    quoted(&registrant.name)
+                );
                 return Err(Error { field: field("name"), message });
             }
             registry.registrants.push(registrant);
@@ -131,9 +142,13 @@ impl Registry {
             if let Some(&index) = by_name.get(name) {
                 return Ok(index);
             }
-            let known = known.and_then(|known| known.named().find(|registrant| registrant.name == name));
-            let Some(known) = known.cloned().or_else(|| (name == KUBERNETES).then(Registrant::builtin)) else {
-                let message = format!("unknown registrant {}; add it to `registrants`", quoted(name));
+            let known =
+                known.and_then(|known| known.named().find(|registrant| registrant.name == name));
+            let Some(known) =
+                known.cloned().or_else(|| (name == KUBERNETES).then(Registrant::builtin))
+            else {
+                let message =
+                    format!("unknown registrant {}; add it to `registrants`", quoted(name));
                 return Err(Error { field: field(), message });
             };
             registry.registrants.push(known);
@@ -154,28 +169,40 @@ impl Registry {
             let registrant = match registrant.as_str() {
                 "" if is_annotation => None,
                 "" => {
-                    let message = format!("model {} has no registrant; set `registrant`", quoted(&name));
+                    let message =
+                        format!("model {} has no registrant; set `registrant`", quoted(&name));
                     return Err(Error { field: field("registrant"), message });
                 }
                 registrant => Some(find(&mut registry, registrant, &|| field("registrant"))?),
             };
             let url = chart.as_ref().map_or("https://", |chart| chart.url.as_str());
             // Without a URL the model has no chart. A plan that needs the chart warns of that.
-            if !url.is_empty() && !["https://", "oci://"].iter().any(|scheme| url.starts_with(scheme)) {
-                let message = format!("the chart URL of model {} must start with https:// or oci://", quoted(&name));
+            if !url.is_empty()
+                && !["https://", "oci://"].iter().any(|scheme| url.starts_with(scheme))
+            {
+                let message = format!(
+                    "the chart URL of model {} must start with https:// or oci://",
+                    quoted(&name)
+                );
                 return Err(Error { field: field("chart.url"), message });
             }
             if repeated == Some(index) {
-                let version = if version.is_empty() { "without a version".into() } else { quoted(&version) };
-                let message = format!("model {} {version} is listed twice; remove one of the two", quoted(&name));
+                let version =
+                    if version.is_empty() { "without a version".into() } else { quoted(&version) };
+                let message = format!(
+                    "model {} {version} is listed twice; remove one of the two",
+                    quoted(&name)
+                );
                 return Err(Error { field: field("name"), message });
             }
             let mut model = Model::new(version, registrant, chart, is_annotation);
             model.file = files.get(index).cloned().unwrap_or_default();
             entries.entry(name).or_insert_with(|| Vec::with_capacity(1)).push(model);
         }
-        registry.models =
-            entries.into_iter().map(|(name, all)| (name, ModelEntries::new(all, &registry.registrants))).collect();
+        registry.models = entries
+            .into_iter()
+            .map(|(name, all)| (name, ModelEntries::new(all, &registry.registrants)))
+            .collect();
         if !default_registrant.is_empty() {
             let index = find(&mut registry, &default_registrant, &|| "default_registrant".into())?;
             registry.default = Some(index);
@@ -183,8 +210,9 @@ impl Registry {
         Ok(registry)
     }
 
-    /// Makes the registrant of this name the default, in place of the registry's own. The built-in registrant is always known,
-    /// because exported models bring no registrant for the direct path whose name one could rely on.
+    /// Makes the registrant of this name the default, in place of the registry's own. The built-in
+    /// registrant is always known, because exported models bring no registrant for the direct path
+    /// whose name one could rely on.
     pub(crate) fn set_default(&mut self, name: &str) -> Result<(), Error> {
         let refuse = |message| Err(Error { field: "--default-registrant".into(), message });
         let builtin = Registrant::builtin();
@@ -193,15 +221,18 @@ impl Registry {
             // Meshery's documents can have several registrants of one name.
             Some(first) if named.iter().any(|other| other.address != first.address) => {
                 return refuse(format!(
-                    "there are registrants {} with different addresses; add one with a name of its own to the registry",
+                    "there are registrants {} with different addresses; add one with a name of \
+                     its own to the registry",
                     quoted(name)
                 ));
             }
             Some(first) => first.clone(),
             None if name == builtin.name => builtin,
-            // Not taken for a new registrant without an adapter: a misspelled name would bypass the adapter.
+            // Not taken for a new registrant without an adapter: a misspelled name would bypass the
+            // adapter.
             None => {
-                let names = self.named().chain([&builtin]).map(|registrant| quoted(&registrant.name));
+                let names =
+                    self.named().chain([&builtin]).map(|registrant| quoted(&registrant.name));
                 let names = Vec::from_iter(names.collect::<BTreeSet<_>>()).join(", ");
                 return refuse(format!("unknown registrant {}; use one of {names}", quoted(name)));
             }
@@ -210,7 +241,8 @@ impl Registry {
         Ok(())
     }
 
-    /// Reports whether the registry has neither a model nor a default registrant, so that no component can be routed by it.
+    /// Reports whether the registry has neither a model nor a default registrant, so that no
+    /// component can be routed by it.
     pub(crate) fn routes_nothing(&self) -> bool {
         self.models.is_empty() && self.default.is_none()
     }
@@ -226,7 +258,10 @@ impl Registry {
     }
 
     /// Returns the entries of a model, each with its registrant and whether it is overridden.
-    pub(crate) fn entries(&self, name: &str) -> impl Iterator<Item = (&Model, Option<&Registrant>, bool)> + use<'_> {
+    pub(crate) fn entries(
+        &self,
+        name: &str,
+    ) -> impl Iterator<Item = (&Model, Option<&Registrant>, bool)> + use<'_> {
         let both = [(self.models.get(name), false), (self.overridden.get(name), true)];
         both.into_iter().flat_map(move |(entries, is_overridden)| {
             entries
@@ -240,17 +275,22 @@ impl Registry {
         self.registrant(self.default)
     }
 
-    /// Reports whether registrations of this model have no effect. Kubernetes' own kinds include every Secret of every design.
+    /// Reports whether registrations of this model have no effect. Kubernetes' own kinds include
+    /// every Secret of every design.
     pub(crate) fn overrides(&self, model: &str) -> bool {
         model == KUBERNETES || self.is_configured(model)
     }
 
     fn is_configured(&self, model: &str) -> bool {
-        self.entries(model).next().is_some_and(|(entry, ..)| entry.source == EntrySource::Configured)
+        self.entries(model)
+            .next()
+            .is_some_and(|(entry, ..)| entry.source == EntrySource::Configured)
     }
 
     fn named(&self) -> impl Iterator<Item = &Registrant> {
-        self.registrants[..self.self_named.start].iter().chain(&self.registrants[self.self_named.end..])
+        self.registrants[..self.self_named.start]
+            .iter()
+            .chain(&self.registrants[self.self_named.end..])
     }
 
     fn choose(&self, wanted: Wanted<'_>) -> Option<(&Model, Option<ModelWarning<'_>>)> {
@@ -289,7 +329,12 @@ impl Registrant {
 
     /// Creates a registrant without an adapter.
     pub fn named(name: impl Into<String>) -> Self {
-        Self { name: name.into(), kind: String::new(), address: Address::None, protocol: Protocol::Auto }
+        Self {
+            name: name.into(),
+            kind: String::new(),
+            address: Address::None,
+            protocol: Protocol::Auto,
+        }
     }
 }
 
@@ -327,13 +372,20 @@ impl<'r> Layers<'r> {
         }
         let default = self.each().find_map(Registry::default_registrant);
         let cluster = default.is_none().then(|| self.cluster_that_serves(wanted)).flatten();
-        (Found { model: None, registrant: default.or(cluster) }, cluster.map(|_| ModelWarning::OtherModel))
+        (
+            Found { model: None, registrant: default.or(cluster) },
+            cluster.map(|_| ModelWarning::OtherModel),
+        )
     }
 
-    /// A cluster knows its custom resources, but not what designs call their models. Every cluster has Kubernetes' own kinds, so
-    /// these say nothing of a model.
-    fn cluster_that_serves(self, Wanted { kind, api_version, .. }: Wanted<'_>) -> Option<&'r Registrant> {
-        let serves = |entry: &Model| entry.source == EntrySource::Cluster && entry.names(kind, api_version);
+    /// A cluster knows its custom resources, but not what designs call their models. Every cluster
+    /// has Kubernetes' own kinds, so these say nothing of a model.
+    fn cluster_that_serves(
+        self,
+        Wanted { kind, api_version, .. }: Wanted<'_>,
+    ) -> Option<&'r Registrant> {
+        let serves =
+            |entry: &Model| entry.source == EntrySource::Cluster && entry.names(kind, api_version);
         self.own
             .entries(KUBERNETES)
             .find(|(entry, ..)| serves(entry))?
@@ -341,9 +393,14 @@ impl<'r> Layers<'r> {
             .filter(|_| crate::manifest::is_custom(api_version))
     }
 
-    /// Returns the values for the chart of the entry that [`find`](Self::find) returns. Those of the request's entries are in
-    /// `of_request`. Entries that name kinds have no values.
-    pub(crate) fn values(self, name: &str, version: &str, of_request: &'r ModelValues) -> Option<&'r Arc<str>> {
+    /// Returns the values for the chart of the entry that [`find`](Self::find) returns. Those of
+    /// the request's entries are in `of_request`. Entries that name kinds have no values.
+    pub(crate) fn values(
+        self,
+        name: &str,
+        version: &str,
+        of_request: &'r ModelValues,
+    ) -> Option<&'r Arc<str>> {
         let wanted = Wanted { model: name, version, ..Wanted::default() };
         match self.request.and_then(|request| request.choose(wanted)) {
             Some((model, _)) => of_request.get(name, &model.version),
@@ -353,7 +410,11 @@ impl<'r> Layers<'r> {
 
     /// Returns the listed versions of a model, for the message if none of them could be chosen.
     pub fn versions(self, name: &str) -> impl Iterator<Item = &'r str> {
-        let versions = self.request.into_iter().chain([self.own]).filter_map(move |registry| registry.models.get(name));
+        let versions = self
+            .request
+            .into_iter()
+            .chain([self.own])
+            .filter_map(move |registry| registry.models.get(name));
         versions.flat_map(|entries| &entries.all).map(|entry| entry.version.as_str())
     }
 
@@ -378,8 +439,12 @@ impl<'r> NearMisses<'r> {
             return *found;
         }
         let search = self.search.get_or_insert_with(|| {
-            let mut names: Vec<&str> =
-                self.registries.each().flat_map(|registry| registry.models.keys()).map(String::as_str).collect();
+            let mut names: Vec<&str> = self
+                .registries
+                .each()
+                .flat_map(|registry| registry.models.keys())
+                .map(String::as_str)
+                .collect();
             names.sort_unstable();
             names.dedup();
             graph::Slips::new(names)
@@ -396,8 +461,10 @@ mod tests {
 
     fn registry(models: &[(&str, &str, &str)], default: &str) -> Registry {
         let names: BTreeSet<_> = models.iter().map(|m| m.2).chain([default]).collect();
-        let adapter =
-            |name: &str| Registrant { address: Address::At { host: name.into(), port: 1 }, ..Registrant::named(name) };
+        let adapter = |name: &str| Registrant {
+            address: Address::At { host: name.into(), port: 1 },
+            ..Registrant::named(name)
+        };
         let form = Form {
             registrants: names.into_iter().filter(|name| !name.is_empty()).map(adapter).collect(),
             models: models
@@ -414,14 +481,29 @@ mod tests {
         Registry::from_form(form, None).expect("a registry")
     }
 
-    fn who(own: &Registry, request: Option<&Registry>, name: &str, version: &str) -> Option<String> {
-        Layers { request, own }.find(name, version).registrant.map(|registrant| registrant.name.clone())
+    fn who(
+        own: &Registry,
+        request: Option<&Registry>,
+        name: &str,
+        version: &str,
+    ) -> Option<String> {
+        Layers { request, own }
+            .find(name, version)
+            .registrant
+            .map(|registrant| registrant.name.clone())
     }
 
     #[test]
     fn the_exact_version_wins_then_none_then_the_only_registrant() {
         let own = registry(
-            &[("a", "1", "x"), ("a", "", "y"), ("b", "1", "x"), ("b", "2", "x"), ("c", "1", "x"), ("c", "2", "y")],
+            &[
+                ("a", "1", "x"),
+                ("a", "", "y"),
+                ("b", "1", "x"),
+                ("b", "2", "x"),
+                ("c", "1", "x"),
+                ("c", "2", "y"),
+            ],
             "",
         );
         assert_eq!(who(&own, None, "a", "1").as_deref(), Some("x"));
@@ -449,8 +531,11 @@ mod tests {
 
     #[test]
     fn names_that_lead_nowhere_are_refused() {
-        let model =
-            |registrant: &str| form::Model { name: "a".into(), registrant: registrant.into(), ..Default::default() };
+        let model = |registrant: &str| form::Model {
+            name: "a".into(),
+            registrant: registrant.into(),
+            ..Default::default()
+        };
         let form = |models: Vec<form::Model>| Form { models, ..Default::default() };
         let field = |form: Form| Registry::from_form(form, None).expect_err("refused").field;
         assert_eq!(field(form(vec![model("x")])), "models[0].registrant");

@@ -45,9 +45,12 @@ impl Route {
         let Registrant { name, address, protocol, .. } = registrant;
         match address {
             Address::None => Self::Direct,
-            Address::At { host, port } => Self::Adapter { host: host.clone(), port: *port, protocol: *protocol },
+            Address::At { host, port } => {
+                Self::Adapter { host: host.clone(), port: *port, protocol: *protocol }
+            }
             Address::Unusable { given, host, why } => {
-                let why = Box::new(Unusable { registrant: name.clone(), address: given.clone(), why });
+                let why =
+                    Box::new(Unusable { registrant: name.clone(), address: given.clone(), why });
                 Self::Unusable { host: host.clone(), protocol: *protocol, why }
             }
         }
@@ -66,25 +69,29 @@ impl Route {
 pub fn no_registrant(near: &mut NearMisses<'_>, model: &str, version: &str) -> String {
     const OR_DEFAULT: &str = "or start the planner with `--default-registrant kubernetes`";
     if model.is_empty() {
-        return format!("has no model, so no registrant can be found for it; set its `model`, {OR_DEFAULT}");
+        return format!(
+            "has no model, so no registrant can be found for it; set its `model`, {OR_DEFAULT}"
+        );
     }
     let model_quoted = quoted(model);
     let listed: Vec<_> = near.registries.versions(model).take(5).map(quoted).collect();
     if !listed.is_empty() {
         return format!(
-            "no registrant for model {model_quoted} version {}; the registry lists {} with different registrants, so use \
-             one of these versions",
+            "no registrant for model {model_quoted} version {}; the registry lists {} with \
+             different registrants, so use one of these versions",
             quoted(version),
             listed.join(", ")
         );
     }
     match near.find(model) {
         Some(near) => format!(
-            "no registrant for model {model_quoted}; did you mean {}? Otherwise add the model to the registry, \
-             {OR_DEFAULT}",
+            "no registrant for model {model_quoted}; did you mean {}? Otherwise add the model to \
+             the registry, {OR_DEFAULT}",
             quoted(near)
         ),
-        None => format!("no registrant for model {model_quoted}; add the model to the registry, {OR_DEFAULT}"),
+        None => format!(
+            "no registrant for model {model_quoted}; add the model to the registry, {OR_DEFAULT}"
+        ),
     }
 }
 
@@ -102,11 +109,15 @@ mod tests {
                 ..Registrant::named("r")
             };
             assert_eq!(Route::to(&registrant("mesh", Port::Absent)), Route::Direct);
-            let adapter = Route::Adapter { host: "mesh".into(), port: 80, protocol: Protocol::Auto };
+            let adapter =
+                Route::Adapter { host: "mesh".into(), port: 80, protocol: Protocol::Auto };
             assert_eq!(Route::to(&registrant("mesh", Port::Number("80".into()))), adapter);
             let unusable = Route::to(&registrant("", Port::Number("80".into())));
-            let expected =
-                Unusable { registrant: "r".into(), address: ":80".into(), why: "there is a port but no host" };
+            let expected = Unusable {
+                registrant: "r".into(),
+                address: ":80".into(),
+                why: "there is a port but no host",
+            };
             assert!(matches!(unusable, Route::Unusable { why, .. } if *why == expected));
         }
     }

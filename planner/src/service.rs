@@ -1,7 +1,8 @@
 //! The gRPC service `switchyard.v1.PlannerService`. Only this module uses [`tonic::Status`].
 //!
-//! A request has a [`Budget`] of memory from its arrival to the last part of its answer. It waits for a permit of one of the
-//! `lanes` and is planned on a blocking thread. Planning stops when it takes too long, or when the caller has gone.
+//! A request has a [`Budget`] of memory from its arrival to the last part of its answer. It waits
+//! for a permit of one of the `lanes` and is planned on a blocking thread. Planning stops when it
+//! takes too long, or when the caller has gone.
 
 mod door;
 mod lanes;
@@ -101,11 +102,15 @@ impl Planner {
     pub(crate) async fn plan_decoded(&self, request: PlanRequest) -> Result<PlanStream, Status> {
         let bytes = request.encoded_len();
         let budget = Arc::new(Budget::of_request(bytes, &self.all_requests));
-        // A short fleet file can give each of many clusters its own copy of a large object, and nobody else needs the memory.
-        self.plan(Request::new(request), bytes, budget, Arc::new(Budget::unlimited())).await.map(Response::into_inner)
+        // A short fleet file can give each of many clusters its own copy of a large object, and
+        // nobody else needs the memory.
+        self.plan(Request::new(request), bytes, budget, Arc::new(Budget::unlimited()))
+            .await
+            .map(Response::into_inner)
     }
 
-    /// Plans a request whose encoded size is `bytes`. The plans for clusters that differ are charged to `of_response`.
+    /// Plans a request whose encoded size is `bytes`. The plans for clusters that differ are
+    /// charged to `of_response`.
     async fn plan(
         &self,
         request: Request<PlanRequest>,
@@ -125,8 +130,13 @@ impl Planner {
         let planning = tokio::task::spawn_blocking(move || {
             let _within = span.enter();
             tracing::debug!(bytes, "planning started");
-            let planning =
-                Planning { registry: &registry, limits, traceparent, budget: &spent, of_response: &of_response };
+            let planning = Planning {
+                registry: &registry,
+                limits,
+                traceparent,
+                budget: &spent,
+                of_response: &of_response,
+            };
             let parts = planning.plans(request);
             // Released only when the work has ended, not already when the caller has gone.
             drop(permit);
@@ -144,13 +154,16 @@ impl Planner {
             Ok(parts) => parts,
             Err(Refused { status, why: Some((why, origins)) }) if problems_as_parts => {
                 let problems = convert::problems_in(why, origins).map(|problem| Ok(part(problem)));
-                return Ok(Response::new(Box::pin(tokio_stream::iter(problems.chain([Err(status)])))));
+                return Ok(Response::new(Box::pin(tokio_stream::iter(
+                    problems.chain([Err(status)]),
+                ))));
             }
             Err(Refused { status, .. }) => return Err(status),
         };
         drop(stop_on_drop);
         let (strategy, plans) = parts;
-        let strategy = strategy.map(|strategy| PlanResponse { part: None, strategy: Some(strategy) });
+        let strategy =
+            strategy.map(|strategy| PlanResponse { part: None, strategy: Some(strategy) });
         let held = strategy.into_iter().chain(plans.into_iter().flatten()).map(move |part| {
             // The memory is released when the last part has been sent.
             let _held = &budget;

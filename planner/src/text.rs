@@ -2,19 +2,22 @@
 
 use std::fmt;
 
-/// Position in a document: a byte offset in text, or the number of the value in structured input. Problems are sorted by it.
+/// Position in a document: a byte offset in text, or the number of the value in structured input.
+/// Problems are sorted by it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct At(u32);
 
 impl At {
     /// The start of the document.
     pub const START: Self = Self(0);
-    /// The start of the fleet file. Its values are merged into the design, so its positions come after those of any design.
+    /// The start of the fleet file. Its values are merged into the design, so its positions come
+    /// after those of any design.
     pub(crate) const FLEET: Self = Self(0xff00_0000);
     /// The start of the files with patches, after the largest fleet.
     pub(crate) const PATCHES: Self = Self(0xff80_0000);
 
-    /// Creates a position. Documents of 4 GiB or more are not supported; an offset beyond that is cut to the largest position.
+    /// Creates a position. Documents of 4 GiB or more are not supported; an offset beyond that is
+    /// cut to the largest position.
     pub fn new(offset: usize) -> Self {
         Self(u32::try_from(offset).unwrap_or(u32::MAX))
     }
@@ -66,15 +69,17 @@ impl<'t> Text<'t> {
     pub(crate) fn looks_like_json(self) -> bool {
         let mut rest = self.0.trim_start_matches('\u{feff}').trim_start();
         // JSON has no comments, but people write them, and only its reader can say so.
-        while let Some((_, after)) =
-            [("//", "\n"), ("/*", "*/")].into_iter().find_map(|(start, end)| rest.strip_prefix(start)?.split_once(end))
+        while let Some((_, after)) = [("//", "\n"), ("/*", "*/")]
+            .into_iter()
+            .find_map(|(start, end)| rest.strip_prefix(start)?.split_once(end))
         {
             rest = after.trim_start();
         }
         rest.starts_with(['{', '['])
     }
 
-    /// Returns a finder of lines and columns. It reads the text once, so positions must be looked up in ascending order.
+    /// Returns a finder of lines and columns. It reads the text once, so positions must be looked
+    /// up in ascending order.
     pub fn places(self) -> Places<'t> {
         Places { text: self.0, seen: 0, line: 1, column: 1 }
     }
@@ -132,7 +137,8 @@ mod tests {
     #[test]
     fn places_count_lines_and_characters_from_one() {
         let mut places = Text::new("a\nß: x\r\n  y").places();
-        let found: Vec<_> = [0, 2, 6, 11].map(|at| places.find(At::new(at))).map(|p| (p.line, p.column)).into();
+        let found: Vec<_> =
+            [0, 2, 6, 11].map(|at| places.find(At::new(at))).map(|p| (p.line, p.column)).into();
         assert_eq!(found, [(1, 1), (2, 1), (2, 4), (3, 3)]);
     }
 }

@@ -1,8 +1,9 @@
-//! Sends malicious requests to the real program. Whatever a request of n bytes contains, it must take at most 64 MB +
-//! 30 n of memory and 5 s, and other callers must be served meanwhile (group D of the observed faults; case 144).
+//! Sends malicious requests to the real program. Whatever a request of n bytes contains, it must
+//! take at most 64 MB + 30 n of memory and 5 s, and other callers must be served meanwhile (group D
+//! of the observed faults; case 144).
 //!
-//! Each case has its own process, to measure its peak memory. The address space is limited, so that a missing limit
-//! kills the process and not the machine.
+//! Each case has its own process, to measure its peak memory. The address space is limited, so that
+//! a missing limit kills the process and not the machine.
 #![expect(clippy::unwrap_used, reason = "a panic in a test is its report")]
 
 mod common;
@@ -39,10 +40,15 @@ impl Program {
     async fn start(flags: &[&str]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let port_file = folder.path().join("port");
-        let unless = |flag, value| if flags.contains(&flag) { Vec::new() } else { vec![flag, value] };
+        let unless =
+            |flag, value| if flags.contains(&flag) { Vec::new() } else { vec![flag, value] };
         let child = Command::new("sh")
             // The limit is in KiB. The allocator reserves 1 GiB at the start.
-            .args(["-c", "ulimit -v 4194304; exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_switchyard-planner")])
+            .args([
+                "-c",
+                "ulimit -v 4194304; exec \"$0\" \"$@\"",
+                env!("CARGO_BIN_EXE_switchyard-planner"),
+            ])
             .args(["--listen", "127.0.0.1:0", "--port-file"])
             .arg(&port_file)
             .args(unless("--log", "off"))
@@ -60,8 +66,10 @@ impl Program {
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
         };
-        let channel = Channel::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap();
-        let client = PlannerServiceClient::new(channel.clone()).max_decoding_message_size(usize::MAX);
+        let channel =
+            Channel::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap();
+        let client =
+            PlannerServiceClient::new(channel.clone()).max_decoding_message_size(usize::MAX);
         Self { child, client, channel, folder }
     }
 
@@ -77,8 +85,8 @@ impl Program {
         fs::read_to_string(self.folder.path().join("log")).unwrap().matches(what).count()
     }
 
-    /// Sends an encoded request, and returns the number of parts of the response. Some requests would be too large in
-    /// memory if they were built as messages.
+    /// Sends an encoded request, and returns the number of parts of the response. Some requests
+    /// would be too large in memory if they were built as messages.
     async fn send(&self, bytes: Vec<u8>) -> Result<usize, Status> {
         let mut stream = call(self.channel.clone(), bytes).await?.into_inner();
         let mut parts = 0;
@@ -97,7 +105,10 @@ impl Drop for Program {
 }
 
 /// Calls `Plan` with an encoded message.
-async fn call(channel: Channel, bytes: Vec<u8>) -> Result<tonic::Response<tonic::Streaming<v1::PlanResponse>>, Status> {
+async fn call(
+    channel: Channel,
+    bytes: Vec<u8>,
+) -> Result<tonic::Response<tonic::Streaming<v1::PlanResponse>>, Status> {
     let mut grpc = tonic::client::Grpc::new(channel).max_decoding_message_size(usize::MAX);
     grpc.ready().await.unwrap();
     let path = format!("/{SERVICE_NAME}/Plan").parse().unwrap();
@@ -125,7 +136,11 @@ impl tonic::codec::Encoder for Encoded {
     type Item = Vec<u8>;
     type Error = Status;
 
-    fn encode(&mut self, item: Vec<u8>, buffer: &mut tonic::codec::EncodeBuf<'_>) -> Result<(), Status> {
+    fn encode(
+        &mut self,
+        item: Vec<u8>,
+        buffer: &mut tonic::codec::EncodeBuf<'_>,
+    ) -> Result<(), Status> {
         bytes::BufMut::put_slice(buffer, &item);
         Ok(())
     }
@@ -145,7 +160,8 @@ async fn no_request_at_an_odd_position_takes_more_than_its_size_allows() {
     try_requests_from(1).await;
 }
 
-/// Two tests share the requests, so that two cores can work on them. Without `SWITCHYARD_EXHAUSTIVE`, they try a quarter.
+/// Two tests share the requests, so that two cores can work on them. Without
+/// `SWITCHYARD_EXHAUSTIVE`, they try a quarter.
 async fn try_requests_from(first: usize) {
     let step = if std::env::var_os("SWITCHYARD_EXHAUSTIVE").is_some() { 2 } else { 8 };
     let mut wrong = String::new();
@@ -169,7 +185,11 @@ async fn try_requests_from(first: usize) {
             Ok(parts) => format!("{parts} parts"),
             Err(status) => format!("{:?} {}", status.code(), status.message()),
         };
-        eprintln!("{name}: {took:?}, {} KB for {} KB; next {next_took:?}; {outcome:.160}", used / 1000, size / 1000);
+        eprintln!(
+            "{name}: {took:?}, {} KB for {} KB; next {next_took:?}; {outcome:.160}",
+            used / 1000,
+            size / 1000
+        );
         let mut complain = |what: String| writeln!(wrong, "{name}: {what}").unwrap();
         if used > 64_000_000 + 30 * size {
             complain(format!("{used} bytes of memory for {size} bytes"));
@@ -194,13 +214,19 @@ fn as_expected(response: &Result<usize, Status>, expected: Expected) -> Result<(
         (Err(status), Expected::Planned) => return Err(format!("was refused: {status:?}")),
         (Err(status), _) => status,
     };
-    let Some(info) = status.get_details_error_info() else { return Err(format!("no ErrorInfo: {status:?}")) };
+    let Some(info) = status.get_details_error_info() else {
+        return Err(format!("no ErrorInfo: {status:?}"));
+    };
     if status.message().len() >= 1024 {
         return Err("a long message".into());
     }
     let Expected::Refused(reason, part) = expected else { return Ok(()) };
-    let violations = status.get_details_bad_request().map(|details| details.field_violations).unwrap_or_default();
-    let texts = std::iter::once(status.message()).chain(violations.iter().map(|v| v.description.as_str()));
+    let violations = status
+        .get_details_bad_request()
+        .map(|details| details.field_violations)
+        .unwrap_or_default();
+    let texts =
+        std::iter::once(status.message()).chain(violations.iter().map(|v| v.description.as_str()));
     match info.reason == reason && texts.into_iter().any(|text| text.contains(part)) {
         true => Ok(()),
         false => Err(format!("{}: {} {violations:.3?}", info.reason, status.message())),
@@ -211,11 +237,13 @@ fn as_expected(response: &Result<usize, Status>, expected: Expected) -> Result<(
 fn long() -> v1::PlanRequest {
     let components = (0..20_000 / SLOW.min(4)).map(|number| {
         format!(
-            "{{\"displayName\":\"name-{number:06}\",\"component\":{{\"kind\":\"Pod\",\"version\":\"v1\"}},\"model\":\
-             {{\"name\":\"kubernetes\"}},\"metadata\":{{\"dependsOn\":[\"wrong-{number:06}\"]}}}}"
+            "{{\"displayName\":\"name-{number:06}\",\"component\":{{\"kind\":\"Pod\",\"version\":\"v1\"}},\"model\":{{\"name\":\"kubernetes\"}},\"metadata\":{{\"dependsOn\":[\"wrong-{number:06}\"]}}}}"
         )
     });
-    of_text(format!("{{\"name\":\"x\",\"components\":[{}]}}", components.collect::<Vec<_>>().join(",")))
+    of_text(format!(
+        "{{\"name\":\"x\",\"components\":[{}]}}",
+        components.collect::<Vec<_>>().join(",")
+    ))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -223,7 +251,8 @@ async fn clients_that_leave_take_their_planning_with_them() {
     let program = Program::start(&["--log", "switchyard_planner=debug"]).await;
     let bytes = long().encode_to_vec();
     let _ = program.send(bytes.clone()).await;
-    let callers: Vec<_> = (0..16).map(|_| tokio::spawn(call(program.channel.clone(), bytes.clone()))).collect();
+    let callers: Vec<_> =
+        (0..16).map(|_| tokio::spawn(call(program.channel.clone(), bytes.clone()))).collect();
     // Planning one of these requests takes much longer than aborting them all.
     let deadline = Instant::now() + Duration::from_secs(60);
     while program.logged("planning begins") == 1 {
@@ -234,10 +263,12 @@ async fn clients_that_leave_take_their_planning_with_them() {
     for caller in callers {
         let _ = caller.await;
     }
-    // Waits behind all work in this lane. When the second request has ended too, so has all earlier work.
+    // Waits behind all work in this lane. When the second request has ended too, so has all earlier
+    // work.
     let _ = program.send(bytes.clone()).await;
     let _ = program.send(bytes).await;
-    // The log has one line for each design that was planned to its end, even if its client has disconnected.
+    // The log has one line for each design that was planned to its end, even if its client has
+    // disconnected.
     assert_eq!(program.logged("design refused"), 3, "the first one and the last two");
 }
 
@@ -254,16 +285,26 @@ async fn planning_that_takes_too_long_is_stopped_and_reported() {
 async fn requests_that_never_end_leave_room_for_others() {
     let program = Program::start(&["--max-held-bytes", "64MiB"]).await;
     let before = program.peak();
-    let stalled: Vec<_> = (0..12).map(|_| tokio::spawn(stalled(program.channel.clone(), 8 << 20))).collect();
-    // Waits until the server has refused some of them, because its memory for the others is limited.
+    let stalled: Vec<_> =
+        (0..12).map(|_| tokio::spawn(stalled(program.channel.clone(), 8 << 20))).collect();
+    // Waits until the server has refused some of them, because its memory for the others is
+    // limited.
     let deadline = Instant::now() + Duration::from_secs(60);
     while !stalled.iter().any(tokio::task::JoinHandle::is_finished) {
         assert!(Instant::now() < deadline, "none was refused");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     let start = processor_time(program.child.id());
-    let response = tokio::time::timeout(Duration::from_secs(120), program.client.clone().plan(trivial())).await;
-    assert_eq!(response.expect("it does not wait for the others").map(|_| ()).map_err(|status| status.code()), Ok(()));
+    let response =
+        tokio::time::timeout(Duration::from_secs(120), program.client.clone().plan(trivial()))
+            .await;
+    assert_eq!(
+        response
+            .expect("it does not wait for the others")
+            .map(|_| ())
+            .map_err(|status| status.code()),
+        Ok(())
+    );
     assert!(processor_time(program.child.id()) - start < Duration::from_secs(1) * SLOW);
     assert!(program.peak() - before < 200_000_000, "{}", program.peak() - before);
     for task in stalled {
@@ -289,16 +330,21 @@ async fn stalled(channel: Channel, bytes: usize) -> Status {
         .body(tonic::body::Body::new(http_body_util::StreamBody::new(frames)))
         .unwrap();
     let mut channel = channel;
-    std::future::poll_fn(|context| tower::Service::poll_ready(&mut channel, context)).await.unwrap();
+    std::future::poll_fn(|context| tower::Service::poll_ready(&mut channel, context))
+        .await
+        .unwrap();
     match tower::Service::call(&mut channel, request).await {
-        Ok(response) => Status::from_header_map(response.headers()).unwrap_or_else(|| Status::ok("")),
+        Ok(response) => {
+            Status::from_header_map(response.headers()).unwrap_or_else(|| Status::ok(""))
+        }
         Err(error) => Status::unknown(error.to_string()),
     }
 }
 
 #[test]
 fn bytes_are_what_the_contract_says() {
-    let registry = v1::Registry { models: vec![v1::Model::default(); 3], ..v1::Registry::default() };
+    let registry =
+        v1::Registry { models: vec![v1::Model::default(); 3], ..v1::Registry::default() };
     let request = v1::PlanRequest { registry: Some(registry), ..v1::PlanRequest::default() };
     assert_eq!(encoded(6, &encoded(2, &[]).repeat(3)), request.encode_to_vec());
 }

@@ -11,11 +11,14 @@ use switchyard_proto::v1;
 
 const COMPONENTS: usize = 1_000;
 
-/// Returns a design in layers of ten components. Each component depends on three of the previous layer.
+/// Returns a design in layers of ten components. Each component depends on three of the previous
+/// layer.
 fn layered() -> v1::PlanRequest {
     let before = |number: usize| match number {
         0..10 => Vec::new(),
-        _ => (0..3).map(|k| format!("c-{}", number / 10 * 10 - 10 + (number + k * 3) % 10)).collect(),
+        _ => {
+            (0..3).map(|k| format!("c-{}", number / 10 * 10 - 10 + (number + k * 3) % 10)).collect()
+        }
     };
     let components: Vec<_> = (0..COMPONENTS)
         .map(|number| {
@@ -34,14 +37,16 @@ fn layered() -> v1::PlanRequest {
         "schemaVersion": "designs.meshery.io/v1beta3", "components": components,
     });
     v1::PlanRequest {
-        design: Some(v1::Design { source: Some(v1::design::Source::Document(document.to_string())) }),
+        design: Some(v1::Design {
+            source: Some(v1::design::Source::Document(document.to_string())),
+        }),
         clusters: vec!["east".into(), "west".into()],
         ..v1::PlanRequest::default()
     }
 }
 
-/// Plans a request: from the received message to the parts of the response, including the digest. The counter looks for
-/// this name.
+/// Plans a request: from the received message to the parts of the response, including the digest.
+/// The counter looks for this name.
 #[inline(never)]
 fn counted_planning(request: v1::PlanRequest, registry: &Registry) -> Parts {
     let mut intake = Intake::new(request, Limits::for_bytes(16 << 20)).expect("a request");

@@ -18,11 +18,17 @@ async fn a_trace_that_comes_in_goes_on_in_the_plan() {
     let guard = telemetry::init(&program, &args.serve);
     let mut server = Server::start(&[]).await;
     let mut request = tonic::Request::new(of_text(design([component("a")])));
-    request.metadata_mut().insert("traceparent", format!("00-{TRACE}-00f067aa0ba902b7-01").parse().unwrap());
-    let first = server.client.plan(request).await.unwrap().into_inner().message().await.unwrap().unwrap();
+    request
+        .metadata_mut()
+        .insert("traceparent", format!("00-{TRACE}-00f067aa0ba902b7-01").parse().unwrap());
+    let first =
+        server.client.plan(request).await.unwrap().into_inner().message().await.unwrap().unwrap();
     let Some(Part::Header(header)) = first.part else { panic!("a header") };
     assert!(header.traceparent.starts_with(&format!("00-{TRACE}-")), "{}", header.traceparent);
-    assert!(!header.traceparent.contains("00f067aa0ba902b7"), "the plan must continue the planner's own span");
+    assert!(
+        !header.traceparent.contains("00f067aa0ba902b7"),
+        "the plan must continue the planner's own span"
+    );
     server.stop().await;
     guard.shutdown().await;
 }

@@ -12,12 +12,14 @@ impl Strategy {
 
     /// Returns what happens if a stage fails, whichever field has that.
     pub fn on_stage_failure(&self) -> OnStageFailure {
-        let choice = if self.has_checks() { self.on_failure_with_checks() } else { self.on_failure() };
+        let choice =
+            if self.has_checks() { self.on_failure_with_checks() } else { self.on_failure() };
         choice.max(OnStageFailure::Pause)
     }
 }
 
-// The stages that hold checks are `Eq` and `Hash`. A bound that is NaN would not equal itself, and both services refuse one.
+// The stages that hold checks are `Eq` and `Hash`. A bound that is NaN would not equal itself, and
+// both services refuse one.
 impl Eq for Check {}
 impl Eq for PlannedCheck {}
 

@@ -1,4 +1,5 @@
-//! Checks the comments of request fields: each states what absence means and, for fields of variable size, the limit.
+//! Checks the comments of request fields: each states what absence means and, for fields of
+//! variable size, the limit.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,8 @@ use crate::pool;
 fn comment(file: &prost_reflect::FileDescriptor, path: &[i32]) -> String {
     let source = file.file_descriptor_proto().source_code_info.as_ref().unwrap();
     let location = source.location.iter().find(|location| location.path == path);
-    let comment = location.map(|location| location.leading_comments().to_owned()).unwrap_or_default();
+    let comment =
+        location.map(|location| location.leading_comments().to_owned()).unwrap_or_default();
     comment.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
@@ -25,8 +27,9 @@ fn of_oneof(oneof: &OneofDescriptor) -> String {
 /// Returns every message type that a caller may send, including nested ones.
 fn sent() -> Vec<MessageDescriptor> {
     let services = pool().services().filter(|service| service.package_name() == "switchyard.v1");
-    let mut open: Vec<_> =
-        services.flat_map(|service| service.methods().map(|method| method.input()).collect::<Vec<_>>()).collect();
+    let mut open: Vec<_> = services
+        .flat_map(|service| service.methods().map(|method| method.input()).collect::<Vec<_>>())
+        .collect();
     let mut known = BTreeSet::new();
     let mut found = Vec::new();
     while let Some(message) = open.pop() {
@@ -42,14 +45,19 @@ fn sent() -> Vec<MessageDescriptor> {
     found
 }
 
-/// Returns phrases that state what absence means for a field of this type. The comment must contain one of them.
+/// Returns phrases that state what absence means for a field of this type. The comment must contain
+/// one of them.
 fn of_absence(field: &FieldDescriptor) -> &'static [&'static str] {
     if field.is_list() || field.is_map() {
         return &["Empty:", "Required"];
     }
     match field.kind() {
-        Kind::String if field.supports_presence() && field.containing_oneof().is_some() => &["Absent:"],
-        Kind::String | Kind::Bytes => &["Empty:", "Empty only", "May be empty", "Never empty", "Required"],
+        Kind::String if field.supports_presence() && field.containing_oneof().is_some() => {
+            &["Absent:"]
+        }
+        Kind::String | Kind::Bytes => {
+            &["Empty:", "Empty only", "May be empty", "Never empty", "Required"]
+        }
         Kind::Bool | Kind::Uint32 if field.supports_presence() => &["Absent:"],
         Kind::Bool => &["False:"],
         Kind::Enum(_) => &["Unspecified:", "Required"],
@@ -76,8 +84,8 @@ fn every_field_of_a_request_says_what_absence_means_and_how_much_it_takes() {
             if !is_member && !of_absence(&field).iter().any(|words| text.contains(words)) {
                 wanting.push(format!("{}: absence: {text}", field.full_name()));
             }
-            let grows =
-                field.cardinality() == Cardinality::Repeated || matches!(field.kind(), Kind::String | Kind::Bytes);
+            let grows = field.cardinality() == Cardinality::Repeated
+                || matches!(field.kind(), Kind::String | Kind::Bytes);
             let limits = ["at most", "At most", "No separate limit"];
             if grows && !limits.iter().any(|words| text.contains(words)) {
                 wanting.push(format!("{}: limit: {text}", field.full_name()));

@@ -1,5 +1,6 @@
-//! Values of a plan that follow from others. The planner computes them, and the executor computes them again: to recognise a
-//! derived id, and to restore fields that a client with older protos has dropped.
+//! Values of a plan that follow from others. The planner computes them, and the executor computes
+//! them again: to recognise a derived id, and to restore fields that a client with older protos has
+//! dropped.
 
 use uuid::Uuid;
 
@@ -8,13 +9,14 @@ use crate::v1::{Existing, OnFailure, Position, Prune, RunOptions};
 /// UUID namespace of derived ids, which keeps them from colliding with ids of other origin.
 const IDS: Uuid = Uuid::from_u128(0x6f0b_6f3e_7c0d_5a55_9f5e_7a3b_1d0c_42e7);
 
-/// Derives an id from a design's id or name and a position in it. The position of the design itself is empty.
+/// Derives an id from a design's id or name and a position in it. The position of the design itself
+/// is empty.
 pub fn id(design: &str, position: &str) -> String {
     Uuid::new_v5(&IDS, format!("{design}\n{position}").as_bytes()).to_string()
 }
 
-/// Returns the id of an instance of a design, or the design's own if `instance` is empty. It is readable and fits into a label;
-/// the digest at its end keeps apart what was cut.
+/// Returns the id of an instance of a design, or the design's own if `instance` is empty. It is
+/// readable and fits into a label; the digest at its end keeps apart what was cut.
 pub fn instance_id(design: &str, instance: &str) -> String {
     if instance.is_empty() {
         return design.to_owned();
@@ -23,15 +25,17 @@ pub fn instance_id(design: &str, instance: &str) -> String {
     format!("{:.50}-{}", format!("{design:.36}.{instance}"), &digest[24..])
 }
 
-/// Returns the id of a manifest's step, such as `Deployment.apps/shop/web` or `Namespace/shop`. Clusters store it, so it can never
-/// change. An id that would be too long or ambiguous ends with a digest.
+/// Returns the id of a manifest's step, such as `Deployment.apps/shop/web` or `Namespace/shop`.
+/// Clusters store it, so it can never change. An id that would be too long or ambiguous ends with a
+/// digest.
 #[doc(hidden)]
 pub fn manifest_id(group: &str, kind: &str, namespace: &str, name: &str) -> String {
     const LONGEST: usize = 253;
     let dot = if group.is_empty() { "" } else { "." };
     let slash = if namespace.is_empty() { "" } else { "/" };
     let text = format!("{kind}{dot}{group}/{namespace}{slash}{name}");
-    let is_ambiguous = kind.contains('.') || [group, kind, namespace, name].iter().any(|part| part.contains('/'));
+    let is_ambiguous =
+        kind.contains('.') || [group, kind, namespace, name].iter().any(|part| part.contains('/'));
     if text.len() <= LONGEST && !is_ambiguous {
         return text;
     }
@@ -39,8 +43,8 @@ pub fn manifest_id(group: &str, kind: &str, namespace: &str, name: &str) -> Stri
     format!("{}-{digest}", &text[..text.floor_char_boundary(LONGEST - digest.len() - 1)])
 }
 
-/// Fills in the defaults of the options that the first release does not have. Later options must have zero as their default, so
-/// that dropping them changes nothing.
+/// Fills in the defaults of the options that the first release does not have. Later options must
+/// have zero as their default, so that dropping them changes nothing.
 pub fn fill_defaults(options: &mut RunOptions) {
     for (option, default) in [
         (&mut options.existing, Existing::Refuse as i32),

@@ -1,8 +1,10 @@
-//! The digest that serves as a plan's id. It proves that a plan arrived complete and unaltered (D7, D22).
+//! The digest that serves as a plan's id. It proves that a plan arrived complete and unaltered (D7,
+//! D22).
 //!
-//! It is computed over protobuf encodings. These are deterministic, because the messages of a plan have no maps and no
-//! unknown fields, and prost writes fields in the order of their numbers. An `EncodedPart` is hashed as received, so
-//! that the digest includes fields that this program does not know.
+//! It is computed over protobuf encodings. These are deterministic, because the messages of a plan
+//! have no maps and no unknown fields, and prost writes fields in the order of their numbers. An
+//! `EncodedPart` is hashed as received, so that the digest includes fields that this program does
+//! not know.
 
 use prost::{
     DecodeError, Message,
@@ -24,7 +26,8 @@ impl PlanDigest {
     /// Starts with the header. Its `plan_id` and `traceparent` are left out.
     pub fn new(header: &PlanHeader) -> Self {
         let mut digest = Self { hash: Context::new(&SHA256), buffer: Vec::new() };
-        let bare = PlanHeader { plan_id: String::new(), traceparent: String::new(), ..header.clone() };
+        let bare =
+            PlanHeader { plan_id: String::new(), traceparent: String::new(), ..header.clone() };
         digest.message(&bare);
         digest
     }
@@ -112,7 +115,8 @@ mod tests {
 
     #[test]
     fn bytes_have_the_digest_of_their_message() {
-        let header = PlanHeader { plan_id: "x".into(), traceparent: "00-1-2-01".into(), ..header() };
+        let header =
+            PlanHeader { plan_id: "x".into(), traceparent: "00-1-2-01".into(), ..header() };
         let step = PlanStep { id: "a".into(), ..Default::default() };
         let of_bytes = |header: &[u8]| {
             let mut digest = PlanDigest::of_encoded_header(header).unwrap();

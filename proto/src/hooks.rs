@@ -1,5 +1,5 @@
-//! What the annotations of Helm and Argo CD say about an object: whether it is a hook, and when and how it runs. The planner orders
-//! hooks by this, and the executor runs them by it.
+//! What the annotations of Helm and Argo CD say about an object: whether it is a hook, and when and
+//! how it runs. The planner orders hooks by this, and the executor runs them by it.
 
 use std::collections::HashSet;
 
@@ -20,12 +20,15 @@ const WEIGHT: &str = "helm.sh/hook-weight";
 /// Annotation with the `generateName` of a hook in a plan, whose name is then only a placeholder.
 pub const GENERATE_NAME: &str = "switchyard.dev/generate-name";
 
-/// The order in which Helm creates hooks of one weight and name. Other kinds follow in alphabetical order.
-const KINDS: &str = "PriorityClass Namespace NetworkPolicy ResourceQuota LimitRange PodSecurityPolicy PodDisruptionBudget \
-    ServiceAccount Secret ConfigMap StorageClass PersistentVolume PersistentVolumeClaim CustomResourceDefinition ClusterRole \
-    ClusterRoleBinding Role RoleBinding Service DaemonSet Pod ReplicationController ReplicaSet Deployment \
-    HorizontalPodAutoscaler StatefulSet Job CronJob IngressClass Ingress APIService MutatingWebhookConfiguration \
-    ValidatingWebhookConfiguration";
+/// The order in which Helm creates hooks of one weight and name. Other kinds follow in alphabetical
+/// order.
+const KINDS: &str = "PriorityClass Namespace NetworkPolicy ResourceQuota LimitRange \
+                     PodSecurityPolicy PodDisruptionBudget ServiceAccount Secret ConfigMap \
+                     StorageClass PersistentVolume PersistentVolumeClaim CustomResourceDefinition \
+                     ClusterRole ClusterRoleBinding Role RoleBinding Service DaemonSet Pod \
+                     ReplicationController ReplicaSet Deployment HorizontalPodAutoscaler \
+                     StatefulSet Job CronJob IngressClass Ingress APIService \
+                     MutatingWebhookConfiguration ValidatingWebhookConfiguration";
 
 /// When a hook runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,7 +85,8 @@ pub struct Hook {
     pub events: Vec<Event>,
     /// Whether an object from an earlier run is deleted first.
     pub deletes_before: bool,
-    /// Whether it is deleted once it has succeeded and the other hooks of the event, or with Argo CD of the run, have ended.
+    /// Whether it is deleted once it has succeeded and the other hooks of the event, or with Argo
+    /// CD of the run, have ended.
     pub deletes_on_success: bool,
     /// Whether it is deleted if it fails.
     pub deletes_on_failure: bool,
@@ -93,7 +97,8 @@ pub struct Hook {
     /// Whether it has Argo CD's annotation, and not Helm's.
     pub is_of_argo_cd: bool,
     weight: i64,
-    /// Argo CD goes by kind before name, Helm by name before kind. To Helm, a generated name is empty.
+    /// Argo CD goes by kind before name, Helm by name before kind. To Helm, a generated name is
+    /// empty.
     is_ordered_by_name: bool,
 }
 
@@ -145,11 +150,16 @@ impl Role {
         };
         let is_of_helm = annotation(HELM).is_some();
         let helm_policy = "helm.sh/hook-delete-policy";
-        // Argo CD reads Helm's weight and delete policy too, and orders Helm's hooks by their waves.
+        // Argo CD reads Helm's weight and delete policy too, and orders Helm's hooks by their
+        // waves.
         let (key, policy_keys, weight_keys) = if is_of_helm {
             (HELM, &[helm_policy][..], [WEIGHT, SYNC_WAVE])
         } else {
-            (ARGO_CD, &["argocd.argoproj.io/hook-delete-policy", helm_policy][..], [SYNC_WAVE, WEIGHT])
+            (
+                ARGO_CD,
+                &["argocd.argoproj.io/hook-delete-policy", helm_policy][..],
+                [SYNC_WAVE, WEIGHT],
+            )
         };
         let names = words(key);
         let mut events = Vec::new();
@@ -175,8 +185,11 @@ impl Role {
         }
         events.sort_unstable();
         events.dedup();
-        let policies: Vec<_> =
-            policy_keys.iter().flat_map(|key| words(key)).map(|word| word.replace('-', "")).collect();
+        let policies: Vec<_> = policy_keys
+            .iter()
+            .flat_map(|key| words(key))
+            .map(|word| word.replace('-', ""))
+            .collect();
         let has = |policy: &str| policies.iter().any(|listed| listed == policy);
         let log_policies = words("helm.sh/hook-output-log-policy");
         Self::Hook(Hook {
@@ -187,7 +200,10 @@ impl Role {
             logs_on_success: log_policies.iter().any(|policy| policy == "hook-succeeded"),
             logs_on_failure: log_policies.iter().any(|policy| policy == "hook-failed"),
             is_of_argo_cd: !is_of_helm,
-            weight: weight_keys.iter().find_map(|key| annotation(key)?.parse().ok()).unwrap_or_default(),
+            weight: weight_keys
+                .iter()
+                .find_map(|key| annotation(key)?.parse().ok())
+                .unwrap_or_default(),
             is_ordered_by_name: is_of_helm && annotation(GENERATE_NAME).is_none(),
         })
     }
@@ -206,19 +222,25 @@ impl Hook {
     }
 
     /// Returns the key by which the hooks of one event are sorted.
-    pub fn rank<'a>(&self, kind: &'a str, name: &'a str) -> (i64, &'a str, usize, &'a str, &'a str) {
+    pub fn rank<'a>(
+        &self,
+        kind: &'a str,
+        name: &'a str,
+    ) -> (i64, &'a str, usize, &'a str, &'a str) {
         let position = KINDS.split(' ').position(|known| known == kind).unwrap_or(usize::MAX);
         (self.weight, if self.is_ordered_by_name { name } else { "" }, position, kind, name)
     }
 }
 
-/// Returns the wave that the annotations of an object name. For its own hooks, Argo CD takes Helm's weight in place of one.
+/// Returns the wave that the annotations of an object name. For its own hooks, Argo CD takes Helm's
+/// weight in place of one.
 pub fn wave<'a>(annotation: impl Fn(&str) -> Option<&'a str>) -> Option<i32> {
     let number = |key| annotation(key)?.parse().ok();
     number(SYNC_WAVE).or_else(|| annotation(ARGO_CD).and_then(|_| number(WEIGHT)))
 }
 
-/// Returns the id of the step that runs an object at these events, such as `pre-install,pre-upgrade:Job.batch/shop/migrate`.
+/// Returns the id of the step that runs an object at these events, such as
+/// `pre-install,pre-upgrade:Job.batch/shop/migrate`.
 pub fn step_id(events: &[Event], object_id: &str) -> String {
     const LONGEST: usize = 253;
     let events: Vec<_> = events.iter().map(|event| event.name()).collect();
@@ -236,11 +258,13 @@ pub fn split_id(id: &str) -> Option<(Vec<Event>, &str)> {
     Some((events.split(',').map(Event::named).collect::<Option<_>>()?, rest))
 }
 
-/// Returns the events of a step and its hook, if it is one. Id and manifest show that, which no client can drop. Earlier releases
-/// planned hooks as ordinary objects, and their plans stay what they were.
+/// Returns the events of a step and its hook, if it is one. Id and manifest show that, which no
+/// client can drop. Earlier releases planned hooks as ordinary objects, and their plans stay what
+/// they were.
 pub fn of_step(id: &str, manifest: &[u8]) -> Option<(Vec<Event>, Hook)> {
     let (events, _) = split_id(id)?;
-    let hook = Hook::of_manifest(manifest).filter(|hook| events.iter().all(|event| hook.events.contains(event)))?;
+    let hook = Hook::of_manifest(manifest)
+        .filter(|hook| events.iter().all(|event| hook.events.contains(event)))?;
     Some((events, hook))
 }
 
@@ -250,8 +274,8 @@ pub fn event_names(id: &str, manifest: &str) -> Vec<String> {
     events.map(|event| event.name().to_owned()).collect()
 }
 
-/// Returns the clusters and the manifest or declaration of each object of a plan. A hook is there once, although it may have a step
-/// before the other objects and one after them.
+/// Returns the clusters and the manifest or declaration of each object of a plan. A hook is there
+/// once, although it may have a step before the other objects and one after them.
 #[doc(hidden)]
 pub fn each_object_once(steps: impl IntoIterator<Item = PlanStep>) -> Vec<(Vec<String>, String)> {
     let mut hooks = HashSet::new();
@@ -287,7 +311,9 @@ mod tests {
         ] {
             assert_eq!(role(&[(key, value)]).hook().unwrap().events, events, "{value}");
         }
-        for (key, value) in [(HELM, "pre-install,pre-instal"), (HELM, ""), (HELM, "sync"), (ARGO_CD, "Skip")] {
+        for (key, value) in
+            [(HELM, "pre-install,pre-instal"), (HELM, ""), (HELM, "sync"), (ARGO_CD, "Skip")]
+        {
             assert_eq!(role(&[(key, value)]), Role::LeftOut(key), "{value}");
         }
         assert_eq!([role(&[]), role(&[(HELM, "crd-install")])], [Role::Ordinary, Role::Ordinary]);

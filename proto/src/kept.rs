@@ -10,8 +10,8 @@ use prost::{
 
 use crate::v1::{ExecuteResponse, StartRolloutRequest};
 
-/// A message in encoded form. It takes as much memory as on the wire, and is sent without being copied or encoded
-/// again. Receivers see an ordinary message.
+/// A message in encoded form. It takes as much memory as on the wire, and is sent without being
+/// copied or encoded again. Receivers see an ordinary message.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Kept<M> {
     encoded: Bytes,
@@ -26,7 +26,8 @@ pub struct KeptWatchRunResponse {
     pub event: Option<Kept<ExecuteResponse>>,
 }
 
-/// `StartRolloutRequest` whose strategy stays encoded. Decoding would drop the settings of a later version without a trace.
+/// `StartRolloutRequest` whose strategy stays encoded. Decoding would drop the settings of a later
+/// version without a trace.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct KeptStartRolloutRequest {
@@ -69,7 +70,10 @@ impl Message for KeptStartRolloutRequest {
     }
 
     fn encoded_len(&self) -> usize {
-        let of_strategy = self.strategy.as_ref().map(|strategy| encoding::bytes::encoded_len(Self::STRATEGY, strategy));
+        let of_strategy = self
+            .strategy
+            .as_ref()
+            .map(|strategy| encoding::bytes::encoded_len(Self::STRATEGY, strategy));
         self.other.encoded_len() + of_strategy.unwrap_or(0)
     }
 
@@ -79,7 +83,8 @@ impl Message for KeptStartRolloutRequest {
 }
 
 impl<M> Kept<M> {
-    /// Takes an encoded message as it is, with any fields that this version does not know. The bytes are not checked.
+    /// Takes an encoded message as it is, with any fields that this version does not know. The
+    /// bytes are not checked.
     pub fn from_encoded(encoded: Bytes) -> Self {
         Self { encoded, message: PhantomData }
     }
@@ -102,7 +107,8 @@ impl<M: Message + Default> Kept<M> {
     ///
     /// # Errors
     ///
-    /// If the bytes are not such a message. This is possible only if the value was not made from a message.
+    /// If the bytes are not such a message. This is possible only if the value was not made from a
+    /// message.
     pub fn message(&self) -> Result<M, DecodeError> {
         M::decode(self.encoded.clone())
     }
@@ -142,7 +148,10 @@ mod tests {
 
     #[test]
     fn on_the_wire_it_is_the_message() {
-        let event = Event::StepStarted(StepStarted { step_id: "step".into(), component: "component".into() });
+        let event = Event::StepStarted(StepStarted {
+            step_id: "step".into(),
+            component: "component".into(),
+        });
         let message = ExecuteResponse { sequence: 7, time: None, event: Some(event) };
         let kept = Kept::from(&message);
         let bytes = kept.encode_to_vec();
@@ -155,6 +164,9 @@ mod tests {
         assert_eq!(read.message(), Ok(ExecuteResponse::default()));
         assert_eq!(held.message(), Ok(message.clone()));
         let watched = KeptWatchRunResponse { event: Some(kept) };
-        assert_eq!(watched.encode_to_vec(), WatchRunResponse { event: Some(message) }.encode_to_vec());
+        assert_eq!(
+            watched.encode_to_vec(),
+            WatchRunResponse { event: Some(message) }.encode_to_vec()
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The gRPC API of Switchyard and the code generated from it. Independent of the services that implement it.
+//! The gRPC API of Switchyard and the code generated from it. Independent of the services that
+//! implement it.
 //!
 //! The comments in the `.proto` files document every message; the generated types repeat them.
 
@@ -24,19 +25,35 @@ pub(crate) use unknown::pool;
 pub use unknown::unknown_fields;
 
 /// Package `switchyard.v1`: the API of the planner and of the executor.
-#[allow(clippy::all, missing_docs, unreachable_pub, reason = "generated code is not held to our lints")]
+#[allow(
+    clippy::all,
+    missing_docs,
+    unreachable_pub,
+    reason = "generated code is not held to our lints"
+)]
 pub mod v1 {
     tonic::include_proto!("switchyard.v1");
 }
 
-/// The executor's servers with [`Kept`] events, which are stored and sent to several clients, and with [`KeptStartRolloutRequest`].
-#[allow(clippy::all, missing_docs, unreachable_pub, reason = "generated code is not held to our lints")]
+/// The executor's servers with [`Kept`] events, which are stored and sent to several clients, and
+/// with [`KeptStartRolloutRequest`].
+#[allow(
+    clippy::all,
+    missing_docs,
+    unreachable_pub,
+    reason = "generated code is not held to our lints"
+)]
 pub mod serving {
     include!(concat!(env!("OUT_DIR"), "/serving/switchyard.v1.rs"));
 }
 
 /// Package `meshes`: the API of adapters, defined by Meshery.
-#[allow(clippy::all, missing_docs, unreachable_pub, reason = "generated code is not held to our lints")]
+#[allow(
+    clippy::all,
+    missing_docs,
+    unreachable_pub,
+    reason = "generated code is not held to our lints"
+)]
 pub mod meshes {
     tonic::include_proto!("meshes");
 }
@@ -44,7 +61,8 @@ pub mod meshes {
 /// Maximum time limit of a step (`RunOptions.step_timeout`).
 pub const LONGEST_STEP: std::time::Duration = std::time::Duration::from_secs(7 * 24 * 60 * 60);
 
-/// Largest `Chart.values`, in bytes. Helm records the values of a release in one object, which has this limit.
+/// Largest `Chart.values`, in bytes. Helm records the values of a release in one object, which has
+/// this limit.
 pub const MAX_CHART_VALUES: usize = 1024 * 1024;
 
 /// Highest value of `RunOptions.history_max`.
@@ -56,8 +74,8 @@ pub const MAX_FLEET_NAME: usize = 253;
 /// Maximum length of `RunOptions.app_version`, in bytes.
 pub const MAX_APP_VERSION: usize = 253;
 
-/// The label of a run that names its project, and the beginning of the other labels of a project. A cluster's record keeps these
-/// through rollbacks, undeploys and partial runs.
+/// The label of a run that names its project, and the beginning of the other labels of a project. A
+/// cluster's record keeps these through rollbacks, undeploys and partial runs.
 pub const PROJECT_LABEL: &str = "switchyard.dev/project";
 
 /// Maximum number of stages of a rollout.
@@ -73,16 +91,26 @@ pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "
 mod tests {
     use crate::pool;
 
-    /// Code generators for other languages take the package of the generated code from these options.
+    /// Code generators for other languages take the package of the generated code from these
+    /// options.
     #[test]
     fn every_file_of_ours_names_its_packages() {
-        let ours: Vec<_> = pool().files().filter(|file| file.package_name() == "switchyard.v1").collect();
+        let ours: Vec<_> =
+            pool().files().filter(|file| file.package_name() == "switchyard.v1").collect();
         assert_eq!(ours.len(), 8);
         for file in ours {
             let options = file.file_descriptor_proto().options.clone().unwrap_or_default();
-            assert!(options.go_package().ends_with("/switchyard/v1;switchyardv1"), "{}", file.name());
+            assert!(
+                options.go_package().ends_with("/switchyard/v1;switchyardv1"),
+                "{}",
+                file.name()
+            );
             assert_eq!(options.java_package(), "dev.switchyard.v1", "{}", file.name());
-            assert!(options.java_multiple_files() && options.csharp_namespace.is_some(), "{}", file.name());
+            assert!(
+                options.java_multiple_files() && options.csharp_namespace.is_some(),
+                "{}",
+                file.name()
+            );
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Makes one plan of the plans of clusters that differ, so that one run can deploy them all. Pure.
 //!
-//! The planner does that for a fleet and for files by cluster, and the executor for revisions. Steps are matched by their ids. What
-//! is equal is kept once, and the order is that of all plans together.
+//! The planner does that for a fleet and for files by cluster, and the executor for revisions.
+//! Steps are matched by their ids. What is equal is kept once, and the order is that of all plans
+//! together.
 
 mod header;
 mod order;
@@ -40,7 +41,8 @@ pub struct Merge {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Conflict {
-    /// The plans declare contrary orders. Each of these steps depends on the next, and the last on the first.
+    /// The plans declare contrary orders. Each of these steps depends on the next, and the last on
+    /// the first.
     Cycle(Vec<String>),
     /// So many inferred orders contradict each other that choosing among them would take too long.
     Tangled,
@@ -55,7 +57,8 @@ pub enum Conflict {
 
 struct MergedStep {
     id: String,
-    /// What all variants must have in common, and the cluster of the first. `None` while the step is on no cluster.
+    /// What all variants must have in common, and the cluster of the first. `None` while the step
+    /// is on no cluster.
     handler: Option<(StepHandler, usize)>,
     /// The keys have neither clusters nor edges.
     variants: HashMap<PlanStep, Variant>,
@@ -82,7 +85,8 @@ pub fn clusters_of(step: &mut PlanStep) -> Option<&mut Vec<String>> {
     })
 }
 
-/// Reports whether an edge between these steps was declared in a design. The others lead to and from hooks.
+/// Reports whether an edge between these steps was declared in a design. The others lead to and
+/// from hooks.
 pub fn is_declared(later: &str, earlier: &str) -> bool {
     hooks::split_id(later).is_none() && hooks::split_id(earlier).is_none()
 }
@@ -100,34 +104,43 @@ impl Merge {
         }
     }
 
-    /// Adds the plan for the clusters of its header. Steps may name further clusters, which are ignored. Returns the bytes of memory
-    /// that it adds, also once the plan is finished.
+    /// Adds the plan for the clusters of its header. Steps may name further clusters, which are
+    /// ignored. Returns the bytes of memory that it adds, also once the plan is finished.
     ///
     /// # Errors
     ///
     /// If the plan cannot share a run with the earlier ones.
     pub fn add(&mut self, header: PlanHeader, steps: Vec<PlanStep>) -> Result<usize, Conflict> {
-        let own: HashSet<_> =
-            header.clusters.iter().filter_map(|name| self.cluster_positions.get(name)).copied().collect();
+        let own: HashSet<_> = header
+            .clusters
+            .iter()
+            .filter_map(|name| self.cluster_positions.get(name))
+            .copied()
+            .collect();
         // In an undeploy the edges are reversed, and no object records them.
         let records_edges = header.operation() == v1::Operation::Deploy;
         let mut bytes = self.headers.add(header)?;
         for mut step in steps {
             let position = self.position(&step.id);
             let named = clusters_of(&mut step).map(std::mem::take).unwrap_or_default();
-            let positions = named.iter().filter_map(|name| self.cluster_positions.get(name)).copied();
+            let positions =
+                named.iter().filter_map(|name| self.cluster_positions.get(name)).copied();
             let clusters: Vec<_> = positions.filter(|cluster| own.contains(cluster)).collect();
             if clusters.is_empty() {
                 continue;
             }
-            bytes += clusters.iter().map(|&cluster| ENTRY + self.clusters[cluster].len()).sum::<usize>();
+            bytes +=
+                clusters.iter().map(|&cluster| ENTRY + self.clusters[cluster].len()).sum::<usize>();
             bytes += self.add_edges(position, &step);
             let mut declared = std::mem::take(&mut step.depends_on);
             declared.retain(|earlier| records_edges && is_declared(&step.id, earlier));
             declared.sort_unstable();
             let variant = Some(v1::StepVariant { depends_on: declared });
-            bytes +=
-                self.add_variant(position, PlanStep { runs_after: Vec::new(), wave: 0, variant, ..step }, clusters)?;
+            bytes += self.add_variant(
+                position,
+                PlanStep { runs_after: Vec::new(), wave: 0, variant, ..step },
+                clusters,
+            )?;
         }
         Ok(bytes)
     }
@@ -143,7 +156,9 @@ impl Merge {
 
     fn add_edges(&mut self, position: usize, step: &PlanStep) -> usize {
         let mut bytes = 0;
-        for (ids, edge) in [(&step.depends_on, order::Edge::DependsOn), (&step.runs_after, order::Edge::RunsAfter)] {
+        for (ids, edge) in
+            [(&step.depends_on, order::Edge::DependsOn), (&step.runs_after, order::Edge::RunsAfter)]
+        {
             for id in ids {
                 let earlier = self.position(id);
                 if self.order.add_edge(position, earlier, edge) {
@@ -154,16 +169,23 @@ impl Merge {
         bytes
     }
 
-    fn add_variant(&mut self, position: usize, variant: PlanStep, mut clusters: Vec<usize>) -> Result<usize, Conflict> {
+    fn add_variant(
+        &mut self,
+        position: usize,
+        variant: PlanStep,
+        mut clusters: Vec<usize>,
+    ) -> Result<usize, Conflict> {
         let step = &mut self.steps[position];
         if let Some(known) = step.variants.get_mut(&variant) {
             known.clusters.append(&mut clusters);
             return Ok(0);
         }
-        let (handler, first_cluster) = step.handler.get_or_insert_with(|| (StepHandler::of(&variant), clusters[0]));
+        let (handler, first_cluster) =
+            step.handler.get_or_insert_with(|| (StepHandler::of(&variant), clusters[0]));
         if *handler != StepHandler::of(&variant) {
             let what = format!("the adapter or the chart of component {}", step.id);
-            let clusters = [*first_cluster, clusters[0]].map(|cluster| self.clusters[cluster].clone());
+            let clusters =
+                [*first_cluster, clusters[0]].map(|cluster| self.clusters[cluster].clone());
             return Err(Conflict::Differs { what, clusters });
         }
         let bytes = 3 * size_of::<PlanStep>() + variant.encoded_len();
@@ -193,20 +215,25 @@ impl Merge {
         let mut step_count = 0;
         let mut clusters_differ = false;
         for (position, wave) in sorted.waves {
-            let mut variants: Vec<_> = std::mem::take(&mut steps[position].variants).into_iter().collect();
+            let mut variants: Vec<_> =
+                std::mem::take(&mut steps[position].variants).into_iter().collect();
             variants.sort_unstable_by_key(|(_, variant)| variant.number);
             let has_variants = variants.len() > 1;
             for (mut message, mut variant) in variants {
                 clusters_differ |= variant.clusters.len() < clusters.len();
                 variant.clusters.sort_unstable();
                 if let Some(named) = clusters_of(&mut message) {
-                    named.extend(variant.clusters.into_iter().map(|cluster| clusters[cluster].clone()));
+                    named.extend(
+                        variant.clusters.into_iter().map(|cluster| clusters[cluster].clone()),
+                    );
                 }
                 if !has_variants {
                     message.variant = None;
                 }
                 if variant.number == 0 {
-                    let named = |edge| order.before(position, edge).map(|earlier| ids[earlier].clone()).collect();
+                    let named = |edge| {
+                        order.before(position, edge).map(|earlier| ids[earlier].clone()).collect()
+                    };
                     message.depends_on = named(order::Edge::DependsOn);
                     message.runs_after = named(order::Edge::RunsAfter);
                     step_count += 1;
@@ -236,9 +263,16 @@ impl fmt::Display for Conflict {
             Self::Cycle(ids) => {
                 let more = if ids.len() > NAMED { " → …" } else { "" };
                 let named = ids[..ids.len().min(NAMED)].join(" → ");
-                write!(f, "the dependencies and hooks of different clusters form a cycle: {named}{more} → {}", ids[0])?;
+                write!(
+                    f,
+                    "the dependencies and hooks of different clusters form a cycle: {named}{more} \
+                     → {}",
+                    ids[0]
+                )?;
             }
-            Self::Tangled => f.write_str("the clusters need contrary orders of too many components")?,
+            Self::Tangled => {
+                f.write_str("the clusters need contrary orders of too many components")?
+            }
             Self::Differs { what, clusters: [one, other] } => {
                 write!(f, "{what} differs between clusters {one} and {other}")?;
             }

@@ -1,4 +1,5 @@
-//! `Debug` without contents for messages that carry kubeconfigs, designs, manifests or credentials (D25).
+//! `Debug` without contents for messages that carry kubeconfigs, designs, manifests or credentials
+//! (D25).
 
 use std::fmt;
 
@@ -6,7 +7,8 @@ use crate::{
     meshes::{ProcessOamRequest, ProvisionRequest},
     v1::{
         AdapterRoute, Chart, ClusterAccess, Design, DirectRoute, EncodedPart, ExecuteRequest, File,
-        GetRevisionResponse, Patch, PlanSource, RenderedChart, cluster_access, design, execute_request::Part,
+        GetRevisionResponse, Patch, PlanSource, RenderedChart, cluster_access, design,
+        execute_request::Part,
     },
 };
 
@@ -24,12 +26,13 @@ pub fn without_userinfo(url: &str) -> String {
     }
 }
 
-/// Returns a URL that is safe to log: without credentials, and without the values in its query, which may include a
-/// signature.
+/// Returns a URL that is safe to log: without credentials, and without the values in its query,
+/// which may include a signature.
 pub fn presentable(url: &str) -> String {
     let url = without_userinfo(url);
     let Some((place, query)) = url.split_once('?') else { return url };
-    let (query, fragment) = query.split_once('#').map_or((query, ""), |(query, fragment)| (query, fragment));
+    let (query, fragment) =
+        query.split_once('#').map_or((query, ""), |(query, fragment)| (query, fragment));
     let names = query.split('&').map(|pair| match pair.split_once('=') {
         Some((name, _)) => format!("{name}=[redacted]"),
         None => "[redacted]".to_owned(),
@@ -81,7 +84,10 @@ impl fmt::Debug for Chart {
 
 impl fmt::Debug for ClusterAccess {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ClusterAccess").field("name", &self.name).field("source", &self.source).finish()
+        f.debug_struct("ClusterAccess")
+            .field("name", &self.name)
+            .field("source", &self.source)
+            .finish()
     }
 }
 
@@ -199,15 +205,24 @@ mod tests {
         let shown = [
             format!(
                 "{:?}",
-                ClusterAccess { name: "c".into(), source: Some(cluster_access::Source::Kubeconfig(CANARY.into())) }
+                ClusterAccess {
+                    name: "c".into(),
+                    source: Some(cluster_access::Source::Kubeconfig(CANARY.into()))
+                }
             ),
             format!("{:?}", Design { source: Some(design::Source::Document(CANARY.into())) }),
             format!("{:?}", Chart { url: format!("https://u:{CANARY}@h/x"), ..Default::default() }),
             format!("{:?}", Chart { values: CANARY.into(), ..Default::default() }),
             format!("{:?}", DirectRoute { manifest: CANARY.into(), ..Default::default() }),
             format!("{:?}", AdapterRoute { declaration: CANARY.into(), ..Default::default() }),
-            format!("{:?}", ProcessOamRequest { kube_configs: vec![CANARY.into()], ..Default::default() }),
-            format!("{:?}", ProvisionRequest { kube_configs: vec![CANARY.into()], ..Default::default() }),
+            format!(
+                "{:?}",
+                ProcessOamRequest { kube_configs: vec![CANARY.into()], ..Default::default() }
+            ),
+            format!(
+                "{:?}",
+                ProvisionRequest { kube_configs: vec![CANARY.into()], ..Default::default() }
+            ),
         ];
         for text in shown {
             assert!(!text.contains(CANARY), "{text}");

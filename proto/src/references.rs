@@ -1,7 +1,9 @@
-//! What a Kubernetes object uses. The planner orders steps by it, and the executor decides by it what is withheld, deleted and
-//! rolled back. It reads manifests and live objects alike. Pure, and linear in the size of the object.
+//! What a Kubernetes object uses. The planner orders steps by it, and the executor decides by it
+//! what is withheld, deleted and rolled back. It reads manifests and live objects alike. Pure, and
+//! linear in the size of the object.
 //!
-//! An object also uses its Namespace, its CRD and its owners. Those follow from its identity and metadata, and are not listed here.
+//! An object also uses its Namespace, its CRD and its owners. Those follow from its identity and
+//! metadata, and are not listed here.
 
 use serde_json::Value;
 
@@ -132,7 +134,12 @@ pub const TOKEN_ACCOUNT: &str = "kubernetes.io/service-account.name";
 
 /// Names in other places, by group and kind of the object.
 const IN_OBJECT: [(&str, &str, &str, Kind); 5] = [
-    ("apps", "StatefulSet", "spec volumeClaimTemplates * spec storageClassName", Kind::StorageClass),
+    (
+        "apps",
+        "StatefulSet",
+        "spec volumeClaimTemplates * spec storageClassName",
+        Kind::StorageClass,
+    ),
     ("", "PersistentVolumeClaim", "spec volumeName", Kind::PersistentVolume),
     ("", "PersistentVolumeClaim", "spec storageClassName", Kind::StorageClass),
     ("", "Secret", "metadata annotations kubernetes.io/service-account.name", Kind::ServiceAccount),
@@ -177,7 +184,8 @@ impl Kind {
         KINDS[self as usize].2
     }
 
-    /// Returns the namespace of such an object, given that of its user: the same, or none if the kind is cluster-scoped.
+    /// Returns the namespace of such an object, given that of its user: the same, or none if the
+    /// kind is cluster-scoped.
     pub fn namespace(self, of_user: &str) -> &str {
         if KINDS[self as usize].3 { of_user } else { "" }
     }
@@ -207,10 +215,16 @@ pub fn may_use(group: &str, kind: &str) -> bool {
 }
 
 /// Returns what an object uses. `top` returns a member of the object, such as `spec`.
-pub fn of<'a, T: Tree + 'a>(group: &str, kind: &str, top: impl Fn(&str) -> Option<&'a T>) -> Uses<'a> {
+pub fn of<'a, T: Tree + 'a>(
+    group: &str,
+    kind: &str,
+    top: impl Fn(&str) -> Option<&'a T>,
+) -> Uses<'a> {
     let mut uses = Uses::default();
     let first = |path: &'static str| path.split_once(' ').unwrap_or((path, ""));
-    for (key, rest) in POD_SPECS.iter().filter(|row| (row.1, row.0) == (kind, group)).map(|row| first(row.2)) {
+    for (key, rest) in
+        POD_SPECS.iter().filter(|row| (row.1, row.0) == (kind, group)).map(|row| first(row.2))
+    {
         let spec = rest.split_terminator(' ').fold(top(key), |node, key| node?.member(key));
         spec.into_iter().for_each(|spec| uses.add_pod(spec));
     }
@@ -224,7 +238,8 @@ pub fn of<'a, T: Tree + 'a>(group: &str, kind: &str, top: impl Fn(&str) -> Optio
     {
         uses.add(role, "name", used);
     }
-    // Only its CRD knows where a custom resource has pod templates, so they are recognised by their containers.
+    // Only its CRD knows where a custom resource has pod templates, so they are recognised by their
+    // containers.
     let mut pending = Vec::from_iter(top("spec").filter(|_| is_custom(group)));
     while let Some(node) = pending.pop() {
         if ["containers", "volumes"].iter().any(|key| node.member(key).is_some_and(T::is_list)) {
@@ -240,11 +255,16 @@ pub fn of<'a, T: Tree + 'a>(group: &str, kind: &str, top: impl Fn(&str) -> Optio
 }
 
 /// Returns the `subjects` of a binding in `namespace`.
-pub fn subjects<'a, T: Tree>(subjects: &'a T, namespace: &'a str) -> impl Iterator<Item = Subject<'a>> {
+pub fn subjects<'a, T: Tree>(
+    subjects: &'a T,
+    namespace: &'a str,
+) -> impl Iterator<Item = Subject<'a>> {
     subjects.children().filter_map(move |subject| {
         let text = |key| subject.member(key).and_then(T::text).filter(|text| !text.is_empty());
         match text("kind")? {
-            "ServiceAccount" => Some(Subject::Account(text("namespace").unwrap_or(namespace), text("name")?)),
+            "ServiceAccount" => {
+                Some(Subject::Account(text("namespace").unwrap_or(namespace), text("name")?))
+            }
             "User" => text("name").map(Subject::User),
             "Group" => text("name").map(Subject::Group),
             _ => None,
@@ -259,7 +279,11 @@ impl<'a> Uses<'a> {
         let account = |key| spec.member(key).and_then(T::text).filter(|name| !name.is_empty());
         let account = account("serviceAccountName").or(account("serviceAccount"));
         let account = account.or(has_containers.then_some("default"));
-        self.references.extend(account.map(|name| Reference { kind: Kind::ServiceAccount, name, is_optional: false }));
+        self.references.extend(account.map(|name| Reference {
+            kind: Kind::ServiceAccount,
+            name,
+            is_optional: false,
+        }));
         IN_POD.iter().for_each(|(path, kind)| self.add(spec, path, *kind));
         let items = |key| spec.member(key).into_iter().flat_map(T::children);
         items("volumes").for_each(|volume| self.add(volume, CLAIM, Kind::PersistentVolumeClaim));
@@ -272,9 +296,15 @@ impl<'a> Uses<'a> {
     fn add<T: Tree>(&mut self, node: &'a T, path: &str, kind: Kind) {
         match path.split_once(' ') {
             Some(("*", rest)) => node.children().for_each(|child| self.add(child, rest, kind)),
-            Some((key, rest)) => node.member(key).into_iter().for_each(|child| self.add(child, rest, kind)),
+            Some((key, rest)) => {
+                node.member(key).into_iter().for_each(|child| self.add(child, rest, kind))
+            }
             None => {
-                let Some(name) = node.member(path).and_then(T::text).filter(|name| !name.is_empty()) else { return };
+                let Some(name) =
+                    node.member(path).and_then(T::text).filter(|name| !name.is_empty())
+                else {
+                    return;
+                };
                 let is_optional = node.member("optional").is_some_and(T::is_true);
                 self.references.push(Reference { kind, name, is_optional });
             }
@@ -288,7 +318,10 @@ impl Tree for Value {
     }
 
     fn children(&self) -> impl Iterator<Item = &Self> {
-        self.as_array().into_iter().flatten().chain(self.as_object().into_iter().flat_map(|map| map.values()))
+        self.as_array()
+            .into_iter()
+            .flatten()
+            .chain(self.as_object().into_iter().flat_map(|map| map.values()))
     }
 
     fn is_list(&self) -> bool {
@@ -313,15 +346,28 @@ mod tests {
     /// Returns the references as text, with `?` after optional ones.
     fn used(group: &str, kind: &str, object: &Value) -> String {
         let text = |reference: &Reference<'_>| {
-            format!("{}/{}{}", reference.kind.name(), reference.name, if reference.is_optional { "?" } else { "" })
+            format!(
+                "{}/{}{}",
+                reference.kind.name(),
+                reference.name,
+                if reference.is_optional { "?" } else { "" }
+            )
         };
-        of(group, kind, |key| object.get(key)).references.iter().map(text).collect::<Vec<_>>().join(" ")
+        of(group, kind, |key| object.get(key))
+            .references
+            .iter()
+            .map(text)
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     #[test]
     fn table_of_kinds_is_in_the_order_of_the_enum() {
         for (kind, group, name, _) in KINDS {
-            assert_eq!((Kind::of(group, name), Kind::named(name), kind.name()), (Some(kind), Some(kind), name));
+            assert_eq!(
+                (Kind::of(group, name), Kind::named(name), kind.name()),
+                (Some(kind), Some(kind), name)
+            );
         }
         assert_eq!(Kind::of("iam.example.com", "Role"), None);
     }
@@ -329,30 +375,50 @@ mod tests {
     #[test]
     fn every_kind_with_pods_uses_all_that_they_name() {
         let spec = json!({
-            "serviceAccountName": "robot", "priorityClassName": "high", "runtimeClassName": "vm",
+            "serviceAccountName": "robot",
+            "priorityClassName": "high",
+            "runtimeClassName": "vm",
             "imagePullSecrets": [{"name": "pull"}],
-            "initContainers": [{"envFrom": [{"configMapRef": {"name": "c1"}}, {"secretRef": {"name": "s1", "optional": true}}]}],
-            "containers": [{"env": [
-                {"name": "A", "value": "a"},
-                {"valueFrom": {"configMapKeyRef": {"name": "c1", "optional": true}}},
-                {"valueFrom": {"secretKeyRef": {"name": "s2"}}},
-            ]}],
+            "initContainers": [{
+                "envFrom": [
+                    {"configMapRef": {"name": "c1"}},
+                    {"secretRef": {"name": "s1", "optional": true}},
+                ],
+            }],
+            "containers": [{
+                "env": [
+                    {"name": "A", "value": "a"},
+                    {"valueFrom": {"configMapKeyRef": {"name": "c1", "optional": true}}},
+                    {"valueFrom": {"secretKeyRef": {"name": "s2"}}},
+                ],
+            }],
             "volumes": [
                 {"configMap": {"name": "c2", "optional": true}},
                 {"secret": {"secretName": "s3"}},
-                {"projected": {"sources": [{"configMap": {"name": "c3"}}, {"secret": {"name": "s4"}}]}},
+                {
+                    "projected": {
+                        "sources": [{"configMap": {"name": "c3"}}, {"secret": {"name": "s4"}}],
+                    },
+                },
                 {"csi": {"nodePublishSecretRef": {"name": "s5"}}},
                 {"rbd": {"secretRef": {"name": "s6"}}},
                 {"persistentVolumeClaim": {"claimName": "data"}},
                 {"ephemeral": {"volumeClaimTemplate": {"spec": {"storageClassName": "fast"}}}},
             ],
         });
-        let wanted = "ServiceAccount/robot ConfigMap/c1 ConfigMap/c2? ConfigMap/c3 Secret/pull Secret/s1? Secret/s2 Secret/s3 \
-                      Secret/s4 Secret/s5 Secret/s6 PersistentVolumeClaim/data StorageClass/fast PriorityClass/high RuntimeClass/vm";
-        for (group, kind, path) in POD_SPECS.into_iter().chain([("a.example", "Database", "spec nodes pod spec")]) {
+        let wanted = "ServiceAccount/robot ConfigMap/c1 ConfigMap/c2? ConfigMap/c3 Secret/pull \
+                      Secret/s1? Secret/s2 Secret/s3 Secret/s4 Secret/s5 Secret/s6 \
+                      PersistentVolumeClaim/data StorageClass/fast PriorityClass/high \
+                      RuntimeClass/vm";
+        for (group, kind, path) in
+            POD_SPECS.into_iter().chain([("a.example", "Database", "spec nodes pod spec")])
+        {
             let object = path.rsplit(' ').fold(spec.clone(), |inner, key| json!({key: inner}));
             assert_eq!(used(group, kind, &object), wanted, "{kind}");
-            assert!(may_use(group, kind) && of(group, kind, |key| object.get(key)).has_pods, "{kind}");
+            assert!(
+                may_use(group, kind) && of(group, kind, |key| object.get(key)).has_pods,
+                "{kind}"
+            );
         }
     }
 
@@ -368,8 +434,18 @@ mod tests {
                 "PersistentVolume/v",
             ),
             ("apps", "StatefulSet", json!({"spec": templates}), "StorageClass/fast"),
-            ("", "Secret", json!({"metadata": {"annotations": {TOKEN_ACCOUNT: "robot"}}}), "ServiceAccount/robot"),
-            (RBAC, "RoleBinding", json!({"roleRef": {"kind": "ClusterRole", "name": "view"}}), "ClusterRole/view"),
+            (
+                "",
+                "Secret",
+                json!({"metadata": {"annotations": {TOKEN_ACCOUNT: "robot"}}}),
+                "ServiceAccount/robot",
+            ),
+            (
+                RBAC,
+                "RoleBinding",
+                json!({"roleRef": {"kind": "ClusterRole", "name": "view"}}),
+                "ClusterRole/view",
+            ),
             (
                 "a.example",
                 "Machine",
@@ -390,7 +466,14 @@ mod tests {
 
     #[test]
     fn account_without_a_namespace_is_in_that_of_its_binding() {
-        let listed = json!([{"kind": "ServiceAccount", "name": "a"}, {"kind": "Group", "name": "g"}, {"kind": "User"}]);
-        assert_eq!(subjects(&listed, "shop").collect::<Vec<_>>(), [Subject::Account("shop", "a"), Subject::Group("g")]);
+        let listed = json!([
+            {"kind": "ServiceAccount", "name": "a"},
+            {"kind": "Group", "name": "g"},
+            {"kind": "User"},
+        ]);
+        assert_eq!(
+            subjects(&listed, "shop").collect::<Vec<_>>(),
+            [Subject::Account("shop", "a"), Subject::Group("g")]
+        );
     }
 }

@@ -6,16 +6,18 @@ use std::sync::LazyLock;
 
 use crate::FILE_DESCRIPTOR_SET;
 
-static POOL: LazyLock<DescriptorPool> =
-    LazyLock::new(|| DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("the build wrote the descriptors"));
+static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
+    DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("the build wrote the descriptors")
+});
 
 /// Returns the descriptors of the API.
 pub(crate) fn pool() -> &'static DescriptorPool {
     &POOL
 }
 
-/// Returns the unknown fields of an encoded message and of its nested messages, each as a text such as `options: field
-/// 23 of switchyard.v1.RunOptions`. `message` is the full name of the message type.
+/// Returns the unknown fields of an encoded message and of its nested messages, each as a text such
+/// as `options: field 23 of switchyard.v1.RunOptions`. `message` is the full name of the message
+/// type.
 ///
 /// # Errors
 ///
@@ -25,7 +27,8 @@ pub(crate) fn pool() -> &'static DescriptorPool {
 ///
 /// If the API has no message type of that name.
 pub fn unknown_fields(message: &str, bytes: impl Buf) -> Result<Vec<String>, DecodeError> {
-    let descriptor = pool().get_message_by_name(message).expect("callers name message types of the API");
+    let descriptor =
+        pool().get_message_by_name(message).expect("callers name message types of the API");
     let mut found = Vec::new();
     gather(&DynamicMessage::decode(descriptor, bytes)?, "", &mut found);
     Ok(found)
@@ -38,7 +41,11 @@ fn gather(message: &DynamicMessage, path: &str, found: &mut Vec<String>) {
     numbers.dedup();
     found.extend(numbers.into_iter().map(|number| format!("{place}field {number} of {name}")));
     for (field, value) in message.fields() {
-        let path = if path.is_empty() { field.name().to_owned() } else { format!("{path}.{}", field.name()) };
+        let path = if path.is_empty() {
+            field.name().to_owned()
+        } else {
+            format!("{path}.{}", field.name())
+        };
         match value {
             Value::Message(message) => gather(message, &path, found),
             Value::List(items) => {
@@ -61,8 +68,15 @@ mod tests {
 
     #[test]
     fn a_message_of_today_has_none() {
-        let step = PlanStep { id: "a".into(), component: Some(Component::default()), ..Default::default() };
-        assert_eq!(unknown_fields("switchyard.v1.PlanStep", &*step.encode_to_vec()), Ok(Vec::new()));
+        let step = PlanStep {
+            id: "a".into(),
+            component: Some(Component::default()),
+            ..Default::default()
+        };
+        assert_eq!(
+            unknown_fields("switchyard.v1.PlanStep", &*step.encode_to_vec()),
+            Ok(Vec::new())
+        );
     }
 
     #[test]
@@ -73,7 +87,8 @@ mod tests {
             ..Default::default()
         };
         let mut bytes = header.encode_to_vec();
-        // Options and the second warning once more, the former with field 1000: decoding merges messages and appends to lists.
+        // Options and the second warning once more, the former with field 1000: decoding merges
+        // messages and appends to lists.
         bytes.extend([0x3a, 3, 0xc0, 0x3e, 1, 0x52, 3, 0xc0, 0x3e, 1, 0xc0, 0x3e, 1]);
         let found = unknown_fields("switchyard.v1.PlanHeader", &*bytes).unwrap();
         assert_eq!(

@@ -7,8 +7,8 @@ use tokio::{
     time::{Duration, Instant, sleep},
 };
 
-/// Pause after a failed accept. File descriptors or memory become available again when connections end; retrying at
-/// once would only use processor time (case 321).
+/// Pause after a failed accept. File descriptors or memory become available again when connections
+/// end; retrying at once would only use processor time (case 321).
 const PAUSE: Duration = Duration::from_millis(100);
 /// Minimum time between two warnings about it.
 const REPORT_EVERY: Duration = Duration::from_secs(60);
@@ -36,7 +36,8 @@ impl Acceptor {
                 Err(error) => {
                     if self.reported.is_none_or(|reported| reported.elapsed() >= REPORT_EVERY) {
                         self.reported = Some(Instant::now());
-                        tracing::warn!(%error, "connections cannot be accepted; retrying every {PAUSE:?}");
+                        tracing::warn!(%error, "connections cannot be accepted; retrying every \
+                                                {PAUSE:?}");
                     }
                     sleep(PAUSE).await;
                 }
@@ -45,8 +46,14 @@ impl Acceptor {
     }
 }
 
-/// Reports whether the error concerns only one connection, so that the next one can be accepted at once (accept(2)).
+/// Reports whether the error concerns only one connection, so that the next one can be accepted at
+/// once (accept(2)).
 fn is_of_the_peer(error: &io::Error) -> bool {
-    use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, Interrupted, TimedOut};
-    matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset | Interrupted | TimedOut)
+    use io::ErrorKind::{
+        ConnectionAborted, ConnectionRefused, ConnectionReset, Interrupted, TimedOut,
+    };
+    matches!(
+        error.kind(),
+        ConnectionAborted | ConnectionRefused | ConnectionReset | Interrupted | TimedOut
+    )
 }

@@ -1,11 +1,12 @@
-//! Allow lists of adapters: those that may register with the planner, and those that may receive the executor's credentials.
+//! Allow lists of adapters: those that may register with the planner, and those that may receive
+//! the executor's credentials.
 
 use std::str::FromStr;
 
 use wildmatch::WildMatch;
 
-/// Pattern for addresses of adapters, such as `mesh-adapter.meshery.svc:10000`. `*` in the host stands for any
-/// characters, and `*` as the port for any port.
+/// Pattern for addresses of adapters, such as `mesh-adapter.meshery.svc:10000`. `*` in the host
+/// stands for any characters, and `*` as the port for any port.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AddressPattern {
     host: WildMatch,
@@ -17,8 +18,9 @@ impl FromStr for AddressPattern {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (host, port) =
-            text.rsplit_once(':').ok_or("the port is missing: write HOST:PORT, with `*` as PORT for any port")?;
+        let (host, port) = text
+            .rsplit_once(':')
+            .ok_or("the port is missing: write HOST:PORT, with `*` as PORT for any port")?;
         let port = match port {
             "*" => None,
             port => match port.parse() {
@@ -28,7 +30,9 @@ impl FromStr for AddressPattern {
         };
         let host = normal(host);
         if !host.chars().all(|c| c == '*' || is_of_a_host(c)) || host.is_empty() {
-            return Err("HOST must be a name or an IP address; `*` in it stands for any characters".into());
+            return Err("HOST must be a name or an IP address; `*` in it stands for any \
+                        characters"
+                .into());
         }
         Ok(Self { host: WildMatch::new(&host), port })
     }
@@ -38,8 +42,11 @@ impl AddressPattern {
     /// Reports whether the pattern matches the adapter at `host` and `port`.
     pub fn matches(&self, host: &str, port: u16) -> bool {
         let host = normal(host);
-        // A host with a `?` or an `@` in it would be dialled under another name than the one compared here.
-        host.chars().all(is_of_a_host) && self.port.is_none_or(|own| own == port) && self.host.matches(&host)
+        // A host with a `?` or an `@` in it would be dialled under another name than the one
+        // compared here.
+        host.chars().all(is_of_a_host)
+            && self.port.is_none_or(|own| own == port)
+            && self.host.matches(&host)
     }
 }
 
@@ -47,8 +54,8 @@ fn is_of_a_host(c: char) -> bool {
     c.is_ascii_alphanumeric() || ['.', '-', '_', ':'].contains(&c)
 }
 
-/// Returns a host in the form in which hosts are compared: lower case, without the brackets of an IPv6 address and the
-/// dot of the root.
+/// Returns a host in the form in which hosts are compared: lower case, without the brackets of an
+/// IPv6 address and the dot of the root.
 #[doc(hidden)]
 pub fn normal(host: &str) -> String {
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
@@ -75,9 +82,13 @@ mod tests {
 
     #[test]
     fn host_that_is_dialled_under_another_name_matches_nothing() {
-        for host in
-            ["evil.example?.mesh.svc", "evil.example#.mesh.svc", "evil.example\\.mesh.svc", "x@y.mesh.svc", "*.svc"]
-        {
+        for host in [
+            "evil.example?.mesh.svc",
+            "evil.example#.mesh.svc",
+            "evil.example\\.mesh.svc",
+            "x@y.mesh.svc",
+            "*.svc",
+        ] {
             assert!(!matches("*.svc:*", host, 10000), "{host}");
             assert!(!matches("*:*", host, 10000), "{host}");
         }

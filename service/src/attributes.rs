@@ -1,7 +1,7 @@
 //! Names of span attributes that both programs use.
 //!
-//! The names for RPC, network and service follow the OpenTelemetry semantic conventions. In span macros they are used
-//! as `info_span!("…", { attributes::RPC_METHOD } = method)`.
+//! The names for RPC, network and service follow the OpenTelemetry semantic conventions. In span
+//! macros they are used as `info_span!("…", { attributes::RPC_METHOD } = method)`.
 
 /// Name of the meter that creates all instruments.
 pub const METER: &str = "switchyard";

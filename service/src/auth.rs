@@ -1,9 +1,10 @@
-//! Authentication of callers and checks of their permissions, both by a Kubernetes cluster (`--auth-cluster`).
+//! Authentication of callers and checks of their permissions, both by a Kubernetes cluster
+//! (`--auth-cluster`).
 //!
-//! A bearer token is checked by TokenReview, a client certificate by the TLS handshake, and a permission by
-//! SubjectAccessReview. With [`Server::auth`](crate::serve::Server::auth), a handler finds the caller as
-//! `Arc<Identity>` in the request's extensions, and a [`Credential`] that it cannot read. If the cluster gives no answer, calls are
-//! refused.
+//! A bearer token is checked by TokenReview, a client certificate by the TLS handshake, and a
+//! permission by SubjectAccessReview. With [`Server::auth`](crate::serve::Server::auth), a handler
+//! finds the caller as `Arc<Identity>` in the request's extensions, and a [`Credential`] that it
+//! cannot read. If the cluster gives no answer, calls are refused.
 
 mod cache;
 mod certificate;
@@ -36,27 +37,33 @@ use crate::{
     status::{ExtendedReason, Refusal, TEXT_BYTES, capped, extended_refusal},
 };
 
-/// Maximum number of permissions that one call has reviewed at a time, so that other calls get their turn.
+/// Maximum number of permissions that one call has reviewed at a time, so that other calls get
+/// their turn.
 const REVIEWS_PER_CALL: usize = 4;
 
 /// The flags for authentication. The default is none.
 #[derive(Clone, Debug, clap::Args)]
 #[non_exhaustive]
 pub struct AuthArgs {
-    /// Cluster that checks the tokens and permissions of callers: a context of --kubeconfig, or in-cluster. If set, every
-    /// call but health checks needs a bearer token, or a client certificate of --tls-client-ca. Default: none, which
-    /// lets every caller do everything.
+    /// Cluster that checks the tokens and permissions of callers: a context of --kubeconfig, or
+    /// in-cluster. If set, every call but health checks needs a bearer token, or a client
+    /// certificate of --tls-client-ca. Default: none, which lets every caller do everything.
     #[arg(long, env = "SWITCHYARD_AUTH_CLUSTER", value_name = "CONTEXT", help_heading = "Callers")]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub auth_cluster: Option<String>,
 
-    /// Audiences, comma-separated, of which a token must have one. Default: those of the auth cluster's API server.
+    /// Audiences, comma-separated, of which a token must have one. Default: those of the auth
+    /// cluster's API server.
     #[arg(long, env = "SWITCHYARD_AUTH_AUDIENCE", value_name = "AUD", help_heading = "Callers")]
-    #[arg(value_delimiter = ',', requires = "auth_cluster", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(
+        value_delimiter = ',',
+        requires = "auth_cluster",
+        value_parser = NonEmptyStringValueParser::new(),
+    )]
     pub auth_audience: Vec<String>,
 
-    /// Time for which an answer of the auth cluster is reused, and so for which a revoked token or permission can still
-    /// work. A denial is reused for at most 5s, except in lists. 0s: no cache.
+    /// Time for which an answer of the auth cluster is reused, and so for which a revoked token or
+    /// permission can still work. A denial is reused for at most 5s, except in lists. 0s: no cache.
     #[arg(long, env = "SWITCHYARD_AUTH_CACHE", value_name = "DURATION", help_heading = "Callers")]
     #[arg(default_value = "30s", requires = "auth_cluster", value_parser = config::duration)]
     pub auth_cache: Duration,
@@ -101,7 +108,11 @@ impl Identity {
 #[non_exhaustive]
 pub enum Error {
     /// The caller lacks permissions.
-    #[error("{caller} lacks permissions in the API group {}: {}", permission::GROUP, listed(.missing))]
+    #[error(
+        "{caller} lacks permissions in the API group {}: {}",
+        permission::GROUP,
+        listed(.missing),
+    )]
     Denied {
         /// The name of the caller.
         caller: String,
@@ -114,7 +125,10 @@ pub enum Error {
 }
 
 fn listed(permissions: &[Permission]) -> String {
-    capped(&permissions.iter().map(Permission::to_string).collect::<Vec<_>>().join(", "), TEXT_BYTES)
+    capped(
+        &permissions.iter().map(Permission::to_string).collect::<Vec<_>>().join(", "),
+        TEXT_BYTES,
+    )
 }
 
 impl Error {
@@ -124,12 +138,14 @@ impl Error {
             Self::Denied { missing, .. } => {
                 let refusal = extended_refusal(ExtendedReason::PermissionDenied, self.to_string());
                 missing.iter().fold(refusal, |refusal, permission| {
-                    let advice = format!("ask an administrator of the auth cluster for `{permission}`");
+                    let advice =
+                        format!("ask an administrator of the auth cluster for `{permission}`");
                     refusal.precondition("PERMISSION", permission.to_string(), advice)
                 })
             }
             Self::Unavailable(_) => {
-                extended_refusal(ExtendedReason::AuthUnavailable, self.to_string()).retry_after(Duration::from_secs(1))
+                extended_refusal(ExtendedReason::AuthUnavailable, self.to_string())
+                    .retry_after(Duration::from_secs(1))
             }
         }
     }
@@ -166,18 +182,24 @@ impl fmt::Debug for Auth {
 }
 
 impl Auth {
-    /// Prepares access to the auth cluster without contacting it. Returns `None` without `--auth-cluster`.
+    /// Prepares access to the auth cluster without contacting it. Returns `None` without
+    /// `--auth-cluster`.
     ///
     /// # Errors
     ///
     /// If the context does not exist or cannot be used.
-    pub async fn new(args: &AuthArgs, kubeconfig: Option<&Path>) -> Result<Option<Self>, UnusableContext> {
+    pub async fn new(
+        args: &AuthArgs,
+        kubeconfig: Option<&Path>,
+    ) -> Result<Option<Self>, UnusableContext> {
         let Some(context) = &args.auth_cluster else { return Ok(None) };
         let cluster = AuthCluster::new(context, kubeconfig, &args.auth_audience)
             .await
             .map_err(|why| UnusableContext { context: context.clone(), why })?;
         // An alert on an increase would miss the first value of a series.
-        [true, false].into_iter().for_each(|has_response| crate::metrics::reviewed(0, has_response));
+        [true, false]
+            .into_iter()
+            .for_each(|has_response| crate::metrics::reviewed(0, has_response));
         Ok(Some(Self {
             keeps_denials: false,
             cluster,
@@ -186,8 +208,8 @@ impl Auth {
         }))
     }
 
-    /// Returns access that reuses a denial for as long as a grant. It is for what a list shows: most of those permissions are missing,
-    /// and none of them refuses a call.
+    /// Returns access that reuses a denial for as long as a grant. It is for what a list shows:
+    /// most of those permissions are missing, and none of them refuses a call.
     #[must_use]
     pub fn for_lists(&self) -> Self {
         Self { keeps_denials: true, ..self.clone() }
@@ -198,15 +220,24 @@ impl Auth {
     /// # Errors
     ///
     /// [`Error::Unavailable`] if the auth cluster gives no answer.
-    pub async fn missing(&self, caller: &Identity, wanted: &[Permission]) -> Result<Vec<Permission>, Error> {
+    pub async fn missing(
+        &self,
+        caller: &Identity,
+        wanted: &[Permission],
+    ) -> Result<Vec<Permission>, Error> {
         let mut seen = BTreeSet::new();
-        let wanted: Vec<_> = wanted.iter().filter(|permission| seen.insert(*permission)).cloned().collect();
+        let wanted: Vec<_> =
+            wanted.iter().filter(|permission| seen.insert(*permission)).cloned().collect();
         let mut missing = Vec::new();
         for some in wanted.chunks(REVIEWS_PER_CALL) {
-            let reviews: Vec<_> = some.iter().map(|permission| self.allows(caller, permission)).collect();
+            let reviews: Vec<_> =
+                some.iter().map(|permission| self.allows(caller, permission)).collect();
             let allowed = try_join_all(reviews).await?;
             missing.extend(
-                some.iter().zip(allowed).filter(|(_, allowed)| !allowed).map(|(permission, _)| permission.clone()),
+                some.iter()
+                    .zip(allowed)
+                    .filter(|(_, allowed)| !allowed)
+                    .map(|(permission, _)| permission.clone()),
             );
         }
         Ok(missing)

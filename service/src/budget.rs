@@ -1,10 +1,11 @@
 //! Limits for the memory that requests use: one per request, and one for all of them together.
 //!
-//! A request opens a [`Share`] and counts in it everything that it keeps in memory: the received part of a message, a
-//! plan, an expanded document, events, responses. Dropping the share returns all of its bytes to the budget.
+//! A request opens a [`Share`] and counts in it everything that it keeps in memory: the received
+//! part of a message, a plan, an expanded document, events, responses. Dropping the share returns
+//! all of its bytes to the budget.
 //!
-//! A request can never hold more than it leaves free. Even if several requests take as much as they can get, there is
-//! still room for a new one of ordinary size.
+//! A request can never hold more than it leaves free. Even if several requests take as much as they
+//! can get, there is still room for a new one of ordinary size.
 
 use std::sync::{
     Arc,
@@ -39,7 +40,10 @@ pub enum Exceeded {
         most: usize,
     },
     /// Other requests leave too little. The same request may succeed later.
-    #[error("other requests leave too little memory for this one; the limit for all requests is {total} bytes")]
+    #[error(
+        "other requests leave too little memory for this one; the limit for all requests is \
+         {total} bytes"
+    )]
     All {
         /// The limit for all requests, in bytes.
         total: usize,
@@ -73,7 +77,8 @@ impl Share {
     ///
     /// # Errors
     ///
-    /// If the request would exceed its limit, or hold more than it leaves to others. Nothing is taken then.
+    /// If the request would exceed its limit, or hold more than it leaves to others. Nothing is
+    /// taken then.
     pub fn take(&mut self, bytes: usize) -> Result<(), Exceeded> {
         let Self { budget, most, held } = self;
         let own = held.saturating_add(bytes);
@@ -81,14 +86,17 @@ impl Share {
             return Err(Exceeded::Request { most: *most });
         }
         let BudgetCounter { total, held: all } = &*budget.0;
-        let take = |all: usize| Some(all.saturating_add(bytes)).filter(|all| all.saturating_add(own) <= *total);
-        all.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).map_err(|_| Exceeded::All { total: *total })?;
+        let take = |all: usize| {
+            Some(all.saturating_add(bytes)).filter(|all| all.saturating_add(own) <= *total)
+        };
+        all.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take)
+            .map_err(|_| Exceeded::All { total: *total })?;
         *held = own;
         Ok(())
     }
 
-    /// Takes `bytes` more even if that exceeds the limits. For data that must be kept, such as the summary of a run. It
-    /// leaves less room for new requests until it is given back.
+    /// Takes `bytes` more even if that exceeds the limits. For data that must be kept, such as the
+    /// summary of a run. It leaves less room for new requests until it is given back.
     pub fn take_anyway(&mut self, bytes: usize) {
         self.held += bytes;
         self.budget.0.held.fetch_add(bytes, Ordering::Relaxed);
@@ -150,7 +158,10 @@ mod tests {
         assert!(left >= (1 << 20) / 11, "{left}");
         assert_eq!(greedy[0].take(1 << 19), Err(Exceeded::All { total: 1 << 20 }));
         assert_eq!(budget.share(usize::MAX).take(left / 2), Ok(()));
-        assert_eq!(budget.share(usize::MAX).take(usize::MAX), Err(Exceeded::All { total: 1 << 20 }));
+        assert_eq!(
+            budget.share(usize::MAX).take(usize::MAX),
+            Err(Exceeded::All { total: 1 << 20 })
+        );
     }
 
     #[test]

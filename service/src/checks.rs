@@ -1,4 +1,5 @@
-//! The rules for the checks of a rollout. The planner applies them to a fleet, and the executor to a strategy. This is not part of the API.
+//! The rules for the checks of a rollout. The planner applies them to a fleet, and the executor to
+//! a strategy. This is not part of the API.
 
 mod address;
 mod query;

@@ -1,4 +1,5 @@
-//! How an API server is reached as kubectl reaches it: the kubeconfig, proxies, TLS, bearer tokens and `Retry-After`.
+//! How an API server is reached as kubectl reaches it: the kubeconfig, proxies, TLS, bearer tokens
+//! and `Retry-After`.
 //!
 //! The executor's clusters and the auth cluster both use this. It is not part of the API.
 
@@ -9,7 +10,9 @@ pub mod tls;
 pub mod token;
 
 use http::Uri;
-use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder, MaybeHttpsStream};
+use hyper_rustls::{
+    FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder, MaybeHttpsStream,
+};
 use hyper_util::client::legacy::connect::{HttpConnector, dns::Name};
 use tower::{BoxError, Service, ServiceExt};
 
@@ -30,7 +33,12 @@ pub fn connector<R>(
     version: Version,
 ) -> Result<HttpsConnector<Connector>, kube::Error>
 where
-    R: Service<Name, Response: Iterator<Item = std::net::SocketAddr>, Error: Into<BoxError>, Future: Send>,
+    R: Service<
+            Name,
+            Response: Iterator<Item = std::net::SocketAddr>,
+            Error: Into<BoxError>,
+            Future: Send,
+        >,
     R: Clone + Send + Sync + 'static,
 {
     http.enforce_http(false);
@@ -39,13 +47,18 @@ where
     let with_tls = || {
         let builder = HttpsConnectorBuilder::new().with_tls_config(tls.clone()).https_or_http();
         let Some(name) = &config.tls_server_name else { return Ok::<_, kube::Error>(builder) };
-        let name = name.clone().try_into().map_err(|error| kube::Error::Service(Box::new(error)))?;
+        let name =
+            name.clone().try_into().map_err(|error| kube::Error::Service(Box::new(error)))?;
         Ok(builder.with_server_name_resolver(FixedServerNameResolver::new(name)))
     };
     let tcp = match proxy {
         // As in kubectl, the TLS settings of the cluster also apply to an `https://` proxy.
-        Some(proxy) => proxy.connector(Connector::new(with_tls()?.enable_http1().wrap_connector(http))),
-        None => Connector::new(ServiceExt::<Uri>::map_err(http, BoxError::from).map_response(MaybeHttpsStream::Http)),
+        Some(proxy) => {
+            proxy.connector(Connector::new(with_tls()?.enable_http1().wrap_connector(http)))
+        }
+        None => Connector::new(
+            ServiceExt::<Uri>::map_err(http, BoxError::from).map_response(MaybeHttpsStream::Http),
+        ),
     };
     Ok(match version {
         Version::Http1 => with_tls()?.enable_http1().wrap_connector(tcp),

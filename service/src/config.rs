@@ -1,7 +1,7 @@
 //! Flags that both programs have, and the types of their values.
 //!
-//! Every flag has an environment variable `SWITCHYARD_<FLAG>`; the command line takes precedence. A flag that cannot be
-//! honoured is refused with an error, never ignored.
+//! Every flag has an environment variable `SWITCHYARD_<FLAG>`; the command line takes precedence. A
+//! flag that cannot be honoured is refused with an error, never ignored.
 
 use std::{fmt, net::SocketAddr, path::PathBuf, str::FromStr, time::Duration};
 
@@ -36,7 +36,8 @@ pub struct ServeArgs {
     #[arg(long, env = "SWITCHYARD_PORT_FILE", value_name = "PATH")]
     pub port_file: Option<PathBuf>,
 
-    /// PEM file with the server's certificate chain, reloaded when it changes. Default: none, which means plaintext.
+    /// PEM file with the server's certificate chain, reloaded when it changes. Default: none, which
+    /// means plaintext.
     #[arg(long, env = "SWITCHYARD_TLS_CERT", value_name = "PATH", requires = "tls_key")]
     pub tls_cert: Option<PathBuf>,
 
@@ -44,13 +45,15 @@ pub struct ServeArgs {
     #[arg(long, env = "SWITCHYARD_TLS_KEY", value_name = "PATH", requires = "tls_cert")]
     pub tls_key: Option<PathBuf>,
 
-    /// PEM file with the certificate authorities for client certificates. If set, clients must present a certificate
-    /// (mutual TLS). Reloaded when it changes. Default: none, which accepts every client.
+    /// PEM file with the certificate authorities for client certificates. If set, clients must
+    /// present a certificate (mutual TLS). Reloaded when it changes. Default: none, which accepts
+    /// every client.
     #[arg(long, env = "SWITCHYARD_TLS_CLIENT_CA", value_name = "PATH", requires = "tls_cert")]
     pub tls_client_ca: Option<PathBuf>,
 
-    /// Permits a --listen address that is not loopback without TLS: everybody who can reach it can deploy, and the
-    /// traffic is not encrypted. Also permits a --metrics-listen address that is not loopback.
+    /// Permits a --listen address that is not loopback without TLS: everybody who can reach it can
+    /// deploy, and the traffic is not encrypted. Also permits a --metrics-listen address that is
+    /// not loopback.
     #[arg(long, env = "SWITCHYARD_INSECURE_LISTEN")]
     pub insecure_listen: bool,
 
@@ -66,40 +69,80 @@ pub struct ServeArgs {
     #[arg(long, env = "SWITCHYARD_LOG", value_name = "FILTER", default_value_t)]
     pub log: LogFilter,
 
-    /// Address and port that serve /metrics for Prometheus, in plaintext. Port 0 selects a free port. An address that
-    /// is not loopback needs --insecure-listen. Default: off.
-    #[arg(long, env = "SWITCHYARD_METRICS_LISTEN", value_name = "ADDR:PORT", value_parser = address)]
+    /// Address and port that serve /metrics for Prometheus, in plaintext. Port 0 selects a free
+    /// port. An address that is not loopback needs --insecure-listen. Default: off.
+    #[arg(
+        long,
+        env = "SWITCHYARD_METRICS_LISTEN",
+        value_name = "ADDR:PORT",
+        value_parser = address,
+    )]
     pub metrics_listen: Option<SocketAddr>,
 
     /// Maximum size of a received message, in bytes or with a unit such as 16MiB.
     #[arg(long, env = "SWITCHYARD_MAX_MESSAGE_BYTES", value_name = "BYTES", default_value_t)]
     pub max_message_bytes: ByteSize,
 
-    /// Memory for the data of all requests together, in bytes or with a unit such as 512MiB. A request that does not
-    /// fit is refused and can be retried. One request can use at most half of it. The process needs up to twice as much
-    /// memory.
-    #[arg(long, env = "SWITCHYARD_MAX_HELD_BYTES", value_name = "BYTES", default_value_t = MAX_HELD_BYTES)]
+    /// Memory for the data of all requests together, in bytes or with a unit such as 512MiB. A
+    /// request that does not fit is refused and can be retried. One request can use at most half of
+    /// it. The process needs up to twice as much memory.
+    #[arg(
+        long,
+        env = "SWITCHYARD_MAX_HELD_BYTES",
+        value_name = "BYTES",
+        default_value_t = MAX_HELD_BYTES,
+    )]
     pub max_held_bytes: ByteSize,
 
-    /// Origins of web pages that may call with gRPC-Web, such as `https://deploy.example.com`, comma-separated.
-    /// Browsers need TLS for HTTP/2. Default: none, and gRPC-Web is refused.
-    #[arg(long, env = "SWITCHYARD_GRPC_WEB_ORIGINS", value_name = "ORIGIN", value_delimiter = ',', value_parser = origin)]
+    /// Origins of web pages that may call with gRPC-Web, such as `https://deploy.example.com`,
+    /// comma-separated. Browsers need TLS for HTTP/2. Default: none, and gRPC-Web is refused.
+    #[arg(
+        long,
+        env = "SWITCHYARD_GRPC_WEB_ORIGINS",
+        value_name = "ORIGIN",
+        value_delimiter = ',',
+        value_parser = origin,
+    )]
     pub grpc_web_origins: Vec<HeaderValue>,
 
-    /// Maximum number of open connections. Default: half of the process's limit for open files, at most 4096.
-    #[arg(long, env = "SWITCHYARD_MAX_CONNECTIONS", value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    /// Maximum number of open connections. Default: half of the process's limit for open files, at
+    /// most 4096.
+    #[arg(
+        long,
+        env = "SWITCHYARD_MAX_CONNECTIONS",
+        value_name = "N",
+        value_parser = clap::value_parser!(u16).range(1..),
+    )]
     pub max_connections: Option<u16>,
 
-    /// Maximum number of open connections from one address (for IPv6, one /64). Default: half of --max-connections.
-    #[arg(long, env = "SWITCHYARD_MAX_CONNECTIONS_PER_PEER", value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    /// Maximum number of open connections from one address (for IPv6, one /64). Default: half of
+    /// --max-connections.
+    #[arg(
+        long,
+        env = "SWITCHYARD_MAX_CONNECTIONS_PER_PEER",
+        value_name = "N",
+        value_parser = clap::value_parser!(u16).range(1..),
+    )]
     pub max_connections_per_peer: Option<u16>,
 
     /// Time without open calls after which a connection is closed; 0s: no limit.
-    #[arg(long, env = "SWITCHYARD_MAX_CONNECTION_IDLE", value_name = "DURATION", default_value = "30m", value_parser = duration)]
+    #[arg(
+        long,
+        env = "SWITCHYARD_MAX_CONNECTION_IDLE",
+        value_name = "DURATION",
+        default_value = "30m",
+        value_parser = duration,
+    )]
     pub max_connection_idle: Duration,
 
     /// Age at which a connection is closed; open calls can still end. 0s: no limit.
-    #[arg(long, env = "SWITCHYARD_MAX_CONNECTION_AGE", value_name = "DURATION", default_value = "2h", value_parser = duration)]
+    #[arg(
+        long,
+        env = "SWITCHYARD_MAX_CONNECTION_AGE",
+        value_name = "DURATION",
+        default_value = "2h",
+        value_parser = duration,
+    )]
     pub max_connection_age: Duration,
 }
 
@@ -122,7 +165,9 @@ impl ServeArgs {
     pub fn check(&self) -> Result<(), Error> {
         self.check_address(self.listen)?;
         match self.metrics_listen {
-            Some(address) if !self.insecure_listen && !is_loopback(address) => Err(Error::MetricsOpenToAll { address }),
+            Some(address) if !self.insecure_listen && !is_loopback(address) => {
+                Err(Error::MetricsOpenToAll { address })
+            }
             _ => Ok(()),
         }
     }
@@ -142,20 +187,27 @@ pub(crate) fn is_loopback(address: SocketAddr) -> bool {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// Anybody on the network could deploy.
-    #[error("--listen {address} is not loopback: give --tls-cert and --tls-key, or --insecure-listen for plaintext")]
+    #[error(
+        "--listen {address} is not loopback: give --tls-cert and --tls-key, or --insecure-listen \
+         for plaintext"
+    )]
     OpenToAll {
         /// The requested address.
         address: SocketAddr,
     },
     /// Metrics are always served in plaintext, even if calls use TLS.
-    #[error("--metrics-listen {address} is not loopback: give --insecure-listen, as metrics are served in plaintext")]
+    #[error(
+        "--metrics-listen {address} is not loopback: give --insecure-listen, as metrics are \
+         served in plaintext"
+    )]
     MetricsOpenToAll {
         /// The requested address.
         address: SocketAddr,
     },
 }
 
-/// Time limit for a drain. Default 30 s: the time that Kubernetes gives a pod between SIGTERM and SIGKILL.
+/// Time limit for a drain. Default 30 s: the time that Kubernetes gives a pod between SIGTERM and
+/// SIGKILL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GracePeriod(pub Duration);
 
@@ -220,8 +272,8 @@ impl fmt::Display for LogFilter {
     }
 }
 
-/// A number of bytes. Default 16 MiB: larger than any known design, and small enough for several at once to fit into
-/// memory.
+/// A number of bytes. Default 16 MiB: larger than any known design, and small enough for several at
+/// once to fit into memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ByteSize(pub u64);
 
@@ -256,8 +308,9 @@ impl FromStr for ByteSize {
             .iter()
             .find_map(|(suffix, unit)| Some((text.strip_suffix(suffix)?.trim_end(), *unit)))
             .unwrap_or((text, 1));
-        let number: u64 =
-            number.parse().map_err(|_| "expected a whole number of bytes, or one with a unit such as 16MiB")?;
+        let number: u64 = number
+            .parse()
+            .map_err(|_| "expected a whole number of bytes, or one with a unit such as 16MiB")?;
         match number.checked_mul(unit) {
             None => Err("the number is too large".to_owned()),
             Some(0) => Err("expected at least one byte".to_owned()),
@@ -268,7 +321,10 @@ impl FromStr for ByteSize {
 
 impl fmt::Display for ByteSize {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let binary = UNITS[..3].iter().rev().find(|(_, unit)| self.0 >= *unit && self.0.is_multiple_of(*unit));
+        let binary = UNITS[..3]
+            .iter()
+            .rev()
+            .find(|(_, unit)| self.0 >= *unit && self.0.is_multiple_of(*unit));
         match binary {
             Some((suffix, unit)) => write!(f, "{}{suffix}", self.0 / unit),
             None => self.0.fmt(f),
@@ -276,14 +332,18 @@ impl fmt::Display for ByteSize {
     }
 }
 
-/// Parses an IP address and a port. Host names are refused, because they can have several addresses.
+/// Parses an IP address and a port. Host names are refused, because they can have several
+/// addresses.
 fn address(text: &str) -> Result<SocketAddr, &'static str> {
-    text.parse().map_err(|_| "expected an IP address and a port, such as 127.0.0.1:7001 or [::1]:7001")
+    text.parse()
+        .map_err(|_| "expected an IP address and a port, such as 127.0.0.1:7001 or [::1]:7001")
 }
 
-/// Parses the origin of a web page as browsers send it. Refuses `*`, because every page that may call can deploy.
+/// Parses the origin of a web page as browsers send it. Refuses `*`, because every page that may
+/// call can deploy.
 fn origin(text: &str) -> Result<HeaderValue, &'static str> {
-    let wrong = "expected the origin of a web page without a path, such as https://deploy.example.com";
+    let wrong =
+        "expected the origin of a web page without a path, such as https://deploy.example.com";
     let uri: http::Uri = text.parse().map_err(|_| wrong)?;
     let written = match (uri.scheme_str(), uri.authority()) {
         (Some(scheme @ ("https" | "http")), Some(authority)) => format!("{scheme}://{authority}"),
@@ -331,9 +391,15 @@ mod tests {
         for text in ["https://deploy.example.com", "http://localhost:3000", "https://[::1]:8443"] {
             assert_eq!(origin(text).unwrap(), text);
         }
-        for text in
-            ["*", "", "null", "deploy.example.com", "https://a.example/", "https://a.example/b", "ftp://a.example"]
-        {
+        for text in [
+            "*",
+            "",
+            "null",
+            "deploy.example.com",
+            "https://a.example/",
+            "https://a.example/b",
+            "ftp://a.example",
+        ] {
             assert!(origin(text).is_err(), "{text}");
         }
     }

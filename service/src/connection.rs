@@ -1,7 +1,7 @@
 //! Serves connections and enforces their limits: time for the handshake, idle time, age (case 322).
 //!
-//! A connection that is idle or too old receives GOAWAY (RFC 9113, section 6.8): it takes no new calls, and open calls
-//! continue for as long as they need.
+//! A connection that is idle or too old receives GOAWAY (RFC 9113, section 6.8): it takes no new
+//! calls, and open calls continue for as long as they need.
 
 use std::{
     convert::Infallible,
@@ -42,20 +42,22 @@ use crate::{
 
 /// Time limit for the TLS handshake and the HTTP/2 preface together.
 const BEGINNING: Duration = Duration::from_secs(10);
-/// Interval between pings on a quiet connection. Together with the limit for the answer below, a lost peer is detected
-/// within 45 s. Clients do not limit the pings of a server.
+/// Interval between pings on a quiet connection. Together with the limit for the answer below, a
+/// lost peer is detected within 45 s. Clients do not limit the pings of a server.
 const PING_EVERY: Duration = Duration::from_secs(25);
 /// Time limit for the answer to a ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of open calls per connection: enough for many runs and their watchers.
 const STREAMS: u32 = 256;
-/// Maximum number of calls that a connection may reset before they are accepted, and of resets caused by invalid
-/// frames. These are h2's defaults, set explicitly because they protect against rapid-reset attacks.
+/// Maximum number of calls that a connection may reset before they are accepted, and of resets
+/// caused by invalid frames. These are h2's defaults, set explicitly because they protect against
+/// rapid-reset attacks.
 const PENDING_RESETS: usize = 20;
 const LOCAL_RESETS: usize = 1024;
 /// Maximum size of the headers of a call, in bytes: hyper's default.
 pub(crate) const HEADERS: u32 = 16 * 1024;
-/// The same with authentication. Far above the limit for tokens, so that one that is too large gets a gRPC status.
+/// The same with authentication. Far above the limit for tokens, so that one that is too large gets
+/// a gRPC status.
 const HEADERS_WITH_TOKEN: u32 = 128 * 1024;
 /// Maximum size of the send buffer of each call, in bytes, for peers that do not read.
 const UNREAD: usize = 128 * 1024;
@@ -81,7 +83,10 @@ impl Bounds {
     pub(crate) fn new(args: &ServeArgs, authenticates: bool) -> Self {
         let bound = |duration: Duration| Some(duration).filter(|duration| !duration.is_zero());
         Self {
-            places: Places::new(args.max_connections.map(usize::from), args.max_connections_per_peer.map(usize::from)),
+            places: Places::new(
+                args.max_connections.map(usize::from),
+                args.max_connections_per_peer.map(usize::from),
+            ),
             idle: bound(args.max_connection_idle),
             age: bound(args.max_connection_age),
             headers: if authenticates { HEADERS_WITH_TOKEN } else { HEADERS },
@@ -97,7 +102,10 @@ pub(crate) async fn serve<S>(
     bounds: Bounds,
     closing: CancellationToken,
 ) where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
+        + Clone
+        + Send
+        + 'static,
     S::Future: Send,
 {
     let tls = tls.map(Arc::new);
@@ -114,7 +122,12 @@ pub(crate) async fn serve<S>(
         };
         match bounds.places.take(peer.ip()) {
             Ok(place) => {
-                let connection = Connection { peer, bounds: bounds.clone(), closing: closing.clone(), _place: place };
+                let connection = Connection {
+                    peer,
+                    bounds: bounds.clone(),
+                    closing: closing.clone(),
+                    _place: place,
+                };
                 connections.spawn(connection.run(stream, tls.clone(), service.clone()));
             }
             Err(full) => {
@@ -142,7 +155,10 @@ struct Connection {
 impl Connection {
     async fn run<S>(self, stream: TcpStream, tls: Option<Arc<Tls>>, service: S)
     where
-        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
+        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
+            + Clone
+            + Send
+            + 'static,
         S::Future: Send,
     {
         let peer = self.peer;
@@ -154,7 +170,8 @@ impl Connection {
             Some(tls) => {
                 let shaken = async {
                     let accepted = tls.acceptor().accept(stream).await;
-                    let stream = accepted.inspect_err(|_| metrics::connection_refused("handshake"))?;
+                    let stream =
+                        accepted.inspect_err(|_| metrics::connection_refused("handshake"))?;
                     // There is one only with --tls-client-ca, which has then verified it.
                     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
                     let certificate = certificate.map(|der| PeerCertificate(der.as_ref().into()));
@@ -171,19 +188,26 @@ impl Connection {
         beginning: impl Future<Output = io::Result<(Option<Greeted<IO>>, Option<PeerCertificate>)>>,
         service: S,
     ) where
-        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
+        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
+            + Clone
+            + Send
+            + 'static,
         S::Future: Send,
         IO: AsyncRead + AsyncWrite + Unpin + Send,
     {
         let peer = self.peer;
         match self.closing.run_until_cancelled(timeout(BEGINNING, beginning)).await {
             None => {}
-            Some(Ok(Ok((Some(stream), certificate)))) => self.speak(stream, certificate, service).await,
+            Some(Ok(Ok((Some(stream), certificate)))) => {
+                self.speak(stream, certificate, service).await
+            }
             Some(Ok(Ok((None, _)))) => {
                 metrics::connection_refused("protocol");
                 tracing::debug!(%peer, "the peer does not speak HTTP/2");
             }
-            Some(Ok(Err(error))) => tracing::debug!(%error, %peer, "the handshake of a connection failed"),
+            Some(Ok(Err(error))) => {
+                tracing::debug!(%error, %peer, "the handshake of a connection failed")
+            }
             Some(Err(_)) => {
                 metrics::connection_refused("timeout");
                 tracing::debug!(%peer, "the handshake of a connection timed out");
@@ -197,7 +221,10 @@ impl Connection {
         certificate: Option<PeerCertificate>,
         service: S,
     ) where
-        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
+        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
+            + Clone
+            + Send
+            + 'static,
         S::Future: Send,
     {
         let calls = Calls::default();
@@ -228,7 +255,11 @@ impl Connection {
                 ended = &mut connection => {
                     if let Err(error) = ended {
                         let error = &error as &dyn std::error::Error;
-                        tracing::debug!(error, peer = %self.peer, "a connection ended with an error");
+                        tracing::debug!(
+                            error,
+                            peer = %self.peer,
+                            "a connection ended with an error",
+                        );
                     }
                     return;
                 }
@@ -246,7 +277,9 @@ impl Connection {
         tokio::select! {
             () = closing.cancelled() => {}
             () = after(*age) => {}
-            () = async { match idle { Some(idle) => calls.idle_for(*idle).await, None => pending().await } } => {}
+            () = async {
+                match idle { Some(idle) => calls.idle_for(*idle).await, None => pending().await }
+            } => {}
         }
     }
 }

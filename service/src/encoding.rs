@@ -18,13 +18,17 @@ impl Error {
     }
 }
 
-/// Decodes UTF-8 or UTF-16 of either byte order, and removes the byte order mark. Line ends stay as they are.
+/// Decodes UTF-8 or UTF-16 of either byte order, and removes the byte order mark. Line ends stay as
+/// they are.
 ///
-/// Without a byte order mark, UTF-16 is recognised as in YAML: by the zero byte of a first character that is ASCII. Code pages
-/// such as Windows-1252 are refused, because a wrong guess would change values without notice.
+/// Without a byte order mark, UTF-16 is recognised as in YAML: by the zero byte of a first
+/// character that is ASCII. Code pages such as Windows-1252 are refused, because a wrong guess
+/// would change values without notice.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Error> {
     let text = match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err(Error::after(&[], "is UTF-32")),
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
+            return Err(Error::after(&[], "is UTF-32"));
+        }
         [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest),
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
@@ -32,18 +36,21 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Error> {
         [0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes),
         _ => utf8(bytes),
     }?;
-    // Windows PowerShell's `>>` appends UTF-16 to a file in UTF-8, and the result is still valid UTF-8.
+    // Windows PowerShell's `>>` appends UTF-16 to a file in UTF-8, and the result is still valid
+    // UTF-8.
     match text.find('\0') {
-        Some(at) => {
-            Err(Error::after(&text.as_bytes()[..at], "has a zero byte, so the file is binary or mixes encodings"))
-        }
+        Some(at) => Err(Error::after(
+            &text.as_bytes()[..at],
+            "has a zero byte, so the file is binary or mixes encodings",
+        )),
         None => Ok(text),
     }
 }
 
 fn utf8(bytes: &[u8]) -> Result<Cow<'_, str>, Error> {
     let text = std::str::from_utf8(bytes);
-    text.map(Cow::Borrowed).map_err(|error| Error::after(&bytes[..error.valid_up_to()], "is not valid UTF-8"))
+    text.map(Cow::Borrowed)
+        .map_err(|error| Error::after(&bytes[..error.valid_up_to()], "is not valid UTF-8"))
 }
 
 fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'_, str>, Error> {

@@ -1,9 +1,12 @@
-//! Checks that a connection starts with the HTTP/2 preface (RFC 9113, section 3.4), and answers HTTP/1.1 clients with
-//! an error.
+//! Checks that a connection starts with the HTTP/2 preface (RFC 9113, section 3.4), and answers
+//! HTTP/1.1 clients with an error.
 
 use std::io::{self, Cursor};
 
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Chain, Join, ReadHalf, WriteHalf, join, split};
+use tokio::io::{
+    AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Chain, Join, ReadHalf, WriteHalf, join,
+    split,
+};
 
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Response to an HTTP/1.1 client (case 334).
@@ -17,7 +20,9 @@ const REST: u64 = 64 * 1024;
 pub(crate) type Greeted<IO> = Join<Chain<Cursor<Vec<u8>>, ReadHalf<IO>>, WriteHalf<IO>>;
 
 /// Waits for the HTTP/2 preface. Returns `None` if the peer sends anything else or disconnects.
-pub(crate) async fn greet<IO: AsyncRead + AsyncWrite + Unpin>(mut io: IO) -> io::Result<Option<Greeted<IO>>> {
+pub(crate) async fn greet<IO: AsyncRead + AsyncWrite + Unpin>(
+    mut io: IO,
+) -> io::Result<Option<Greeted<IO>>> {
     let mut first = Vec::with_capacity(PREFACE.len());
     while first.len() < PREFACE.len() {
         let mut rest = (&mut io).take((PREFACE.len() - first.len()) as u64);
@@ -28,7 +33,8 @@ pub(crate) async fn greet<IO: AsyncRead + AsyncWrite + Unpin>(mut io: IO) -> io:
             if speaks_http(&first) {
                 io.write_all(WRONG_PROTOCOL).await?;
                 io.shutdown().await?;
-                // Closing a socket with unread data resets the connection, and the peer could lose the response.
+                // Closing a socket with unread data resets the connection, and the peer could lose
+                // the response.
                 tokio::io::copy(&mut (&mut io).take(REST), &mut tokio::io::sink()).await?;
             }
             return Ok(None);

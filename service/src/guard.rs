@@ -1,7 +1,9 @@
-//! Layer between every call and the services. It counts calls, refuses them while draining, ends them when their time
-//! is over, and converts panics and tonic's own errors about messages into statuses of the API.
+//! Layer between every call and the services. It counts calls, refuses them while draining, ends
+//! them when their time is over, and converts panics and tonic's own errors about messages into
+//! statuses of the API.
 //!
-//! It wraps HTTP bodies, so it covers a response stream until its end, not only until the handler has returned it.
+//! It wraps HTTP bodies, so it covers a response stream until its end, not only until the handler
+//! has returned it.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -37,7 +39,8 @@ pub(crate) struct GuardState {
     pub(crate) services: Vec<&'static str>,
     /// Paths of methods whose first message may contain the parent of the call's span.
     pub(crate) parent_later: Vec<&'static str>,
-    /// Paths of methods that are served during a drain too, so that operators can watch and cancel runs that delay it.
+    /// Paths of methods that are served during a drain too, so that operators can watch and cancel
+    /// runs that delay it.
     pub(crate) to_the_end: Vec<&'static str>,
     /// With authentication, the paths of the methods that have a rule for who may call them.
     pub(crate) ruled: Option<&'static [&'static str]>,
@@ -93,7 +96,8 @@ where
         // Held until the response has ended, as the token is.
         let open = request.extensions_mut().remove::<OpenCall>();
         // Room for one complete message and the start of the next.
-        let (request, received) = Received::count(request, watch.budget.share(2 * watch.max_message_bytes));
+        let (request, received) =
+            Received::count(request, watch.budget.share(2 * watch.max_message_bytes));
         // A handler can also panic before its first await point, which is here.
         let response_future = catch_unwind(AssertUnwindSafe(|| self.inner.call(request)));
         Box::pin(async move {
@@ -101,7 +105,9 @@ where
             let response = tokio::select! {
                 // `closing` first, so that it takes precedence if several are ready.
                 biased;
-                () = watch.closing.cancelled() => return Ok(status::shutting_down().into_status().into_http()),
+                () = watch.closing.cancelled() => {
+                    return Ok(status::shutting_down().into_status().into_http())
+                }
                 result = AssertUnwindSafe(response_future).catch_unwind() => match result {
                     Ok(response) => response?,
                     Err(_) => return Ok(panicked().into_http()),
@@ -115,12 +121,14 @@ where
 }
 
 impl GuardState {
-    /// Admits and counts a call, or refuses it. Health and reflection are always admitted and not counted.
+    /// Admits and counts a call, or refuses it. Health and reflection are always admitted and not
+    /// counted.
     fn admit(&self, path: &str) -> Result<Option<TaskTrackerToken>, Status> {
         if !self.is_work(path) {
             return Ok(None);
         }
-        // Taken before the check: if a drain starts in between, either it waits for this call or the check sees it.
+        // Taken before the check: if a drain starts in between, either it waits for this call or
+        // the check sees it.
         let token = self.calls.token();
         let refused = self.shutdown.is_draining() && !self.to_the_end.contains(&path);
         if refused { Err(status::shutting_down().into()) } else { Ok(Some(token)) }
@@ -131,7 +139,8 @@ impl GuardState {
         rpc::split_path(path).is_some_and(|(service, _)| self.services.contains(&service))
     }
 
-    /// Reports whether calls to the path are denied to everybody, because no rule says who may make them.
+    /// Reports whether calls to the path are denied to everybody, because no rule says who may make
+    /// them.
     pub(crate) fn lacks_rule(&self, path: &str) -> bool {
         self.ruled.is_some_and(|ruled| self.is_work(path) && !ruled.contains(&path))
     }
@@ -141,8 +150,8 @@ impl GuardState {
         self.parent_later.contains(&path)
     }
 
-    /// Converts tonic's errors about messages that are too large or cannot be decoded into statuses of the API. Returns
-    /// `None` for any other status.
+    /// Converts tonic's errors about messages that are too large or cannot be decoded into statuses
+    /// of the API. Returns `None` for any other status.
     fn translate(&self, headers: &HeaderMap) -> Option<Status> {
         let code = rpc::code_of(headers)?;
         if !matches!(code, Code::OutOfRange | Code::ResourceExhausted | Code::Internal) {
@@ -152,23 +161,30 @@ impl GuardState {
         // These errors can be recognised only by their texts; a test fails if tonic changes them.
         let begins = |texts: &[&str]| texts.iter().any(|text| status.message().starts_with(text));
         if code == Code::Internal {
-            let unreadable = begins(&["failed to decode Protobuf message", "Unexpected EOF decoding stream"]);
+            let unreadable =
+                begins(&["failed to decode Protobuf message", "Unexpected EOF decoding stream"]);
             return unreadable.then(|| unreadable_message(status.message()).into_status());
         }
-        let too_large = begins(&["Error, decoded message length too large", "Error decompressing: size limit"]);
+        let too_large =
+            begins(&["Error, decoded message length too large", "Error decompressing: size limit"]);
         too_large.then(|| too_large_a_message(self.max_message_bytes).into_status())
     }
 }
 
-/// Refuses a message that cannot be decoded. `why` has names and encodings of fields, but no values.
+/// Refuses a message that cannot be decoded. `why` has names and encodings of fields, but no
+/// values.
 fn unreadable_message(why: &str) -> status::Refusal {
     let text = format!("cannot decode the message: {why}");
     refusal(Reason::RequestInvalid, &text).violation("", text)
 }
 
 fn too_large_a_message(limit: usize) -> status::Refusal {
-    let text = format!("the message is larger than {limit} bytes, the limit of this server (--max-message-bytes)");
-    refusal(Reason::MessageTooLarge, text.as_str()).metadata("limit_bytes", limit.to_string()).quota("message", text)
+    let text = format!(
+        "the message is larger than {limit} bytes, the limit of this server (--max-message-bytes)"
+    );
+    refusal(Reason::MessageTooLarge, text.as_str())
+        .metadata("limit_bytes", limit.to_string())
+        .quota("message", text)
 }
 
 pub(crate) fn late() -> Status {
@@ -178,19 +194,28 @@ pub(crate) fn late() -> Status {
 /// Refuses a call to an unknown method. tonic's own status for this has no message (case 334).
 fn no_such_method(path: &str) -> Status {
     let path = status::capped(path, 128);
-    let text = format!("unknown method {path}; use server reflection to list the available methods");
+    let text =
+        format!("unknown method {path}; use server reflection to list the available methods");
     refusal(Reason::MethodUnknown, text).into_status()
 }
 
 fn panicked() -> Status {
-    // The panic hook has already logged the message. It is not repeated here, because it may contain anything.
+    // The panic hook has already logged the message. It is not repeated here, because it may
+    // contain anything.
     tracing::error!("a call handler panicked");
     status::internal().into()
 }
 
 /// Wraps a response in the guard.
-fn guarded(response: Response<Body>, watch: &Arc<GuardState>, token: Tokens, path: &str) -> Response<Body> {
-    if rpc::code_of(response.headers()) == Some(Code::Unimplemented) && rpc::is_silent(response.headers()) {
+fn guarded(
+    response: Response<Body>,
+    watch: &Arc<GuardState>,
+    token: Tokens,
+    path: &str,
+) -> Response<Body> {
+    if rpc::code_of(response.headers()) == Some(Code::Unimplemented)
+        && rpc::is_silent(response.headers())
+    {
         return no_such_method(path).into_http();
     }
     if let Some(status) = watch.translate(response.headers()) {
@@ -224,14 +249,19 @@ impl http_body::Body for GuardedBody {
     type Data = Bytes;
     type Error = Status;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         if self.inner.is_end_stream() {
             return Poll::Ready(None);
         }
         if self.closing.as_mut().poll(cx).is_ready() {
             return self.end_with(&status::shutting_down().into());
         }
-        let Ok(polled) = catch_unwind(AssertUnwindSafe(|| Pin::new(&mut self.inner).poll_frame(cx))) else {
+        let Ok(polled) =
+            catch_unwind(AssertUnwindSafe(|| Pin::new(&mut self.inner).poll_frame(cx)))
+        else {
             return self.end_with(&panicked());
         };
         let frame = ready!(polled);

@@ -1,4 +1,5 @@
-//! A plain HTTP/1.1 server beside the gRPC port. A connection carries one request, so that idle clients use up no place.
+//! A plain HTTP/1.1 server beside the gRPC port. A connection carries one request, so that idle
+//! clients use up no place.
 
 use std::{convert::Infallible, net::SocketAddr, time::Duration};
 
@@ -54,6 +55,8 @@ where
 pub fn plain(status: StatusCode, line: &str) -> Response {
     let mut response = Response::new(format!("{line}\n").into());
     *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     response
 }

@@ -1,4 +1,5 @@
-//! Every metric of the planner and the executor. Their instruments and the manual's table are both made from this list.
+//! Every metric of the planner and the executor. Their instruments and the manual's table are both
+//! made from this list.
 
 use opentelemetry::{
     global,
@@ -7,11 +8,11 @@ use opentelemetry::{
 
 use crate::attributes::METER;
 
-/// Bucket boundaries for durations in seconds: those of the OpenTelemetry conventions for RPC and HTTP, extended to the
-/// duration of long runs.
+/// Bucket boundaries for durations in seconds: those of the OpenTelemetry conventions for RPC and
+/// HTTP, extended to the duration of long runs.
 pub const SECONDS: [f64; 20] = [
-    0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0, 7.5, 10.0, 30.0, 60.0, 120.0, 300.0, 600.0,
-    1800.0,
+    0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1.0, 2.5, 5.0, 7.5, 10.0, 30.0, 60.0,
+    120.0, 300.0, 600.0, 1800.0,
 ];
 
 /// The type of a metric for Prometheus.
@@ -47,7 +48,13 @@ macro_rules! metrics {
         $(
             #[doc = $description]
             pub const $constant: Metric =
-                Metric { name: $name, kind: Kind::$kind, unit: $unit, labels: $labels, description: $description };
+                Metric {
+                    name: $name,
+                    kind: Kind::$kind,
+                    unit: $unit,
+                    labels: $labels,
+                    description: $description,
+                };
         )*
         /// The metrics above, in their order.
         pub const $list: &[Metric] = &[$($constant),*];
@@ -55,10 +62,12 @@ macro_rules! metrics {
 }
 
 metrics! { OF_BOTH:
-    CALLS = Histogram "rpc.server.call.duration" "s" ["rpc_system rpc_service rpc_method rpc_grpc_status_code"]
+    CALLS = Histogram "rpc.server.call.duration" "s" ["rpc_system rpc_service rpc_method \
+                                                       rpc_grpc_status_code"]
         "Duration of calls, including their response streams";
     CONNECTIONS_REFUSED = Counter "switchyard.connections.refused" "" ["reason"]
-        "Connections refused or failed before the first call, by reason: places, handshake, timeout or protocol";
+        "Connections refused or failed before the first call, by reason: places, handshake, \
+         timeout or protocol";
     REVIEWS = Counter "switchyard.auth.reviews" "" ["result"]
         "Reviews of tokens and permissions by the auth cluster, by result: answered or failed";
     SPANS_LOST = Counter "switchyard.telemetry.spans.lost" "" ["reason"]
@@ -73,7 +82,9 @@ metrics! { OF_BOTH:
 
 metrics! { OF_THE_EXECUTOR:
     RUNS_ACTIVE = Gauge "switchyard.runs.active" "" [""] "Runs in progress";
-    RUNS = Histogram "switchyard.run.duration" "s" ["verdict operation dry_run"] "Duration of runs, by verdict";
+    RUNS = Histogram "switchyard.run.duration" "s" [
+        "verdict operation dry_run"
+    ] "Duration of runs, by verdict";
     RUNS_REFUSED = Counter "switchyard.runs.refused" "" ["reason"] "Plans that were refused, by reason";
     STEPS = Counter "switchyard.steps" "" ["outcome path"]
         "Components with a result, by outcome; one that is rolled back counts again";
@@ -82,12 +93,15 @@ metrics! { OF_THE_EXECUTOR:
     REQUESTS = Histogram "http.client.request.duration" "s"
         ["k8s_cluster_name http_request_method http_response_status_code error_type"]
         "Duration of requests to API servers, by their status code or else the type of their error";
-    REQUESTS_IN_FLIGHT = Gauge "http.client.active_requests" "" ["k8s_cluster_name http_request_method"]
+    REQUESTS_IN_FLIGHT = Gauge "http.client.active_requests" "" [
+        "k8s_cluster_name http_request_method"
+    ]
         "Requests to API servers in flight";
 }
 
 metrics! { OF_THE_STORE:
-    STORE_UP = Gauge "switchyard.store.up" "" [""] "1 while the store responds and accepts writes, otherwise 0";
+    STORE_UP = Gauge "switchyard.store.up" "" [""] "1 while the store responds and accepts writes, \
+                                                    otherwise 0";
     STORE_ERRORS = Counter "switchyard.store.errors" "" [""] "Requests to the store that failed";
     COMMITS = Histogram "switchyard.store.commit.duration" "s" [""] "Duration of commits of events";
     RUNS_TAKEN_OVER = Counter "switchyard.runs.taken_over" "" ["result"]
@@ -95,7 +109,8 @@ metrics! { OF_THE_STORE:
     ROLLOUTS = Counter "switchyard.rollouts" "" ["state"] "Rollouts that have entered a state";
     ROLLOUT_CLUSTERS = Counter "switchyard.rollout.clusters" "" ["state"] "Clusters of rollouts that have entered a state";
     ROLLOUT_CHECKS = Counter "switchyard.rollout.checks" "" ["state"]
-        "Evaluations of checks, by the state of their result: passed, failed, no_data, unavailable or refused";
+        "Evaluations of checks, by the state of their result: passed, failed, no_data, unavailable \
+         or refused";
     ROLLOUT_TASKS = Gauge "switchyard.rollout.tasks" "" [""] "Clusters of rollouts that the executor works on";
     WEBHOOK_EVENTS = Counter "switchyard.webhook.events" "" ["result"]
         "Attempts to send an event to a webhook, by result: accepted, failed or given_up";
@@ -125,13 +140,17 @@ impl Metric {
 
     /// Creates the instrument of a gauge that is added to.
     pub fn up_down_counter(&self) -> UpDownCounter<i64> {
-        global::meter(METER).i64_up_down_counter(self.name).with_description(self.description).build()
+        global::meter(METER)
+            .i64_up_down_counter(self.name)
+            .with_description(self.description)
+            .build()
     }
 
     /// Creates the instrument of a histogram.
     pub fn histogram(&self) -> Histogram<f64> {
         let meter = global::meter(METER);
-        let histogram = meter.f64_histogram(self.name).with_description(self.description).with_unit(self.unit);
+        let histogram =
+            meter.f64_histogram(self.name).with_description(self.description).with_unit(self.unit);
         histogram.with_boundaries(SECONDS.to_vec()).build()
     }
 
@@ -144,7 +163,8 @@ impl Metric {
             }
         };
         if self.kind == Kind::Counter {
-            let counter = meter.f64_observable_counter(self.name).with_description(self.description);
+            let counter =
+                meter.f64_observable_counter(self.name).with_description(self.description);
             counter.with_unit(self.unit).with_callback(report).build();
         } else {
             let gauge = meter.f64_observable_gauge(self.name).with_description(self.description);

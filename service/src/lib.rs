@@ -1,9 +1,9 @@
-//! Code that the planner and the executor share: configuration, TLS, authentication, telemetry, health, reflection,
-//! signals, drain and the details of gRPC errors.
+//! Code that the planner and the executor share: configuration, TLS, authentication, telemetry,
+//! health, reflection, signals, drain and the details of gRPC errors.
 //!
-//! Each program calls [`program::main`] with a `run` function, which adds its services to a [`serve::Server`]. The
-//! server does for every call what both programs need (one span, panics turned into errors, refusals while draining),
-//! so that services do not have to.
+//! Each program calls [`program::main`] with a `run` function, which adds its services to a
+//! [`serve::Server`]. The server does for every call what both programs need (one span, panics
+//! turned into errors, refusals while draining), so that services do not have to.
 
 mod accept;
 pub mod address_pattern;

@@ -45,7 +45,8 @@ pub async fn bind(args: &ServeArgs) -> Result<TcpListener, Error> {
     let listener = TcpListener::bind(args.listen).await.map_err(bind_error)?;
     let address = listener.local_addr().map_err(bind_error)?;
     if let Some(path) = &args.port_file {
-        write_whole(path, &format!("{address}\n")).map_err(|source| Error::PortFile { path: path.clone(), source })?;
+        write_whole(path, &format!("{address}\n"))
+            .map_err(|source| Error::PortFile { path: path.clone(), source })?;
     }
     Ok(listener)
 }

@@ -1,7 +1,8 @@
 //! Metrics for Prometheus. Without an address (`--metrics-listen`) nothing is collected.
 //!
-//! Instruments are created from the global meter when they are first used, which is after the setup. The values of
-//! labels come from closed sets such as methods, codes and outcomes; they are never names, ids or texts (case 139).
+//! Instruments are created from the global meter when they are first used, which is after the
+//! setup. The values of labels come from closed sets such as methods, codes and outcomes; they are
+//! never names, ids or texts (case 139).
 
 mod process;
 
@@ -38,7 +39,8 @@ use crate::{
     telemetry::lost,
 };
 
-/// Whether the program accepts calls. `/readyz` shows it, because Kubernetes' gRPC probes cannot use TLS.
+/// Whether the program accepts calls. `/readyz` shows it, because Kubernetes' gRPC probes cannot
+/// use TLS.
 static IS_SERVING: AtomicBool = AtomicBool::new(false);
 
 pub(crate) fn set_serving(is_serving: bool) {
@@ -73,12 +75,17 @@ pub(crate) async fn open(address: SocketAddr, resource: Resource) -> Result<Endp
     let listener = TcpListener::bind(address).await.map_err(bind)?;
     let registry = Registry::new();
     let exporter = opentelemetry_prometheus::exporter().with_registry(registry.clone()).build();
-    let provider =
-        SdkMeterProvider::builder().with_reader(exporter.map_err(Error::Exporter)?).with_resource(resource).build();
+    let provider = SdkMeterProvider::builder()
+        .with_reader(exporter.map_err(Error::Exporter)?)
+        .with_resource(resource)
+        .build();
     global::set_meter_provider(provider);
     lost::show();
     process::show();
-    tracing::info!(address = %listener.local_addr().map_err(bind)?, "metrics are served at /metrics");
+    tracing::info!(
+        address = %listener.local_addr().map_err(bind)?,
+        "metrics are served at /metrics",
+    );
     Ok(Endpoint { listener, registry })
 }
 
@@ -86,7 +93,8 @@ impl Endpoint {
     /// Serves requests for as long as it is polled.
     pub(crate) async fn serve(self) -> Infallible {
         let Self { listener, registry } = self;
-        http1::serve(listener, move |request, _| std::future::ready(respond(&registry, &request))).await
+        http1::serve(listener, move |request, _| std::future::ready(respond(&registry, &request)))
+            .await
     }
 }
 
@@ -113,16 +121,18 @@ fn respond(registry: &Registry, request: &Request) -> Response {
 }
 
 static CALLS: LazyLock<Histogram<f64>> = LazyLock::new(|| instruments::CALLS.histogram());
-static REFUSED: LazyLock<Counter<u64>> = LazyLock::new(|| instruments::CONNECTIONS_REFUSED.counter());
+static REFUSED: LazyLock<Counter<u64>> =
+    LazyLock::new(|| instruments::CONNECTIONS_REFUSED.counter());
 static REVIEWS: LazyLock<Counter<u64>> = LazyLock::new(|| instruments::REVIEWS.counter());
 
 /// Counts reviews of the auth cluster. A denial is an answer.
 pub(crate) fn reviewed(count: u64, has_response: bool) {
-    REVIEWS.add(count, &[KeyValue::new("result", if has_response { "answered" } else { "failed" })]);
+    REVIEWS
+        .add(count, &[KeyValue::new("result", if has_response { "answered" } else { "failed" })]);
 }
 
-/// Counts a connection that was refused or failed before its first call. `why` is `places`, `handshake`, `timeout` or
-/// `protocol`.
+/// Counts a connection that was refused or failed before its first call. `why` is `places`,
+/// `handshake`, `timeout` or `protocol`.
 pub(crate) fn connection_refused(why: &'static str) {
     REFUSED.add(1, &[KeyValue::new("reason", why)]);
 }

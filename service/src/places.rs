@@ -45,10 +45,12 @@ pub(crate) enum Full {
 }
 
 impl Places {
-    /// Creates places for `most` connections, `most_per_peer` of them for one peer. Default: half of the process's
-    /// limit for open files, at most 4096; and half of that per peer, so that no peer can take all places.
+    /// Creates places for `most` connections, `most_per_peer` of them for one peer. Default: half
+    /// of the process's limit for open files, at most 4096; and half of that per peer, so that no
+    /// peer can take all places.
     pub(crate) fn new(most: Option<usize>, most_per_peer: Option<usize>) -> Self {
-        let files = getrlimit(Resource::Nofile).current.and_then(|files| usize::try_from(files).ok());
+        let files =
+            getrlimit(Resource::Nofile).current.and_then(|files| usize::try_from(files).ok());
         let most = most.unwrap_or_else(|| files.map_or(MOST, |files| MOST.min(files / 2))).max(1);
         let most_per_peer = most_per_peer.unwrap_or(most / 2).clamp(1, most);
         Self(Arc::new(ConnectionLimiter { most, most_per_peer, taken: Mutex::default() }))
@@ -75,7 +77,8 @@ impl Places {
     }
 }
 
-/// Returns the address that identifies a peer. For IPv6 this is the /64, which belongs to one peer (RFC 6177).
+/// Returns the address that identifies a peer. For IPv6 this is the /64, which belongs to one peer
+/// (RFC 6177).
 fn who(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
@@ -117,6 +120,9 @@ mod tests {
     #[test]
     fn default_leaves_files_for_other_uses() {
         let ConnectionLimiter { most, most_per_peer, .. } = *Places::new(None, None).0;
-        assert!((1..=MOST).contains(&most) && most_per_peer <= most.div_ceil(2), "{most} {most_per_peer}");
+        assert!(
+            (1..=MOST).contains(&most) && most_per_peer <= most.div_ceil(2),
+            "{most} {most_per_peer}"
+        );
     }
 }

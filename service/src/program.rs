@@ -1,7 +1,7 @@
 //! Runs a program from its command line to its exit code, in the same way for both programs.
 //!
-//! The order matters. At the start: arguments, telemetry, signals, port. At the end: the server drains, the tasks of
-//! the services end, and only then telemetry is flushed, however `run` ended.
+//! The order matters. At the start: arguments, telemetry, signals, port. At the end: the server
+//! drains, the tasks of the services end, and only then telemetry is flushed, however `run` ended.
 
 use std::{
     backtrace::{Backtrace, BacktraceStatus},
@@ -33,8 +33,8 @@ const ABORT_LIMIT: Duration = Duration::from_secs(1);
 /// Reason why a program ended with an error.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The command line is invalid, or a file named in it cannot be read: exit code 2. The text is one sentence that
-    /// names the file.
+    /// The command line is invalid, or a file named in it cannot be read: exit code 2. The text is
+    /// one sentence that names the file.
     #[error("{0}")]
     Usage(String),
     /// Anything else: exit code 1.
@@ -79,7 +79,9 @@ impl From<serve::Error> for Error {
 impl From<listen::Error> for Error {
     fn from(error: listen::Error) -> Self {
         match error {
-            listen::Error::Refused(_) | listen::Error::PortFile { .. } => Self::Usage(chain(&error)),
+            listen::Error::Refused(_) | listen::Error::PortFile { .. } => {
+                Self::Usage(chain(&error))
+            }
             other @ listen::Error::Bind { .. } => Self::failed(other),
         }
     }
@@ -110,8 +112,8 @@ pub fn parse_from<A: Parser + AsRef<ServeArgs>>(
 
 /// Runs a program from its command line to its exit code.
 ///
-/// `run` receives a port that is already open, so that the port file is written early, even if the rest of the start is
-/// slow.
+/// `run` receives a port that is already open, so that the port file is written early, even if the
+/// rest of the start is slow.
 pub fn main<A, F, R>(program: &Program, run: F) -> ExitCode
 where
     A: Parser + AsRef<ServeArgs>,
@@ -161,7 +163,9 @@ where
     let listener = listen::bind(args.as_ref()).await?;
     let metrics = match args.as_ref().metrics_listen {
         Some(address) => Some(
-            metrics::open(address, telemetry::resource(program.name, program.version)).await.map_err(Error::failed)?,
+            metrics::open(address, telemetry::resource(program.name, program.version))
+                .await
+                .map_err(Error::failed)?,
         ),
         None => None,
     };
@@ -204,7 +208,8 @@ fn first_paragraph(error: &clap::Error) -> String {
     lines.join(" ").trim_start_matches("error: ").to_owned()
 }
 
-/// Writes panic messages through the log thread, so that a full pipe cannot block the panicking thread.
+/// Writes panic messages through the log thread, so that a full pipe cannot block the panicking
+/// thread.
 fn log_panics() {
     // Starting the thread can panic, which the hook could not report.
     lines::writer();

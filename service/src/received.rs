@@ -1,7 +1,9 @@
-//! Counts received bytes in the budget of all requests until a handler takes them out (cases 247, 323).
+//! Counts received bytes in the budget of all requests until a handler takes them out (cases 247,
+//! 323).
 //!
-//! The transport buffers incomplete messages without any limit on their total size. So this module counts them, frame
-//! by frame, for every call, until the handler reports that it has taken the message out, or the request ends.
+//! The transport buffers incomplete messages without any limit on their total size. So this module
+//! counts them, frame by frame, for every call, until the handler reports that it has taken the
+//! message out, or the request ends.
 
 use std::{
     pin::Pin,
@@ -25,8 +27,9 @@ use crate::{
 
 /// Time limit for receiving a request that is a single message: enough for 16 MiB at 1 Mbit/s.
 const WHOLE_REQUEST: Duration = Duration::from_secs(150);
-/// Number of bytes of each request that are accepted even if the budget is exhausted. Health probes, and calls that
-/// list or cancel runs, must get through in that situation above all. An open call needs more memory than that anyway.
+/// Number of bytes of each request that are accepted even if the budget is exhausted. Health
+/// probes, and calls that list or cancel runs, must get through in that situation above all. An
+/// open call needs more memory than that anyway.
 const ALWAYS: usize = 4 * 1024;
 
 /// Counter of the received bytes of a request. Stored in the extensions of the request.
@@ -43,7 +46,10 @@ struct ReceivedState {
 impl Received {
     /// Wraps the request so that its bytes are counted in `share`.
     pub(crate) fn count(request: Request<Body>, share: Share) -> (Request<Body>, Self) {
-        let received = Self(Arc::new(ReceivedState { share: Mutex::new(share), ended: AtomicBool::new(false) }));
+        let received = Self(Arc::new(ReceivedState {
+            share: Mutex::new(share),
+            ended: AtomicBool::new(false),
+        }));
         let mut request = request.map(|inner| {
             received.0.ended.store(inner.is_end_stream(), Ordering::Relaxed);
             Body::new(CountedBody { inner, received: received.clone() })
@@ -52,14 +58,16 @@ impl Received {
         (request, received)
     }
 
-    /// Stops counting the message received so far. Called by the handler, which counts the message itself from then on.
+    /// Stops counting the message received so far. Called by the handler, which counts the message
+    /// itself from then on.
     pub fn taken_out(&self) {
         let mut share = self.share();
         let held = share.held();
         share.give_back(held);
     }
 
-    /// Returns if the request was not received completely within its time limit; otherwise never returns.
+    /// Returns if the request was not received completely within its time limit; otherwise never
+    /// returns.
     pub(crate) async fn overdue(&self) {
         sleep(WHOLE_REQUEST).await;
         if self.0.ended.load(Ordering::Relaxed) {
@@ -83,14 +91,17 @@ impl Received {
 
 /// Refuses a request that arrived too slowly.
 pub(crate) fn overdue() -> Status {
-    let text = format!("the request was not received completely within {} s", WHOLE_REQUEST.as_secs());
+    let text =
+        format!("the request was not received completely within {} s", WHOLE_REQUEST.as_secs());
     refusal(Reason::DeadlineExceeded, text).into_status()
 }
 
 fn refuse(exceeded: Exceeded) -> Status {
     let text = exceeded.to_string();
     let refusal = match exceeded {
-        Exceeded::Request { .. } => refusal(Reason::MessageTooLarge, text.as_str()).quota("message", text),
+        Exceeded::Request { .. } => {
+            refusal(Reason::MessageTooLarge, text.as_str()).quota("message", text)
+        }
         Exceeded::All { .. } => status::too_busy("max-held-bytes", text),
     };
     refusal.into_status()
@@ -105,7 +116,10 @@ impl http_body::Body for CountedBody {
     type Data = Bytes;
     type Error = Status;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let Self { inner, received } = &mut *self;
         let frame = ready!(Pin::new(&mut *inner).poll_frame(cx));
         if let Some(Ok(frame)) = &frame

@@ -1,4 +1,5 @@
-//! What the command and the executor both say of a rollout: what holds it up, how a person goes on, and what its runs are for.
+//! What the command and the executor both say of a rollout: what holds it up, how a person goes on,
+//! and what its runs are for.
 
 use switchyard_proto::v1::{RolloutCluster, RolloutClusterState, RolloutStage, StageState};
 
@@ -21,7 +22,9 @@ pub enum Pause {
 impl Pause {
     /// Returns the reason of a paused rollout with these stages and clusters.
     pub fn of(stages: &[RolloutStage], clusters: &[RolloutCluster]) -> Self {
-        let is_held = |stage: &RolloutStage| stage.state() == StageState::Failed && is_unknown(stage, clusters);
+        let is_held = |stage: &RolloutStage| {
+            stage.state() == StageState::Failed && is_unknown(stage, clusters)
+        };
         if stages.iter().any(is_held) && !has_stuck_cluster(clusters) {
             Self::Unknown
         } else if has_failed(stages, clusters) {
@@ -53,7 +56,8 @@ pub fn stage_name(stage: &RolloutStage) -> &str {
     stage.settings.as_ref().map_or("", |settings| &settings.name)
 }
 
-/// Returns the word for the work that a cluster in this state has, such as `prune`; empty if the cluster rests.
+/// Returns the word for the work that a cluster in this state has, such as `prune`; empty if the
+/// cluster rests.
 pub fn purpose_name(state: RolloutClusterState) -> &'static str {
     match state {
         RolloutClusterState::Checking => "dry run",
@@ -81,7 +85,9 @@ pub fn has_failed(stages: &[RolloutStage], clusters: &[RolloutCluster]) -> bool 
 
 /// Reports whether all clusters of a stage that count as failed are only unknown.
 pub fn is_unknown(stage: &RolloutStage, clusters: &[RolloutCluster]) -> bool {
-    let counts = |cluster: &&RolloutCluster| cluster.stage == stage_name(stage) && cluster.failed && !cluster.skipped;
+    let counts = |cluster: &&RolloutCluster| {
+        cluster.stage == stage_name(stage) && cluster.failed && !cluster.skipped
+    };
     let failed: Vec<_> = clusters.iter().filter(counts).collect();
     !failed.is_empty() && failed.iter().all(|cluster| cluster.unknown)
 }

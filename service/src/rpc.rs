@@ -13,7 +13,8 @@ pub(crate) fn split_path(path: &str) -> Option<(&str, &str)> {
     path.strip_prefix('/')?.split_once('/')
 }
 
-/// Returns the caller's timeout, counted from the arrival of the call (`grpc-timeout`, gRPC over HTTP/2).
+/// Returns the caller's timeout, counted from the arrival of the call (`grpc-timeout`, gRPC over
+/// HTTP/2).
 pub fn timeout(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get("grpc-timeout")?.to_str().ok()?;
     let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
@@ -43,8 +44,8 @@ pub(crate) fn is_silent(headers: &HeaderMap) -> bool {
 pub(crate) fn trailers_of(status: &Status) -> HeaderMap {
     let mut trailers = HeaderMap::with_capacity(3);
     if status.add_header(&mut trailers).is_err() {
-        // Unreachable, because messages are percent-encoded and therefore valid in headers. If it happens anyway, the
-        // status must not be OK.
+        // Unreachable, because messages are percent-encoded and therefore valid in headers. If it
+        // happens anyway, the status must not be OK.
         trailers.insert(GRPC_STATUS, HeaderValue::from(Code::Internal as i32));
     }
     trailers
@@ -57,7 +58,10 @@ mod tests {
     #[test]
     fn the_time_of_a_call_is_read_as_grpc_spells_it() {
         let of = |text: &'static str| {
-            timeout(&HeaderMap::from_iter([("grpc-timeout".parse().unwrap(), text.parse().unwrap())]))
+            timeout(&HeaderMap::from_iter([(
+                "grpc-timeout".parse().unwrap(),
+                text.parse().unwrap(),
+            )]))
         };
         assert_eq!(of("2S"), Some(Duration::from_secs(2)));
         assert_eq!(of("99999999H"), Some(Duration::from_secs(99_999_999 * 3600)));

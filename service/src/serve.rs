@@ -2,13 +2,13 @@
 //!
 //! The drain has three steps:
 //!
-//! 1. On the first signal the server becomes not ready and refuses new work. The port stays open, so that probes and
-//!    callers get an answer instead of a connection error.
-//! 2. Shortly before the grace period is over comes the last call: calls and tasks that are still running report their
-//!    state.
-//! 3. When no call and no task is left, or the time is over, the server ends everything that is still open (health
-//!    watches, unfinished streams) with UNAVAILABLE and closes the port. Connections that the peer does not close are
-//!    dropped.
+//! 1. On the first signal the server becomes not ready and refuses new work. The port stays open,
+//!    so that probes and callers get an answer instead of a connection error.
+//! 2. Shortly before the grace period is over comes the last call: calls and tasks that are still
+//!    running report their state.
+//! 3. When no call and no task is left, or the time is over, the server ends everything that is
+//!    still open (health watches, unfinished streams) with UNAVAILABLE and closes the port.
+//!    Connections that the peer does not close are dropped.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -39,8 +39,8 @@ use crate::{
 /// Time limit for sending the last frames after all calls were ended.
 const CLOSING: Duration = Duration::from_secs(1);
 
-/// The last call comes when one part in `LAST_CALL_SHARE` of the grace period is left, but not earlier than
-/// `LONGEST_LAST_CALL` before its end.
+/// The last call comes when one part in `LAST_CALL_SHARE` of the grace period is left, but not
+/// earlier than `LONGEST_LAST_CALL` before its end.
 const LAST_CALL_SHARE: u32 = 4;
 const LONGEST_LAST_CALL: Duration = Duration::from_secs(5);
 
@@ -112,13 +112,14 @@ impl Server {
         }
     }
 
-    /// Returns the memory budget of all requests. The server counts received bytes in it; services count the data that
-    /// they keep.
+    /// Returns the memory budget of all requests. The server counts received bytes in it; services
+    /// count the data that they keep.
     pub fn budget(&self) -> Budget {
         self.budget.clone()
     }
 
-    /// Adds a service. Set the maximum message size on tonic's generated server, from [`ServeArgs::max_message_bytes`].
+    /// Adds a service. Set the maximum message size on tonic's generated server, from
+    /// [`ServeArgs::max_message_bytes`].
     #[expect(clippy::should_implement_trait, reason = "adding to a builder, not arithmetic")]
     pub fn add<S>(mut self, service: S) -> Self
     where
@@ -135,9 +136,9 @@ impl Server {
         self
     }
 
-    /// Registers the path of a method whose first message may contain the parent of the call's span. If the metadata
-    /// has no parent, the handler finds the span as [`Unparented`](crate::trace::Unparented) in the request's
-    /// extensions.
+    /// Registers the path of a method whose first message may contain the parent of the call's
+    /// span. If the metadata has no parent, the handler finds the span as
+    /// [`Unparented`](crate::trace::Unparented) in the request's extensions.
     pub fn parent_in_first_message(mut self, path: &'static str) -> Self {
         self.parent_later.push(path);
         self
@@ -149,15 +150,17 @@ impl Server {
         self
     }
 
-    /// Requires an identity for every call but health checks, if there is an `auth`. `methods` are the paths of the
-    /// methods that have a rule for who may call them; all other methods of the added services are denied.
+    /// Requires an identity for every call but health checks, if there is an `auth`. `methods` are
+    /// the paths of the methods that have a rule for who may call them; all other methods of the
+    /// added services are denied.
     pub fn auth(mut self, auth: Option<Auth>, methods: &'static [&'static str]) -> Self {
         self.auth = auth;
         self.ruled = methods;
         self
     }
 
-    /// Makes the drain wait for these tasks too. The tracker is closed when the drain starts, but still accepts tasks.
+    /// Makes the drain wait for these tasks too. The tracker is closed when the drain starts, but
+    /// still accepts tasks.
     pub fn tasks(mut self, tasks: TaskTracker) -> Self {
         self.tasks = tasks;
         self
@@ -169,11 +172,22 @@ impl Server {
     ///
     /// If the flags do not permit the listener's address, or if serving fails.
     pub async fn serve(self, listener: TcpListener) -> Result<Drained, Error> {
-        let Self { args, shutdown, tasks, services, parent_later, to_the_end, auth, ruled, mut routes, budget } = self;
+        let Self {
+            args,
+            shutdown,
+            tasks,
+            services,
+            parent_later,
+            to_the_end,
+            auth,
+            ruled,
+            mut routes,
+            budget,
+        } = self;
         let address = listener.local_addr().map_err(Error::Listener)?;
         args.check_address(address)?;
-        let tls =
-            tls::Tls::from_args(&args).map_err(|error| Error::Tls { flag: error.flag(&args), why: chain(&error) })?;
+        let tls = tls::Tls::from_args(&args)
+            .map_err(|error| Error::Tls { flag: error.flag(&args), why: chain(&error) })?;
 
         let health = HealthReporter::new();
         for name in &services {
@@ -197,12 +211,14 @@ impl Server {
             budget,
         });
         if auth.is_none() && !config::is_loopback(address) {
-            tracing::warn!(%address, "everybody who can connect may make every call; set --auth-cluster to check callers");
+            tracing::warn!(%address, "everybody who can connect may make every call; set \
+                                      --auth-cluster to check callers");
         }
         let bounds = Bounds::new(&args, auth.is_some());
         let service = ServiceBuilder::new()
-            // Outermost first: gRPC-Web is translated to gRPC before anything else, spans include calls that are
-            // refused, and only authenticated calls draw on the guard's memory budget.
+            // Outermost first: gRPC-Web is translated to gRPC before anything else, spans include
+            // calls that are refused, and only authenticated calls draw on the guard's memory
+            // budget.
             .layer(WebLayer::new(&args.grpc_web_origins))
             .layer(TraceLayer(Arc::clone(&watch)))
             .layer(AuthLayer(auth, Arc::clone(&watch)))
@@ -216,7 +232,8 @@ impl Server {
     }
 }
 
-/// Creates a reflection service for the given services only; the descriptors also contain those of the other program.
+/// Creates a reflection service for the given services only; the descriptors also contain those of
+/// the other program.
 fn reflection<'a>(services: &[&'static str]) -> tonic_reflection::server::Builder<'a> {
     let builder = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(switchyard_proto::FILE_DESCRIPTOR_SET)
@@ -256,7 +273,8 @@ impl Drain {
         Ok(drained)
     }
 
-    /// Waits for the drain to start, and then until all calls and tasks have ended or the time is over.
+    /// Waits for the drain to start, and then until all calls and tasks have ended or the time is
+    /// over.
     async fn until_quiet(&self) -> Drained {
         let Self { watch, health, tasks, grace } = self;
         watch.shutdown.draining().await;
@@ -270,14 +288,20 @@ impl Drain {
         tasks.close();
         tracing::info!(calls = watch.calls.len(), tasks = tasks.len(), grace = ?grace, "draining");
         let (drained, left) = tokio::select! {
-            // The abort first: it triggers the last call itself, so calls and tasks end right after it, which must not
-            // count as a clean end. If they end exactly at the deadline, it does.
+            // The abort first: it triggers the last call itself, so calls and tasks end right after
+            // it, which must not count as a clean end. If they end exactly at the deadline, it
+            // does.
             biased;
             () = watch.shutdown.aborted() => (Drained::Aborted, LAST_WORDS),
             () = self.quiet() => return Drained::Clean,
             () = tokio::time::sleep_until(last_call) => (Drained::Cut, last),
         };
-        tracing::warn!(calls = watch.calls.len(), tasks = tasks.len(), left = ?left, "last call for calls and tasks");
+        tracing::warn!(
+            calls = watch.calls.len(),
+            tasks = tasks.len(),
+            left = ?left,
+            "last call for calls and tasks",
+        );
         watch.shutdown.call_last(left);
         tokio::select! {
             biased;
@@ -287,7 +311,11 @@ impl Drain {
                 Drained::Aborted
             }
             () = tokio::time::sleep(left) => {
-                tracing::warn!(calls = watch.calls.len(), tasks = tasks.len(), "the grace period is over");
+                tracing::warn!(
+                    calls = watch.calls.len(),
+                    tasks = tasks.len(),
+                    "the grace period is over",
+                );
                 drained
             }
         }

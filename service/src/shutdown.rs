@@ -1,9 +1,9 @@
 //! The steps of a shutdown: drain, last call, end.
 //!
-//! A [`Shutdown`] is a shared handle. The first signal starts the drain: no new work is accepted, and running work can
-//! end within the grace period. Shortly before the period is over comes the last call: work that is still running
-//! reports its state now. The second signal aborts: it triggers the last call at once, and leaves only the time for
-//! these reports.
+//! A [`Shutdown`] is a shared handle. The first signal starts the drain: no new work is accepted,
+//! and running work can end within the grace period. Shortly before the period is over comes the
+//! last call: work that is still running reports its state now. The second signal aborts: it
+//! triggers the last call at once, and leaves only the time for these reports.
 
 use std::{
     io,
@@ -21,8 +21,8 @@ use tokio_util::sync::CancellationToken;
 /// Time between the last call and the end after an abort.
 pub(crate) const LAST_WORDS: Duration = Duration::from_millis(400);
 
-/// Handle that notifies its holders when the program should drain, and when it should stop at once. Clones share their
-/// state.
+/// Handle that notifies its holders when the program should drain, and when it should stop at once.
+/// Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub struct Shutdown {
     steps: Steps,
@@ -43,13 +43,14 @@ struct Steps {
 struct AbortOnDrop(JoinHandle<()>);
 
 impl Shutdown {
-    /// Creates a handle that only [`drain`](Self::drain) and [`abort`](Self::abort) trigger, for tests.
+    /// Creates a handle that only [`drain`](Self::drain) and [`abort`](Self::abort) trigger, for
+    /// tests.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Creates a handle that drains on the first SIGTERM or SIGINT and aborts on the second. SIGHUP has no effect,
-    /// because files are reloaded when they change.
+    /// Creates a handle that drains on the first SIGTERM or SIGINT and aborts on the second. SIGHUP
+    /// has no effect, because files are reloaded when they change.
     ///
     /// # Errors
     ///
@@ -71,10 +72,12 @@ impl Shutdown {
                         tokio::select! {
                             _ = terminate.recv() => break "SIGTERM",
                             _ = interrupt.recv() => break "SIGINT",
-                            // Without a handler, SIGHUP ends the process without a drain (case 331).
+                            // Without a handler, SIGHUP ends the process without a drain (case
+                            // 331).
                             Some(()) = hangup.recv() => tracing::info!(
                                 signal = "SIGHUP",
-                                "ignored: certificates and the registry are reloaded whenever they change"
+                                "ignored: certificates and the registry are reloaded whenever they \
+                                 change"
                             ),
                         }
                     };
@@ -111,8 +114,8 @@ impl Shutdown {
         self.steps.drain.is_cancelled()
     }
 
-    /// Waits for the last call, after which the server stops waiting. Work that is still running should report its
-    /// state now. Cancel-safe.
+    /// Waits for the last call, after which the server stops waiting. Work that is still running
+    /// should report its state now. Cancel-safe.
     pub async fn last_call(&self) {
         self.steps.last_call.cancelled().await;
     }
@@ -127,7 +130,8 @@ impl Shutdown {
         self.steps.abort.cancelled().await;
     }
 
-    /// Returns a token that is cancelled when the drain starts. Cancelling it has no effect on others.
+    /// Returns a token that is cancelled when the drain starts. Cancelling it has no effect on
+    /// others.
     pub fn token(&self) -> CancellationToken {
         self.steps.drain.child_token()
     }
@@ -145,7 +149,8 @@ impl Steps {
 
     fn abort(&self) {
         self.drain();
-        // Before the last call, so that work which ends because of it does not count as having ended by itself.
+        // Before the last call, so that work which ends because of it does not count as having
+        // ended by itself.
         self.abort.cancel();
         self.call_last(LAST_WORDS);
     }

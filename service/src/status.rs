@@ -1,7 +1,7 @@
 //! Builds the errors that RPCs return: statuses with `google.rpc` details.
 //!
-//! A [`Refusal`] always has exactly one `ErrorInfo` with domain [`DOMAIN`]. Its status code follows from its
-//! [`Reason`]. It is cut to a size that every client accepts, see [`HEADER_LIST_BYTES`].
+//! A [`Refusal`] always has exactly one `ErrorInfo` with domain [`DOMAIN`]. Its status code follows
+//! from its [`Reason`]. It is cut to a size that every client accepts, see [`HEADER_LIST_BYTES`].
 
 mod fit;
 mod reason;
@@ -14,11 +14,15 @@ use tonic_types::{ErrorDetails, FieldViolation, PreconditionViolation, QuotaViol
 pub use fit::{HEADER_LIST_BYTES, TEXT_BYTES, capped};
 pub use reason::{ExtendedReason, Reason};
 
-/// Returns the reason of a status and its message, including the descriptions of violated preconditions, for the log.
+/// Returns the reason of a status and its message, including the descriptions of violated
+/// preconditions, for the log.
 pub fn reason_and_message(status: &Status) -> (String, String) {
     let details = status.get_error_details();
     let reason = details.error_info().map(|info| info.reason.clone()).unwrap_or_default();
-    let preconditions = details.precondition_failure().map(|failure| failure.violations.as_slice()).unwrap_or_default();
+    let preconditions = details
+        .precondition_failure()
+        .map(|failure| failure.violations.as_slice())
+        .unwrap_or_default();
     (reason, with_preconditions(status.message(), preconditions))
 }
 
@@ -70,8 +74,8 @@ impl Refusal {
         self
     }
 
-    /// Adds a `BadRequest` violation. `field` is a path in the document; `description` states the mistake and what to
-    /// do.
+    /// Adds a `BadRequest` violation. `field` is a path in the document; `description` states the
+    /// mistake and what to do.
     pub fn violation(mut self, field: impl Into<String>, description: impl Into<String>) -> Self {
         self.violations.push(FieldViolation::new(field, description));
         self
@@ -133,12 +137,21 @@ impl Refusal {
         with_preconditions(&self.text, &self.preconditions)
     }
 
-    /// Creates the status, cut to size: long texts end in an ellipsis, and the last violation gives the number of those
-    /// omitted.
+    /// Creates the status, cut to size: long texts end in an ellipsis, and the last violation gives
+    /// the number of those omitted.
     pub fn into_status(self) -> Status {
         let name = self.name();
         let code = self.code();
-        let Self { reason: _, extended: _, text, metadata, violations, preconditions, quotas, retry_after } = self;
+        let Self {
+            reason: _,
+            extended: _,
+            text,
+            metadata,
+            violations,
+            preconditions,
+            quotas,
+            retry_after,
+        } = self;
         let text = capped(&text, TEXT_BYTES);
         let mut room = fit::Room::beside_text(&text);
         let mut info: BTreeMap<String, String> = room.take_metadata(metadata);
@@ -153,7 +166,11 @@ impl Refusal {
         }
 
         let mut details = ErrorDetails::new();
-        details.set_error_info(name, DOMAIN, info.into_iter().collect::<std::collections::HashMap<_, _>>());
+        details.set_error_info(
+            name,
+            DOMAIN,
+            info.into_iter().collect::<std::collections::HashMap<_, _>>(),
+        );
         if !violations.is_empty() {
             details.set_bad_request(violations);
         }
@@ -183,7 +200,8 @@ pub fn shutting_down() -> Refusal {
         .retry_after(Duration::from_secs(1))
 }
 
-/// Refuses a call because the server is busy with other requests. `limit` is the name of the exhausted limit.
+/// Refuses a call because the server is busy with other requests. `limit` is the name of the
+/// exhausted limit.
 pub fn too_busy(limit: impl Into<String>, text: impl Into<String>) -> Refusal {
     let text = text.into();
     refusal(Reason::TooBusy, text.as_str()).quota(limit, text).retry_after(Duration::from_secs(1))
@@ -213,8 +231,11 @@ mod tests {
     fn header_list_bytes(status: &Status) -> usize {
         let response: http::Response<()> = status.clone().into_http();
         let status_line = ":status".len() + "200".len() + 32;
-        let headers: usize =
-            response.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + 32).sum();
+        let headers: usize = response
+            .headers()
+            .iter()
+            .map(|(name, value)| name.as_str().len() + value.len() + 32)
+            .sum();
         status_line + headers
     }
 
@@ -250,8 +271,10 @@ mod tests {
     fn too_many_violations_end_in_one_that_counts_the_rest() {
         let mut wanted = refusal(Reason::DesignInvalid, "the design has 1000 problems");
         for n in 0..1000 {
-            wanted = wanted
-                .violation(format!("components[{n}].dependsOn[0]"), format!("component c{n} needs what is not there"));
+            wanted = wanted.violation(
+                format!("components[{n}].dependsOn[0]"),
+                format!("component c{n} needs what is not there"),
+            );
         }
 
         let status = wanted.into_status();
@@ -262,15 +285,25 @@ mod tests {
         assert!(kept > 20, "only {kept} fitted");
         assert_eq!(violations[0].field, "components[0].dependsOn[0]");
         let last = violations.last().unwrap();
-        assert!(last.description.contains(&format!("{} more", 1000 - kept)), "{}", last.description);
-        assert_eq!(status.get_details_error_info().unwrap().metadata["left_out"], (1000 - kept).to_string());
+        assert!(
+            last.description.contains(&format!("{} more", 1000 - kept)),
+            "{}",
+            last.description
+        );
+        assert_eq!(
+            status.get_details_error_info().unwrap().metadata["left_out"],
+            (1000 - kept).to_string()
+        );
     }
 
     #[test]
     fn nothing_that_is_put_in_exceeds_what_clients_accept() {
-        for text in ["x".repeat(10_000), "ü".repeat(10_000), "\u{1}<>{}".repeat(4_000), String::new()] {
+        for text in
+            ["x".repeat(10_000), "ü".repeat(10_000), "\u{1}<>{}".repeat(4_000), String::new()]
+        {
             for count in [0, 1, 3, 400] {
-                let mut wanted = refusal(Reason::ClusterUnusable, text.clone()).retry_after(Duration::MAX);
+                let mut wanted =
+                    refusal(Reason::ClusterUnusable, text.clone()).retry_after(Duration::MAX);
                 for n in 0..count {
                     wanted = wanted
                         .metadata(format!("{n}{text}"), text.clone())
@@ -280,7 +313,11 @@ mod tests {
                 }
                 let status = wanted.into_status();
                 let bytes = header_list_bytes(&status);
-                assert!(bytes <= HEADER_LIST_BYTES, "{bytes} bytes for {count} of {} bytes", text.len());
+                assert!(
+                    bytes <= HEADER_LIST_BYTES,
+                    "{bytes} bytes for {count} of {} bytes",
+                    text.len()
+                );
                 assert_eq!(reason_of(&status), Some(Reason::ClusterUnusable));
             }
         }
@@ -288,8 +325,11 @@ mod tests {
 
     #[test]
     fn reasons_of_others_are_not_ours() {
-        let foreign =
-            Status::with_error_details(Code::Internal, "x", ErrorDetails::with_error_info("INTERNAL", "elsewhere", []));
+        let foreign = Status::with_error_details(
+            Code::Internal,
+            "x",
+            ErrorDetails::with_error_info("INTERNAL", "elsewhere", []),
+        );
         assert_eq!(reason_of(&foreign), None);
         assert_eq!(reason_of(&Status::internal("plain")), None);
     }

@@ -1,12 +1,14 @@
 //! Logs and traces. [`init`] sets them up, and the [`Guard`] shuts them down.
 //!
-//! Traces are configured only by the standard `OTEL_*` variables. Without an endpoint nothing is exported, but trace
-//! contexts are still propagated: an incoming `traceparent` is continued, and outgoing calls have one. Outgoing calls
-//! are marked as sampled only if the caller's trace is, because API servers create spans for sampled requests, which
-//! adds a tenth to the cost of a write.
+//! Traces are configured only by the standard `OTEL_*` variables. Without an endpoint nothing is
+//! exported, but trace contexts are still propagated: an incoming `traceparent` is continued, and
+//! outgoing calls have one. Outgoing calls are marked as sampled only if the caller's trace is,
+//! because API servers create spans for sampled requests, which adds a tenth to the cost of a
+//! write.
 //!
-//! Spans for steps and requests have level DEBUG, because there are many of them. They are created only if they are
-//! exported or if `--log` includes them. Creating them takes a fifth of the processor time for a component.
+//! Spans for steps and requests have level DEBUG, because there are many of them. They are created
+//! only if they are exported or if `--log` includes them. Creating them takes a fifth of the
+//! processor time for a component.
 
 mod context;
 mod exporter;
@@ -31,7 +33,8 @@ use opentelemetry_sdk::{
 };
 use tracing::{Instrument as _, Level, Subscriber, level_filters::LevelFilter};
 use tracing_subscriber::{
-    EnvFilter, Layer, Registry, filter::Targets, layer::SubscriberExt, registry::LookupSpan, util::SubscriberInitExt,
+    EnvFilter, Layer, Registry, filter::Targets, layer::SubscriberExt, registry::LookupSpan,
+    util::SubscriberInitExt,
 };
 
 use crate::{
@@ -42,15 +45,15 @@ use crate::{
 use self::{exporter::Trouble, line::WithTrace};
 pub(crate) use context::set_parent;
 pub use context::{
-    Place, inject, inject_current, inject_metadata, place_of, set_parent_from_metadata, set_parent_from_plan,
-    trace_id_of, traceparent_for_plan, traceparent_of,
+    Place, inject, inject_current, inject_metadata, place_of, set_parent_from_metadata,
+    set_parent_from_plan, trace_id_of, traceparent_for_plan, traceparent_of,
 };
 
 /// Time limit for exporting the last spans.
 pub const FLUSH_LIMIT: Duration = Duration::from_secs(3);
 
-/// Targets that are left out of traces. The exporter itself uses these libraries, so tracing them would create new
-/// spans for every export, without end.
+/// Targets that are left out of traces. The exporter itself uses these libraries, so tracing them
+/// would create new spans for every export, without end.
 const UNTRACED: [&str; 6] = ["h2", "hyper", "hyper_util", "tonic", "tower", "opentelemetry"];
 
 /// Whether spans are exported. Assumed to be true if [`init`] was not called, as in tests.
@@ -70,7 +73,8 @@ pub struct Guard {
     provider: SdkTracerProvider,
 }
 
-/// Sets up logs and traces for the process. Must be called inside a tokio runtime, which then runs the exporter.
+/// Sets up logs and traces for the process. Must be called inside a tokio runtime, which then runs
+/// the exporter.
 ///
 /// A process has one subscriber. If there is already one, as in tests, it stays.
 pub fn init(program: &Program, args: &ServeArgs) -> Guard {
@@ -78,9 +82,14 @@ pub fn init(program: &Program, args: &ServeArgs) -> Guard {
     install(resource, exporter::from_environment(), logs(args.log_format), args.log.to_env_filter())
 }
 
-/// Runs `work` as one trace of a program that has no log, if the environment names an endpoint. Only warnings about
-/// the export go to standard error. Must be called inside a tokio runtime, at most once.
-pub async fn trace_command<T>(name: &'static str, version: &'static str, work: impl Future<Output = T>) -> T {
+/// Runs `work` as one trace of a program that has no log, if the environment names an endpoint.
+/// Only warnings about the export go to standard error. Must be called inside a tokio runtime, at
+/// most once.
+pub async fn trace_command<T>(
+    name: &'static str,
+    version: &'static str,
+    work: impl Future<Output = T>,
+) -> T {
     let exporter = exporter::from_environment();
     if matches!(exporter, Ok(None)) {
         return work.await;
@@ -98,13 +107,16 @@ pub async fn trace_command<T>(name: &'static str, version: &'static str, work: i
     outcome
 }
 
-/// Within the work of [`trace_command`], names its span, by which Jaeger lists the trace. `error` says why the command has failed.
+/// Within the work of [`trace_command`], names its span, by which Jaeger lists the trace. `error`
+/// says why the command has failed.
 #[doc(hidden)]
 pub fn describe_command(name: &str, error: Option<&str>) {
     let span = tracing::Span::current();
     // Recording the name has no effect on a span that has started.
-    opentelemetry::trace::TraceContextExt::span(&tracing_opentelemetry::OpenTelemetrySpanExt::context(&span))
-        .update_name(name.to_owned());
+    opentelemetry::trace::TraceContextExt::span(
+        &tracing_opentelemetry::OpenTelemetrySpanExt::context(&span),
+    )
+    .update_name(name.to_owned());
     span.record(attributes::OTEL_STATUS_CODE, error.map(|_| "error"));
     span.record(attributes::OTEL_STATUS_DESCRIPTION, error);
 }
@@ -132,7 +144,8 @@ fn install(
     let logs = logs.with_filter(quiet::Quiet::new(filter));
     EXPORTS.get_or_init(|| exporting);
     let spans = if exporting { Level::DEBUG } else { Level::INFO };
-    let installed = tracing_subscriber::registry().with(logs).with(layer(&provider, spans)).try_init();
+    let installed =
+        tracing_subscriber::registry().with(logs).with(layer(&provider, spans)).try_init();
     let unusable = settings::troubles(exporter::read);
     match trouble {
         _ if installed.is_err() => {}
@@ -145,15 +158,16 @@ fn install(
     Guard { provider }
 }
 
-/// Creates the layer that converts spans to OpenTelemetry, including Switchyard's own spans up to level `spans`. Public
-/// for tests, which have their own provider.
+/// Creates the layer that converts spans to OpenTelemetry, including Switchyard's own spans up to
+/// level `spans`. Public for tests, which have their own provider.
 pub fn layer<S>(provider: &SdkTracerProvider, spans: Level) -> impl Layer<S> + use<S>
 where
     S: Subscriber + for<'span> LookupSpan<'span>,
 {
     tracing_opentelemetry::layer()
         .with_tracer(provider.tracer("switchyard"))
-        // Thread names and idle times are meaningless for async tasks, and source paths do not help operators.
+        // Thread names and idle times are meaningless for async tasks, and source paths do not help
+        // operators.
         .with_threads(false)
         .with_tracked_inactivity(false)
         .with_location(false)
@@ -168,16 +182,21 @@ fn traced(spans: Level) -> Targets {
 }
 
 impl Guard {
-    /// Exports the remaining spans, writes the remaining log lines, and stops. Exporting takes at most [`FLUSH_LIMIT`].
+    /// Exports the remaining spans, writes the remaining log lines, and stops. Exporting takes at
+    /// most [`FLUSH_LIMIT`].
     pub async fn shutdown(self) {
         let Self { provider } = self;
-        // The provider blocks its thread until the exporter is done, and the exporter needs the runtime's threads. On
-        // one of these, both would wait for each other until the timeout, and the spans would be lost.
-        let flush = tokio::task::spawn_blocking(move || provider.shutdown_with_timeout(FLUSH_LIMIT));
+        // The provider blocks its thread until the exporter is done, and the exporter needs the
+        // runtime's threads. On one of these, both would wait for each other until the timeout, and
+        // the spans would be lost.
+        let flush =
+            tokio::task::spawn_blocking(move || provider.shutdown_with_timeout(FLUSH_LIMIT));
         match tokio::time::timeout(FLUSH_LIMIT, flush).await {
             Ok(Ok(Ok(()))) => {}
             Ok(Ok(Err(error))) => tracing::warn!(%error, "the last spans may be lost"),
-            Ok(Err(_)) | Err(_) => tracing::warn!("the last spans are lost: exporting them timed out"),
+            Ok(Err(_)) | Err(_) => {
+                tracing::warn!("the last spans are lost: exporting them timed out")
+            }
         }
         // Blocks until standard error is read, possibly by a task of this same runtime.
         tokio::task::spawn_blocking(lines::flush).await.ok();
@@ -205,16 +224,20 @@ pub(crate) fn resource(name: &str, version: &str) -> Resource {
     let unset = |variable| std::env::var_os(variable).is_none_or(|value| value.is_empty());
     let given = |key: &str| {
         std::env::var("OTEL_RESOURCE_ATTRIBUTES").is_ok_and(|list| {
-            list.split(',').any(|pair| pair.split_once('=').is_some_and(|(name, _)| name.trim() == key))
+            list.split(',')
+                .any(|pair| pair.split_once('=').is_some_and(|(name, _)| name.trim() == key))
         })
     };
     let without_commit = version.split(' ').next().unwrap_or(version);
-    // Values set in code override the environment, so only those missing from the environment are set.
+    // Values set in code override the environment, so only those missing from the environment are
+    // set.
     let defaults = [
         (attributes::SERVICE_NAME, unset("OTEL_SERVICE_NAME"), name.to_owned()),
         (attributes::SERVICE_VERSION, true, without_commit.to_owned()),
         (attributes::SERVICE_INSTANCE_ID, true, INSTANCE.to_string()),
     ];
     let defaults = defaults.into_iter().filter(|(key, open, _)| *open && !given(key));
-    Resource::builder().with_attributes(defaults.map(|(key, _, value)| KeyValue::new(key, value))).build()
+    Resource::builder()
+        .with_attributes(defaults.map(|(key, _, value)| KeyValue::new(key, value)))
+        .build()
 }

@@ -1,4 +1,5 @@
-//! What the command and the executor's webhooks call a deployment, and which characters they never show.
+//! What the command and the executor's webhooks call a deployment, and which characters they never
+//! show.
 
 use switchyard_proto::v1;
 
@@ -32,7 +33,8 @@ fn with_instance(name: &str, instance: &str) -> String {
     if instance.is_empty() { name.to_owned() } else { format!("{name} ({instance})") }
 }
 
-/// Reports whether a terminal would obey the character instead of showing it, or reorder the text around it.
+/// Reports whether a terminal would obey the character instead of showing it, or reorder the text
+/// around it.
 pub fn is_unsafe(c: char) -> bool {
     c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

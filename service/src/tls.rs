@@ -24,14 +24,15 @@ use crate::config::ServeArgs;
 /// Minimum time between two checks of the files. They are checked only when a connection arrives.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// A client certificate, in DER, that the handshake has verified. Stored in the extensions of each request of its connection.
+/// A client certificate, in DER, that the handshake has verified. Stored in the extensions of each
+/// request of its connection.
 #[derive(Debug, Clone)]
 pub(crate) struct PeerCertificate(pub(crate) Arc<[u8]>);
 
 /// Installs the cryptography provider of the process, unless there is one.
 pub(crate) fn install_crypto() {
-    // rustls panics at first use if two providers are compiled in and none is installed. A new dependency could add a
-    // second one.
+    // rustls panics at first use if two providers are compiled in and none is installed. A new
+    // dependency could add a second one.
     let _ = rustls::crypto::ring::default_provider().install_default();
 }
 
@@ -74,8 +75,10 @@ pub enum Error {
 
 impl Error {
     fn path(&self) -> &Path {
-        let (Self::Read { path, .. } | Self::Empty { path, .. } | Self::Invalid { path, .. } | Self::Expired { path }) =
-            self;
+        let (Self::Read { path, .. }
+        | Self::Empty { path, .. }
+        | Self::Invalid { path, .. }
+        | Self::Expired { path }) = self;
         path
     }
 
@@ -126,24 +129,29 @@ struct Current {
     looked: Instant,
 }
 
-/// Identifies a version of the files: inode, time of change and length of each. All three are needed: Kubernetes swaps
-/// a symbolic link, which changes the inode; an editor may write in place; and the clock of a file system can be
-/// coarse.
+/// Identifies a version of the files: inode, time of change and length of each. All three are
+/// needed: Kubernetes swaps a symbolic link, which changes the inode; an editor may write in place;
+/// and the clock of a file system can be coarse.
 type Stamp = Vec<Option<(u64, i64, i64, u64)>>;
 
 impl Tls {
     /// Loads the files named in `args`. Returns `None` if there are none.
     pub(crate) fn from_args(args: &ServeArgs) -> Result<Option<Self>, Error> {
-        let (Some(certificate), Some(key)) = (args.tls_cert.clone(), args.tls_key.clone()) else { return Ok(None) };
+        let (Some(certificate), Some(key)) = (args.tls_cert.clone(), args.tls_key.clone()) else {
+            return Ok(None);
+        };
         let files = Files { certificate, key, client_authority: args.tls_client_ca.clone() };
         // Before loading, so that a change in between is noticed at the next check.
         let stamp = files.stamp();
         let config = files.load()?;
-        Ok(Some(Self { files, current: Mutex::new(Current { config, stamp, looked: Instant::now() }) }))
+        Ok(Some(Self {
+            files,
+            current: Mutex::new(Current { config, stamp, looked: Instant::now() }),
+        }))
     }
 
-    /// Returns the configuration for the next connection. If changed files are invalid, logs a warning and keeps the
-    /// previous configuration.
+    /// Returns the configuration for the next connection. If changed files are invalid, logs a
+    /// warning and keeps the previous configuration.
     fn current(&self, now: Instant) -> Arc<ServerConfig> {
         let mut current = self.current.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
         if now.duration_since(current.looked) >= LOOK_EVERY {
@@ -206,21 +214,24 @@ impl Files {
                 for authority in certificates(path)? {
                     roots.add(authority).map_err(|error| invalid(path, "certificate", &error))?;
                 }
-                let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
-                    .build()
-                    .map_err(|error| invalid(path, "certificate", &error))?;
+                let verifier =
+                    WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
+                        .build()
+                        .map_err(|error| invalid(path, "certificate", &error))?;
                 builder.with_client_cert_verifier(verifier)
             }
         };
-        let mut config =
-            builder.with_single_cert(chain, private).map_err(|error| invalid(key, "private key", &error))?;
+        let mut config = builder
+            .with_single_cert(chain, private)
+            .map_err(|error| invalid(key, "private key", &error))?;
         config.alpn_protocols = vec![b"h2".to_vec()];
         EXPIRY.store(expiry.unwrap_or_default(), Ordering::Relaxed);
         Ok(Arc::new(config))
     }
 }
 
-/// Returns the expiry time of a certificate in seconds since 1970, or `None` if it cannot be parsed.
+/// Returns the expiry time of a certificate in seconds since 1970, or `None` if it cannot be
+/// parsed.
 fn not_after(der: &[u8]) -> Option<i64> {
     let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
     Some(certificate.validity().not_after.timestamp())
@@ -233,18 +244,26 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> 
     let found: Vec<_> = CertificateDer::pem_slice_iter(&pem)
         .collect::<Result<_, _>>()
         .map_err(|error| invalid(path, "certificate", &error))?;
-    if found.is_empty() { Err(Error::Empty { path: path.to_owned(), wanted: "certificate" }) } else { Ok(found) }
+    if found.is_empty() {
+        Err(Error::Empty { path: path.to_owned(), wanted: "certificate" })
+    } else {
+        Ok(found)
+    }
 }
 
 pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
     use rustls::pki_types::pem::Error as Pem;
     match PrivateKeyDer::from_pem_slice(&read(path)?) {
         Ok(key) => Ok(key),
-        Err(Pem::NoItemsFound) => Err(Error::Empty { path: path.to_owned(), wanted: "private key" }),
-        // The parser's error is dropped, because it could quote the key.
-        Err(_) => {
-            Err(Error::Invalid { path: path.to_owned(), wanted: "private key", why: "it is not valid PEM".to_owned() })
+        Err(Pem::NoItemsFound) => {
+            Err(Error::Empty { path: path.to_owned(), wanted: "private key" })
         }
+        // The parser's error is dropped, because it could quote the key.
+        Err(_) => Err(Error::Invalid {
+            path: path.to_owned(),
+            wanted: "private key",
+            why: "it is not valid PEM".to_owned(),
+        }),
     }
 }
 
@@ -264,7 +283,9 @@ mod tests {
 
     #[test]
     fn what_is_no_certificate_has_no_end() {
-        for odd in [&b""[..], b"\x30", b"\x30\x80", b"\x30\x84\xff\xff\xff\xff", b"\x30\x02\x30\x00"] {
+        for odd in
+            [&b""[..], b"\x30", b"\x30\x80", b"\x30\x84\xff\xff\xff\xff", b"\x30\x02\x30\x00"]
+        {
             assert_eq!(not_after(odd), None, "{odd:?}");
         }
     }
@@ -273,7 +294,9 @@ mod tests {
     #[test]
     fn end_of_a_certificate_is_found() {
         let key = rcgen::KeyPair::generate().unwrap();
-        for ((year, month, day), expected) in [((2031, 2, 3), 1_927_843_200), ((4096, 1, 1), 67_090_118_400)] {
+        for ((year, month, day), expected) in
+            [((2031, 2, 3), 1_927_843_200), ((4096, 1, 1), 67_090_118_400)]
+        {
             let mut params = rcgen::CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
             params.not_after = rcgen::date_time_ymd(year, month, day);
             assert_eq!(not_after(params.self_signed(&key).unwrap().der()), Some(expected));

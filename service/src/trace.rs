@@ -1,8 +1,8 @@
 //! Layer that creates one span of kind SERVER for every call to the program's own services.
 //!
-//! The parent comes from `traceparent`, if that is valid, and is set before the span is entered. The span lasts until
-//! the response stream has ended. So it includes the work of the stream, and of tasks that the handler spawns with
-//! `Span::current()`.
+//! The parent comes from `traceparent`, if that is valid, and is set before the span is entered.
+//! The span lasts until the response stream has ended. So it includes the work of the stream, and
+//! of tasks that the handler spawns with `Span::current()`.
 
 use std::{
     pin::Pin,
@@ -52,8 +52,8 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        // No spans for health probes and reflection, because there are too many of them. None for unknown services
-        // either, because a caller could make up any number of span names.
+        // No spans for health probes and reflection, because there are too many of them. None for
+        // unknown services either, because a caller could make up any number of span names.
         if !self.watch.is_work(request.uri().path()) {
             return Box::pin(self.inner.call(request));
         }
@@ -62,13 +62,16 @@ where
         let has_parent = telemetry::set_parent(&span, request.headers());
         let path = request.uri().path();
         let path = match rpc::split_path(path) {
-            // A caller can make up any number of such methods, and each would be a label value in the metrics.
+            // A caller can make up any number of such methods, and each would be a label value in
+            // the metrics.
             Some((service, _)) if self.watch.lacks_rule(path) => format!("/{service}/"),
             _ => path.to_owned(),
         };
-        let mut record = CallRecorder { span: span.clone(), path, began: Instant::now(), code: None };
+        let mut record =
+            CallRecorder { span: span.clone(), path, began: Instant::now(), code: None };
         if !has_parent && self.watch.names_parent_later(request.uri().path()) {
-            // A span's parent cannot be changed once it was entered, so the handler gets this one unentered.
+            // A span's parent cannot be changed once it was entered, so the handler gets this one
+            // unentered.
             request.extensions_mut().insert(Unparented(span.clone()));
             let response_future = self.inner.call(request);
             return Box::pin(async move {
@@ -89,10 +92,11 @@ where
     }
 }
 
-/// Span of a call without a parent in its metadata, whose first message may contain one. Stored in the request's
-/// extensions.
+/// Span of a call without a parent in its metadata, whose first message may contain one. Stored in
+/// the request's extensions.
 ///
-/// The handler sets the parent with [`telemetry::set_parent_from_plan`], if there is one, before it enters the span.
+/// The handler sets the parent with [`telemetry::set_parent_from_plan`], if there is one, before it
+/// enters the span.
 #[derive(Debug, Clone)]
 pub struct Unparented(pub Span);
 
@@ -139,8 +143,8 @@ impl Drop for CallRecorder {
     }
 }
 
-/// Reports whether a SERVER span with this status code counts as an error, by the OpenTelemetry conventions. Errors of
-/// the caller do not.
+/// Reports whether a SERVER span with this status code counts as an error, by the OpenTelemetry
+/// conventions. Errors of the caller do not.
 fn is_our_fault(code: Code) -> bool {
     matches!(
         code,
@@ -164,7 +168,10 @@ impl http_body::Body for TracedBody {
     type Data = Bytes;
     type Error = Status;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = &mut *self;
         let frame = if this.entered {
             ready!(this.record.span.in_scope(|| Pin::new(&mut this.inner).poll_frame(cx)))

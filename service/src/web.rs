@@ -1,7 +1,7 @@
 //! gRPC-Web for web pages of permitted origins only (docs/services/calling.md).
 //!
-//! Any web page can call any server that the browser can reach, so calls from other origins are refused before they are
-//! processed. Without permitted origins, only plain gRPC is served.
+//! Any web page can call any server that the browser can reach, so calls from other origins are
+//! refused before they are processed. Without permitted origins, only plain gRPC is served.
 
 use std::{
     pin::Pin,
@@ -18,10 +18,12 @@ use tower::{Layer, Service, ServiceExt as _};
 /// Common prefix of all gRPC-Web media types.
 const MEDIA_TYPE: &[u8] = b"application/grpc-web";
 /// Request headers that a page may send, in addition to those that are always permitted.
-const SENT: HeaderValue =
-    HeaderValue::from_static("content-type,x-grpc-web,x-user-agent,grpc-timeout,traceparent,tracestate,authorization");
+const SENT: HeaderValue = HeaderValue::from_static(
+    "content-type,x-grpc-web,x-user-agent,grpc-timeout,traceparent,tracestate,authorization",
+);
 /// Response headers that a page may read. A status without a body is sent in headers.
-const READ: HeaderValue = HeaderValue::from_static("grpc-status,grpc-message,grpc-status-details-bin");
+const READ: HeaderValue =
+    HeaderValue::from_static("grpc-status,grpc-message,grpc-status-details-bin");
 /// Time for which a browser may cache the answer to a preflight request, in seconds.
 const REMEMBERED: HeaderValue = HeaderValue::from_static("600");
 /// Response to a page of another origin.
@@ -61,7 +63,10 @@ where
 {
     type Response = Response<Body>;
     type Error = S::Error;
-    type Future = Either<S::Future, Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>>;
+    type Future = Either<
+        S::Future,
+        Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>,
+    >;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         self.inner.poll_ready(cx)
@@ -72,18 +77,26 @@ where
         if self.origins.is_empty() || !(is_preflight || is_web(request.headers())) {
             return Either::Left(self.inner.call(request));
         }
-        let origin = request.headers().get(header::ORIGIN).filter(|origin| self.origins.contains(origin)).cloned();
+        let origin = request
+            .headers()
+            .get(header::ORIGIN)
+            .filter(|origin| self.origins.contains(origin))
+            .cloned();
         let translated = GrpcWebLayer::new().layer(self.inner.clone());
         Either::Right(Box::pin(async move {
             let Some(origin) = origin else {
                 tracing::debug!("refused a gRPC-Web call because of its origin");
                 return Ok(plain(StatusCode::FORBIDDEN, REFUSED));
             };
-            let mut response =
-                if is_preflight { plain(StatusCode::NO_CONTENT, "") } else { translated.oneshot(request).await? };
+            let mut response = if is_preflight {
+                plain(StatusCode::NO_CONTENT, "")
+            } else {
+                translated.oneshot(request).await?
+            };
             let headers = response.headers_mut();
             if is_preflight {
-                headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("POST"));
+                headers
+                    .insert(header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("POST"));
                 headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, SENT);
                 headers.insert(header::ACCESS_CONTROL_MAX_AGE, REMEMBERED);
             }
@@ -96,12 +109,16 @@ where
 }
 
 fn is_web(headers: &HeaderMap) -> bool {
-    headers.get(header::CONTENT_TYPE).is_some_and(|media_type| media_type.as_bytes().starts_with(MEDIA_TYPE))
+    headers
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|media_type| media_type.as_bytes().starts_with(MEDIA_TYPE))
 }
 
 fn plain(status: StatusCode, text: &'static str) -> Response<Body> {
     let mut response = Response::new(Body::new(http_body_util::Full::from(text)));
     *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     response
 }

@@ -7,8 +7,10 @@ use std::{process::Command, time::Duration};
 use switchyard_service::Shutdown;
 
 fn send(signal: &str) {
-    let sent =
-        Command::new("/bin/sh").args(["-c", "kill $0 $1", signal, &std::process::id().to_string()]).status().unwrap();
+    let sent = Command::new("/bin/sh")
+        .args(["-c", "kill $0 $1", signal, &std::process::id().to_string()])
+        .status()
+        .unwrap();
     assert!(sent.success());
 }
 

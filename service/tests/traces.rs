@@ -34,7 +34,8 @@ fn with_traceparent(what: &str, traceparent: &str) -> Request<PlanRequest> {
     request
 }
 
-/// Waits for the first matching span. Spans end shortly after the client has seen the end of the stream.
+/// Waits for the first matching span. Spans end shortly after the client has seen the end of the
+/// stream.
 async fn span(fits: impl Fn(&SpanData) -> bool) -> SpanData {
     let start = Instant::now();
     loop {
@@ -63,19 +64,25 @@ async fn the_callers_trace_goes_on_until_the_stream_has_ended() {
     LazyLock::force(&EXPORTER);
     let running = start(&[]).await;
     let trace = "0af7651916cd43dd8448eb211c80319c";
-    let request = with_traceparent("a task with a span", &format!("00-{trace}-b7ad6b7169203331-01"));
+    let request =
+        with_traceparent("a task with a span", &format!("00-{trace}-b7ad6b7169203331-01"));
 
     let stream = running.client().await.plan(request).await.unwrap().into_inner();
     let parts = drained(stream).await;
 
     let in_trace = |name: &'static str| {
-        move |span: &SpanData| span.name == name && span.span_context.trace_id().to_string() == trace
+        move |span: &SpanData| {
+            span.name == name && span.span_context.trace_id().to_string() == trace
+        }
     };
     let server = span(in_trace("switchyard.v1.PlannerService/Plan")).await;
     assert_eq!(server.span_kind, SpanKind::Server);
     assert_eq!(server.parent_span_id.to_string(), "b7ad6b7169203331");
     assert_eq!(attribute(&server, attributes::RPC_SYSTEM), Some("grpc".into()));
-    assert_eq!(attribute(&server, attributes::RPC_SERVICE), Some("switchyard.v1.PlannerService".into()));
+    assert_eq!(
+        attribute(&server, attributes::RPC_SERVICE),
+        Some("switchyard.v1.PlannerService".into())
+    );
     assert_eq!(attribute(&server, attributes::RPC_METHOD), Some("Plan".into()));
     assert_eq!(attribute(&server, attributes::RPC_GRPC_STATUS_CODE), Some(0.into()));
     assert_eq!(server.status, SpanStatus::Unset);
@@ -85,7 +92,9 @@ async fn the_callers_trace_goes_on_until_the_stream_has_ended() {
         assert_eq!(inner.parent_span_id, server.span_context.span_id(), "{name}");
         assert!(inner.end_time <= server.end_time, "{name}");
     }
-    assert!(server.end_time.duration_since(server.start_time).unwrap() >= Duration::from_millis(50));
+    assert!(
+        server.end_time.duration_since(server.start_time).unwrap() >= Duration::from_millis(50)
+    );
     let Some(Part::Header(header)) = &parts.last().unwrap().part else { panic!() };
     assert!(header.plan_id.starts_with(&format!("00-{trace}-")), "{}", header.plan_id);
 }
@@ -96,7 +105,8 @@ async fn malformed_or_missing_traceparents_start_traces_of_their_own() {
     let running = start(&[]).await;
     let mut client = running.client().await;
     let mut traces = Vec::new();
-    let malformed = ["", "nonsense", "00-00000000000000000000000000000000-b7ad6b7169203331-01", "00-1-1-01"];
+    let malformed =
+        ["", "nonsense", "00-00000000000000000000000000000000-b7ad6b7169203331-01", "00-1-1-01"];
     let requests = malformed.map(|text| with_traceparent("a task with a span", text));
     for request in requests.into_iter().chain([Request::new(ask("a task with a span"))]) {
         let parts = drained(client.plan(request).await.unwrap().into_inner()).await;
@@ -106,8 +116,9 @@ async fn malformed_or_missing_traceparents_start_traces_of_their_own() {
     for trace in &traces {
         assert_eq!(trace.len(), 32);
         assert_eq!(traces.iter().filter(|other| *other == trace).count(), 1);
-        let named =
-            |span: &SpanData| span.span_kind == SpanKind::Server && span.span_context.trace_id().to_string() == *trace;
+        let named = |span: &SpanData| {
+            span.span_kind == SpanKind::Server && span.span_context.trace_id().to_string() == *trace
+        };
         assert_eq!(span(named).await.parent_span_id.to_string(), "0000000000000000");
     }
 }
@@ -129,8 +140,17 @@ async fn a_call_that_is_our_fault_is_an_error_in_its_span() {
             drained(response.into_inner()).await;
         }
         let server = span(|span| span.span_context.trace_id().to_string() == trace).await;
-        assert_eq!(attribute(&server, attributes::RPC_GRPC_STATUS_CODE), Some(code.into()), "{what}");
-        assert_eq!(matches!(server.status, SpanStatus::Error { .. }), error, "{what}: {:?}", server.status);
+        assert_eq!(
+            attribute(&server, attributes::RPC_GRPC_STATUS_CODE),
+            Some(code.into()),
+            "{what}"
+        );
+        assert_eq!(
+            matches!(server.status, SpanStatus::Error { .. }),
+            error,
+            "{what}: {:?}",
+            server.status
+        );
     }
 }
 
@@ -139,7 +159,8 @@ async fn a_caller_that_goes_away_leaves_a_cancelled_span() {
     LazyLock::force(&EXPORTER);
     let running = start(&[]).await;
     let trace = "000000000000000000000000000000bb";
-    let request = with_traceparent("a part, then nothing", &format!("00-{trace}-b7ad6b7169203331-01"));
+    let request =
+        with_traceparent("a part, then nothing", &format!("00-{trace}-b7ad6b7169203331-01"));
     let stream = running.client().await.plan(request).await.unwrap();
 
     drop(stream);

@@ -57,7 +57,10 @@ fn trace_of_its_own_has_an_id_and_is_not_sampled() {
     let span = span();
     let trace = telemetry::trace_id_of(&span).unwrap();
     let goes_out = goes_out(&span);
-    assert!(goes_out.starts_with(&format!("00-{trace}-")) && goes_out.ends_with("-00"), "{goes_out}");
+    assert!(
+        goes_out.starts_with(&format!("00-{trace}-")) && goes_out.ends_with("-00"),
+        "{goes_out}"
+    );
 }
 
 #[test]
@@ -68,13 +71,16 @@ fn caller_who_records_is_believed() {
         telemetry::set_parent_from_metadata(&span, &incoming);
         let in_plan = span.in_scope(|| telemetry::traceparent_for_plan(&incoming)).unwrap();
         for outgoing in [goes_out(&span), in_plan] {
-            assert!(outgoing.starts_with(&format!("00-{TRACE}-")) && outgoing.ends_with(flags), "{outgoing}");
+            assert!(
+                outgoing.starts_with(&format!("00-{TRACE}-")) && outgoing.ends_with(flags),
+                "{outgoing}"
+            );
         }
     }
 }
 
-/// The plan's trace is marked as sampled, so that an executor that exports spans records it. An executor that does not
-/// marks its own requests as not sampled.
+/// The plan's trace is marked as sampled, so that an executor that exports spans records it. An
+/// executor that does not marks its own requests as not sampled.
 #[test]
 fn plan_leaves_open_whether_it_is_recorded() {
     let names_none = metadata("00-00000000000000000000000000000000-b7ad6b7169203331-00");

@@ -1,9 +1,11 @@
-//! Deploys the example design to the clusters `east` and `west`: `cargo run -p switchyard-tests --example deploy`.
+//! Deploys the example design to the clusters `east` and `west`:
+//! `cargo run -p switchyard-tests --example deploy`.
 
 use futures::stream;
 use switchyard_proto::v1::{
     Design, ExecuteRequest, PlanRequest, design::Source, execute_request, execute_response::Event,
-    executor_service_client::ExecutorServiceClient, plan_response, planner_service_client::PlannerServiceClient,
+    executor_service_client::ExecutorServiceClient, plan_response,
+    planner_service_client::PlannerServiceClient,
 };
 
 #[tokio::main]
@@ -33,7 +35,9 @@ async fn main() -> anyhow::Result<()> {
         match response.event {
             Some(Event::StepStarted(started)) => println!("{} starts", started.component),
             Some(Event::Summary(summary)) => {
-                summary.rows.iter().for_each(|row| println!("{}: {:?} {}", row.component, row.outcome(), row.because));
+                summary.rows.iter().for_each(|row| {
+                    println!("{}: {:?} {}", row.component, row.outcome(), row.because)
+                });
                 println!("{:?}", summary.verdict());
             }
             _ => {}

@@ -1,5 +1,5 @@
-//! The reference adapter in `sandbox/go/adapter`: a grpc-go server that writes to the clusters it is given, and misbehaves on
-//! demand in the ways that real adapters do.
+//! The reference adapter in `sandbox/go/adapter`: a grpc-go server that writes to the clusters it
+//! is given, and misbehaves on demand in the ways that real adapters do.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -27,7 +27,8 @@ pub struct Preparation {
 }
 
 impl Preparation {
-    /// Adds a flag for misbehaviour, such as `--fail-empty` or `--slow=2s`; the adapter's `--help` lists them.
+    /// Adds a flag for misbehaviour, such as `--fail-empty` or `--slow=2s`; the adapter's `--help`
+    /// lists them.
     #[must_use]
     pub fn knob(mut self, knob: impl AsRef<OsStr>) -> Self {
         self.knobs.push(knob.as_ref().to_owned());
@@ -52,8 +53,15 @@ impl Preparation {
         let folder = Folder::new("adapter")?;
         let calls = folder.path().join("calls");
         let mut command = Toolbox::get(&[Tool::Adapter]).await?.command(Tool::Adapter)?;
-        command.arg("--listen").arg(listen.map_or_else(|| "127.0.0.1:0".to_owned(), |address| address.to_string()));
-        command.arg("--port-file").arg(folder.path().join("address")).arg("--call-log").arg(&calls).args(knobs);
+        command
+            .arg("--listen")
+            .arg(listen.map_or_else(|| "127.0.0.1:0".to_owned(), |address| address.to_string()));
+        command
+            .arg("--port-file")
+            .arg(folder.path().join("address"))
+            .arg("--call-log")
+            .arg(&calls)
+            .args(knobs);
         command.env_remove("OTEL_EXPORTER_OTLP_ENDPOINT").env_remove("KUBECONFIG");
         if let Some(otlp) = otlp {
             command.env("OTEL_EXPORTER_OTLP_ENDPOINT", otlp).env("OTEL_SERVICE_NAME", "adapter");
@@ -67,7 +75,10 @@ impl Preparation {
             }
             process.check_running()?;
             if Instant::now() >= deadline {
-                bail!("the adapter did not write its address within {START:?}:\n{}", process.log_tail());
+                bail!(
+                    "the adapter did not write its address within {START:?}:\n{}",
+                    process.log_tail()
+                );
             }
             tokio::time::sleep(POLL).await;
         };
@@ -156,7 +167,10 @@ impl Adapter {
         let log = self.call_log();
         // The last line may still be incomplete.
         let whole = log.rfind('\n').map_or("", |end| &log[..end]);
-        whole.lines().map(|line| serde_json::from_str(line).expect("the adapter writes JSON lines")).collect()
+        whole
+            .lines()
+            .map(|line| serde_json::from_str(line).expect("the adapter writes JSON lines"))
+            .collect()
     }
 
     /// Returns the calls so far that did not end as UNIMPLEMENTED.
@@ -166,7 +180,11 @@ impl Adapter {
     }
 
     /// Waits for an entry, at most `limit`.
-    pub async fn wait_for(&self, limit: Duration, mut wanted: impl FnMut(&Entry) -> bool) -> anyhow::Result<Entry> {
+    pub async fn wait_for(
+        &self,
+        limit: Duration,
+        mut wanted: impl FnMut(&Entry) -> bool,
+    ) -> anyhow::Result<Entry> {
         let deadline = Instant::now() + limit;
         loop {
             if let Some(entry) = self.entries().into_iter().find(&mut wanted) {
@@ -186,7 +204,8 @@ impl Adapter {
     }
 }
 
-/// Returns a registry in which the registrant `mesh` at this address stands behind the model `mesh`.
+/// Returns a registry in which the registrant `mesh` at this address stands behind the model
+/// `mesh`.
 pub fn registry(address: SocketAddr, protocol: AdapterProtocol) -> Registry {
     registry_at(&address.ip().to_string(), address.port().into(), protocol)
 }
@@ -206,6 +225,7 @@ pub fn registry_at(host: &str, port: f64, protocol: AdapterProtocol) -> Registry
 
 /// Returns an address that nothing listens on.
 pub fn free_address() -> anyhow::Result<SocketAddr> {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").context("failed to find a free port")?;
+    let listener =
+        std::net::TcpListener::bind("127.0.0.1:0").context("failed to find a free port")?;
     Ok(listener.local_addr()?)
 }

@@ -1,5 +1,6 @@
-//! Helm charts, and servers for them: an OCI registry, and a host that serves archives, correctly or not. Both use TLS with
-//! certificates of a private authority, which clients must be configured to trust.
+//! Helm charts, and servers for them: an OCI registry, and a host that serves archives, correctly
+//! or not. Both use TLS with certificates of a private authority, which clients must be configured
+//! to trust.
 
 mod archive;
 mod host;
@@ -46,8 +47,10 @@ impl Chart {
     /// Adds a ConfigMap with one entry.
     #[must_use]
     pub fn config_map(self, name: &str, value: &str) -> Self {
-        let text =
-            format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\ndata: {{value: \"{value}\"}}\n");
+        let text = format!(
+            "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}}}\n\
+             data: {{value: \"{value}\"}}\n"
+        );
         self.file(&format!("templates/{name}.yaml"), text)
     }
 
@@ -67,7 +70,8 @@ impl Chart {
     #[must_use]
     pub fn cluster_role(self, name: &str) -> Self {
         let text = format!(
-            "apiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: {{name: {name}}}\nrules: []\n"
+            "apiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\n\
+             metadata: {{name: {name}}}\nrules: []\n"
         );
         self.file(&format!("templates/{name}.yaml"), text)
     }
@@ -75,8 +79,10 @@ impl Chart {
     /// Adds a pre-install hook that never ends: a Job, which no cluster of the sandbox runs.
     #[must_use]
     pub fn endless_hook(self) -> Self {
-        let text = "apiVersion: batch/v1\nkind: Job\nmetadata:\n  name: \"{{ .Release.Name }}-before\"\n  annotations: \
-                    {helm.sh/hook: pre-install}\nspec:\n  template:\n    spec:\n      restartPolicy: Never\n      \
+        let text = "apiVersion: batch/v1\nkind: Job\n\
+                    metadata:\n  name: \"{{ .Release.Name }}-before\"\n  \
+                    annotations: {helm.sh/hook: pre-install}\n\
+                    spec:\n  template:\n    spec:\n      restartPolicy: Never\n      \
                     containers: [{name: wait, image: wait}]\n";
         self.file("templates/before.yaml", text)
     }
@@ -86,14 +92,21 @@ impl Chart {
         let folder = Folder::new("chart")?;
         let source = folder.path().join(&self.name);
         let about = format!("apiVersion: v2\nname: {}\nversion: {}\n", self.name, self.version);
-        for (path, content) in [("Chart.yaml".to_owned(), about.into_bytes())].iter().chain(&self.files) {
+        for (path, content) in
+            [("Chart.yaml".to_owned(), about.into_bytes())].iter().chain(&self.files)
+        {
             let path = source.join(path);
             fs::create_dir_all(path.parent().context("the file has no parent folder")?)?;
             fs::write(&path, content)?;
         }
         let destination = folder.path().join("out");
         let mut command = Toolbox::get(&[Tool::Helm]).await?.command(Tool::Helm)?;
-        command.arg("package").arg(&source).arg("--destination").arg(&destination).env("HOME", folder.path());
+        command
+            .arg("package")
+            .arg(&source)
+            .arg("--destination")
+            .arg(&destination)
+            .env("HOME", folder.path());
         run(command).await?;
         Ok((destination.join(format!("{}-{}.tgz", self.name, self.version)), folder))
     }
@@ -109,16 +122,26 @@ pub fn widget_crd(group: &str) -> serde_json::Value {
             "group": group,
             "scope": "Namespaced",
             "names": {"plural": "widgets", "singular": "widget", "kind": "Widget"},
-            "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema":
-                {"type": "object", "x-kubernetes-preserve-unknown-fields": true}
-            }}],
+            "versions": [{
+                "name": "v1",
+                "served": true,
+                "storage": true,
+                "schema": {
+                    "openAPIV3Schema": {
+                        "type": "object",
+                        "x-kubernetes-preserve-unknown-fields": true,
+                    },
+                },
+            }],
         },
     })
 }
 
 /// Runs helm and fails unless it succeeds.
 async fn run(mut command: std::process::Command) -> anyhow::Result<()> {
-    let output = tokio::task::spawn_blocking(move || command.output()).await?.context("failed to run helm")?;
+    let output = tokio::task::spawn_blocking(move || command.output())
+        .await?
+        .context("failed to run helm")?;
     ensure!(output.status.success(), "helm failed: {}", String::from_utf8_lossy(&output.stderr));
     Ok(())
 }

@@ -1,16 +1,17 @@
 //! A minimal client of both programs: it calls Plan, and then Execute with the plan.
 //!
-//! [`Client::run`] does both. The separate steps are public too, for tests that inspect or change a plan, break the
-//! protocol, or disconnect in the middle.
+//! [`Client::run`] does both. The separate steps are public too, for tests that inspect or change a
+//! plan, break the protocol, or disconnect in the middle.
 
 use std::fmt;
 
 use anyhow::Context as _;
 use futures::{StreamExt as _, future, stream};
 use switchyard_proto::v1::{
-    self, Cancel, ClusterAccess, ExecuteRequest, ExecuteResponse, Expectation, PlanRequest, cluster_access,
-    execute_request::Part, executor_service_client::ExecutorServiceClient, plan_response,
-    planner_service_client::PlannerServiceClient, rollout_service_client::RolloutServiceClient,
+    self, Cancel, ClusterAccess, ExecuteRequest, ExecuteResponse, Expectation, PlanRequest,
+    cluster_access, execute_request::Part, executor_service_client::ExecutorServiceClient,
+    plan_response, planner_service_client::PlannerServiceClient,
+    rollout_service_client::RolloutServiceClient,
 };
 use tokio::sync::mpsc;
 use tonic::{
@@ -27,7 +28,8 @@ mod parts;
 pub use outcome::Outcome;
 pub use parts::PlanParts;
 
-/// Largest message that is accepted, as by the programs' default. Plans and summaries of large designs come close to it.
+/// Largest message that is accepted, as by the programs' default. Plans and summaries of large
+/// designs come close to it.
 const MAX_MESSAGE: usize = 16 * 1024 * 1024;
 
 /// Returns a request to deploy a design, given as text, to clusters.
@@ -44,7 +46,11 @@ pub fn deploy(document: impl Into<String>, clusters: &[&str]) -> PlanRequest {
 pub fn by_cluster<'a>(texts: impl IntoIterator<Item = (&'a str, String)>) -> v1::Design {
     let group = |(cluster, text): (&str, String)| v1::FileGroup {
         clusters: vec![cluster.to_owned()],
-        files: vec![v1::File { name: format!("{cluster}.yaml"), content: text.into(), ..Default::default() }],
+        files: vec![v1::File {
+            name: format!("{cluster}.yaml"),
+            content: text.into(),
+            ..Default::default()
+        }],
     };
     let groups = texts.into_iter().map(group).collect();
     v1::Design { source: Some(v1::design::Source::FilesByCluster(v1::FilesByCluster { groups })) }
@@ -52,12 +58,18 @@ pub fn by_cluster<'a>(texts: impl IntoIterator<Item = (&'a str, String)>) -> v1:
 
 /// Returns access to a cluster by this kubeconfig.
 pub fn kubeconfig(cluster: &str, text: impl Into<String>) -> ClusterAccess {
-    ClusterAccess { name: cluster.to_owned(), source: Some(cluster_access::Source::Kubeconfig(text.into())) }
+    ClusterAccess {
+        name: cluster.to_owned(),
+        source: Some(cluster_access::Source::Kubeconfig(text.into())),
+    }
 }
 
 /// Returns access to a cluster by this context of the executor's own kubeconfig.
 pub fn context(cluster: &str, context: &str) -> ClusterAccess {
-    ClusterAccess { name: cluster.to_owned(), source: Some(cluster_access::Source::Context(context.to_owned())) }
+    ClusterAccess {
+        name: cluster.to_owned(),
+        source: Some(cluster_access::Source::Context(context.to_owned())),
+    }
 }
 
 /// The parent span of calls, as in the W3C header `traceparent`.
@@ -68,7 +80,8 @@ pub struct TraceParent {
 }
 
 impl TraceParent {
-    /// Starts a new trace. The parent span itself is never exported, so the spans of the calls are the trace's roots.
+    /// Starts a new trace. The parent span itself is never exported, so the spans of the calls are
+    /// the trace's roots.
     pub fn random() -> Self {
         let mut span_id = Uuid::new_v4().simple().to_string();
         span_id.truncate(16);
@@ -116,7 +129,8 @@ impl Client {
     /// Connects to both, given as URLs such as `http://127.0.0.1:7001`.
     pub async fn connect(planner: &str, executor: &str) -> anyhow::Result<Self> {
         let dial = async |url: &str| {
-            let endpoint = Channel::from_shared(url.to_owned()).with_context(|| format!("{url} is not a valid URL"))?;
+            let endpoint = Channel::from_shared(url.to_owned())
+                .with_context(|| format!("{url} is not a valid URL"))?;
             endpoint.connect().await.with_context(|| format!("failed to connect to {url}"))
         };
         Ok(Self::over(dial(planner).await?, dial(executor).await?))
@@ -134,7 +148,8 @@ impl Client {
         Self { bearer: Bearer(Some(value)), ..self.clone() }
     }
 
-    /// Sets the parent span of all calls. Without one, the planner starts a trace and the plan carries it to the executor.
+    /// Sets the parent span of all calls. Without one, the planner starts a trace and the plan
+    /// carries it to the executor.
     #[must_use]
     pub fn traced(self, parent: TraceParent) -> Self {
         Self { parent: Some(parent), ..self }
@@ -146,8 +161,13 @@ impl Client {
         PlanParts::collect(response.into_inner()).await
     }
 
-    /// Calls Execute with a whole plan and access to its clusters. The stream stays open for a cancel.
-    pub async fn execute(&self, plan: PlanParts, access: Vec<ClusterAccess>) -> Result<Execution, Status> {
+    /// Calls Execute with a whole plan and access to its clusters. The stream stays open for a
+    /// cancel.
+    pub async fn execute(
+        &self,
+        plan: PlanParts,
+        access: Vec<ClusterAccess>,
+    ) -> Result<Execution, Status> {
         self.open(parts(plan, access.into_iter().map(Part::Cluster))).await
     }
 
@@ -163,7 +183,11 @@ impl Client {
     }
 
     /// Calls Compare with a whole plan and access to its clusters, and reads all events.
-    pub async fn compare(&self, plan: PlanParts, access: Vec<ClusterAccess>) -> Result<Outcome, Status> {
+    pub async fn compare(
+        &self,
+        plan: PlanParts,
+        access: Vec<ClusterAccess>,
+    ) -> Result<Outcome, Status> {
         let parts = parts(plan, access.into_iter().map(Part::Cluster));
         let parts = stream::iter(parts.into_iter().map(|part| ExecuteRequest { part: Some(part) }));
         let response = self.executor().compare(self.request(parts)).await?;
@@ -174,20 +198,31 @@ impl Client {
     pub async fn open(&self, parts: Vec<Part>) -> Result<Execution, Status> {
         let (messages, later) = mpsc::channel(16);
         let first = stream::iter(parts.into_iter().map(|part| ExecuteRequest { part: Some(part) }));
-        let later = stream::unfold(later, |mut later| async move { later.recv().await.map(|next| (next, later)) });
+        let later = stream::unfold(later, |mut later| async move {
+            later.recv().await.map(|next| (next, later))
+        });
         let response = self.executor().execute(self.request(first.chain(later))).await?;
         Ok(Execution { messages: Some(messages), events: response.into_inner(), sequence: 0 })
     }
 
     /// Plans, executes, and reads all events.
-    pub async fn run(&self, request: PlanRequest, access: Vec<ClusterAccess>) -> Result<Outcome, Status> {
+    pub async fn run(
+        &self,
+        request: PlanRequest,
+        access: Vec<ClusterAccess>,
+    ) -> Result<Outcome, Status> {
         let plan = self.plan(request).await?;
         self.execute(plan, access).await?.finish().await
     }
 
-    /// Plans and executes at the same time: each part of the plan is passed on as it arrives, and not read. If the planner's
-    /// answer breaks off, the executor refuses the plan as incomplete. Nothing can be sent after the plan.
-    pub async fn pipe(&self, request: PlanRequest, access: Vec<ClusterAccess>) -> Result<Execution, Status> {
+    /// Plans and executes at the same time: each part of the plan is passed on as it arrives, and
+    /// not read. If the planner's answer breaks off, the executor refuses the plan as incomplete.
+    /// Nothing can be sent after the plan.
+    pub async fn pipe(
+        &self,
+        request: PlanRequest,
+        access: Vec<ClusterAccess>,
+    ) -> Result<Execution, Status> {
         let request = PlanRequest { encoded: true, ..request };
         let plan = self.planner().plan(self.request(request)).await?.into_inner();
         let access = stream::iter(access.into_iter().map(Part::Cluster));
@@ -230,7 +265,8 @@ impl Client {
     }
 }
 
-/// Returns the parts of a plan, with others that may come anywhere between the header and the trailer.
+/// Returns the parts of a plan, with others that may come anywhere between the header and the
+/// trailer.
 fn parts(plan: PlanParts, others: impl Iterator<Item = Part>) -> Vec<Part> {
     let mut parts: Vec<Part> = plan.into_parts().collect();
     let at = parts.len().min(1);
@@ -247,7 +283,8 @@ pub struct Execution {
 }
 
 impl Execution {
-    /// Returns the next event, or `None` after the last. A gap between events is an error (DATA_LOSS).
+    /// Returns the next event, or `None` after the last. A gap between events is an error
+    /// (DATA_LOSS).
     pub async fn next(&mut self) -> Result<Option<ExecuteResponse>, Status> {
         let event = self.events.message().await?;
         if let Some(event) = &event {
@@ -280,7 +317,8 @@ impl Execution {
         self.messages = None;
     }
 
-    /// Reads all remaining events. A stream that ends without a complete summary is an error (DATA_LOSS).
+    /// Reads all remaining events. A stream that ends without a complete summary is an error
+    /// (DATA_LOSS).
     pub async fn finish(mut self) -> Result<Outcome, Status> {
         let mut outcome = Outcome::default();
         while let Some(event) = self.next().await? {

@@ -1,6 +1,8 @@
-//! Builds the client programs in `tests/clients`: generates code with buf, installs dependencies and compiles.
+//! Builds the client programs in `tests/clients`: generates code with buf, installs dependencies
+//! and compiles.
 //!
-//! This happens in copies in the user's cache, once for each state of their files and of the protos.
+//! This happens in copies in the user's cache, once for each state of their files and of the
+//! protos.
 
 use std::{
     env,
@@ -65,7 +67,8 @@ impl Language {
         if let Some(missing) = self.missing() {
             return Ok(Client::Missing(missing));
         }
-        let folder = self.make().with_context(|| format!("failed to build the client in {self:?}"))?;
+        let folder =
+            self.make().with_context(|| format!("failed to build the client in {self:?}"))?;
         Ok(Client::Ready(self.command(&folder)))
     }
 
@@ -88,18 +91,26 @@ impl Language {
         (!toolchain.is_met()).then_some(toolchain)
     }
 
-    /// Runs `make.sh` in a copy of the client's folder, unless that was done before. Returns the copy.
+    /// Runs `make.sh` in a copy of the client's folder, unless that was done before. Returns the
+    /// copy.
     fn make(self) -> anyhow::Result<PathBuf> {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the crate is a folder of the repository")?;
+        let root = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .parent()
+            .context("the crate is a folder of the repository")?;
         let source = root.join("tests/clients").join(self.name());
         let protos = files(&root.join("proto/switchyard/v1"))?;
         let files = files(&source)?;
         let mut settings = format!("{} {}", env::consts::OS, env::consts::ARCH);
         if self == Self::Python {
             // A virtual environment works only with the interpreter that created it.
-            settings += &String::from_utf8_lossy(&output(Command::new("python3").arg("-VV"))?.stdout);
+            settings +=
+                &String::from_utf8_lossy(&output(Command::new("python3").arg("-VV"))?.stdout);
         }
-        let entry = Entry::new(&format!("client-{}", self.name()), &[&files[..], &protos].concat(), &settings)?;
+        let entry = Entry::new(
+            &format!("client-{}", self.name()),
+            &[&files[..], &protos].concat(),
+            &settings,
+        )?;
         entry.fill(|copy| {
             let tools = Toolbox::resolve(&[Tool::Buf])?;
             fs::create_dir(copy).with_context(|| format!("failed to create {}", copy.display()))?;
@@ -108,8 +119,14 @@ impl Language {
                 fs::copy(file, copy.join(name)).with_context(|| file.display().to_string())?;
             }
             let mut make = Command::new("/bin/sh");
-            make.arg("make.sh").current_dir(copy).env("BUF", tools.path(Tool::Buf)?).env("ROOT", root);
-            progress::run(&format!("building the client in {self:?}"), make.envs(gobuild::ENVIRONMENT))
+            make.arg("make.sh")
+                .current_dir(copy)
+                .env("BUF", tools.path(Tool::Buf)?)
+                .env("ROOT", root);
+            progress::run(
+                &format!("building the client in {self:?}"),
+                make.envs(gobuild::ENVIRONMENT),
+            )
         })?;
         Ok(entry.path().to_owned())
     }
@@ -142,7 +159,8 @@ fn files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).with_context(context)? {
         let path = entry.with_context(context)?.path();
-        let made = path.file_name() == Some(OsStr::new("client")) || path.extension() == Some(OsStr::new("binpb"));
+        let made = path.file_name() == Some(OsStr::new("client"))
+            || path.extension() == Some(OsStr::new("binpb"));
         if path.is_file() && !made {
             files.push(path);
         }

@@ -11,7 +11,8 @@ use tokio::{net::TcpListener, task::JoinHandle};
 
 use crate::client::Client;
 
-const PROGRAM: Program = Program { name: "switchyard-executor", version: "test", listen: "127.0.0.1:0" };
+const PROGRAM: Program =
+    Program { name: "switchyard-executor", version: "test", listen: "127.0.0.1:0" };
 
 /// An executor that serves until it is [drained](Self::drain), or until this value is dropped.
 #[derive(Debug)]
@@ -29,7 +30,8 @@ impl Executor {
         let listener = TcpListener::bind(flags.args.serve.listen).await?;
         let url = format!("http://{}", listener.local_addr()?);
         let shutdown = Shutdown::new();
-        let serving = tokio::spawn(switchyard_executor::run_with(flags, listener, shutdown.clone()));
+        let serving =
+            tokio::spawn(switchyard_executor::run_with(flags, listener, shutdown.clone()));
         Ok(Self { url, shutdown, serving: Some(serving) })
     }
 

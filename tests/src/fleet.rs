@@ -39,8 +39,12 @@ impl KeyFile {
     /// Creates the file.
     pub fn random() -> anyhow::Result<Self> {
         let folder = Folder::new("key")?;
-        let key = Sha256::digest([Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()].concat());
-        Ok(Self { path: folder.write("key", &format!("{}\n", STANDARD.encode(key)))?, _folder: folder })
+        let key =
+            Sha256::digest([Uuid::new_v4().into_bytes(), Uuid::new_v4().into_bytes()].concat());
+        Ok(Self {
+            path: folder.write("key", &format!("{}\n", STANDARD.encode(key)))?,
+            _folder: folder,
+        })
     }
 
     /// Returns its path.
@@ -54,13 +58,17 @@ pub fn executor(url: &str, key: &KeyFile) -> Preparation {
     Program::Executor.prepare().env("SWITCHYARD_STORE", url).arg("--store-key-file").arg(key.path())
 }
 
-/// Shortens an executor's claims and Leases: it relies on them for `seconds`, and they expire a second later. Leases are
-/// renewed every second, which leaves a busy API server most of that time. A release build of the executor keeps its own times.
+/// Shortens an executor's claims and Leases: it relies on them for `seconds`, and they expire a
+/// second later. Leases are renewed every second, which leaves a busy API server most of that time.
+/// A release build of the executor keeps its own times.
 pub fn with_term(executor: Preparation, seconds: u64) -> Preparation {
-    executor.env("SWITCHYARD_TEST_LEASE_HELD_FOR", seconds.to_string()).env("SWITCHYARD_TEST_LEASE_RENEWAL", "1")
+    executor
+        .env("SWITCHYARD_TEST_LEASE_HELD_FOR", seconds.to_string())
+        .env("SWITCHYARD_TEST_LEASE_RENEWAL", "1")
 }
 
-/// Executors with equal flags, numbered from 0. The balancer gives new connections to those that are in service.
+/// Executors with equal flags, numbered from 0. The balancer gives new connections to those that
+/// are in service.
 #[derive(Debug)]
 pub struct Fleet {
     preparation: Preparation,
@@ -77,9 +85,12 @@ struct Member {
 impl Fleet {
     /// Starts `count` executors at the same time, and waits until they serve.
     pub async fn start(count: usize, preparation: Preparation) -> anyhow::Result<Self> {
-        let started = futures::future::try_join_all((0..count).map(|_| preparation.clone().start_serving())).await?;
+        let started =
+            futures::future::try_join_all((0..count).map(|_| preparation.clone().start_serving()))
+                .await?;
         let balancer = Relay::balancing(started.iter().map(Running::address).collect()).await?;
-        let members = started.into_iter().map(|running| Member { running, in_service: true }).collect();
+        let members =
+            started.into_iter().map(|running| Member { running, in_service: true }).collect();
         Ok(Self { preparation, members, balancer })
     }
 
@@ -98,16 +109,22 @@ impl Fleet {
         &mut self.members[number].running
     }
 
-    /// Waits until an executor in service has logged that it owns the run, and returns the last one to have done so.
+    /// Waits until an executor in service has logged that it owns the run, and returns the last one
+    /// to have done so.
     pub async fn owner(&self, run_id: &str) -> anyhow::Result<usize> {
         let deadline = Instant::now() + START;
         loop {
-            let in_service = self.members.iter().enumerate().filter(|(_, member)| member.in_service);
-            let owners = in_service.filter_map(|(number, member)| Some((member.epoch(run_id)?, number)));
+            let in_service =
+                self.members.iter().enumerate().filter(|(_, member)| member.in_service);
+            let owners =
+                in_service.filter_map(|(number, member)| Some((member.epoch(run_id)?, number)));
             if let Some((_, number)) = owners.max() {
                 return Ok(number);
             }
-            ensure!(Instant::now() < deadline, "no executor has logged one of {OWNS:?} for {run_id} within {START:?}");
+            ensure!(
+                Instant::now() < deadline,
+                "no executor has logged one of {OWNS:?} for {run_id} within {START:?}"
+            );
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -143,10 +160,14 @@ impl Fleet {
         self.set_in_service(number, false);
         let process = self.member(number).process();
         process.signal(Signal::TERM);
-        process.wait(START).await.with_context(|| format!("executor {number} did not end:\n{}", process.log_tail()))
+        process
+            .wait(START)
+            .await
+            .with_context(|| format!("executor {number} did not end:\n{}", process.log_tail()))
     }
 
-    /// Replaces an executor by a new one, with another address and an empty log. If the old one still runs, it is killed.
+    /// Replaces an executor by a new one, with another address and an empty log. If the old one
+    /// still runs, it is killed.
     pub async fn restart(&mut self, number: usize) -> anyhow::Result<()> {
         self.kill(number);
         self.members[number].running = self.preparation.clone().start_serving().await?;
@@ -171,8 +192,10 @@ impl Member {
     /// Returns the epoch with which it last became the owner of a run.
     fn epoch(&self, run_id: &str) -> Option<u64> {
         let log = self.running.log();
-        let line =
-            log.lines().rev().find(|line| line.contains(run_id) && OWNS.iter().any(|owns| line.contains(owns)))?;
+        let line = log
+            .lines()
+            .rev()
+            .find(|line| line.contains(run_id) && OWNS.iter().any(|owns| line.contains(owns)))?;
         serde_json::from_str::<Value>(line).ok()?["epoch"].as_u64()
     }
 }

@@ -1,8 +1,10 @@
-//! The test environment of Switchyard: API servers on etcd, a collector of traces, and the two programs themselves.
+//! The test environment of Switchyard: API servers on etcd, a collector of traces, and the two
+//! programs themselves.
 //!
-//! Tests share one environment per test binary, [`Sandbox::shared`](sandbox::Sandbox::shared), and use separate
-//! namespaces. A test that disturbs a cluster starts its own [`ControlPlane`](sandbox::ControlPlane). Everything runs on
-//! this machine, listens only on loopback, and ends with the process that started it.
+//! Tests share one environment per test binary, [`Sandbox::shared`](sandbox::Sandbox::shared), and
+//! use separate namespaces. A test that disturbs a cluster starts its own
+//! [`ControlPlane`](sandbox::ControlPlane). Everything runs on this machine, listens only on
+//! loopback, and ends with the process that started it.
 
 pub mod adapter;
 pub mod chart;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 use switchyard_proto::v1::{
-    Component, DesignRef, DirectRoute, Operation, PlanHeader, PlanStep, PlanTrailer, RunOptions, StepVariant,
-    plan_step::Route,
+    Component, DesignRef, DirectRoute, Operation, PlanHeader, PlanStep, PlanTrailer, RunOptions,
+    StepVariant, plan_step::Route,
 };
 use uuid::Uuid;
 
@@ -25,8 +25,15 @@ impl Draft {
         let header = PlanHeader {
             operation: Operation::Deploy.into(),
             clusters: clusters.iter().map(|&name| name.to_owned()).collect(),
-            design: Some(DesignRef { name: format!("design {id}"), id, version: "0.0.1".to_owned() }),
-            options: Some(RunOptions { default_namespace: "default".to_owned(), ..RunOptions::default() }),
+            design: Some(DesignRef {
+                name: format!("design {id}"),
+                id,
+                version: "0.0.1".to_owned(),
+            }),
+            options: Some(RunOptions {
+                default_namespace: "default".to_owned(),
+                ..RunOptions::default()
+            }),
             ..PlanHeader::default()
         };
         Self { header, steps: Vec::new() }
@@ -72,8 +79,8 @@ impl Draft {
         self.header.design.as_ref().map_or("", |design| &design.id)
     }
 
-    /// Adds a step that applies an object to all clusters, after the steps that it depends on. `name` is the name of the
-    /// component and the id of the step.
+    /// Adds a step that applies an object to all clusters, after the steps that it depends on.
+    /// `name` is the name of the component and the id of the step.
     #[must_use]
     pub fn apply(mut self, name: &str, depends_on: &[&str], object: &Value) -> Self {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -96,7 +103,8 @@ impl Draft {
         self
     }
 
-    /// Gives a cluster another object in the last step, or none. That step must have further clusters, and no variants yet.
+    /// Gives a cluster another object in the last step, or none. That step must have further
+    /// clusters, and no variants yet.
     #[must_use]
     pub fn instead_on(mut self, cluster: &str, object: Option<&Value>) -> Self {
         self.header.clusters_differ = true;
@@ -106,9 +114,16 @@ impl Draft {
         }
         if let Some(object) = object {
             last.variant = Some(StepVariant { depends_on: last.depends_on.clone() });
-            let route = Route::Direct(DirectRoute { clusters: vec![cluster.to_owned()], manifest: object.to_string() });
-            let variant =
-                PlanStep { route: Some(route), depends_on: Vec::new(), runs_after: Vec::new(), ..last.clone() };
+            let route = Route::Direct(DirectRoute {
+                clusters: vec![cluster.to_owned()],
+                manifest: object.to_string(),
+            });
+            let variant = PlanStep {
+                route: Some(route),
+                depends_on: Vec::new(),
+                runs_after: Vec::new(),
+                ..last.clone()
+            };
             self.steps.push(variant);
         }
         self

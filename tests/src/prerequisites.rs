@@ -1,4 +1,5 @@
-//! What some tests need and the sandbox cannot always get. Without it they are skipped, or fail if `CI` is set.
+//! What some tests need and the sandbox cannot always get. Without it they are skipped, or fail if
+//! `CI` is set.
 
 use std::{
     env,
@@ -59,21 +60,27 @@ impl Prerequisite {
             Self::Prometheus => Prometheus::program().is_ok(),
             Self::Chromium => {
                 let path = env::var_os("PATH").unwrap_or_default();
-                let is_on_path = |name| env::split_paths(&path).any(|folder| folder.join(name).is_file());
+                let is_on_path =
+                    |name| env::split_paths(&path).any(|folder| folder.join(name).is_file());
                 env::var_os("SWITCHYARD_SANDBOX_CHROMIUM").is_some()
                     || ["chromium", "chromium-browser", "google-chrome"].into_iter().any(is_on_path)
             }
-            Self::Python => {
-                succeeds("python3", &["-c", "import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 10))"])
-            }
+            Self::Python => succeeds(
+                "python3",
+                &["-c", "import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 10))"],
+            ),
             Self::Node => {
-                succeeds("node", &["-e", "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)"])
-                    && succeeds("npm", &["--version"])
+                succeeds(
+                    "node",
+                    &["-e", "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)"],
+                ) && succeeds("npm", &["--version"])
             }
             Self::Valgrind => succeeds("valgrind", &["--version"]),
             Self::Ipv6 => TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok(),
             // The root of a container without privileges may not create a mount namespace.
-            Self::Root => rustix::process::geteuid().is_root() && succeeds("unshare", &["--mount", "true"]),
+            Self::Root => {
+                rustix::process::geteuid().is_root() && succeeds("unshare", &["--mount", "true"])
+            }
             Self::Containerd => Node::has_programs(),
             Self::Sops => sops::programs().is_ok(),
             Self::Helmfile => helmfile::program().is_ok(),
@@ -84,34 +91,61 @@ impl Prerequisite {
     pub fn advice(self) -> String {
         let (tests, what, command) = match self {
             Self::Sops => {
-                return "the tests of encrypted files install sops and age with micromamba: put it on PATH".into();
+                return "the tests of encrypted files install sops and age with micromamba: put \
+                        it on PATH"
+                    .into();
             }
             Self::Helmfile => {
-                return "the test that helmfile judges installs it with micromamba: put that on PATH".into();
+                return "the test that helmfile judges installs it with micromamba: put that on \
+                        PATH"
+                    .into();
             }
-            Self::Postgres => ("the tests of the run store on PostgreSQL", "PostgreSQL", "apt-get install postgresql"),
-            Self::Prometheus => ("the tests of checks in rollouts", "Prometheus", "apt-get install prometheus"),
-            Self::Chromium => ("the tests of the HTML report in a browser", "Chromium", "apt-get install chromium"),
-            Self::Python => {
-                ("the tests of the Python client", "Python 3.10 or newer with venv", "apt-get install python3-venv")
+            Self::Postgres => (
+                "the tests of the run store on PostgreSQL",
+                "PostgreSQL",
+                "apt-get install postgresql",
+            ),
+            Self::Prometheus => {
+                ("the tests of checks in rollouts", "Prometheus", "apt-get install prometheus")
             }
-            Self::Node => {
-                ("the tests of the TypeScript client", "Node.js 20 or newer with npm", "apt-get install nodejs npm")
-            }
+            Self::Chromium => (
+                "the tests of the HTML report in a browser",
+                "Chromium",
+                "apt-get install chromium",
+            ),
+            Self::Python => (
+                "the tests of the Python client",
+                "Python 3.10 or newer with venv",
+                "apt-get install python3-venv",
+            ),
+            Self::Node => (
+                "the tests of the TypeScript client",
+                "Node.js 20 or newer with npm",
+                "apt-get install nodejs npm",
+            ),
             Self::Valgrind => ("the instruction counts", "valgrind", "apt-get install valgrind"),
-            Self::Ipv6 => ("the tests of IPv6 addresses", "IPv6 on loopback", "sysctl net.ipv6.conf.lo.disable_ipv6=0"),
-            Self::Root => ("the tests with real pods", "the rights of root on Linux", "-E cargo test --test node"),
+            Self::Ipv6 => (
+                "the tests of IPv6 addresses",
+                "IPv6 on loopback",
+                "sysctl net.ipv6.conf.lo.disable_ipv6=0",
+            ),
+            Self::Root => (
+                "the tests with real pods",
+                "the rights of root on Linux",
+                "-E cargo test --test node",
+            ),
             Self::Containerd => (
                 "the tests with real pods",
                 "micromamba or conda, and a container runtime",
-                "apt-get install containerd runc containernetworking-plugins busybox-static iptables iproute2 procps",
+                "apt-get install containerd runc containernetworking-plugins busybox-static \
+                 iptables iproute2 procps",
             ),
         };
         format!("{tests} need {what}: sudo {command}")
     }
 
-    /// Reports whether `CI` is set and this is a program, which a CI job has to install. It cannot change its network
-    /// or its rights.
+    /// Reports whether `CI` is set and this is a program, which a CI job has to install. It cannot
+    /// change its network or its rights.
     pub fn is_required(self) -> bool {
         !matches!(self, Self::Ipv6 | Self::Root) && env::var_os("CI").is_some()
     }
@@ -123,10 +157,18 @@ impl Prerequisite {
     /// Panics if it [is required](Self::is_required).
     pub fn skip(self) {
         assert!(!self.is_required(), "{}", self.advice());
-        report(&format!("SKIPPED {}: {}", thread::current().name().unwrap_or("a test"), self.advice()));
+        report(&format!(
+            "SKIPPED {}: {}",
+            thread::current().name().unwrap_or("a test"),
+            self.advice()
+        ));
     }
 }
 
 fn succeeds(program: &str, arguments: &[&str]) -> bool {
-    Command::new(program).args(arguments).stdin(Stdio::null()).output().is_ok_and(|output| output.status.success())
+    Command::new(program)
+        .args(arguments)
+        .stdin(Stdio::null())
+        .output()
+        .is_ok_and(|output| output.status.success())
 }

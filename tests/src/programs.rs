@@ -1,4 +1,5 @@
-//! The two programs as separate processes: built by cargo, started with flags, stopped with SIGTERM.
+//! The two programs as separate processes: built by cargo, started with flags, stopped with
+//! SIGTERM.
 
 use std::{
     collections::BTreeMap,
@@ -40,8 +41,8 @@ impl Program {
         }
     }
 
-    /// Builds both programs with cargo, in the profile of this crate, and returns the program's path. If its
-    /// [`variable`](Self::variable) is set, nothing is built.
+    /// Builds both programs with cargo, in the profile of this crate, and returns the program's
+    /// path. If its [`variable`](Self::variable) is set, nothing is built.
     pub async fn path(self) -> anyhow::Result<PathBuf> {
         match tools::path_in(&self.variable()) {
             Some(path) => Ok(path),
@@ -69,8 +70,10 @@ const EXAMPLE: &str = "client";
 /// Name of the command.
 const COMMAND: &str = "switchyard";
 
-/// Cargo's arguments for these. They are built along with the programs, since a second build could select other features.
-const HELPERS: &[&str] = &["--bin", BASELINE, "--example", EXAMPLE, "-p", "switchyard-cli", "--bin", COMMAND];
+/// Cargo's arguments for these. They are built along with the programs, since a second build could
+/// select other features.
+const HELPERS: &[&str] =
+    &["--bin", BASELINE, "--example", EXAMPLE, "-p", "switchyard-cli", "--bin", COMMAND];
 
 /// The same without the programs that only tests and benchmarks need.
 const ONLY_COMMAND: &[&str] = &["-p", "switchyard-cli", "--bin", COMMAND];
@@ -83,7 +86,8 @@ pub async fn example() -> anyhow::Result<PathBuf> {
     built(EXAMPLE, HELPERS).await
 }
 
-/// Returns the path of the `switchyard` command, which is built with the programs unless `SWITCHYARD_SANDBOX_CLI` names one.
+/// Returns the path of the `switchyard` command, which is built with the programs unless
+/// `SWITCHYARD_SANDBOX_CLI` names one.
 pub async fn command() -> anyhow::Result<PathBuf> {
     match tools::path_in(&tools::variable("cli")) {
         Some(path) => Ok(path),
@@ -96,8 +100,8 @@ pub async fn baseline() -> anyhow::Result<PathBuf> {
     built(BASELINE, HELPERS).await
 }
 
-/// Builds planner, executor and the command, for a process that calls neither [`example`] nor [`baseline`]. Returns the path of the
-/// command.
+/// Builds planner, executor and the command, for a process that calls neither [`example`] nor
+/// [`baseline`]. Returns the path of the command.
 pub async fn build_product() -> anyhow::Result<PathBuf> {
     for program in [Program::Planner, Program::Executor] {
         if tools::path_in(&program.variable()).is_none() {
@@ -129,7 +133,10 @@ pub(crate) fn build_for_tests() -> anyhow::Result<()> {
 async fn built(name: &'static str, helpers: &'static [&str]) -> anyhow::Result<PathBuf> {
     tokio::task::spawn_blocking(move || {
         suite::wait();
-        programs(helpers)?.get(name).cloned().with_context(|| format!("cargo did not build the program {name}"))
+        programs(helpers)?
+            .get(name)
+            .cloned()
+            .with_context(|| format!("cargo did not build the program {name}"))
     })
     .await?
 }
@@ -157,14 +164,16 @@ impl Preparation {
         self
     }
 
-    /// Makes the program send its traces to `otlp` (a URL), every 200 ms so that tests need not wait long.
+    /// Makes the program send its traces to `otlp` (a URL), every 200 ms so that tests need not
+    /// wait long.
     #[must_use]
     pub fn traced(self, otlp: &str) -> Self {
         self.env("OTEL_EXPORTER_OTLP_ENDPOINT", otlp).env("OTEL_BSP_SCHEDULE_DELAY", "200")
     }
 
-    /// Starts the program and waits until it has written its address. Calls can be sent from then on, but it may not have
-    /// read its files or opened its store yet: see [`start_serving`](Self::start_serving).
+    /// Starts the program and waits until it has written its address. Calls can be sent from then
+    /// on, but it may not have read its files or opened its store yet: see
+    /// [`start_serving`](Self::start_serving).
     pub async fn start(self) -> anyhow::Result<Running> {
         let Self { program, arguments, environment } = self;
         let name = program.name();
@@ -173,7 +182,8 @@ impl Preparation {
         let mut command = Command::new(program.path().await?);
         for (key, _) in env::vars_os() {
             let text = key.to_string_lossy();
-            if text.starts_with("SWITCHYARD_") || text.starts_with("OTEL_") || text == "KUBECONFIG" {
+            if text.starts_with("SWITCHYARD_") || text.starts_with("OTEL_") || text == "KUBECONFIG"
+            {
                 command.env_remove(&key);
             }
         }
@@ -181,11 +191,17 @@ impl Preparation {
             // More than the default, for unoptimised code on a busy machine.
             command.env("SWITCHYARD_MAX_PLANNING_TIME", "2m");
         }
-        command.args(["--listen", "127.0.0.1:0", "--port-file"]).arg(&port_file).args(arguments).envs(environment);
+        command
+            .args(["--listen", "127.0.0.1:0", "--port-file"])
+            .arg(&port_file)
+            .args(arguments)
+            .envs(environment);
         let mut process = Process::start(name, &command, &folder.path().join("log"))?;
         let deadline = Instant::now() + START;
         let address = loop {
-            if let Some(address) = fs::read_to_string(&port_file).ok().and_then(|text| text.trim().parse().ok()) {
+            if let Some(address) =
+                fs::read_to_string(&port_file).ok().and_then(|text| text.trim().parse().ok())
+            {
                 break address;
             }
             process.check_running()?;
@@ -204,7 +220,11 @@ impl Preparation {
         while !running.log().contains(SERVES) {
             running.process.check_running()?;
             if Instant::now() >= deadline {
-                bail!("{} did not serve within {START:?}:\n{}", running.process.name(), running.process.log_tail());
+                bail!(
+                    "{} did not serve within {START:?}:\n{}",
+                    running.process.name(),
+                    running.process.log_tail()
+                );
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -253,9 +273,17 @@ pub fn cargo(subcommand: &str) -> Command {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap_or(Path::new("/"));
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.arg(subcommand).current_dir(root);
-    // With the variables that cargo sets for a test about its own crate, build scripts would run again, and their dependents would
-    // be rebuilt, each time that cargo runs from a test and not from a terminal.
-    let inherited = ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_", "CARGO_CRATE_", "CARGO_PRIMARY_", "OUT_DIR"];
+    // With the variables that cargo sets for a test about its own crate, build scripts would run
+    // again, and their dependents would be rebuilt, each time that cargo runs from a test and not
+    // from a terminal.
+    let inherited = [
+        "CARGO_PKG_",
+        "CARGO_MANIFEST_",
+        "CARGO_BIN_",
+        "CARGO_CRATE_",
+        "CARGO_PRIMARY_",
+        "OUT_DIR",
+    ];
     for (name, _) in env::vars_os() {
         if inherited.iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
             command.env_remove(name);
@@ -268,8 +296,8 @@ pub fn cargo(subcommand: &str) -> Command {
 fn programs(helpers: &[&str]) -> anyhow::Result<&'static Executables> {
     static BUILT: OnceLock<anyhow::Result<Executables>> = OnceLock::new();
     let mut command = cargo("build");
-    // With this crate's library, cargo selects the same features and profiles as for the caller. Without it, it would build a
-    // quarter of the dependencies again.
+    // With this crate's library, cargo selects the same features and profiles as for the caller.
+    // Without it, it would build a quarter of the dependencies again.
     command.args(["-p", "switchyard-tests", "--lib"]).args(helpers);
     for program in [Program::Planner, Program::Executor] {
         command.args(["-p", program.name(), "--bin", program.name()]);
@@ -281,7 +309,8 @@ fn programs(helpers: &[&str]) -> anyhow::Result<&'static Executables> {
 fn test_binaries() -> anyhow::Result<&'static Executables> {
     static BUILT: OnceLock<anyhow::Result<Executables>> = OnceLock::new();
     let mut command = cargo("test");
-    // The whole workspace, as in `cargo test`. With a part of it, dependencies would get other features and be built again.
+    // The whole workspace, as in `cargo test`. With a part of it, dependencies would get other
+    // features and be built again.
     command.args(["--no-run", "--workspace"]);
     BUILT.get_or_init(|| build(command)).as_ref().map_err(|error| anyhow!("{error:#}"))
 }

@@ -1,4 +1,5 @@
-//! A TCP relay in front of one program, or a balancer in front of several, whose connections can be cut or fall silent.
+//! A TCP relay in front of one program, or a balancer in front of several, whose connections can be
+//! cut or fall silent.
 
 use std::net::SocketAddr;
 
@@ -42,7 +43,9 @@ impl Relay {
                 let mut turn = 0;
                 // Accepting on loopback does not fail.
                 while let Ok((caller, _)) = listener.accept().await {
-                    let Some(target) = current.borrow().iter().copied().cycle().nth(turn) else { continue };
+                    let Some(target) = current.borrow().iter().copied().cycle().nth(turn) else {
+                        continue;
+                    };
                     turn += 1;
                     tokio::spawn(end.clone().run_until_cancelled_owned(pass(
                         caller,
@@ -62,12 +65,14 @@ impl Relay {
         self.address
     }
 
-    /// Replaces the addresses that new connections go to. While there are none, new connections are closed.
+    /// Replaces the addresses that new connections go to. While there are none, new connections are
+    /// closed.
     pub fn set_targets(&self, targets: Vec<SocketAddr>) {
         self.targets.send_replace(targets);
     }
 
-    /// Lets the open connections carry nothing more, and closes neither side, as a NAT that has forgotten them. New ones work.
+    /// Lets the open connections carry nothing more, and closes neither side, as a NAT that has
+    /// forgotten them. New ones work.
     pub fn silence(&self) {
         self.silences.send_replace(());
     }

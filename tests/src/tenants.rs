@@ -1,4 +1,5 @@
-//! Callers of the services: ServiceAccounts of a cluster, with their tokens and their RBAC permissions.
+//! Callers of the services: ServiceAccounts of a cluster, with their tokens and their RBAC
+//! permissions.
 
 use std::{fs, path::Path, time::Instant};
 
@@ -21,7 +22,13 @@ const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 
 /// Makes a service check its callers with the cluster of this context in `kubeconfig`.
 pub fn authenticating(service: Preparation, kubeconfig: &Path, context: &str) -> Preparation {
-    service.arg("--kubeconfig").arg(kubeconfig).arg("--auth-cluster").arg(context).arg("--auth-audience").arg(AUDIENCE)
+    service
+        .arg("--kubeconfig")
+        .arg(kubeconfig)
+        .arg("--auth-cluster")
+        .arg(context)
+        .arg("--auth-audience")
+        .arg(AUDIENCE)
 }
 
 /// A ServiceAccount.
@@ -42,7 +49,8 @@ pub struct Grant {
     review: Value,
 }
 
-/// Creates tenants in a new namespace, so that tests can share a cluster. It is tied to the runtime of the calling test.
+/// Creates tenants in a new namespace, so that tests can share a cluster. It is tied to the runtime
+/// of the calling test.
 pub struct Tenants<'a> {
     cluster: &'a Cluster,
     client: kube::Client,
@@ -58,7 +66,11 @@ impl std::fmt::Debug for Tenants<'_> {
 impl<'a> Tenants<'a> {
     /// Creates the namespace.
     pub async fn on(cluster: &'a Cluster) -> anyhow::Result<Self> {
-        Ok(Self { cluster, client: cluster.client().await?, namespace: cluster.namespace_for("tenants").await? })
+        Ok(Self {
+            cluster,
+            client: cluster.client().await?,
+            namespace: cluster.namespace_for("tenants").await?,
+        })
     }
 
     /// Returns the namespace of the ServiceAccounts.
@@ -78,7 +90,8 @@ impl<'a> Tenants<'a> {
         Ok(Tenant { token, ..tenant })
     }
 
-    /// Deletes a ServiceAccount, and waits until the API server rejects its tokens, which can take 10 s.
+    /// Deletes a ServiceAccount, and waits until the API server rejects its tokens, which can take
+    /// 10 s.
     pub async fn remove(&self, tenant: &Tenant) -> anyhow::Result<()> {
         self.delete(&tenant.path).await?;
         self.until_token(&tenant.token, false).await
@@ -86,31 +99,54 @@ impl<'a> Tenants<'a> {
 
     /// Returns a new token for these audiences. Without any, it is for the API server.
     pub async fn token(&self, tenant: &Tenant, audiences: &[&str]) -> anyhow::Result<String> {
-        let response = self.post(&format!("{}/token", tenant.path), &json!({"spec": {"audiences": audiences}})).await?;
-        Ok(response["status"]["token"].as_str().context("the API server returned no token")?.to_owned())
+        let response = self
+            .post(&format!("{}/token", tenant.path), &json!({"spec": {"audiences": audiences}}))
+            .await?;
+        Ok(response["status"]["token"]
+            .as_str()
+            .context("the API server returned no token")?
+            .to_owned())
     }
 
-    /// Returns the tenant's token as if it had been issued earlier. Tokens last an hour, and no API server issues one for
-    /// less than ten minutes, so this signs it with the cluster's key.
+    /// Returns the tenant's token as if it had been issued earlier. Tokens last an hour, and no API
+    /// server issues one for less than ten minutes, so this signs it with the cluster's key.
     pub fn aged_token(&self, tenant: &Tenant, seconds: u64) -> anyhow::Result<String> {
         let mut parts = tenant.token.split('.');
         let (header, claims) = parts.next().zip(parts.next()).context("the token is no JWT")?;
         let mut claims: Value = serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(claims)?)?;
         for time in ["iat", "nbf", "exp"] {
-            claims[time] = json!(claims[time].as_u64().with_context(|| format!("the token has no {time}"))? - seconds);
+            claims[time] = json!(
+                claims[time].as_u64().with_context(|| format!("the token has no {time}"))?
+                    - seconds
+            );
         }
         let signed = format!("{header}.{}", BASE64_URL_SAFE_NO_PAD.encode(claims.to_string()));
-        let key = KeyPair::from_pem(&fs::read_to_string(self.cluster.folder().path().join("service-accounts.key"))?)?;
-        Ok(format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(es256(&key.sign(signed.as_bytes())?))))
+        let key = KeyPair::from_pem(&fs::read_to_string(
+            self.cluster.folder().path().join("service-accounts.key"),
+        )?)?;
+        Ok(format!(
+            "{signed}.{}",
+            BASE64_URL_SAFE_NO_PAD.encode(es256(&key.sign(signed.as_bytes())?))
+        ))
     }
 
     /// Grants a user verbs on the clusters of these contexts, or on all if none is named.
-    pub async fn grant(&self, user: &str, verbs: &[&str], contexts: &[&str]) -> anyhow::Result<Grant> {
+    pub async fn grant(
+        &self,
+        user: &str,
+        verbs: &[&str],
+        contexts: &[&str],
+    ) -> anyhow::Result<Grant> {
         self.bind("User", user, verbs, "clusters", contexts).await
     }
 
     /// Does the same for a group.
-    pub async fn grant_group(&self, group: &str, verbs: &[&str], contexts: &[&str]) -> anyhow::Result<Grant> {
+    pub async fn grant_group(
+        &self,
+        group: &str,
+        verbs: &[&str],
+        contexts: &[&str],
+    ) -> anyhow::Result<Grant> {
         self.bind("Group", group, verbs, "clusters", contexts).await
     }
 
@@ -135,36 +171,69 @@ impl<'a> Tenants<'a> {
     ) -> anyhow::Result<Grant> {
         let binding = format!("tenant-{}", Uuid::new_v4().simple());
         let metadata = json!({"name": binding});
-        let rule = json!({"apiGroups": [GROUP], "resources": [resource], "resourceNames": names, "verbs": verbs});
-        self.post(&format!("{RBAC}/clusterroles"), &json!({"metadata": metadata, "rules": [rule]})).await?;
+        let rule = json!({
+            "apiGroups": [GROUP],
+            "resources": [resource],
+            "resourceNames": names,
+            "verbs": verbs,
+        });
+        self.post(&format!("{RBAC}/clusterroles"), &json!({"metadata": metadata, "rules": [rule]}))
+            .await?;
         let object = json!({
             "metadata": metadata,
             "roleRef": {"kind": "ClusterRole", "name": binding},
             "subjects": [{"kind": kind, "name": subject}],
         });
         self.post(&format!("{RBAC}/clusterrolebindings"), &object).await?;
-        let mut spec = if kind == "Group" { json!({"groups": [subject]}) } else { json!({"user": subject}) };
-        spec["resourceAttributes"] =
-            json!({"group": GROUP, "resource": resource, "verb": verbs.first(), "name": names.first()});
+        let mut spec =
+            if kind == "Group" { json!({"groups": [subject]}) } else { json!({"user": subject}) };
+        spec["resourceAttributes"] = json!({
+            "group": GROUP,
+            "resource": resource,
+            "verb": verbs.first(),
+            "name": names.first(),
+        });
         let review = json!({"spec": spec});
         self.until_access(&review, true).await?;
         Ok(Grant { binding, review })
     }
 
     async fn until_access(&self, review: &Value, is_allowed: bool) -> anyhow::Result<()> {
-        self.until("/apis/authorization.k8s.io/v1/subjectaccessreviews", review, "allowed", is_allowed).await
+        self.until(
+            "/apis/authorization.k8s.io/v1/subjectaccessreviews",
+            review,
+            "allowed",
+            is_allowed,
+        )
+        .await
     }
 
     async fn until_token(&self, token: &str, is_valid: bool) -> anyhow::Result<()> {
         let review = json!({"spec": {"token": token, "audiences": [AUDIENCE]}});
-        self.until("/apis/authentication.k8s.io/v1/tokenreviews", &review, "authenticated", is_valid).await
+        self.until(
+            "/apis/authentication.k8s.io/v1/tokenreviews",
+            &review,
+            "authenticated",
+            is_valid,
+        )
+        .await
     }
 
-    /// Repeats a review until a field of its status is as wanted. The API server learns of changes by a watch.
-    async fn until(&self, path: &str, review: &Value, field: &str, wanted: bool) -> anyhow::Result<()> {
+    /// Repeats a review until a field of its status is as wanted. The API server learns of changes
+    /// by a watch.
+    async fn until(
+        &self,
+        path: &str,
+        review: &Value,
+        field: &str,
+        wanted: bool,
+    ) -> anyhow::Result<()> {
         let deadline = Instant::now() + START;
         while (self.post(path, review).await?["status"][field] == true) != wanted {
-            ensure!(Instant::now() < deadline, "`{field}` of {path} did not become {wanted} within {START:?}");
+            ensure!(
+                Instant::now() < deadline,
+                "`{field}` of {path} did not become {wanted} within {START:?}"
+            );
             tokio::time::sleep(POLL).await;
         }
         Ok(())
@@ -178,7 +247,11 @@ impl<'a> Tenants<'a> {
 
     async fn delete(&self, path: &str) -> anyhow::Result<()> {
         let request = http::Request::delete(path).body(Vec::new())?;
-        self.client.request_text(request).await.with_context(|| format!("failed to delete {path}")).map(drop)
+        self.client
+            .request_text(request)
+            .await
+            .with_context(|| format!("failed to delete {path}"))
+            .map(drop)
     }
 }
 

@@ -18,10 +18,12 @@ impl Clock {
         Self(threads.collect())
     }
 
-    /// Returns the processor time used since `earlier`. Threads that ended in between are left out; servers keep theirs.
+    /// Returns the processor time used since `earlier`. Threads that ended in between are left out;
+    /// servers keep theirs.
     pub fn since(&self, earlier: &Self) -> Duration {
-        let used =
-            |(thread, now): (_, &Duration)| now.saturating_sub(earlier.0.get(thread).copied().unwrap_or_default());
+        let used = |(thread, now): (_, &Duration)| {
+            now.saturating_sub(earlier.0.get(thread).copied().unwrap_or_default())
+        };
         self.0.iter().map(used).sum()
     }
 }
@@ -30,7 +32,9 @@ impl Clock {
 pub fn peak(pid: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    line.and_then(|line| line.trim().trim_end_matches(" kB").parse::<u64>().ok()).unwrap_or_default() * 1024
+    line.and_then(|line| line.trim().trim_end_matches(" kB").parse::<u64>().ok())
+        .unwrap_or_default()
+        * 1024
 }
 
 /// Resets the peak resident memory of a process.
@@ -45,7 +49,8 @@ pub fn busy() -> Duration {
     const TICKS: f64 = 100.0;
     let text = fs::read_to_string("/proc/stat").unwrap_or_default();
     let first = text.lines().next().unwrap_or_default();
-    let fields: Vec<f64> = first.split_whitespace().skip(1).filter_map(|field| field.parse().ok()).collect();
+    let fields: Vec<f64> =
+        first.split_whitespace().skip(1).filter_map(|field| field.parse().ok()).collect();
     // user, nice, system, idle, iowait, irq, softirq, steal
     let ticks: f64 = [0, 1, 2, 5, 6, 7].iter().filter_map(|&field| fields.get(field)).sum();
     Duration::from_secs_f64(ticks / TICKS)

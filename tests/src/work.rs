@@ -1,4 +1,5 @@
-//! The work for all contestants of the comparison: the same objects, in the form that each one needs.
+//! The work for all contestants of the comparison: the same objects, in the form that each one
+//! needs.
 
 use std::fmt::Write as _;
 
@@ -46,7 +47,9 @@ impl Shape {
             Self::Fan => (number > 0).then(|| name(0)).into_iter().collect(),
             Self::Chain => number.checked_sub(1).map(name).into_iter().collect(),
             Self::Layered if number < 10 => Vec::new(),
-            Self::Layered => (0..3).map(|k| name(number / 10 * 10 - 10 + (number + k * 3) % 10)).collect(),
+            Self::Layered => {
+                (0..3).map(|k| name(number / 10 * 10 - 10 + (number + k * 3) % 10)).collect()
+            }
         }
     }
 }
@@ -93,8 +96,15 @@ impl Work {
                     "component": {"kind": "ConfigMap", "version": "v1", "schema": ""},
                     "model": null,
                     "modelReference": {"name": "kubernetes", "model": {"version": "v1.37.0"}},
-                    "metadata": {"isAnnotation": false, "isNamespaced": true, "dependsOn": self.shape.depends_on(number)},
-                    "configuration": {"metadata": {"namespace": self.namespace}, "data": {"text": text()}},
+                    "metadata": {
+                        "isAnnotation": false,
+                        "isNamespaced": true,
+                        "dependsOn": self.shape.depends_on(number),
+                    },
+                    "configuration": {
+                        "metadata": {"namespace": self.namespace},
+                        "data": {"text": text()},
+                    },
                 })
             })
             .collect();
@@ -116,7 +126,10 @@ impl Work {
                 "name": format!("object-{number}"),
                 "namespace": self.namespace,
                 "labels": {"design.meshery.io/id": DESIGN},
-                "annotations": {"design.meshery.io/version": "0.0.1", "component.meshery.io/id": component},
+                "annotations": {
+                    "design.meshery.io/version": "0.0.1",
+                    "component.meshery.io/id": component,
+                },
             },
             "data": {"text": text()},
         })
@@ -125,19 +138,30 @@ impl Work {
 
     /// Creates the namespace.
     pub async fn prepare(&self, client: &Client) -> anyhow::Result<()> {
-        let namespace: Namespace = serde_json::from_value(json!({"metadata": {"name": self.namespace}}))?;
+        let namespace: Namespace =
+            serde_json::from_value(json!({"metadata": {"name": self.namespace}}))?;
         Api::all(client.clone()).create(&PostParams::default(), &namespace).await?;
         Ok(())
     }
 
     /// Checks that the cluster has all objects, with the right content.
     pub async fn verify(&self, client: &Client) -> anyhow::Result<()> {
-        let there = self.api(client).list(&ListParams::default().labels(OWNERSHIP_SELECTOR)).await?.items;
+        let there =
+            self.api(client).list(&ListParams::default().labels(OWNERSHIP_SELECTOR)).await?.items;
         let namespace = &self.namespace;
-        ensure!(there.len() == self.objects, "{namespace} holds {} of {} objects", there.len(), self.objects);
+        ensure!(
+            there.len() == self.objects,
+            "{namespace} holds {} of {} objects",
+            there.len(),
+            self.objects
+        );
         for object in &there {
             let is_whole = object.data.as_ref().and_then(|data| data.get("text")) == Some(&text());
-            ensure!(is_whole, "ConfigMap {:?} in {namespace} has the wrong content", object.metadata.name);
+            ensure!(
+                is_whole,
+                "ConfigMap {:?} in {namespace} has the wrong content",
+                object.metadata.name
+            );
         }
         Ok(())
     }
@@ -145,8 +169,15 @@ impl Work {
     /// Removes the objects. The namespace stays, because removing it needs a controller manager.
     pub async fn clear(&self, client: &Client) -> anyhow::Result<()> {
         let nothing = DeleteParams::default();
-        self.api(client).delete_collection(&nothing, &ListParams::default().labels(OWNERSHIP_SELECTOR)).await?;
-        let left = self.api(client).list_metadata(&ListParams::default().labels(OWNERSHIP_SELECTOR)).await?.items.len();
+        self.api(client)
+            .delete_collection(&nothing, &ListParams::default().labels(OWNERSHIP_SELECTOR))
+            .await?;
+        let left = self
+            .api(client)
+            .list_metadata(&ListParams::default().labels(OWNERSHIP_SELECTOR))
+            .await?
+            .items
+            .len();
         ensure!(left == 0, "{} still holds {left} objects", self.namespace);
         Ok(())
     }

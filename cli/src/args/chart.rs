@@ -5,7 +5,8 @@ use std::{fmt, path::PathBuf};
 #[derive(Clone, Default, PartialEq, Eq, clap::Args)]
 #[group(id = "chart-flags")]
 pub(crate) struct ChartArgs {
-    /// Helm chart, rendered for each cluster: a folder, an archive, a URL, oci://… or REPOSITORY/NAME
+    /// Helm chart, rendered for each cluster: a folder, an archive, a URL, oci://… or
+    /// REPOSITORY/NAME
     #[arg(long = "chart", value_name = "CHART", conflicts_with = "kustomize")]
     pub(crate) reference: Option<PathBuf>,
     /// Version of the chart, or a range such as ^16.2 [default: the latest]
@@ -32,7 +33,8 @@ pub(crate) struct ChartArgs {
     /// Keep the values of the last deployment, beneath those that are given
     #[arg(long, alias = "reset-then-reuse-values")]
     pub(crate) reuse_values: bool,
-    /// Go back to the chart's defaults for all values that are not given, also if that prunes objects
+    /// Go back to the chart's defaults for all values that are not given, also if that prunes
+    /// objects
     #[arg(long, conflicts_with = "reuse_values")]
     pub(crate) reset_values: bool,
     /// Leave out the `crds` folder of the chart
@@ -59,7 +61,8 @@ pub(crate) struct ChartArgs {
     /// Public keys for --verify [default: that of helm]
     #[arg(long, value_name = "FILE", requires = "verify")]
     pub(crate) keyring: Option<PathBuf>,
-    /// User at the repository or registry; the password comes from --password-file or SWITCHYARD_REPO_PASSWORD
+    /// User at the repository or registry; the password comes from --password-file or
+    /// SWITCHYARD_REPO_PASSWORD
     #[arg(long, value_name = "NAME")]
     pub(crate) username: Option<String>,
     /// File with the password of --username, or - for standard input
@@ -84,7 +87,8 @@ pub(crate) struct ChartArgs {
 /// How the server of a chart or of a URL is reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub(crate) struct Tls {
-    /// PEM file with the authorities that the servers of charts and URLs are verified with [default: those of the system]
+    /// PEM file with the authorities that the servers of charts and URLs are verified with
+    /// [default: those of the system]
     #[arg(long, value_name = "FILE")]
     pub(crate) ca_file: Option<PathBuf>,
     /// PEM file with a client certificate for those servers
@@ -104,7 +108,8 @@ pub(crate) struct Offline {
     /// The helm program for charts [default: the one on PATH]
     #[arg(long, value_name = "PATH")]
     pub(crate) helm: Option<PathBuf>,
-    /// Version of Kubernetes that a chart sees without a cluster, such as 1.34 [default: that of helm]
+    /// Version of Kubernetes that a chart sees without a cluster, such as 1.34 [default: that of
+    /// helm]
     #[arg(long, value_name = "VERSION")]
     pub(crate) kube_version: Option<String>,
     /// APIs that it sees besides those of Kubernetes, such as monitoring.coreos.com/v1
@@ -114,13 +119,15 @@ pub(crate) struct Offline {
 
 impl ChartArgs {
     pub(crate) fn has_values(&self) -> bool {
-        let settings = [&self.set, &self.set_string, &self.set_file, &self.set_json, &self.set_literal];
+        let settings =
+            [&self.set, &self.set_string, &self.set_file, &self.set_json, &self.set_literal];
         !self.values.is_empty() || settings.iter().any(|lines| !lines.is_empty())
     }
 
     /// Reports whether a flag is given that means nothing without a chart.
     pub(crate) fn has_options(&self) -> bool {
-        *self != Self { reference: self.reference.clone(), tls: self.tls.clone(), ..Self::default() }
+        *self
+            != Self { reference: self.reference.clone(), tls: self.tls.clone(), ..Self::default() }
     }
 
     /// Returns the file with the password.
@@ -128,11 +135,15 @@ impl ChartArgs {
         if self.password_stdin { Some("-".into()) } else { self.password_file.clone() }
     }
 
-    /// Returns the files and URLs of `--values`. Commas separate several, unless a file or a URL has one.
+    /// Returns the files and URLs of `--values`. Commas separate several, unless a file or a URL
+    /// has one.
     pub(crate) fn values_files(&self) -> Vec<PathBuf> {
-        let is_source = |text: &str| text == "-" || text.contains("://") || std::path::Path::new(text).exists();
+        let is_source =
+            |text: &str| text == "-" || text.contains("://") || std::path::Path::new(text).exists();
         let split = |path: &PathBuf| match path.to_str() {
-            Some(list) if !path.exists() && (!list.contains("://") || list.split(',').all(is_source)) => {
+            Some(list)
+                if !path.exists() && (!list.contains("://") || list.split(',').all(is_source)) =>
+            {
                 list.split(',').map(PathBuf::from).collect()
             }
             _ => vec![path.clone()],

@@ -8,11 +8,15 @@ use super::{Apply, Command, OnFailureArg, RunArgs, given_flags, pair, step_timeo
 /// The ids of the flags that name files or a chart.
 const INPUT: [&str; 3] = ["files", "kustomize", "reference"];
 
-/// The flags that mean something for a revision. Any other one would be ignored, and its user has probably forgotten the files.
-const FOR_A_REVISION: &str = "name instance namespace context kubeconfig all all-contexts selector executor planner token-file tls-ca \
-    tls-cert tls-key lock-namespace run-lock helm health-rules adapter-allow adapter-ca store store-key-file retention history-max \
-    labels prune prune-at-most force-conflicts take-over-managers recreate-immutable hooks no-hooks wait timeout on-failure \
-    on-disconnect yes dry-run show-diff logs report output";
+/// The flags that mean something for a revision. Any other one would be ignored, and its user has
+/// probably forgotten the files.
+const FOR_A_REVISION: &str = "name instance namespace context kubeconfig all all-contexts selector \
+                              executor planner token-file tls-ca tls-cert tls-key lock-namespace \
+                              run-lock helm health-rules adapter-allow adapter-ca store \
+                              store-key-file retention history-max labels prune prune-at-most \
+                              force-conflicts take-over-managers recreate-immutable hooks no-hooks \
+                              wait timeout on-failure on-disconnect yes dry-run show-diff logs \
+                              report output";
 
 /// Which deployments `diff` compares with their revisions.
 #[derive(Debug, clap::Args)]
@@ -30,7 +34,10 @@ pub(crate) struct Drift {
 }
 
 /// Refuses a flag that needs files or a chart, if the command takes a revision.
-pub(super) fn check_flags_without_files(command: &Command, matches: &ArgMatches) -> Result<(), String> {
+pub(super) fn check_flags_without_files(
+    command: &Command,
+    matches: &ArgMatches,
+) -> Result<(), String> {
     let takes_fleet = match command {
         Command::Diff { run, drift, .. } if drift.all || run.input.is_only_a_name() => true,
         Command::Deploy { run, .. } if run.input.is_only_a_name() => false,
@@ -38,11 +45,12 @@ pub(super) fn check_flags_without_files(command: &Command, matches: &ArgMatches)
     };
     let (verb, given) = given_flags(matches);
     for flag in given.iter().filter_map(clap::Arg::get_long) {
-        let has_meaning = FOR_A_REVISION.split(' ').any(|known| known == flag) || (takes_fleet && flag == "fleet");
+        let has_meaning = FOR_A_REVISION.split(' ').any(|known| known == flag)
+            || (takes_fleet && flag == "fleet");
         if !has_meaning {
             return Err(format!(
-                "--{flag} needs files or a chart; name the input with -f, -k or --chart, or leave --{flag} out to {verb} the current \
-                 revision"
+                "--{flag} needs files or a chart; name the input with -f, -k or --chart, or leave \
+                 --{flag} out to {verb} the current revision"
             ));
         }
     }
@@ -50,8 +58,8 @@ pub(super) fn check_flags_without_files(command: &Command, matches: &ArgMatches)
 }
 
 impl RunArgs {
-    /// Returns the options for a run of a revision. It `is_repair` if the revision has been deployed in full; if not, the run goes on
-    /// where the last one has failed, with its hooks.
+    /// Returns the options for a run of a revision. It `is_repair` if the revision has been
+    /// deployed in full; if not, the run goes on where the last one has failed, with its hooks.
     pub(crate) fn for_current_revision(&self, apply: &Apply, is_repair: bool) -> v1::StoredPlan {
         let hooks = if is_repair { v1::Hooks::Never } else { v1::Hooks::OnChange };
         v1::StoredPlan {
@@ -82,14 +90,19 @@ mod tests {
     use crate::args::Args;
 
     fn check(line: &str) -> Result<(), String> {
-        let matches = Args::command().try_get_matches_from(line.split(' ')).map_err(|error| error.to_string())?;
+        let matches = Args::command()
+            .try_get_matches_from(line.split(' '))
+            .map_err(|error| error.to_string())?;
         check_flags_without_files(&Args::from_arg_matches(&matches).unwrap().command, &matches)
     }
 
     #[test]
     fn flags_for_files_are_refused_without_them() {
-        for line in ["deploy a --yes --force-conflicts", "diff --all --fleet f -l a=b", "deploy a --chart c --set a=b"]
-        {
+        for line in [
+            "deploy a --yes --force-conflicts",
+            "diff --all --fleet f -l a=b",
+            "deploy a --chart c --set a=b",
+        ] {
             assert_eq!(check(&format!("switchyard {line}")), Ok(()));
         }
         for (line, flag) in [
@@ -108,8 +121,11 @@ mod tests {
     #[test]
     fn flags_for_a_revision_exist() {
         let all = Args::command();
-        let arguments =
-            || ["diff", "deploy"].into_iter().flat_map(|verb| all.find_subcommand(verb).unwrap().get_arguments());
+        let arguments = || {
+            ["diff", "deploy"]
+                .into_iter()
+                .flat_map(|verb| all.find_subcommand(verb).unwrap().get_arguments())
+        };
         for flag in FOR_A_REVISION.split(' ') {
             assert!(arguments().any(|argument| argument.get_long() == Some(flag)), "{flag}");
         }

@@ -7,7 +7,8 @@ use super::{Credentials, Output, pair};
 /// Where deployments are looked for.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Clusters {
-    /// Contexts of the kubeconfig, one for each cluster [default: the current context; with --executor, all of its own]
+    /// Contexts of the kubeconfig, one for each cluster [default: the current context; with
+    /// --executor, all of its own]
     #[arg(long = "context", alias = "kube-context", value_name = "NAME", value_delimiter = ',')]
     pub(crate) contexts: Vec<String>,
     /// All contexts of the kubeconfig

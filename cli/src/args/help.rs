@@ -1,4 +1,5 @@
-//! How the help is arranged: `--help` has all flags in groups, in the order in which people need them, and `-h` only the usual ones.
+//! How the help is arranged: `--help` has all flags in groups, in the order in which people need
+//! them, and `-h` only the usual ones.
 
 use std::fmt::Write as _;
 
@@ -12,35 +13,43 @@ pub(super) const CHARTS: &str = "Charts";
 /// The group of the flags that say how a chart is fetched.
 pub(super) const DOWNLOADS: &str = "Downloads";
 
-/// The flags of each group, without their dashes. A flag of no group belongs to its subcommand alone, and comes first.
+/// The flags of each group, without their dashes. A flag of no group belongs to its subcommand
+/// alone, and comes first.
 pub(crate) const FLAGS: [(&str, &str); 15] = [
     ("Input", "filename kustomize image patch strict"),
     ("Target", "namespace create-namespace context all-contexts fleet kubeconfig name instance"),
     ("Preview", "dry-run yes"),
     (
         "Waiting and failure",
-        "wait atomic timeout on-failure wait-until-ready rollback-on-cancel rollback-on-failure health-rules",
+        "wait atomic timeout on-failure wait-until-ready rollback-on-cancel rollback-on-failure \
+         health-rules",
     ),
-    ("Deletion", "prune prune-at-most allow-prune-all ignore-left-overs keep-objects delete-foreign"),
+    (
+        "Deletion",
+        "prune prune-at-most allow-prune-all ignore-left-overs keep-objects delete-foreign",
+    ),
     (
         CHARTS,
-        "chart version values set set-string set-file set-json set-literal reuse-values reset-values skip-crds post-renderer \
-         post-renderer-args from-helm offline kube-version api-versions helm",
+        "chart version values set set-string set-file set-json set-literal reuse-values \
+         reset-values skip-crds post-renderer post-renderer-args from-helm offline kube-version \
+         api-versions helm",
     ),
     (
         DOWNLOADS,
-        "repo devel dependency-update verify keyring username password-file password-stdin pass-credentials plain-http ca-file \
-         cert-file key-file insecure-skip-tls-verify",
+        "repo devel dependency-update verify keyring username password-file password-stdin \
+         pass-credentials plain-http ca-file cert-file key-file insecure-skip-tls-verify",
     ),
     (
         "Projects and parts",
-        "environment var project concurrency only except with-dependencies with-dependents placement",
+        "environment var project concurrency only except with-dependencies with-dependents \
+         placement",
     ),
     ("Output", "output report show-diff logs show-secrets"),
     ("Ownership", "force-conflicts take-over-managers take-ownership existing"),
     (
         "Hooks and writes",
-        "hooks no-hooks recreate-immutable keep-crds-in-use write-always report-altered max-in-flight",
+        "hooks no-hooks recreate-immutable keep-crds-in-use write-always report-altered \
+         max-in-flight",
     ),
     ("Rollouts", "prometheus-config webhooks"),
     (
@@ -49,14 +58,15 @@ pub(crate) const FLAGS: [(&str, &str); 15] = [
     ),
     (
         "Meshery",
-        "registry default-registrant adapter-allow adapter-ca include-dependencies upgrade-dependencies remove-dependencies",
+        "registry default-registrant adapter-allow adapter-ca include-dependencies \
+         upgrade-dependencies remove-dependencies",
     ),
     ("Remote services", "executor planner token-file tls-ca tls-cert tls-key on-disconnect"),
 ];
 
 /// The flags of groups that `-h` shows.
-const USUAL: &str = "filename kustomize chart values set environment namespace context fleet dry-run yes wait atomic timeout prune \
-    all-contexts output";
+const USUAL: &str = "filename kustomize chart values set environment namespace context fleet \
+                     dry-run yes wait atomic timeout prune all-contexts output";
 
 /// The subcommands of each group.
 pub(crate) const SUBCOMMANDS: [(&str, &str); 5] = [
@@ -78,7 +88,8 @@ fn position(list: &str, word: &str) -> Option<usize> {
 
 /// Returns the command with the help of `--help`.
 pub(crate) fn full(command: Command) -> Command {
-    let codes = Exit::MEANINGS.map(|(exit, meaning)| format!("  {:<4} {meaning}", exit as u8)).join("\n");
+    let codes =
+        Exit::MEANINGS.map(|(exit, meaning)| format!("  {:<4} {meaning}", exit as u8)).join("\n");
     let ending = format!("{}\n\nExit codes:\n{codes}\n\n{}", examples::ALL, examples::MANUAL);
     with_grouped_subcommands(command).after_help(ending).mut_subcommands(with_grouped_flags)
 }
@@ -104,7 +115,11 @@ fn with_grouped_subcommands(command: Command) -> Command {
         _ = writeln!(template, "{heading}{group}:{heading:#}");
         for subcommand in names.split(' ').filter_map(|name| command.find_subcommand(name)) {
             let name = subcommand.get_name();
-            _ = writeln!(template, "  {literal}{name:<10}{literal:#}  {}", summary(subcommand.get_about()));
+            _ = writeln!(
+                template,
+                "  {literal}{name:<10}{literal:#}  {}",
+                summary(subcommand.get_about())
+            );
         }
     }
     _ = write!(template, "{heading}Options:{heading:#}\n{{options}}{{after-help}}");
@@ -112,12 +127,15 @@ fn with_grouped_subcommands(command: Command) -> Command {
 }
 
 fn with_grouped_flags(mut command: Command) -> Command {
-    let listed = FLAGS.iter().flat_map(|(group, flags)| flags.split(' ').map(|flag| (*group, flag)));
+    let listed =
+        FLAGS.iter().flat_map(|(group, flags)| flags.split(' ').map(|flag| (*group, flag)));
     for (order, (group, flag)) in listed.enumerate() {
         let argument = command.get_arguments().find(|argument| argument.get_long() == Some(flag));
         if let Some(id) = argument.map(Arg::get_id).cloned() {
-            // This also moves the flag to the end, and clap shows the groups in the order of their first flags.
-            command = command.mut_arg(id, |argument| argument.help_heading(group).display_order(order));
+            // This also moves the flag to the end, and clap shows the groups in the order of their
+            // first flags.
+            command =
+                command.mut_arg(id, |argument| argument.help_heading(group).display_order(order));
         }
     }
     command.mut_subcommands(with_grouped_flags)
@@ -133,8 +151,9 @@ fn with_usual_flags(command: Command) -> Command {
         let argument = argument.help(help).hide(is_hidden);
         argument.display_order(order.map_or(0, |order| order + 1))
     };
-    let example =
-        command.get_after_help().and_then(|examples| Some(examples.to_string().lines().nth(1)?.trim().to_owned()));
+    let example = command
+        .get_after_help()
+        .and_then(|examples| Some(examples.to_string().lines().nth(1)?.trim().to_owned()));
     let example = example.map(|line| format!("Example: {line}\n")).unwrap_or_default();
     let about = summary(command.get_about());
     let command = command.about(about).after_help(format!("{example}--help shows all flags."));
@@ -156,7 +175,8 @@ mod tests {
 
     #[test]
     fn every_subcommand_is_in_one_group() {
-        let mut listed: Vec<&str> = SUBCOMMANDS.iter().flat_map(|(_, names)| names.split(' ')).collect();
+        let mut listed: Vec<&str> =
+            SUBCOMMANDS.iter().flat_map(|(_, names)| names.split(' ')).collect();
         let command = Args::command();
         let mut existing: Vec<&str> = command.get_subcommands().map(Command::get_name).collect();
         listed.sort_unstable();
@@ -167,7 +187,8 @@ mod tests {
     #[test]
     fn every_listed_flag_exists_and_has_one_group() {
         let commands = with_subcommands(Args::command());
-        let existing: Vec<&str> = commands.iter().flat_map(Command::get_arguments).filter_map(Arg::get_long).collect();
+        let existing: Vec<&str> =
+            commands.iter().flat_map(Command::get_arguments).filter_map(Arg::get_long).collect();
         let grouped: Vec<&str> = FLAGS.iter().flat_map(|(_, flags)| flags.split(' ')).collect();
         for flag in grouped.iter().copied().chain(USUAL.split(' ')) {
             assert!(existing.contains(&flag), "{flag}");
@@ -179,9 +200,14 @@ mod tests {
     fn short_help_fits_a_screen() {
         let mut root = short(Args::command()).term_width(80);
         root.build();
-        for mut command in with_subcommands(root).into_iter().filter(|command| command.get_name() != "help") {
+        for mut command in
+            with_subcommands(root).into_iter().filter(|command| command.get_name() != "help")
+        {
             let help = command.render_help().to_string();
-            assert!(help.lines().count() <= 36 && help.lines().all(|line| line.chars().count() <= 80), "{help}");
+            assert!(
+                help.lines().count() <= 36 && help.lines().all(|line| line.chars().count() <= 80),
+                "{help}"
+            );
         }
     }
 
@@ -194,8 +220,14 @@ mod tests {
         for flag in deploy.get_arguments().filter_map(Arg::get_long) {
             assert!(help.contains(&format!("--{flag}")), "{flag}");
         }
-        let headings = help.lines().filter(|line| !line.starts_with(' ')).filter_map(|line| line.strip_suffix(':'));
-        let groups = ["Arguments", "Options"].into_iter().chain(FLAGS.map(|(group, _)| group)).chain(["Examples"]);
+        let headings = help
+            .lines()
+            .filter(|line| !line.starts_with(' '))
+            .filter_map(|line| line.strip_suffix(':'));
+        let groups = ["Arguments", "Options"]
+            .into_iter()
+            .chain(FLAGS.map(|(group, _)| group))
+            .chain(["Examples"]);
         assert_eq!(headings.collect::<Vec<_>>(), groups.collect::<Vec<_>>());
     }
 }

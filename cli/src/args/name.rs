@@ -5,7 +5,8 @@ use crate::error::Error;
 #[derive(Debug, Default, clap::Args)]
 #[group(id = "deployment-name")]
 pub(crate) struct Name {
-    /// Name of the deployment; like that of a Helm release. Without files, it can also be the id of a Meshery design
+    /// Name of the deployment; like that of a Helm release. Without files, it can also be the id of
+    /// a Meshery design
     #[arg(value_name = "NAME", value_parser = positional)]
     deployment: Option<String>,
     /// The same as NAME
@@ -20,14 +21,17 @@ impl Name {
 
     /// Returns the name for a filter, in which an empty one would match every deployment.
     pub(crate) fn not_empty(&self) -> Result<&str, Error> {
-        self.get().filter(|name| !name.is_empty()).ok_or_else(|| Error::Usage("--name is empty".into()))
+        self.get()
+            .filter(|name| !name.is_empty())
+            .ok_or_else(|| Error::Usage("--name is empty".into()))
     }
 }
 
-/// Refuses what was most likely meant for the flag before it. With `-f *.yaml`, the second file would otherwise name a deployment of
-/// the first.
+/// Refuses what was most likely meant for the flag before it. With `-f *.yaml`, the second file
+/// would otherwise name a deployment of the first.
 fn positional(text: &str) -> Result<String, &'static str> {
-    let is_file = [".yaml", ".yml", ".json", ".tgz"].iter().any(|extension| text.ends_with(extension));
+    let is_file =
+        [".yaml", ".yml", ".json", ".tgz"].iter().any(|extension| text.ends_with(extension));
     if is_file || text.contains('/') {
         Err("that is a path; put -f before each file or folder, and --chart before a chart")
     } else if matches!(text, "true" | "false") {

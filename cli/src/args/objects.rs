@@ -10,7 +10,8 @@ pub(crate) struct Render {
     pub(crate) input: Input,
     #[command(flatten)]
     pub(crate) project: ProjectArgs,
-    /// Render a chart as an install, without contacting a cluster; --kube-version and --api-versions imply it
+    /// Render a chart as an install, without contacting a cluster; --kube-version and
+    /// --api-versions imply it
     #[arg(long)]
     pub(crate) offline: bool,
     #[command(flatten)]

@@ -13,7 +13,8 @@ pub(crate) struct Output {
 /// Of a command whose result is a run.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct RunOutput {
-    /// Format of the results; json gives one message of the API per line, and markdown suits a pull request
+    /// Format of the results; json gives one message of the API per line, and markdown suits a pull
+    /// request
     #[arg(short = 'o', long = "output", value_enum, default_value_t, value_name = "FORMAT")]
     pub(crate) format: Format,
 }
@@ -21,8 +22,15 @@ pub(crate) struct RunOutput {
 /// Of a command that runs hooks or waits for Jobs.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(crate) struct LogFlags {
-    /// Show the output of hooks, and of Jobs that are waited for, as it is written [default: true at a terminal]
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    /// Show the output of hooks, and of Jobs that are waited for, as it is written [default: true
+    /// at a terminal]
+    #[arg(
+        long,
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+    )]
     pub(crate) logs: Option<bool>,
 }
 

@@ -16,14 +16,17 @@ const IN_THE_FILE: [(&str, &str); 6] = [
     ("app-version", "appVersion"),
     ("fleet", "environments"),
 ];
-const NOT_FOR_A_PROJECT: [&str; 6] = ["filename", "kustomize", "instance", "all", "all-contexts", "selector"];
+const NOT_FOR_A_PROJECT: [&str; 6] =
+    ["filename", "kustomize", "instance", "all", "all-contexts", "selector"];
 /// The flags for charts that hold for all charts of a project.
-const FOR_ALL_CHARTS: [&str; 6] = ["helm", "from-helm", "reset-values", "offline", "kube-version", "api-versions"];
+const FOR_ALL_CHARTS: [&str; 6] =
+    ["helm", "from-helm", "reset-values", "offline", "kube-version", "api-versions"];
 
 #[derive(Debug, Default, clap::Args)]
 #[group(id = "project-flags")]
 pub(crate) struct ProjectArgs {
-    /// File that lists deployments and environments [default: switchyard.yaml, if there is no other input]
+    /// File that lists deployments and environments [default: switchyard.yaml, if there is no other
+    /// input]
     #[arg(long = "project", id = "project", value_name = "FILE")]
     file: Option<PathBuf>,
     /// Environment of the project; required if it has several
@@ -57,7 +60,10 @@ impl ProjectArgs {
     }
 
     fn is_given(&self) -> bool {
-        self.file.is_some() || self.environment.is_some() || !self.vars.is_empty() || self.concurrency.is_some()
+        self.file.is_some()
+            || self.environment.is_some()
+            || !self.vars.is_empty()
+            || self.concurrency.is_some()
     }
 }
 
@@ -86,7 +92,9 @@ impl Command {
             Self::Validate { input, project, .. }
             | Self::Plan { input, project, .. }
             | Self::Render(Render { input, project, .. }) => (project, names_nothing(input)),
-            Self::Diff { run, project, drift, .. } => (project, names_nothing(&run.input) && !drift.all),
+            Self::Diff { run, project, drift, .. } => {
+                (project, names_nothing(&run.input) && !drift.all)
+            }
             Self::Deploy { run, project, .. } | Self::Undeploy { run, project, .. } => {
                 (project, names_nothing(&run.input))
             }
@@ -103,11 +111,14 @@ pub(super) fn check_flags(matches: &clap::ArgMatches) -> Result<(), String> {
         let flag = argument.get_long().unwrap_or_default();
         let is_for_charts = matches!(help::group_of(flag), Some(help::CHARTS | help::DOWNLOADS));
         if let Some((_, key)) = IN_THE_FILE.iter().find(|(known, _)| *known == flag) {
-            return Err(format!("--{flag} cannot be used with a project; its file says that, with the key `{key}`"));
+            return Err(format!(
+                "--{flag} cannot be used with a project; its file says that, with the key `{key}`"
+            ));
         }
         if NOT_FOR_A_PROJECT.contains(&flag) || (is_for_charts && !FOR_ALL_CHARTS.contains(&flag)) {
             return Err(format!(
-                "--{flag} cannot be used with a project, whose file describes its deployments; --var sets its variables"
+                "--{flag} cannot be used with a project, whose file describes its deployments; \
+                 --var sets its variables"
             ));
         }
     }
@@ -127,9 +138,11 @@ mod tests {
 
     #[test]
     fn flags_that_a_project_would_ignore_are_refused() {
-        for line in
-            ["deploy shop -e prod --from-helm --wait", "diff --var a=b --only x --context east", "status -e prod"]
-        {
+        for line in [
+            "deploy shop -e prod --from-helm --wait",
+            "diff --var a=b --only x --context east",
+            "status -e prod",
+        ] {
             assert_eq!(check(line), Ok(()), "{line}");
         }
         for (line, flag) in [

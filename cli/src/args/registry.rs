@@ -35,7 +35,8 @@ pub(crate) struct Import {
     /// Folders, archives or files with Meshery's models
     #[arg(value_name = "MODELS")]
     pub(crate) models: Vec<PathBuf>,
-    /// Contexts of the kubeconfig, one for each cluster [default: without MODELS, the current context]
+    /// Contexts of the kubeconfig, one for each cluster [default: without MODELS, the current
+    /// context]
     #[arg(long = "context", alias = "kube-context", value_name = "NAME", value_delimiter = ',')]
     pub(crate) contexts: Vec<String>,
     /// Kubeconfig [default: $KUBECONFIG, or ~/.kube/config]

@@ -22,7 +22,8 @@ pub(crate) enum RolloutSubcommand {
         #[command(flatten)]
         output: Output,
     },
-    /// Show the stages and clusters of a rollout, and the diffs of a stage that waits for its approval
+    /// Show the stages and clusters of a rollout, and the diffs of a stage that waits for its
+    /// approval
     Status(RolloutRefArgs),
     /// Show the events of a rollout from its start, until it ends or waits for a person
     Watch {
@@ -36,7 +37,8 @@ pub(crate) enum RolloutSubcommand {
     Approve {
         #[command(flatten)]
         flags: Steering,
-        /// Approve without the question if the diffs still have this digest, which `rollout status` shows
+        /// Approve without the question if the diffs still have this digest, which `rollout status`
+        /// shows
         #[arg(long)]
         digest: Option<String>,
         /// Approve the diffs without the question, whatever they are
@@ -64,9 +66,11 @@ pub(crate) enum RolloutSubcommand {
     },
     /// End a rollout, and roll back all clusters that it has changed
     Abort(Abort),
-    /// Write the stages and clusters as an HTML page, and the reports of their runs into a folder beside it
+    /// Write the stages and clusters as an HTML page, and the reports of their runs into a folder
+    /// beside it
     Report {
-        /// Id of the rollout, its first characters, or the name of a deployment for its latest rollout
+        /// Id of the rollout, its first characters, or the name of a deployment for its latest
+        /// rollout
         rollout: String,
         /// The file to write [default: rollout-ID.html]
         #[arg(short, long, alias = "report", value_name = "FILE.html")]
@@ -124,7 +128,8 @@ pub(crate) struct Steering {
 
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Webhooks {
-    /// URLs that are told when a rollout waits for a person, goes back or ends [env: SWITCHYARD_WEBHOOKS]
+    /// URLs that are told when a rollout waits for a person, goes back or ends [env:
+    /// SWITCHYARD_WEBHOOKS]
     #[arg(long = "webhooks", value_name = "FILE", conflicts_with = "url")]
     pub(crate) flag: Option<PathBuf>,
 }
@@ -141,10 +146,12 @@ impl RolloutSubcommand {
     pub(super) fn is_json(&self) -> bool {
         match self {
             Self::List { output, .. } => output.is_json(),
-            Self::Status(flags) | Self::Watch { flags, .. } | Self::Pause { flags, .. } => flags.output.is_json(),
-            Self::Approve { flags, .. } | Self::Resume { flags, .. } | Self::Abort(Abort { flags, .. }) => {
+            Self::Status(flags) | Self::Watch { flags, .. } | Self::Pause { flags, .. } => {
                 flags.output.is_json()
             }
+            Self::Approve { flags, .. }
+            | Self::Resume { flags, .. }
+            | Self::Abort(Abort { flags, .. }) => flags.output.is_json(),
             Self::Report { .. } => false,
         }
     }

@@ -1,4 +1,5 @@
-//! `--dependency-update`: lets helm download the dependencies of a chart, into a private copy of its folder.
+//! `--dependency-update`: lets helm download the dependencies of a chart, into a private copy of
+//! its folder.
 
 use std::{
     ffi::OsString,
@@ -30,8 +31,13 @@ struct Dependency {
 }
 
 fn declared(chart: &Path) -> Vec<Dependency> {
-    let read = |name| read_as_helm::<ChartDependencies>(&fs::read_to_string(chart.join(name)).ok()?);
-    ["Chart.yaml", "requirements.yaml"].into_iter().filter_map(read).flat_map(|file| file.dependencies).collect()
+    let read =
+        |name| read_as_helm::<ChartDependencies>(&fs::read_to_string(chart.join(name)).ok()?);
+    ["Chart.yaml", "requirements.yaml"]
+        .into_iter()
+        .filter_map(read)
+        .flat_map(|file| file.dependencies)
+        .collect()
 }
 
 fn entries(folder: &Path) -> Vec<OsString> {
@@ -42,33 +48,53 @@ fn entries(folder: &Path) -> Vec<OsString> {
 pub(super) fn are_missing(chart: &Path) -> bool {
     let present = entries(&chart.join("charts"));
     let is_present = |dependency: &Dependency| {
-        let mut rests = present.iter().filter_map(|name| name.to_str()?.strip_prefix(&dependency.name));
-        let is_version = |text: &str| text.trim_start_matches('v').starts_with(|first: char| first.is_ascii_digit());
+        let mut rests =
+            present.iter().filter_map(|name| name.to_str()?.strip_prefix(&dependency.name));
+        let is_version = |text: &str| {
+            text.trim_start_matches('v').starts_with(|first: char| first.is_ascii_digit())
+        };
         rests.any(|rest| rest.is_empty() || rest.strip_prefix('-').is_some_and(is_version))
     };
     !declared(chart).iter().all(is_present)
 }
 
 /// Returns the copy, which is within the folder `into`.
-pub(super) async fn update(helm: &Helm, chart: &Path, flags: &args::ChartArgs, into: &Path) -> Result<PathBuf, Error> {
-    let copy = link(chart, into).map_err(|source| Error::Unreadable { path: chart.to_owned(), source })?;
+pub(super) async fn update(
+    helm: &Helm,
+    chart: &Path,
+    flags: &args::ChartArgs,
+    into: &Path,
+) -> Result<PathBuf, Error> {
+    let copy =
+        link(chart, into).map_err(|source| Error::Unreadable { path: chart.to_owned(), source })?;
     let mut update = helm.command();
-    update.args(["dependency", "update"]).args(flags.plain_http.then_some("--plain-http")).arg("--").arg(&copy);
-    helm.run(&mut update, Pipes::default(), &format!("download the dependencies of the chart {}", chart.display()))
-        .await?;
+    update
+        .args(["dependency", "update"])
+        .args(flags.plain_http.then_some("--plain-http"))
+        .arg("--")
+        .arg(&copy);
+    helm.run(
+        &mut update,
+        Pipes::default(),
+        &format!("download the dependencies of the chart {}", chart.display()),
+    )
+    .await?;
     Ok(copy)
 }
 
-/// Makes the copy of links. A dependency such as `file://../library` needs the folders around the chart too.
+/// Makes the copy of links. A dependency such as `file://../library` needs the folders around the
+/// chart too.
 fn link(chart: &Path, into: &Path) -> io::Result<PathBuf> {
     let chart = chart.canonicalize()?;
-    let levels = declared(&chart).iter().map(|dependency| dependency.repository.matches("..").count()).max();
+    let levels =
+        declared(&chart).iter().map(|dependency| dependency.repository.matches("..").count()).max();
     let mut folders: Vec<_> = chart.ancestors().take(levels.unwrap_or_default() + 1).collect();
     let mut copy = into.to_owned();
     while let Some(folder) = folders.pop() {
         let next = folders.last().and_then(|next| next.file_name());
-        let is_linked =
-            |name: &OsString| next.map_or_else(|| WRITTEN.iter().all(|written| name != written), |next| name != next);
+        let is_linked = |name: &OsString| {
+            next.map_or_else(|| WRITTEN.iter().all(|written| name != written), |next| name != next)
+        };
         for name in entries(folder).into_iter().filter(is_linked) {
             symlink(folder.join(&name), copy.join(&name))?;
         }

@@ -41,7 +41,11 @@ struct Download<'a> {
     into: &'a Path,
 }
 
-pub(super) async fn fetch(helm: &Helm, reference: &Path, flags: &args::ChartArgs) -> Result<Fetched, Error> {
+pub(super) async fn fetch(
+    helm: &Helm,
+    reference: &Path,
+    flags: &args::ChartArgs,
+) -> Result<Fetched, Error> {
     let shown = presentable(&reference.to_string_lossy());
     if flags.repo.is_none() && reference.exists() {
         verify(helm, reference, flags, &shown).await?;
@@ -52,12 +56,15 @@ pub(super) async fn fetch(helm: &Helm, reference: &Path, flags: &args::ChartArgs
         let path = dependencies::update(helm, reference, flags, folder.path()).await?;
         return Ok(Fetched { path, _folder: Some(folder) });
     }
-    if flags.repo.is_none() && (reference.is_absolute() || shown.starts_with('.') || !shown.contains('/')) {
+    if flags.repo.is_none()
+        && (reference.is_absolute() || shown.starts_with('.') || !shown.contains('/'))
+    {
         let forms = "name a folder, an archive, a URL, oci://REGISTRY/NAME or REPOSITORY/NAME";
         return Err(Error::Usage(format!("the chart {shown} does not exist; {forms}")));
     }
     let reference = reference.to_string_lossy().into_owned();
-    let login = login(flags).await?.or_else(|| Login::in_url(flags.repo.as_ref().unwrap_or(&reference)));
+    let login =
+        login(flags).await?.or_else(|| Login::in_url(flags.repo.as_ref().unwrap_or(&reference)));
     let folder = private_folder()?;
     let purpose = format!("download the chart {shown}");
     let download = Download { helm, flags, reference, purpose, login, into: folder.path() };
@@ -70,7 +77,8 @@ async fn login(flags: &args::ChartArgs) -> Result<Option<Login>, Error> {
     let Some(user) = flags.username.clone() else { return Ok(None) };
     let missing = || {
         Error::Usage(format!(
-            "--username needs a password; give it with --password-file, --password-stdin or {PASSWORD}"
+            "--username needs a password; give it with --password-file, --password-stdin or \
+             {PASSWORD}"
         ))
     };
     let password = match flags.password_file() {
@@ -81,7 +89,12 @@ async fn login(flags: &args::ChartArgs) -> Result<Option<Login>, Error> {
 }
 
 /// Checks an archive against the `.prov` file beside it, if the flags ask for that.
-async fn verify(helm: &Helm, archive: &Path, flags: &args::ChartArgs, shown: &str) -> Result<(), Error> {
+async fn verify(
+    helm: &Helm,
+    archive: &Path,
+    flags: &args::ChartArgs,
+    shown: &str,
+) -> Result<(), Error> {
     if flags.verify {
         let mut command = helm.command();
         command.arg("verify").args(path_flag("--keyring", &flags.keyring)).arg("--").arg(archive);
@@ -110,17 +123,25 @@ impl Download<'_> {
                 let name = without_userinfo(reference);
                 let registry = name["oci://".len()..].split('/').next().unwrap_or_default();
                 let logins = json!({"auths": {registry: {"auth": login.encoded()}}});
-                pull.env("HELM_REGISTRY_CONFIG", write(settings.path(), "registries.json", &logins)?);
+                pull.env(
+                    "HELM_REGISTRY_CONFIG",
+                    write(settings.path(), "registries.json", &logins)?,
+                );
                 name
             }
             (None, _)
-                if download::url_in(reference.as_ref()).is_some() && (login.is_some() || reference.contains('?')) =>
+                if download::url_in(reference.as_ref()).is_some()
+                    && (login.is_some() || reference.contains('?')) =>
             {
                 return self.without_helm().await;
             }
             (None, Some(_)) => {
-                let advice = "name the repository with --repo, or give helm the login with `helm repo add`";
-                return Err(Error::Usage(format!("a login cannot be used with {}; {advice}", presentable(reference))));
+                let advice =
+                    "name the repository with --repo, or give helm the login with `helm repo add`";
+                return Err(Error::Usage(format!(
+                    "a login cannot be used with {}; {advice}",
+                    presentable(reference)
+                )));
             }
             (None, None) => reference.clone(),
         };
@@ -128,7 +149,12 @@ impl Download<'_> {
     }
 
     /// Makes a repository known to `pull` alone, and downloads its index.
-    async fn add_repository(&self, url: &str, settings: &Path, pull: &mut Command) -> Result<(), Error> {
+    async fn add_repository(
+        &self,
+        url: &str,
+        settings: &Path,
+        pull: &mut Command,
+    ) -> Result<(), Error> {
         let args::Tls { ca_file, cert_file, key_file, insecure_skip_tls_verify } = &self.flags.tls;
         let repository = json!({
             "name": REPOSITORY,
@@ -146,10 +172,14 @@ impl Download<'_> {
         for command in [&mut update, pull] {
             command.env("HELM_REPOSITORY_CONFIG", &file).env("HELM_REPOSITORY_CACHE", settings);
         }
-        let said = self.helm.run(update.args(["repo", "update"]), Pipes::default(), &self.purpose).await;
+        let said =
+            self.helm.run(update.args(["repo", "update"]), Pipes::default(), &self.purpose).await;
         // helm prints the cause on standard output, and some versions succeed all the same.
         if said.is_err() || !settings.join(format!("{REPOSITORY}-index.yaml")).exists() {
-            let index = format!("{}/index.yaml", url.split('?').next().unwrap_or_default().trim_end_matches('/'));
+            let index = format!(
+                "{}/index.yaml",
+                url.split('?').next().unwrap_or_default().trim_end_matches('/')
+            );
             download::get(&index, self.login.as_ref(), &self.flags.tls).await?;
         }
         said.map(drop)
@@ -157,7 +187,9 @@ impl Download<'_> {
 
     async fn pull(&self, mut pull: Command, name: &str) -> Result<(), Error> {
         let args::ChartArgs { version, devel, verify, keyring, plain_http, tls, .. } = self.flags;
-        pull.arg("--destination").arg(self.into).args(version.iter().map(|version| format!("--version={version}")));
+        pull.arg("--destination")
+            .arg(self.into)
+            .args(version.iter().map(|version| format!("--version={version}")));
         for (flag, is_given) in [
             ("--devel", devel),
             ("--verify", verify),
@@ -178,12 +210,17 @@ impl Download<'_> {
 
     /// Downloads an archive whose URL is secret.
     async fn without_helm(&self) -> Result<(), Error> {
-        let (place, query) = self.reference.split_at(self.reference.find('?').unwrap_or(self.reference.len()));
+        let (place, query) =
+            self.reference.split_at(self.reference.find('?').unwrap_or(self.reference.len()));
         // A signature names the file that it is for.
         let name = Path::new(place).file_name().unwrap_or("chart.tgz".as_ref()).to_string_lossy();
         for suffix in if self.flags.verify { &["", ".prov"][..] } else { &[""] } {
-            let content =
-                download::get(&format!("{place}{suffix}{query}"), self.login.as_ref(), &self.flags.tls).await?;
+            let content = download::get(
+                &format!("{place}{suffix}{query}"),
+                self.login.as_ref(),
+                &self.flags.tls,
+            )
+            .await?;
             fs::write(self.into.join(format!("{name}{suffix}")), content).map_err(Error::System)?;
         }
         verify(self.helm, &self.into.join(&*name), self.flags, &presentable(&self.reference)).await
@@ -202,11 +239,17 @@ fn write(folder: &Path, name: &str, content: &serde_json::Value) -> Result<PathB
 /// Returns the archive that helm has written into an empty folder, or else that folder.
 pub(super) fn archive_in(folder: &Path) -> PathBuf {
     let mut files = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-    files.find(|path| path.extension().is_none_or(|extension| extension != "prov")).unwrap_or_else(|| folder.to_owned())
+    files
+        .find(|path| path.extension().is_none_or(|extension| extension != "prov"))
+        .unwrap_or_else(|| folder.to_owned())
 }
 
 /// Returns a folder that only the user may enter.
 pub(super) fn private_folder() -> Result<TempDir, Error> {
     let only_the_user = std::os::unix::fs::PermissionsExt::from_mode(0o700);
-    tempfile::Builder::new().prefix("switchyard-chart-").permissions(only_the_user).tempdir().map_err(Error::System)
+    tempfile::Builder::new()
+        .prefix("switchyard-chart-")
+        .permissions(only_the_user)
+        .tempdir()
+        .map_err(Error::System)
 }

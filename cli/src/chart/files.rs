@@ -24,7 +24,8 @@ const FILE: &str = "Chart.yaml";
 /// Levels of archives within archives that are read.
 const DEEPEST: usize = 10;
 
-/// What is known of a chart and its subcharts, also of those that the values turn off. What cannot be read is left out: helm reports it.
+/// What is known of a chart and its subcharts, also of those that the values turn off. What cannot
+/// be read is left out: helm reports it.
 #[derive(Default)]
 pub(crate) struct Contents {
     pub(crate) name: String,
@@ -61,7 +62,8 @@ impl Contents {
         for name in [FILE, "values.yaml", "templates", "crds", "charts"] {
             let files = WalkDir::new(chart.join(name)).follow_links(true).into_iter().flatten();
             for file in files.filter(|entry| entry.file_type().is_file()) {
-                let path = Path::new("chart").join(file.path().strip_prefix(chart).unwrap_or(file.path()));
+                let path =
+                    Path::new("chart").join(file.path().strip_prefix(chart).unwrap_or(file.path()));
                 if let Ok(mut content) = fs::File::open(file.path()) {
                     contents.add(&path.to_string_lossy(), &mut content, 0);
                 }
@@ -74,7 +76,8 @@ impl Contents {
         self.has_crd_template || !self.crds.is_empty()
     }
 
-    /// Reports whether the chart may ask if an object is its own, and leave it out if it lacks Helm's annotations.
+    /// Reports whether the chart may ask if an object is its own, and leave it out if it lacks
+    /// Helm's annotations.
     pub(super) fn looks_for_helm_annotations(&self) -> bool {
         self.has_lookup && self.has_helm_annotation
     }
@@ -94,7 +97,11 @@ impl Contents {
             }
             return;
         }
-        let Ok(text) = io::read_to_string(file.take(MAX_BYTES.saturating_sub(self.bytes_read) as u64)) else { return };
+        let Ok(text) =
+            io::read_to_string(file.take(MAX_BYTES.saturating_sub(self.bytes_read) as u64))
+        else {
+            return;
+        };
         self.bytes_read += text.len();
         let has = |word: &str| memmem::find(text.as_bytes(), word.as_bytes()).is_some();
         if is_in_crds(path) {
@@ -116,7 +123,8 @@ impl Contents {
     }
 }
 
-/// Returns the digest of the names and contents in an archive. Their times and their order differ each time that helm packs a chart.
+/// Returns the digest of the names and contents in an archive. Their times and their order differ
+/// each time that helm packs a chart.
 pub(super) fn digest(archive: &Path) -> io::Result<Digest> {
     let mut files = BTreeMap::new();
     for entry in unpack(File::open(archive)?).entries()? {
@@ -124,7 +132,8 @@ pub(super) fn digest(archive: &Path) -> io::Result<Digest> {
         let name = entry.path_bytes().into_owned();
         let mut content = Sha256::new();
         io::copy(&mut entry, &mut content)?;
-        // This file has the time of `helm dependency update`. The dependencies themselves are in the archive.
+        // This file has the time of `helm dependency update`. The dependencies themselves are in
+        // the archive.
         if !name.ends_with(b"/Chart.lock") {
             files.insert(name, content.finalize());
         }
@@ -147,22 +156,31 @@ mod tests {
         let packed = folder.path().join("web.tgz");
         fs::create_dir_all(chart.join("charts/db")).unwrap();
         fs::write(chart.join("charts/db").join(FILE), "version: 9.0.0").unwrap();
-        fs::write(chart.join(FILE), "dependencies:\n- {name: db, version: 9.0.0}\nversion: 1.10\n").unwrap();
-        let mut archive =
-            tar::Builder::new(flate2::write::GzEncoder::new(File::create(&packed).unwrap(), Default::default()));
+        fs::write(chart.join(FILE), "dependencies:\n- {name: db, version: 9.0.0}\nversion: 1.10\n")
+            .unwrap();
+        let mut archive = tar::Builder::new(flate2::write::GzEncoder::new(
+            File::create(&packed).unwrap(),
+            Default::default(),
+        ));
         archive.append_dir_all("web/charts", chart.join("charts")).unwrap();
         archive.append_path_with_name(chart.join(FILE), "web/Chart.yaml").unwrap();
         archive.into_inner().unwrap().finish().unwrap();
 
         let version = |path: &Path| Contents::read(path).version;
-        assert_eq!([version(&chart), version(&packed), version(&chart.join(FILE))], ["1.10", "1.10", ""]);
+        assert_eq!(
+            [version(&chart), version(&packed), version(&chart.join(FILE))],
+            ["1.10", "1.10", ""]
+        );
     }
 
     #[test]
     fn digest_has_names_and_contents_but_no_times_and_no_order() {
         let of = |time, files: &[(&str, &str)]| {
             let packed = tempfile::NamedTempFile::new().unwrap();
-            let mut archive = tar::Builder::new(flate2::write::GzEncoder::new(packed.as_file(), Default::default()));
+            let mut archive = tar::Builder::new(flate2::write::GzEncoder::new(
+                packed.as_file(),
+                Default::default(),
+            ));
             for (name, content) in files {
                 let mut header = tar::Header::new_gnu();
                 header.set_size(content.len() as u64);

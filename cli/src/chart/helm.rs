@@ -33,9 +33,11 @@ const OVERRIDES: [&str; 9] = [
 ];
 const INSTALL: &str = "install Helm 3.16 or later as https://helm.sh/docs/intro/install describes";
 
-/// Bounds the processes of helm, each of which takes some 100 MiB. They also wait for servers, so few cores still get several.
-static PROCESSES: LazyLock<Semaphore> =
-    LazyLock::new(|| Semaphore::new(thread::available_parallelism().map_or(1, usize::from).clamp(8, 16)));
+/// Bounds the processes of helm, each of which takes some 100 MiB. They also wait for servers, so
+/// few cores still get several.
+static PROCESSES: LazyLock<Semaphore> = LazyLock::new(|| {
+    Semaphore::new(thread::available_parallelism().map_or(1, usize::from).clamp(8, 16))
+});
 
 pub(crate) struct Helm {
     program: PathBuf,
@@ -46,7 +48,11 @@ pub(crate) struct Helm {
 impl Helm {
     /// `program` is the value of `--helm`.
     pub(crate) fn new(program: Option<&Path>, kubeconfig: Option<PathBuf>) -> Self {
-        Self { program: program.unwrap_or(Path::new("helm")).to_owned(), kubeconfig, is_three: OnceCell::new() }
+        Self {
+            program: program.unwrap_or(Path::new("helm")).to_owned(),
+            kubeconfig,
+            is_three: OnceCell::new(),
+        }
     }
 
     pub(super) fn command(&self) -> Command {
@@ -62,7 +68,8 @@ impl Helm {
         let mut helm = self.command();
         helm.envs(self.kubeconfig.iter().map(|paths| ("KUBECONFIG", paths)));
         // Without a kubeconfig, helm finds the cluster of its pod as well.
-        let has_contexts = self.kubeconfig.iter().flat_map(std::env::split_paths).any(|path| path.exists());
+        let has_contexts =
+            self.kubeconfig.iter().flat_map(std::env::split_paths).any(|path| path.exists());
         if let Some(context) = context
             && (has_contexts || context != IN_CLUSTER)
         {
@@ -74,30 +81,52 @@ impl Helm {
     /// Fails if helm is too old.
     pub(super) async fn is_three(&self) -> Result<bool, Error> {
         let ask = async || {
-            let version =
-                self.run(self.command().args(["version", "--short"]), Pipes::default(), "tell its version").await?;
-            embedded::is_helm_three(&String::from_utf8_lossy(&version))
-                .ok_or_else(|| Error::Usage(format!("{} is too old; {INSTALL}", self.program.display())))
+            let version = self
+                .run(
+                    self.command().args(["version", "--short"]),
+                    Pipes::default(),
+                    "tell its version",
+                )
+                .await?;
+            embedded::is_helm_three(&String::from_utf8_lossy(&version)).ok_or_else(|| {
+                Error::Usage(format!("{} is too old; {INSTALL}", self.program.display()))
+            })
         };
         self.is_three.get_or_try_init(ask).await.copied()
     }
 
     /// Returns the standard output. `purpose` follows "helm cannot" in an error.
-    pub(super) async fn run(&self, helm: &mut Command, pipes: Pipes, purpose: &str) -> Result<Vec<u8>, Error> {
+    pub(super) async fn run(
+        &self,
+        helm: &mut Command,
+        pipes: Pipes,
+        purpose: &str,
+    ) -> Result<Vec<u8>, Error> {
         let _permit = PROCESSES.acquire().await;
         program::output(helm, pipes).await.map_err(|failure| match failure {
             ProgramFailure::Missing => Error::Usage(format!(
                 "charts are rendered with helm, and {} was not found; {INSTALL}",
-                if self.program == Path::new("helm") { "it".into() } else { self.program.to_string_lossy() }
+                if self.program == Path::new("helm") {
+                    "it".into()
+                } else {
+                    self.program.to_string_lossy()
+                }
             )),
             ProgramFailure::Said(said) => {
                 // The warnings before an error quote whole maps of values.
-                let error = said.match_indices("Error: ").find(|(at, _)| *at == 0 || said[..*at].ends_with('\n'));
+                let error = said
+                    .match_indices("Error: ")
+                    .find(|(at, _)| *at == 0 || said[..*at].ends_with('\n'));
                 let error = error.map_or(&*said, |(at, prefix)| &said[at + prefix.len()..]);
                 let error = error.split("\n\nUse --debug flag").next().unwrap_or_default();
                 // Nothing is installed or upgraded, since these are dry runs.
-                let error = error.trim_start_matches("INSTALLATION FAILED: ").trim_start_matches("UPGRADE FAILED: ");
-                Error::Program { what: format!("helm cannot {purpose}"), said: download::without_credentials(error) }
+                let error = error
+                    .trim_start_matches("INSTALLATION FAILED: ")
+                    .trim_start_matches("UPGRADE FAILED: ");
+                Error::Program {
+                    what: format!("helm cannot {purpose}"),
+                    said: download::without_credentials(error),
+                }
             }
         })
     }

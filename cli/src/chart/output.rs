@@ -23,22 +23,31 @@ pub(crate) struct Api {
     pub(crate) is_namespaced: bool,
 }
 
-/// Splits the output of `helm template` into the files of the `crds` folders, which come first, and the rest. `known` are the contents
-/// of such files: one that `helm template` has written has comments that look like the beginning of a template.
+/// Splits the output of `helm template` into the files of the `crds` folders, which come first, and
+/// the rest. `known` are the contents of such files: one that `helm template` has written has
+/// comments that look like the beginning of a template.
 pub(super) fn split_crds<'a>(output: &'a str, known: &[String]) -> (Vec<File>, &'a str) {
     let mut crds = Vec::new();
     let mut rest = output;
-    while let Some((source, body)) = rest.strip_prefix(SOURCE).and_then(|part| part.split_once('\n'))
+    while let Some((source, body)) =
+        rest.strip_prefix(SOURCE).and_then(|part| part.split_once('\n'))
         && is_in_crds(source)
     {
         let is_whole = |content: &&String| {
-            let behind = body.strip_prefix(content.as_str()).and_then(|behind| behind.strip_prefix('\n'));
+            let behind =
+                body.strip_prefix(content.as_str()).and_then(|behind| behind.strip_prefix('\n'));
             behind.is_some_and(|behind| behind.starts_with(SOURCE) || behind.trim().is_empty())
         };
         let length = known.iter().filter(is_whole).map(|content| content.len() + 1).max();
         let length = length.or_else(|| starts(body).next()).unwrap_or(body.len());
         let content = body[..length].to_owned().into();
-        crds.push(File { name: source.into(), content, keep: true, rendered: true, ..File::default() });
+        crds.push(File {
+            name: source.into(),
+            content,
+            keep: true,
+            rendered: true,
+            ..File::default()
+        });
         rest = &body[length..];
     }
     (crds, rest)
@@ -49,13 +58,15 @@ fn starts(output: &str) -> impl Iterator<Item = usize> {
     memmem::find_iter(output.as_bytes(), SOURCE).filter(|&at| output[..at].ends_with('\n'))
 }
 
-/// Returns one file for each template, so that problems name it. There is always a file, since none would ask to remove everything.
+/// Returns one file for each template, so that problems name it. There is always a file, since none
+/// would ask to remove everything.
 pub(crate) fn templates(output: &str) -> Vec<File> {
     let bounds: Vec<_> = [0].into_iter().chain(starts(output)).chain([output.len()]).collect();
     let mut sources: Vec<(&str, String)> = Vec::new();
     let mut positions = HashMap::new();
     for part in bounds.windows(2).map(|ends| &output[ends[0]..ends[1]]) {
-        let source = part.strip_prefix(SOURCE).and_then(|rest| rest.lines().next()).unwrap_or("chart");
+        let source =
+            part.strip_prefix(SOURCE).and_then(|rest| rest.lines().next()).unwrap_or("chart");
         match *positions.entry(source).or_insert(sources.len()) {
             known if known < sources.len() => sources[known].1.push_str(part),
             _ => sources.push((source, part.to_owned())),
@@ -70,18 +81,25 @@ pub(crate) fn templates(output: &str) -> Vec<File> {
     sources.into_iter().map(file).collect()
 }
 
-/// Returns the hooks of a release as `helm template` prints them. Takes the path and the manifest of each.
+/// Returns the hooks of a release as `helm template` prints them. Takes the path and the manifest
+/// of each.
 pub(super) fn hooks<'a>(hooks: impl Iterator<Item = (&'a str, &'a str)>) -> String {
-    hooks.map(|(path, manifest)| format!("{SOURCE}{path}\n{}\n", manifest.trim_end_matches('\n'))).collect()
+    hooks
+        .map(|(path, manifest)| format!("{SOURCE}{path}\n{}\n", manifest.trim_end_matches('\n')))
+        .collect()
 }
 
-/// Returns the digest of the objects in the files. Their order does not count, and neither do the comments and quotes of a small one.
+/// Returns the digest of the objects in the files. Their order does not count, and neither do the
+/// comments and quotes of a small one.
 pub(crate) fn digest(files: &[File]) -> Digest {
     // Parsing the CRDs among a chart's templates would take a tenth of an unchanged deployment.
     const LARGEST_PARSED: usize = 16 * 1024;
-    let is_filler = |line: &&str| line.trim().is_empty() || line.starts_with('#') || line.trim_end() == "---";
+    let is_filler =
+        |line: &&str| line.trim().is_empty() || line.starts_with('#') || line.trim_end() == "---";
     let mut objects = BTreeSet::new();
-    for part in files.iter().flat_map(|file| yaml::parts(str::from_utf8(&file.content).unwrap_or_default())) {
+    for part in
+        files.iter().flat_map(|file| yaml::parts(str::from_utf8(&file.content).unwrap_or_default()))
+    {
         let start: usize = part.split_inclusive('\n').take_while(is_filler).map(str::len).sum();
         let text = part[start..].trim();
         let parsed = if text.len() <= LARGEST_PARSED { yaml::as_json(part) } else { None };
@@ -92,7 +110,8 @@ pub(crate) fn digest(files: &[File]) -> Digest {
     digest::of(objects)
 }
 
-/// Reports whether a path such as `shop/charts/db/crds/a.yaml` is in the `crds` folder of a chart or subchart.
+/// Reports whether a path such as `shop/charts/db/crds/a.yaml` is in the `crds` folder of a chart
+/// or subchart.
 pub(super) fn is_in_crds(source: &str) -> bool {
     source.split('/').skip(1).step_by(2).find(|folder| *folder != "charts") == Some("crds")
 }
@@ -101,9 +120,17 @@ pub(super) fn is_in_crds(source: &str) -> bool {
 pub(super) fn defined_apis<'a>(files: impl Iterator<Item = &'a [u8]>) -> BTreeSet<Api> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let mut apis = BTreeSet::new();
-    for crd in files.flat_map(yaml::documents).filter(|object| object["kind"] == "CustomResourceDefinition") {
+    for crd in files
+        .flat_map(yaml::documents)
+        .filter(|object| object["kind"] == "CustomResourceDefinition")
+    {
         let spec = &crd["spec"];
-        for version in spec["versions"].as_array().into_iter().flatten().filter(|version| version["served"] != false) {
+        for version in spec["versions"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter(|version| version["served"] != false)
+        {
             apis.insert(Api {
                 group: text(&spec["group"]),
                 version: text(&version["name"]),
@@ -137,7 +164,11 @@ mod tests {
     #[test]
     fn documents_are_grouped_by_their_template_and_none_is_lost() {
         let quoted = "a: |\n  ---\n  # Source: x";
-        let parts = [("a/templates/crds/x", quoted), ("a/templates/y", "b: 1"), ("a/templates/crds/x", "c: 1")];
+        let parts = [
+            ("a/templates/crds/x", quoted),
+            ("a/templates/y", "b: 1"),
+            ("a/templates/crds/x", "c: 1"),
+        ];
         let parts = parts.map(|(source, text)| part(source, text));
 
         let found = templates(&parts.concat());
@@ -155,18 +186,24 @@ mod tests {
     fn file_in_crds_ends_where_its_content_does_whatever_comments_it_has() {
         let exported = part("a/templates/x", "a: 1") + &part("a/templates/x", "b: 1");
         let template = part("a/templates/x", "c: 1");
-        let output = part("a/charts/crds/crds/y", "d: 1") + &part("a/crds/x", &exported) + &template;
+        let output =
+            part("a/charts/crds/crds/y", "d: 1") + &part("a/crds/x", &exported) + &template;
 
         let (crds, rest) = split_crds(&output, &[String::new(), exported.clone()]);
 
-        assert_eq!(contents(&crds), [("a/charts/crds/crds/y", "d: 1\n"), ("a/crds/x", &*format!("{exported}\n"))]);
+        assert_eq!(
+            contents(&crds),
+            [("a/charts/crds/crds/y", "d: 1\n"), ("a/crds/x", &*format!("{exported}\n"))]
+        );
         assert!(crds.iter().all(|file| file.keep));
         assert_eq!(rest, template);
     }
 
     #[test]
     fn digest_changes_with_a_value_and_not_with_its_spelling() {
-        let of = |parts: &[&str]| digest(&templates(&parts.iter().map(|text| part("t", text)).collect::<String>()));
+        let of = |parts: &[&str]| {
+            digest(&templates(&parts.iter().map(|text| part("t", text)).collect::<String>()))
+        };
         assert_eq!(of(&["a: b", "c: 1"]), of(&["# note", "c: 1", "a: \"b\" # note"]));
         assert_ne!(of(&["a: b"]), of(&["a: c"]));
         assert_ne!(of(&["a: b\na: c"]), of(&["a: b\na: d"]));

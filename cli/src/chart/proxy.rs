@@ -1,8 +1,10 @@
 //! Lets helm see a cluster as if the CRDs of a chart were installed.
 //!
-//! Helm installs them before it renders, so a template may ask for them or require them. No version of helm takes further APIs together
-//! with a cluster, and without a cluster it cannot look anything up. So helm reads the cluster through a server on loopback, which adds
-//! those APIs to discovery. That server passes on only GET, and only below a path that other users of the machine cannot guess.
+//! Helm installs them before it renders, so a template may ask for them or require them. No version
+//! of helm takes further APIs together with a cluster, and without a cluster it cannot look
+//! anything up. So helm reads the cluster through a server on loopback, which adds those APIs to
+//! discovery. That server passes on only GET, and only below a path that other users of the machine
+//! cannot guess.
 
 use std::{collections::BTreeSet, io, net::Ipv4Addr, sync::Arc};
 
@@ -41,7 +43,8 @@ impl Proxy {
                 stream.set_nodelay(true).ok();
                 let cluster = cluster.clone();
                 let service = service_fn(move |request| cluster.clone().respond(request));
-                connections.spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
+                connections
+                    .spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
             }
         });
         Ok(Self { url, _server: AbortOnDropHandle::new(server) })
@@ -54,28 +57,49 @@ impl Proxy {
 }
 
 impl ProxiedCluster {
-    async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, http::Error> {
-        let target = request.uri().path_and_query().and_then(|target| target.as_str().strip_prefix(&self.prefix));
+    async fn respond(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+    ) -> Result<Response<Full<Bytes>>, http::Error> {
+        let target = request
+            .uri()
+            .path_and_query()
+            .and_then(|target| target.as_str().strip_prefix(&self.prefix));
         let (status, body) = match target {
-            Some(target) if request.method() == Method::GET => self.get(target).await.unwrap_or_else(|error| {
-                let status = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": 502, "message": error.to_string()});
-                (StatusCode::BAD_GATEWAY, status.to_string().into())
-            }),
+            Some(target) if request.method() == Method::GET => {
+                self.get(target).await.unwrap_or_else(|error| {
+                    let status = json!({
+                        "kind": "Status",
+                        "apiVersion": "v1",
+                        "status": "Failure",
+                        "code": 502,
+                        "message": error.to_string(),
+                    });
+                    (StatusCode::BAD_GATEWAY, status.to_string().into())
+                })
+            }
             _ => (StatusCode::FORBIDDEN, Bytes::new()),
         };
-        Response::builder().status(status).header(header::CONTENT_TYPE, "application/json").body(Full::new(body))
+        Response::builder()
+            .status(status)
+            .header(header::CONTENT_TYPE, "application/json")
+            .body(Full::new(body))
     }
 
     async fn get(&self, target: &str) -> Result<(StatusCode, Bytes), kube::Error> {
         // With plain JSON, discovery has one document for each version of a group.
-        let request = Request::get(target).header(header::ACCEPT, "application/json").body(kube::client::Body::empty());
+        let request = Request::get(target)
+            .header(header::ACCEPT, "application/json")
+            .body(kube::client::Body::empty());
         let response = self.client.send(request.map_err(kube::Error::HttpError)?).await?;
         let status = response.status();
         let body = response.into_body().collect_bytes().await?;
         let path = target.split('?').next().unwrap_or_default();
         let found = || match status {
             StatusCode::OK => serde_json::from_slice(&body).ok(),
-            StatusCode::NOT_FOUND if path != "/apis" => Some(json!({"kind": "APIResourceList", "apiVersion": "v1"})),
+            StatusCode::NOT_FOUND if path != "/apis" => {
+                Some(json!({"kind": "APIResourceList", "apiVersion": "v1"}))
+            }
             _ => None,
         };
         Ok(match with_apis(&self.apis, path, found) {
@@ -85,13 +109,22 @@ impl ProxiedCluster {
     }
 }
 
-/// Returns the document of discovery at a path with these APIs in it; `None` if the path has nothing to do with them.
-fn with_apis(apis: &BTreeSet<Api>, path: &str, found: impl FnOnce() -> Option<Value>) -> Option<Value> {
+/// Returns the document of discovery at a path with these APIs in it; `None` if the path has
+/// nothing to do with them.
+fn with_apis(
+    apis: &BTreeSet<Api>,
+    path: &str,
+    found: impl FnOnce() -> Option<Value>,
+) -> Option<Value> {
     if path == "/apis" {
         let mut document = found().filter(Value::is_object)?;
         for api in apis {
             let version = json!({"groupVersion": api.api_version(), "version": api.version});
-            let group = item(&mut document["groups"], "name", json!({"name": api.group, "preferredVersion": version}));
+            let group = item(
+                &mut document["groups"],
+                "name",
+                json!({"name": api.group, "preferredVersion": version}),
+            );
             item(&mut group["versions"], "version", version);
         }
         return Some(document);
@@ -102,7 +135,13 @@ fn with_apis(apis: &BTreeSet<Api>, path: &str, found: impl FnOnce() -> Option<Va
     let mut document = found().filter(Value::is_object)?;
     document["groupVersion"] = api_version.into();
     for Api { kind, plural, is_namespaced, .. } in own {
-        let resource = json!({"name": plural, "singularName": "", "kind": kind, "namespaced": is_namespaced, "verbs": ["get", "list"]});
+        let resource = json!({
+            "name": plural,
+            "singularName": "",
+            "kind": kind,
+            "namespaced": is_namespaced,
+            "verbs": ["get", "list"],
+        });
         item(&mut document["resources"], "name", resource);
     }
     Some(document)

@@ -1,4 +1,5 @@
-//! What a cluster has of a release: Helm's record, which is one Secret or ConfigMap for each revision, or objects of a deployment.
+//! What a cluster has of a release: Helm's record, which is one Secret or ConfigMap for each
+//! revision, or objects of a deployment.
 
 use std::{env, io::Read as _, time::Duration};
 
@@ -17,8 +18,10 @@ use crate::{limits::MAX_BYTES, yaml};
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// What a request accepts.
 const WHOLE: &str = "application/json";
-const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
-const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
+const METADATA: &str =
+    "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
+const METADATA_LIST: &str =
+    "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
@@ -77,7 +80,8 @@ struct Hook {
 impl Stored {
     /// Returns its manifests and its hooks, as `helm template` prints them.
     pub(crate) fn manifests(&self) -> String {
-        let hooks = output::hooks(self.hooks.iter().flatten().map(|hook| (&*hook.path, &*hook.manifest)));
+        let hooks =
+            output::hooks(self.hooks.iter().flatten().map(|hook| (&*hook.path, &*hook.manifest)));
         let manifest = self.manifest.trim();
         if manifest.is_empty() { hooks } else { format!("{manifest}\n{hooks}") }
     }
@@ -97,7 +101,10 @@ impl Stored {
         if object["kind"] == "Secret" {
             bytes = STANDARD.decode(bytes).ok()?;
         }
-        serde_json::from_reader(std::io::BufReader::new(GzDecoder::new(&*bytes).take(MAX_BYTES as u64))).ok()
+        serde_json::from_reader(std::io::BufReader::new(
+            GzDecoder::new(&*bytes).take(MAX_BYTES as u64),
+        ))
+        .ok()
     }
 }
 
@@ -108,15 +115,26 @@ struct Revision {
 }
 
 impl ReleaseRecord {
-    /// Returns `None` if there is no such release, or it was uninstalled. The planner must have accepted both names, since they go
-    /// into a URL.
-    pub(crate) async fn read(client: &kube::Client, namespace: &str, name: &str) -> Result<Option<Self>, Error> {
-        let in_config_maps = env::var("HELM_DRIVER").is_ok_and(|driver| driver.starts_with("configmap"));
-        let collection =
-            format!("/api/v1/namespaces/{namespace}/{}", if in_config_maps { "configmaps" } else { "secrets" });
-        let list =
-            send(client, Method::GET, METADATA_LIST, format!("{collection}?labelSelector=owner%3Dhelm,name%3D{name}"))
-                .await?;
+    /// Returns `None` if there is no such release, or it was uninstalled. The planner must have
+    /// accepted both names, since they go into a URL.
+    pub(crate) async fn read(
+        client: &kube::Client,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<Self>, Error> {
+        let in_config_maps =
+            env::var("HELM_DRIVER").is_ok_and(|driver| driver.starts_with("configmap"));
+        let collection = format!(
+            "/api/v1/namespaces/{namespace}/{}",
+            if in_config_maps { "configmaps" } else { "secrets" }
+        );
+        let list = send(
+            client,
+            Method::GET,
+            METADATA_LIST,
+            format!("{collection}?labelSelector=owner%3Dhelm,name%3D{name}"),
+        )
+        .await?;
         let revision = |item: &Value| {
             let metadata = &item["metadata"];
             let labels = &item["metadata"]["labels"];
@@ -138,7 +156,8 @@ impl ReleaseRecord {
             .filter(|status| status.starts_with("pending") || *status == "uninstalling")
     }
 
-    /// Returns the revision from which `helm upgrade` would go on, and after it those that have failed since.
+    /// Returns the revision from which `helm upgrade` would go on, and after it those that have
+    /// failed since.
     pub(crate) async fn current(&self) -> Result<Vec<Stored>, Error> {
         let deployed = self.revisions.iter().rposition(|revision| revision.status == "deployed");
         // If none has succeeded, each may have left objects, and the newest has the values.
@@ -147,9 +166,15 @@ impl ReleaseRecord {
             wanted.reverse();
         }
         let read = async |revision: &Revision| {
-            let object =
-                send(&self.client, Method::GET, WHOLE, format!("{}/{}", self.collection, revision.object)).await?;
-            Stored::decode(&object).ok_or_else(|| Error::Failed(format!("{} is damaged", revision.object)))
+            let object = send(
+                &self.client,
+                Method::GET,
+                WHOLE,
+                format!("{}/{}", self.collection, revision.object),
+            )
+            .await?;
+            Stored::decode(&object)
+                .ok_or_else(|| Error::Failed(format!("{} is damaged", revision.object)))
         };
         try_join_all(wanted.into_iter().map(read)).await
     }
@@ -163,26 +188,51 @@ impl ReleaseRecord {
         self.revisions.last().map_or(0, |revision| revision.number)
     }
 
-    /// Deletes the revisions that were read. The newest goes last, so the release stays whole if this fails.
+    /// Deletes the revisions that were read. The newest goes last, so the release stays whole if
+    /// this fails.
     pub(crate) async fn remove(&self) -> Result<(), Error> {
         for revision in &self.revisions {
-            send(&self.client, Method::DELETE, METADATA, format!("{}/{}", self.collection, revision.object)).await?;
+            send(
+                &self.client,
+                Method::DELETE,
+                METADATA,
+                format!("{}/{}", self.collection, revision.object),
+            )
+            .await?;
         }
         Ok(())
     }
 }
 
-/// Reports whether a namespace has an object of a design, among the kinds that nearly every chart has; `None` if that is not known.
-pub(crate) async fn has_labelled(client: &kube::Client, namespace: &str, design: &str) -> Option<bool> {
+/// Reports whether a namespace has an object of a design, among the kinds that nearly every chart
+/// has; `None` if that is not known.
+pub(crate) async fn has_labelled(
+    client: &kube::Client,
+    namespace: &str,
+    design: &str,
+) -> Option<bool> {
     let query = format!("labelSelector=design.meshery.io/id%3D{design}&resourceVersion=0");
-    let list =
-        |kind| send(client, Method::GET, METADATA_LIST, format!("/api/v1/namespaces/{namespace}/{kind}?{query}"));
-    let lists = try_join_all(["configmaps", "secrets", "serviceaccounts", "services"].map(list)).await.ok()?;
+    let list = |kind| {
+        send(
+            client,
+            Method::GET,
+            METADATA_LIST,
+            format!("/api/v1/namespaces/{namespace}/{kind}?{query}"),
+        )
+    };
+    let lists = try_join_all(["configmaps", "secrets", "serviceaccounts", "services"].map(list))
+        .await
+        .ok()?;
     lists.iter().try_fold(false, |has, list| Some(has || !items(list).ok()?.is_empty()))
 }
 
-/// Reports whether a workload in the files exists and has no owner, as after `helm template | kubectl apply`.
-pub(crate) async fn has_unowned_workload(client: &kube::Client, namespace: &str, files: &[File]) -> bool {
+/// Reports whether a workload in the files exists and has no owner, as after
+/// `helm template | kubectl apply`.
+pub(crate) async fn has_unowned_workload(
+    client: &kube::Client,
+    namespace: &str,
+    files: &[File],
+) -> bool {
     let path = |object: Value| {
         let metadata = &object["metadata"];
         let plural = match object["kind"].as_str()? {
@@ -192,7 +242,10 @@ pub(crate) async fn has_unowned_workload(client: &kube::Client, namespace: &str,
             "DaemonSet" => "daemonsets",
             _ => return None,
         };
-        let namespace = utf8_percent_encode(metadata["namespace"].as_str().unwrap_or(namespace), NON_ALPHANUMERIC);
+        let namespace = utf8_percent_encode(
+            metadata["namespace"].as_str().unwrap_or(namespace),
+            NON_ALPHANUMERIC,
+        );
         let name = utf8_percent_encode(metadata["name"].as_str()?, NON_ALPHANUMERIC);
         Some(format!("/apis/apps/v1/namespaces/{namespace}/{plural}/{name}"))
     };
@@ -203,8 +256,16 @@ pub(crate) async fn has_unowned_workload(client: &kube::Client, namespace: &str,
         !has_owner && metadata["deletionTimestamp"].is_null()
     };
     let may_have_one = |file: &&File| memchr::memmem::find(&file.content, b"apps/v1").is_some();
-    let paths = files.iter().filter(may_have_one).flat_map(|file| yaml::documents(&file.content)).filter_map(path);
-    join_all(paths.map(|path| send(client, Method::GET, METADATA, path))).await.into_iter().flatten().any(is_unowned)
+    let paths = files
+        .iter()
+        .filter(may_have_one)
+        .flat_map(|file| yaml::documents(&file.content))
+        .filter_map(path);
+    join_all(paths.map(|path| send(client, Method::GET, METADATA, path)))
+        .await
+        .into_iter()
+        .flatten()
+        .any(is_unowned)
 }
 
 fn items(list: &Value) -> Result<&[Value], Error> {
@@ -216,15 +277,28 @@ fn items(list: &Value) -> Result<&[Value], Error> {
 }
 
 /// Deleting what is gone already is no error.
-async fn send(client: &kube::Client, method: Method, accept: &str, path: String) -> Result<Value, Error> {
+async fn send(
+    client: &kube::Client,
+    method: Method,
+    accept: &str,
+    path: String,
+) -> Result<Value, Error> {
     let deletes = method == Method::DELETE;
-    let request = Request::builder().method(method).uri(path).header(ACCEPT, accept).body(Vec::new());
-    match tokio::time::timeout(TIMEOUT, client.request(request.map_err(|error| Error::Failed(error.to_string()))?))
-        .await
+    let request =
+        Request::builder().method(method).uri(path).header(ACCEPT, accept).body(Vec::new());
+    match tokio::time::timeout(
+        TIMEOUT,
+        client.request(request.map_err(|error| Error::Failed(error.to_string()))?),
+    )
+    .await
     {
         Ok(Ok(value)) => Ok(value),
-        Ok(Err(kube::Error::Api(status))) if deletes && status.reason == "NotFound" => Ok(Value::Null),
-        Ok(Err(kube::Error::Api(status))) if status.reason == "Forbidden" => Err(Error::Forbidden(status.message)),
+        Ok(Err(kube::Error::Api(status))) if deletes && status.reason == "NotFound" => {
+            Ok(Value::Null)
+        }
+        Ok(Err(kube::Error::Api(status))) if status.reason == "Forbidden" => {
+            Err(Error::Forbidden(status.message))
+        }
         Ok(Err(kube::Error::Api(status))) => Err(Error::Failed(status.message)),
         Ok(Err(error)) => Err(Error::Failed(error.to_string())),
         Err(_) => Err(Error::Failed("the cluster has not answered in time".into())),

@@ -1,4 +1,5 @@
-//! Passes values to helm. Every user of a machine can read the arguments of a process, so texts go through pipes.
+//! Passes values to helm. Every user of a machine can read the arguments of a process, so texts go
+//! through pipes.
 
 use std::{io, path::Path};
 
@@ -16,10 +17,12 @@ use crate::{
     sops::Sops,
 };
 
-/// helm's errors may quote a value. A shorter one than this is not masked, since it also occurs in harmless words.
+/// helm's errors may quote a value. A shorter one than this is not masked, since it also occurs in
+/// harmless words.
 const SHORTEST_MASKED: usize = 6;
 
-/// The values of a command. They are read once, since a chart is rendered several times and standard input cannot be.
+/// The values of a command. They are read once, since a chart is rendered several times and
+/// standard input cannot be.
 #[derive(Clone, Default)]
 pub(crate) struct Values {
     files: Vec<Argument>,
@@ -51,11 +54,18 @@ enum Assignment {
 impl Argument {
     /// Returns the argument for a file with values.
     pub(crate) fn values(name: &str, content: Bytes) -> Self {
-        Self { text: "--values=".into(), file: Some(File { name: name.into(), content, ..File::default() }) }
+        Self {
+            text: "--values=".into(),
+            file: Some(File { name: name.into(), content, ..File::default() }),
+        }
     }
 
     /// Reads a file with values, or downloads it.
-    pub(crate) async fn read(path: &Path, tls: &args::Tls, sops: &mut Sops<'_>) -> Result<Self, Error> {
+    pub(crate) async fn read(
+        path: &Path,
+        tls: &args::Tls,
+        sops: &mut Sops<'_>,
+    ) -> Result<Self, Error> {
         let given = path.to_string_lossy();
         // Only a plugin of helm knows such a scheme.
         if given.contains("://") && download::url_in(path).is_none() && !path.exists() {
@@ -67,7 +77,11 @@ impl Argument {
 
     /// Returns the argument for one call.
     pub(super) fn pass(&self, pipes: &mut Pipes) -> io::Result<String> {
-        let path = self.file.as_ref().map(|file| pipes.file(file.content.clone(), &file.name)).transpose()?;
+        let path = self
+            .file
+            .as_ref()
+            .map(|file| pipes.file(file.content.clone(), &file.name))
+            .transpose()?;
         Ok(format!("{}{}", self.text, path.unwrap_or_default()))
     }
 
@@ -91,9 +105,11 @@ impl Values {
         for line in &flags.set_json {
             values.add_json_line(line)?;
         }
-        for (flag, lines) in
-            [("--set", &flags.set), ("--set-string", &flags.set_string), ("--set-file", &flags.set_file)]
-        {
+        for (flag, lines) in [
+            ("--set", &flags.set),
+            ("--set-string", &flags.set_string),
+            ("--set-file", &flags.set_file),
+        ] {
             for assignment in assignments_of(flag, lines)? {
                 match assignment {
                     Assignment::EmptyList { key } => values.add_plain("--set-json", key, "[]"),
@@ -109,8 +125,9 @@ impl Values {
             }
         }
         for line in &flags.set_literal {
-            let (key, text) =
-                line.split_once('=').ok_or_else(|| Error::Usage("--set-literal takes KEY=VALUE".into()))?;
+            let (key, text) = line
+                .split_once('=')
+                .ok_or_else(|| Error::Usage("--set-literal takes KEY=VALUE".into()))?;
             values.add_text(escaped(key, &['\\', ',']), text.to_owned().into());
         }
         Ok(values)
@@ -131,14 +148,22 @@ impl Values {
 
     /// Returns a message of helm without the texts of `--set` and its like.
     pub(super) fn masked(&self, said: &str) -> String {
-        let texts = self.settings().filter_map(|argument| str::from_utf8(argument.content()).ok()).map(str::trim);
-        texts.filter(|text| text.len() >= SHORTEST_MASKED).fold(said.to_owned(), |said, text| said.replace(text, "***"))
+        let texts = self
+            .settings()
+            .filter_map(|argument| str::from_utf8(argument.content()).ok())
+            .map(str::trim);
+        texts
+            .filter(|text| text.len() >= SHORTEST_MASKED)
+            .fold(said.to_owned(), |said, text| said.replace(text, "***"))
     }
 
     /// Adds `a=1,b={"c":2}`, or one JSON object.
     fn add_json_line(&mut self, line: &str) -> Result<(), Error> {
-        let wrong =
-            || Error::Usage("--set-json takes KEY=JSON, with commas between several, or one JSON object".into());
+        let wrong = || {
+            Error::Usage(
+                "--set-json takes KEY=JSON, with commas between several, or one JSON object".into(),
+            )
+        };
         if line.trim_start().starts_with('{') {
             serde_json::from_str::<Value>(line).map_err(|_| wrong())?;
             self.files.push(Argument::values("--set-json", line.to_owned().into()));
@@ -167,10 +192,15 @@ impl Values {
             Value::Object(fields) => {
                 self.add_plain("--set-json", key.clone(), "{}");
                 for (name, field) in fields {
-                    self.add_json(format!("{key}.{}", escaped(&name, &['\\', ',', '.', '[', '='])), field);
+                    self.add_json(
+                        format!("{key}.{}", escaped(&name, &['\\', ',', '.', '[', '='])),
+                        field,
+                    );
                 }
             }
-            Value::Null | Value::Bool(_) | Value::Number(_) => self.add_plain("--set-json", key, &value.to_string()),
+            Value::Null | Value::Bool(_) | Value::Number(_) => {
+                self.add_plain("--set-json", key, &value.to_string())
+            }
         }
     }
 
@@ -183,24 +213,32 @@ impl Values {
         self.add(Argument { text: format!("--set-file={key}="), file: Some(file) }, key);
     }
 
-    /// helm applies all of `--set` before all of `--set-file`, so an earlier value could win. Values that this one replaces are dropped.
+    /// helm applies all of `--set` before all of `--set-file`, so an earlier value could win.
+    /// Values that this one replaces are dropped.
     fn add(&mut self, argument: Argument, key: String) {
         self.settings.retain(|(earlier, _)| {
-            earlier.strip_prefix(&key).is_none_or(|rest| !(rest.is_empty() || rest.starts_with(['.', '['])))
+            earlier
+                .strip_prefix(&key)
+                .is_none_or(|rest| !(rest.is_empty() || rest.starts_with(['.', '['])))
         });
         self.settings.push((key, argument));
     }
 }
 
 fn escaped(text: &str, special: &[char]) -> String {
-    text.chars().flat_map(|letter| special.contains(&letter).then_some('\\').into_iter().chain([letter])).collect()
+    text.chars()
+        .flat_map(|letter| special.contains(&letter).then_some('\\').into_iter().chain([letter]))
+        .collect()
 }
 
-/// Returns the JSON value with which a text begins, and what follows its comma. Nothing counts as null.
+/// Returns the JSON value with which a text begins, and what follows its comma. Nothing counts as
+/// null.
 fn json_at_start(text: &str) -> Option<(Value, &str)> {
     // The value ends at the first comma at which it is complete.
     let mut ends = text.match_indices(',').map(|(at, _)| at).chain([text.len()]);
-    let parse = |json: &str| if json.trim().is_empty() { Some(Value::Null) } else { serde_json::from_str(json).ok() };
+    let parse = |json: &str| {
+        if json.trim().is_empty() { Some(Value::Null) } else { serde_json::from_str(json).ok() }
+    };
     ends.find_map(|end| Some((parse(&text[..end])?, text.get(end + 1..).unwrap_or_default())))
 }
 
@@ -213,7 +251,10 @@ fn key_of(text: &str) -> Option<(String, &str)> {
 /// Returns the assignments of all uses of a flag.
 fn assignments_of(flag: &str, lines: &[String]) -> Result<Vec<Assignment>, Error> {
     let wrong = || {
-        Error::Usage(format!("{flag} takes KEY=VALUE, with commas between several; write a comma in a value as `\\,`"))
+        Error::Usage(format!(
+            "{flag} takes KEY=VALUE, with commas between several; write a comma in a value as \
+             `\\,`"
+        ))
     };
     let mut all = Vec::new();
     for line in lines {
@@ -222,7 +263,8 @@ fn assignments_of(flag: &str, lines: &[String]) -> Result<Vec<Assignment>, Error
     Ok(all)
 }
 
-/// Reports whether helm takes a value of `--set` for a boolean, null or an integer. A file could only give it a string.
+/// Reports whether helm takes a value of `--set` for a boolean, null or an integer. A file could
+/// only give it a string.
 fn is_typed(text: &str) -> bool {
     ["true", "false", "null", "0"].iter().any(|word| text.eq_ignore_ascii_case(word))
         || (!text.starts_with('0') && text.parse::<i64>().is_ok())
@@ -255,7 +297,8 @@ fn assignments(line: &str) -> Option<Vec<Assignment>> {
     Some(found)
 }
 
-/// Returns the text before the first of `ends` that no backslash escapes, that character, and what follows it.
+/// Returns the text before the first of `ends` that no backslash escapes, that character, and what
+/// follows it.
 fn until<'a>(text: &'a str, ends: &[char]) -> (String, Option<char>, &'a str) {
     let mut before = String::new();
     let mut chars = text.chars();
@@ -290,7 +333,9 @@ mod tests {
 
         let values = read(&flags).await.unwrap();
 
-        let shown = |argument: &Argument| format!("{} {}", argument.text, String::from_utf8_lossy(argument.content()));
+        let shown = |argument: &Argument| {
+            format!("{} {}", argument.text, String::from_utf8_lossy(argument.content()))
+        };
         assert_eq!(
             values.settings().map(shown).collect::<Vec<_>>(),
             [
@@ -327,10 +372,18 @@ mod tests {
         let first = of("a: 1", "b=1", "c=1").await;
 
         assert_eq!(first, of("a: 1", "b=1", "c=1").await);
-        for other in [("a: 2", "b=1", "c=1"), ("a: 1", "b=2", "c=1"), ("a: 1", "b=1", "c=2"), ("a: 1", "b=1", "d=1")] {
+        for other in [
+            ("a: 2", "b=1", "c=1"),
+            ("a: 1", "b=2", "c=1"),
+            ("a: 1", "b=1", "c=2"),
+            ("a: 1", "b=1", "d=1"),
+        ] {
             assert_ne!(first, of(other.0, other.1, other.2).await, "{other:?}");
         }
-        let remote = args::ChartArgs { values: vec!["s3://values/a.yaml".into()], ..args::ChartArgs::default() };
+        let remote = args::ChartArgs {
+            values: vec!["s3://values/a.yaml".into()],
+            ..args::ChartArgs::default()
+        };
         assert!(read(&remote).await.unwrap().are_from_a_plugin());
     }
 
@@ -341,7 +394,12 @@ mod tests {
         }
         for line in ["a", "a={", "a=word", "{"] {
             assert!(
-                read(&args::ChartArgs { set_json: vec![line.into()], ..args::ChartArgs::default() }).await.is_err(),
+                read(&args::ChartArgs {
+                    set_json: vec![line.into()],
+                    ..args::ChartArgs::default()
+                })
+                .await
+                .is_err(),
                 "{line}"
             );
         }

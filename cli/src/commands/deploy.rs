@@ -1,4 +1,5 @@
-//! `diff`, `deploy`, `undeploy` and `test`: from their flags to a deployment, which a session or a rollout carries out.
+//! `diff`, `deploy`, `undeploy` and `test`: from their flags to a deployment, which a session or a
+//! rollout carries out.
 
 use std::path::PathBuf;
 
@@ -14,7 +15,10 @@ use crate::{
     approval::Stdin,
     args::{self, Apply, Approval, Remove},
     connect::{self, Executor},
-    deployment::{Calls, ChartSource, Deployment, DeploymentSource, FromHelm, fleet::Fleet, patches, refuse_releases},
+    deployment::{
+        Calls, ChartSource, Deployment, DeploymentSource, FromHelm, fleet::Fleet, patches,
+        refuse_releases,
+    },
     error::{Error, Exit},
     interrupt::interruptible,
     records,
@@ -23,8 +27,10 @@ use crate::{
     store::Need,
 };
 
-pub(super) const NOT_WITH_A_SERVER: &str = "helm cannot see the clusters of --executor, so a chart would generate its passwords anew; leave out \
-                                 --executor, or pipe `helm template` to `-f -` if the chart needs nothing from a cluster";
+pub(super) const NOT_WITH_A_SERVER: &str = "helm cannot see the clusters of --executor, so a \
+                                            chart would generate its passwords anew; leave out \
+                                            --executor, or pipe `helm template` to `-f -` if the \
+                                            chart needs nothing from a cluster";
 
 /// Number of revisions that a cluster keeps unless `--history-max` names another, as with Helm.
 pub(super) const HISTORY_MAX: u32 = 10;
@@ -45,7 +51,11 @@ pub(super) struct Subcommand {
 }
 
 impl Subcommand {
-    pub(super) async fn run(&self, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
+    pub(super) async fn run(
+        &self,
+        screen: &Screen,
+        stop: &CancellationToken,
+    ) -> Result<Exit, Error> {
         let Self { flags, .. } = self;
         let input = &flags.input;
         let is_json = flags.output.is_json();
@@ -54,8 +64,13 @@ impl Subcommand {
         let mode = self.mode()?;
         let report = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
         let planner = interruptible(stop, connect::planner(input)).await?;
-        if self.remove.keep_objects && !interruptible(stop, planner.has_feature("keep_objects")).await? {
-            return usage("the server of --planner would ignore --keep-objects; upgrade it, or leave --planner out");
+        if self.remove.keep_objects
+            && !interruptible(stop, planner.has_feature("keep_objects")).await?
+        {
+            return usage(
+                "the server of --planner would ignore --keep-objects; upgrade it, or leave \
+                 --planner out",
+            );
         }
         let fleet = interruptible(stop, Fleet::read(input, &planner, is_json, screen)).await?;
         let rolls_out = self.deploys() && fleet.as_ref().is_some_and(Fleet::has_stages);
@@ -68,19 +83,29 @@ impl Subcommand {
         let executor = interruptible(stop, starting).await?;
         let working = async {
             let mut deployment = self.deployment((source, sops), fleet, &executor, stop).await?;
-            interruptible(stop, patches::add(&mut deployment.request, input, &planner, &mut deployment.sops)).await?;
+            interruptible(
+                stop,
+                patches::add(&mut deployment.request, input, &planner, &mut deployment.sops),
+            )
+            .await?;
             deployment.request.dry_run = mode.only_shows();
             let staged = if rolls_out {
-                Some(interruptible(stop, Staged::new(&mut deployment, &input.contexts, &executor)).await?)
+                Some(
+                    interruptible(stop, Staged::new(&mut deployment, &input.contexts, &executor))
+                        .await?,
+                )
             } else {
                 None
             };
             let calls = Calls { planner: &planner, executor: &executor, is_json, screen, stop };
-            let preparing = screen.reminding(deployment.origin(calls), async || "still preparing the plans".into());
+            let preparing = screen
+                .reminding(deployment.origin(calls), async || "still preparing the plans".into());
             let origin = interruptible(stop, preparing).await?;
             let session = self.session(&executor, screen, stop);
             match staged {
-                Some(staged) => Box::pin(staged.deploy(&session, origin, report, mode, self.stdin())).await,
+                Some(staged) => {
+                    Box::pin(staged.deploy(&session, origin, report, mode, self.stdin())).await
+                }
                 None => session.run_to_end(origin, report, mode).await,
             }
         };
@@ -113,11 +138,14 @@ impl Subcommand {
 
     pub(super) fn check_flags_for_a_rollout(&self, screen: &Screen) -> Result<(), Error> {
         if self.apply.from_helm {
-            return usage("a rollout cannot give a release back to Helm; use --from-helm without stages first");
+            return usage(
+                "a rollout cannot give a release back to Helm; use --from-helm without stages \
+                 first",
+            );
         }
         if self.flags.has_on_failure() {
-            let why = "--on-failure has no effect on a rollout: a cluster that fails is rolled back, and `onFailure` in the fleet \
-                       file says what the others do";
+            let why = "--on-failure has no effect on a rollout: a cluster that fails is rolled \
+                       back, and `onFailure` in the fleet file says what the others do";
             screen.note(&render::caution(why));
         }
         Ok(())
@@ -128,7 +156,8 @@ impl Subcommand {
         let DeployVerb::Deploy(_, webhooks) = &self.verb else { return None };
         if !rolls_out && webhooks.flag.is_some() {
             screen.note(&render::caution(
-                "--webhooks has no effect: only a rollout sends events, and that needs a --fleet with stages",
+                "--webhooks has no effect: only a rollout sends events, and that needs a --fleet \
+                 with stages",
             ));
         }
         if rolls_out { webhooks.file() } else { None }
@@ -154,7 +183,9 @@ impl Subcommand {
         match &self.verb {
             DeployVerb::Diff => Ok(Mode::Compare),
             DeployVerb::Test(_) => Ok(Mode::Run),
-            DeployVerb::Deploy(approval, _) | DeployVerb::Undeploy(approval) => Mode::of(approval, self.stdin()),
+            DeployVerb::Deploy(approval, _) | DeployVerb::Undeploy(approval) => {
+                Mode::of(approval, self.stdin())
+            }
         }
     }
 
@@ -164,7 +195,8 @@ impl Subcommand {
         if crate::chart::named(input)?.is_some() {
             if !input.has_name() {
                 return usage(
-                    "name the deployment, as an argument or with --name; the chart sees it as the name of its release",
+                    "name the deployment, as an argument or with --name; the chart sees it as the \
+                     name of its release",
                 );
             }
             if flags.executor.url.is_some() {
@@ -182,9 +214,15 @@ impl Subcommand {
             return usage("--from-helm needs the chart of the release; name it with --chart");
         }
         match self.verb {
-            DeployVerb::Undeploy(_) | DeployVerb::Test(_) if input.is_only_a_name() => Ok(DeploymentSource::Name),
-            DeployVerb::Undeploy(_) if input.is_empty() => usage("name what to undeploy, with --name or -f"),
-            DeployVerb::Test(_) if input.is_empty() => usage("name what to test, with --name or -f"),
+            DeployVerb::Undeploy(_) | DeployVerb::Test(_) if input.is_only_a_name() => {
+                Ok(DeploymentSource::Name)
+            }
+            DeployVerb::Undeploy(_) if input.is_empty() => {
+                usage("name what to undeploy, with --name or -f")
+            }
+            DeployVerb::Test(_) if input.is_empty() => {
+                usage("name what to test, with --name or -f")
+            }
             _ => DeploymentSource::files(input, sops).await,
         }
     }
@@ -200,7 +238,9 @@ impl Subcommand {
         let Self { flags, apply, remove, .. } = self;
         let input = &flags.input;
         let named = match &fleet {
-            Some(fleet) if input.contexts.is_empty() => interruptible(stop, fleet.contexts(executor)).await?,
+            Some(fleet) if input.contexts.is_empty() => {
+                interruptible(stop, fleet.contexts(executor)).await?
+            }
             _ => input.contexts.clone(),
         };
         let (clusters, namespace) = executor.destination(&named, input.namespace.as_ref())?;
@@ -213,7 +253,8 @@ impl Subcommand {
         flags.configure(&mut request, apply, remove, matches!(source, DeploymentSource::Name));
         if matches!(source, DeploymentSource::Name) {
             let with_chart = interruptible(stop, records::resolve(executor, &mut request)).await?;
-            // A takeover that has failed leaves objects that both the release and the deployment have.
+            // A takeover that has failed leaves objects that both the release and the deployment
+            // have.
             if self.operation() == Operation::Undeploy && !executor.is_server() {
                 interruptible(stop, refuse_releases(executor, &request, &with_chart)).await?;
             }

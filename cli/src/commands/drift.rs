@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, HashSet};
 
 use futures::{StreamExt as _, stream};
-use switchyard_proto::v1::{Deployment, DeploymentFilter, DeploymentState, ExecuteResponse, ListDeploymentsResponse};
+use switchyard_proto::v1::{
+    Deployment, DeploymentFilter, DeploymentState, ExecuteResponse, ListDeploymentsResponse,
+};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
@@ -25,8 +27,8 @@ use crate::{
     store::Need,
 };
 
-/// Number of deployments that are compared at the same time. A list waits up to 100 ms for the API server's cache, and those of one
-/// kind share that wait.
+/// Number of deployments that are compared at the same time. A list waits up to 100 ms for the API
+/// server's cache, and those of one kind share that wait.
 const AT_ONCE: usize = 32;
 /// The same on a server, whose runs others need too.
 const AT_ONCE_ON_A_SERVER: usize = 4;
@@ -49,7 +51,8 @@ pub(super) async fn run(
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
     let page = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
-    let starting = Executor::start(&flags.executor, &flags.input.credentials, Need::Nothing, None, screen);
+    let starting =
+        Executor::start(&flags.executor, &flags.input.credentials, Need::Nothing, None, screen);
     let executor = interruptible(stop, starting).await?;
     executor.keep_connections();
     let check = DriftCheck { executor: &executor, flags, apply, screen, stop };
@@ -65,7 +68,9 @@ impl DriftCheck<'_> {
         for ListDeploymentsResponse { cluster, warning, .. } in
             listed.iter().filter(|response| !response.warning.is_empty())
         {
-            self.screen.note(&render::caution(&format!("cluster {cluster}: {warning}; --namespace searches another")));
+            self.screen.note(&render::caution(&format!(
+                "cluster {cluster}: {warning}; --namespace searches another"
+            )));
         }
         let (comparisons, others) = sort(&listed, &filter);
         if comparisons.is_empty() && others.is_empty() {
@@ -73,14 +78,18 @@ impl DriftCheck<'_> {
                 return Err(records::not_found(&filter));
             }
             // With a misspelled filter, a scheduled job would watch nothing and succeed for ever.
-            if !filter.namespace.is_empty() || !filter.labels.is_empty() || filter.instance.is_some() {
-                let why = "no deployment matches --namespace, --selector and --instance; `switchyard list` shows what there is";
+            if !filter.namespace.is_empty()
+                || !filter.labels.is_empty()
+                || filter.instance.is_some()
+            {
+                let why = "no deployment matches --namespace, --selector and --instance; \
+                           `switchyard list` shows what there is";
                 return Err(Error::NotFound(why.into()));
             }
         }
         if page.is_some() && comparisons.len() > 1 {
-            let advice =
-                "--report shows one deployment, and several have this name; choose one with --namespace or --instance";
+            let advice = "--report shows one deployment, and several have this name; choose one \
+                          with --namespace or --instance";
             return Err(Error::Usage(advice.into()));
         }
         let mut report = DriftReport::new(self.screen, self.flags.output.format, !drift.all);
@@ -96,7 +105,9 @@ impl DriftCheck<'_> {
         .await?;
         self.drop_outdated(&filter, &mut held).await;
         let written = match (page, &held[..]) {
-            (Some(page), [(_, DriftResult::Compared(events))]) => page.write(&Run::read(&[], events), &Run::default()),
+            (Some(page), [(_, DriftResult::Compared(events))]) => {
+                page.write(&Run::read(&[], events), &Run::default())
+            }
             _ => Ok(()),
         };
         held.into_iter().for_each(|(chosen, found)| report.add(finding(chosen, found)));
@@ -108,8 +119,13 @@ impl DriftCheck<'_> {
         let input = &self.flags.input;
         let clusters = if input.contexts.is_empty()
             && input.fleet.is_some()
-            && let Some(fleet) =
-                Fleet::read(input, &connect::planner(input).await?, self.flags.output.is_json(), self.screen).await?
+            && let Some(fleet) = Fleet::read(
+                input,
+                &connect::planner(input).await?,
+                self.flags.output.is_json(),
+                self.screen,
+            )
+            .await?
         {
             fleet.contexts(self.executor).await?
         } else if drift.all_contexts || (self.executor.is_server() && input.contexts.is_empty()) {
@@ -133,13 +149,17 @@ impl DriftCheck<'_> {
     ) -> Result<(), Error> {
         let most = if self.executor.is_server() { AT_ONCE_ON_A_SERVER } else { AT_ONCE };
         let widest = comparisons.iter().map(Vec::len).max().unwrap_or(1);
-        let compare = async |chosen: &'c Vec<ClusterRevision<'c>>| (chosen, self.compare(chosen).await);
-        let mut results =
-            stream::iter(comparisons).map(compare).buffer_unordered((MOST_CLUSTERS / widest).clamp(1, most));
+        let compare =
+            async |chosen: &'c Vec<ClusterRevision<'c>>| (chosen, self.compare(chosen).await);
+        let mut results = stream::iter(comparisons)
+            .map(compare)
+            .buffer_unordered((MOST_CLUSTERS / widest).clamp(1, most));
         let mut without_room = Vec::new();
         while let Some((chosen, result)) = results.next().await {
             match result {
-                Err(Error::Refused(status)) if status.code() == Code::ResourceExhausted => without_room.push(chosen),
+                Err(Error::Refused(status)) if status.code() == Code::ResourceExhausted => {
+                    without_room.push(chosen)
+                }
                 result => each(chosen, self.found(result)?),
             }
         }
@@ -151,8 +171,10 @@ impl DriftCheck<'_> {
     }
 
     async fn compare(&self, chosen: &[ClusterRevision<'_>]) -> Result<Vec<ExecuteResponse>, Error> {
-        let options =
-            self.flags.for_current_revision(self.apply, chosen.iter().all(ClusterRevision::was_deployed_in_full));
+        let options = self.flags.for_current_revision(
+            self.apply,
+            chosen.iter().all(ClusterRevision::was_deployed_in_full),
+        );
         let call = RunCall {
             method: Method::Compare,
             parts: Default::default(),
@@ -162,9 +184,12 @@ impl DriftCheck<'_> {
             sources: Vec::new(),
         };
         let mut events = Vec::new();
-        run::follow(self.executor, EventSource::Start(Box::new(call)), (self.screen, self.stop), |event| {
-            events.push(event)
-        })
+        run::follow(
+            self.executor,
+            EventSource::Start(Box::new(call)),
+            (self.screen, self.stop),
+            |event| events.push(event),
+        )
         .await?;
         Ok(events)
     }
@@ -174,32 +199,46 @@ impl DriftCheck<'_> {
         match result {
             _ if self.stop.is_cancelled() => Err(Error::Interrupted),
             Ok(events) => Ok(DriftResult::Compared(events)),
-            Err(Error::Refused(status)) => Ok(DriftResult::NotCompared(status.message().to_owned())),
+            Err(Error::Refused(status)) => {
+                Ok(DriftResult::NotCompared(status.message().to_owned()))
+            }
             Err(error) => Ok(DriftResult::NotCompared(error.to_string())),
         }
     }
 
-    /// Takes back the differences of deployments that have had a run since they were listed: what that has written is no drift.
-    async fn drop_outdated(&self, filter: &DeploymentFilter, held: &mut [(&[ClusterRevision<'_>], DriftResult)]) {
+    /// Takes back the differences of deployments that have had a run since they were listed: what
+    /// that has written is no drift.
+    async fn drop_outdated(
+        &self,
+        filter: &DeploymentFilter,
+        held: &mut [(&[ClusterRevision<'_>], DriftResult)],
+    ) {
         if held.is_empty() {
             return;
         }
         let filter = DeploymentFilter { labels: Default::default(), ..filter.clone() };
         // Without a second list, the differences stand as they were seen.
         let Ok(listed) = records::list(self.executor, filter).await else { return };
-        let unread: HashSet<_> =
-            listed.iter().filter(|response| !response.error.is_empty()).map(|response| &*response.cluster).collect();
+        let unread: HashSet<_> = listed
+            .iter()
+            .filter(|response| !response.error.is_empty())
+            .map(|response| &*response.cluster)
+            .collect();
         let last_runs: HashSet<_> = listed
             .iter()
-            .filter_map(|response| Some((&*response.cluster, &response.deployment.as_ref()?.run_id)))
+            .filter_map(|response| {
+                Some((&*response.cluster, &response.deployment.as_ref()?.run_id))
+            })
             .collect();
         let has_had_a_run = |chosen: &ClusterRevision<'_>| {
-            !unread.contains(chosen.cluster) && !last_runs.contains(&(chosen.cluster, &chosen.deployment.run_id))
+            !unread.contains(chosen.cluster)
+                && !last_runs.contains(&(chosen.cluster, &chosen.deployment.run_id))
         };
         for (chosen, found) in held {
             if chosen.iter().any(has_had_a_run) {
-                *found =
-                    DriftResult::NotCompared("a run has worked on it during the comparison; compare it again".into());
+                *found = DriftResult::NotCompared(
+                    "a run has worked on it during the comparison; compare it again".into(),
+                );
             }
         }
     }
@@ -227,13 +266,22 @@ fn sort<'a>(
             Some(deployment) if deployment.state() == DeploymentState::Undeployed => continue,
             Some(deployment) => {
                 any = Some(deployment);
-                let key = (&deployment.design_id, &deployment.namespace, &deployment.default_namespace);
+                let key =
+                    (&deployment.design_id, &deployment.namespace, &deployment.default_namespace);
                 match ClusterRevision::current(cluster, deployment) {
                     Ok(chosen) => comparisons.entry(key).or_default().push(chosen),
                     Err(why) => {
                         let found = DriftResult::NotCompared(format!("it {why}"));
-                        let new = DriftFinding { deployment: Some(deployment), clusters: Vec::new(), found };
-                        not_compared.entry((key, why)).or_insert(new).clusters.push(cluster.clone());
+                        let new = DriftFinding {
+                            deployment: Some(deployment),
+                            clusters: Vec::new(),
+                            found,
+                        };
+                        not_compared
+                            .entry((key, why))
+                            .or_insert(new)
+                            .clusters
+                            .push(cluster.clone());
                     }
                 }
             }
@@ -241,9 +289,18 @@ fn sort<'a>(
         accounted_for.insert(cluster);
     }
     findings.extend(not_compared.into_values());
-    let lacking: Vec<_> = filter.clusters.iter().filter(|cluster| !accounted_for.contains(cluster)).cloned().collect();
+    let lacking: Vec<_> = filter
+        .clusters
+        .iter()
+        .filter(|cluster| !accounted_for.contains(cluster))
+        .cloned()
+        .collect();
     if !filter.name.is_empty() && any.is_some() && !lacking.is_empty() {
-        findings.push(DriftFinding { deployment: any, clusters: lacking, found: DriftResult::NotDeployed });
+        findings.push(DriftFinding {
+            deployment: any,
+            clusters: lacking,
+            found: DriftResult::NotDeployed,
+        });
     }
     (comparisons.into_values().collect(), findings)
 }

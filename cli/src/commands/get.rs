@@ -14,9 +14,17 @@ use crate::{
     render::{Screen, objects},
 };
 
-pub(super) async fn run(flags: &Get, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
+pub(super) async fn run(
+    flags: &Get,
+    screen: &Screen,
+    stop: &CancellationToken,
+) -> Result<Exit, Error> {
     let server = flags.url.as_deref().map(|url| (url, &flags.credentials));
-    let starting = Executor::for_revisions(server, flags.kubeconfig.as_deref(), flags.lock_namespace.as_deref());
+    let starting = Executor::for_revisions(
+        server,
+        flags.kubeconfig.as_deref(),
+        flags.lock_namespace.as_deref(),
+    );
     let executor = interruptible(stop, starting).await?;
     let ended = interruptible(stop, print(&executor, flags, screen)).await;
     executor.finish(ended).await
@@ -41,34 +49,38 @@ async fn print(executor: &Executor, flags: &Get, screen: &Screen) -> Result<Exit
         show_secrets: flags.output.show_secrets,
         without_objects: flags.what != ContentArg::Manifests,
     };
-    let (source, manifests) = records::revision(executor, request).await.map_err(|status| match status.code() {
-        Code::Unimplemented => {
-            Error::Usage("this executor cannot read revisions; upgrade it, or leave out --executor".into())
-        }
-        _ => Error::Refused(status),
-    })?;
+    let (source, manifests) =
+        records::revision(executor, request).await.map_err(|status| match status.code() {
+            Code::Unimplemented => Error::Usage(
+                "this executor cannot read revisions; upgrade it, or leave out --executor".into(),
+            ),
+            _ => Error::Refused(status),
+        })?;
     let is_json = flags.output.is_json();
     let parse = |json: &str| serde_json::from_str::<Value>(json).unwrap_or_else(|_| json!({}));
     match (flags.what, source.chart) {
-        (ContentArg::Manifests, _) => {
-            manifests.iter().for_each(|manifest| screen.result(&objects::object(&parse(manifest), is_json)))
+        (ContentArg::Manifests, _) => manifests
+            .iter()
+            .for_each(|manifest| screen.result(&objects::object(&parse(manifest), is_json))),
+        (ContentArg::Values, Some(chart)) => {
+            screen.result(&objects::values(&parse(&chart.values), is_json))
         }
-        (ContentArg::Values, Some(chart)) => screen.result(&objects::values(&parse(&chart.values), is_json)),
         (ContentArg::Notes, Some(chart)) if chart.notes.trim().is_empty() && !is_json => {
             screen.say("the chart has no notes")
         }
         (ContentArg::Notes, Some(chart)) => screen.result(&objects::notes(&chart.notes, is_json)),
         (ContentArg::Values | ContentArg::Notes, None) => {
             return Err(Error::NotFound(format!(
-                "revision {number} of {name} has no values and no notes: it is not that of a chart, or an earlier release of Switchyard \
-                 has stored it"
+                "revision {number} of {name} has no values and no notes: it is not that of a \
+                 chart, or an earlier release of Switchyard has stored it"
             )));
         }
     }
     Ok(Exit::Done)
 }
 
-/// Returns the number of the revision that is asked for, or of the current one. The error follows the name of the deployment.
+/// Returns the number of the revision that is asked for, or of the current one. The error follows
+/// the name of the deployment.
 fn chosen(deployment: &v1::Deployment, asked: Option<u32>) -> Result<u32, String> {
     let number = asked.unwrap_or(deployment.revision);
     let kept: Vec<_> = deployment.revisions.iter().map(|revision| revision.number).collect();
@@ -78,7 +90,8 @@ fn chosen(deployment: &v1::Deployment, asked: Option<u32>) -> Result<u32, String
         _ if kept.is_empty() => Err("has no revisions".into()),
         Some(_) => Err(format!("has no revision {number}; give --revision one of {listed}")),
         None => Err(format!(
-            "is not as any of its revisions, since its last run was partial, unfinished or reverted; give --revision one of {listed}"
+            "is not as any of its revisions, since its last run was partial, unfinished or \
+             reverted; give --revision one of {listed}"
         )),
     }
 }

@@ -27,8 +27,14 @@ pub(super) enum PlanPurpose<'a> {
     Render { kubeconfig: Option<&'a Path> },
 }
 
-pub(super) async fn validate(input: &Input, offline: &Offline, output: Output, screen: &Screen) -> Result<Exit, Error> {
-    let (plan, strategy) = planned(input, offline, PlanPurpose::Validate, output.is_json(), screen).await?;
+pub(super) async fn validate(
+    input: &Input,
+    offline: &Offline,
+    output: Output,
+    screen: &Screen,
+) -> Result<Exit, Error> {
+    let (plan, strategy) =
+        planned(input, offline, PlanPurpose::Validate, output.is_json(), screen).await?;
     if let Some(strategy) = strategy {
         check_stages(&strategy, &plan, screen)?;
     }
@@ -42,12 +48,19 @@ pub(super) async fn validate(input: &Input, offline: &Offline, output: Output, s
     Ok(Exit::Done)
 }
 
-/// Fails if a rollout would be refused for lack of a test hook, and warns of clusters that would get nothing.
-pub(super) fn check_stages(strategy: &v1::Strategy, plan: &Plan, screen: &Screen) -> Result<(), Error> {
+/// Fails if a rollout would be refused for lack of a test hook, and warns of clusters that would
+/// get nothing.
+pub(super) fn check_stages(
+    strategy: &v1::Strategy,
+    plan: &Plan,
+    screen: &Screen,
+) -> Result<(), Error> {
     if !strategy.without_stage.is_empty() {
         screen.note(&render::caution(&in_no_stage(&strategy.without_stage, 0)));
     }
-    let is_test = |step: &&v1::PlanStep| step.hook_events.iter().any(|event| event == hooks::Event::Test.name());
+    let is_test = |step: &&v1::PlanStep| {
+        step.hook_events.iter().any(|event| event == hooks::Event::Test.name())
+    };
     let mut tested = HashSet::new();
     for step in plan.steps.iter().filter(is_test) {
         if let Some(v1::plan_step::Route::Direct(route)) = &step.route {
@@ -57,8 +70,8 @@ pub(super) fn check_stages(strategy: &v1::Strategy, plan: &Plan, screen: &Screen
     for stage in strategy.stages.iter().filter(|stage| stage.run_tests) {
         if let Some(cluster) = stage.clusters.iter().find(|cluster| !tested.contains(cluster)) {
             return Err(Error::Usage(format!(
-                "stage {} has `runTests`, but no test hook would run on cluster {cluster}; add a hook with `helm.sh/hook: test`, \
-                 or remove `runTests`",
+                "stage {} has `runTests`, but no test hook would run on cluster {cluster}; add a \
+                 hook with `helm.sh/hook: test`, or remove `runTests`",
                 stage.name
             )));
         }
@@ -66,8 +79,14 @@ pub(super) fn check_stages(strategy: &v1::Strategy, plan: &Plan, screen: &Screen
     Ok(())
 }
 
-pub(super) async fn plan(input: &Input, offline: &Offline, format: PlanFormat, screen: &Screen) -> Result<Exit, Error> {
-    let (plan, strategy) = planned(input, offline, PlanPurpose::Plan, format == PlanFormat::Json, screen).await?;
+pub(super) async fn plan(
+    input: &Input,
+    offline: &Offline,
+    format: PlanFormat,
+    screen: &Screen,
+) -> Result<Exit, Error> {
+    let (plan, strategy) =
+        planned(input, offline, PlanPurpose::Plan, format == PlanFormat::Json, screen).await?;
     if let Some(strategy) = strategy {
         show_stages(strategy, format, screen);
     }
@@ -76,9 +95,14 @@ pub(super) async fn plan(input: &Input, offline: &Offline, format: PlanFormat, s
 }
 
 pub(super) fn show_stages(mut strategy: v1::Strategy, format: PlanFormat, screen: &Screen) {
-    // `atOnce` and `maxFailures` depend on the number of clusters, and it is not known how many a pattern matches.
+    // `atOnce` and `maxFailures` depend on the number of clusters, and it is not known how many a
+    // pattern matches.
     let mut has_patterns = false;
-    for stage in strategy.stages.iter_mut().filter(|stage| stage.clusters.iter().any(|name| name.contains('*'))) {
+    for stage in strategy
+        .stages
+        .iter_mut()
+        .filter(|stage| stage.clusters.iter().any(|name| name.contains('*')))
+    {
         has_patterns = true;
         stage.at_once = 0;
         stage.max_failures = 0;
@@ -88,7 +112,10 @@ pub(super) fn show_stages(mut strategy: v1::Strategy, format: PlanFormat, screen
         PlanFormat::Text => {
             screen.result(&render::rollout::strategy(&strategy));
             if has_patterns {
-                screen.say(&format!("for a stage with a pattern, `atOnce` and `maxFailures` are not shown; {advice}"));
+                screen.say(&format!(
+                    "for a stage with a pattern, `atOnce` and `maxFailures` are not shown; \
+                     {advice}"
+                ));
             }
         }
         // A program could pass such stages on, and would roll out without those limits.
@@ -131,7 +158,10 @@ pub(super) async fn planned(
     let namespace = match &input.namespace {
         Some(namespace) => namespace.clone(),
         // The target of a patch may name the namespace that `deploy` takes from the context.
-        None if fleet.is_some() || !input.patches.is_empty() || matches!(purpose, PlanPurpose::Render { .. }) => {
+        None if fleet.is_some()
+            || !input.patches.is_empty()
+            || matches!(purpose, PlanPurpose::Render { .. }) =>
+        {
             namespace_of_context(input, fleet.as_ref(), kubeconfig).await.unwrap_or_default()
         }
         None => String::new(),
@@ -139,22 +169,35 @@ pub(super) async fn planned(
     let check_schemas = matches!(purpose, PlanPurpose::Validate);
     let mut request = PlanRequest { check_schemas, ..input.request(clusters, namespace) };
     patches::add(&mut request, input, &planner, &mut sops).await?;
-    let plan =
-        Deployment { source, fleet, request, sops }.plan_without_clusters(&planner, offline, is_json, screen).await?;
+    let plan = Deployment { source, fleet, request, sops }
+        .plan_without_clusters(&planner, offline, is_json, screen)
+        .await?;
     Ok((plan, strategy))
 }
 
-/// Returns the default namespace of a deployment; `None` if the kubeconfig does not tell. No cluster is contacted.
-async fn namespace_of_context(input: &Input, fleet: Option<&Fleet<'_>>, kubeconfig: Option<&Path>) -> Option<String> {
+/// Returns the default namespace of a deployment; `None` if the kubeconfig does not tell. No
+/// cluster is contacted.
+async fn namespace_of_context(
+    input: &Input,
+    fleet: Option<&Fleet<'_>>,
+    kubeconfig: Option<&Path>,
+) -> Option<String> {
     let executor = Executor::connecting(kubeconfig).await.ok()?;
     let contexts = match fleet {
-        Some(fleet) if input.contexts.is_empty() => fleet.members(executor.all_contexts().await.ok()?).ok()?,
+        Some(fleet) if input.contexts.is_empty() => {
+            fleet.members(executor.all_contexts().await.ok()?).ok()?
+        }
         _ => input.contexts.clone(),
     };
     executor.destination(&contexts, None).ok().map(|(_, namespace)| namespace)
 }
 
-fn show(Plan { header, mut steps, variants, .. }: Plan, input: &Input, format: PlanFormat, screen: &Screen) {
+fn show(
+    Plan { header, mut steps, variants, .. }: Plan,
+    input: &Input,
+    format: PlanFormat,
+    screen: &Screen,
+) {
     match format {
         PlanFormat::Text => {
             if input.contexts.is_empty() && input.fleet.is_none() {

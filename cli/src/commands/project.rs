@@ -1,7 +1,8 @@
-//! The subcommands for a project. Each of its deployments is an ordinary one, and these only order them and show them together.
+//! The subcommands for a project. Each of its deployments is an ordinary one, and these only order
+//! them and show them together.
 //!
-//! [`task`] reads the input of each, and [`prepare`] renders and plans all before anything is written. [`run`](mod@run) then leads from
-//! the preview to the summary.
+//! [`task`] reads the input of each, and [`prepare`] renders and plans all before anything is
+//! written. [`run`](mod@run) then leads from the preview to the summary.
 
 mod apply;
 mod drive;
@@ -25,7 +26,11 @@ use crate::{
     render::Screen,
 };
 
-pub(super) async fn run(command: Command, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
+pub(super) async fn run(
+    command: Command,
+    screen: &Screen,
+    stop: &CancellationToken,
+) -> Result<Exit, Error> {
     let run_subcommand = async |project, verb, flags, apply, remove| {
         Box::pin(run::run(&Subcommand { verb, flags, apply, remove }, &project, screen, stop)).await
     };
@@ -37,15 +42,25 @@ pub(super) async fn run(command: Command, screen: &Screen, stop: &CancellationTo
             interruptible(stop, offline::plan(&input, &project, &offline, output, screen)).await
         }
         Command::Render(flags) => offline::render(&flags, screen, stop).await,
-        Command::Status { named, project, watch } => status::run(&named, &project, watch, screen, stop).await,
+        Command::Status { named, project, watch } => {
+            status::run(&named, &project, watch, screen, stop).await
+        }
         Command::Diff { run, project, apply, .. } => {
             run_subcommand(project, DeployVerb::Diff, run, apply, Remove::default()).await
         }
         Command::Deploy { run, project, apply, approval, webhooks } => {
-            run_subcommand(project, DeployVerb::Deploy(approval, webhooks), run, apply, Remove::default()).await
+            run_subcommand(
+                project,
+                DeployVerb::Deploy(approval, webhooks),
+                run,
+                apply,
+                Remove::default(),
+            )
+            .await
         }
         Command::Undeploy { run, project, remove, approval } => {
-            run_subcommand(project, DeployVerb::Undeploy(approval), run, Apply::default(), remove).await
+            run_subcommand(project, DeployVerb::Undeploy(approval), run, Apply::default(), remove)
+                .await
         }
         other => unreachable!("{other:?} has no flags for a project"),
     }

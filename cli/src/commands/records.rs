@@ -3,7 +3,9 @@
 use std::time::{Duration, SystemTime};
 
 use futures::TryStreamExt as _;
-use switchyard_proto::v1::{DeploymentFilter, GetStatusRequest, GetStatusResponse, Health, ListDeploymentsResponse};
+use switchyard_proto::v1::{
+    DeploymentFilter, GetStatusRequest, GetStatusResponse, Health, ListDeploymentsResponse,
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -15,7 +17,8 @@ use crate::{
     render::{self, Screen, json},
 };
 
-/// Pause between two reads of `--watch`. It grows with the time that a read takes, so that a large deployment is no load.
+/// Pause between two reads of `--watch`. It grows with the time that a read takes, so that a large
+/// deployment is no load.
 pub(super) const PAUSE: Duration = Duration::from_secs(2);
 
 pub(super) enum RecordsQuery {
@@ -24,11 +27,16 @@ pub(super) enum RecordsQuery {
     History(DeploymentArgs),
 }
 
-pub(super) async fn run(task: RecordsQuery, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
+pub(super) async fn run(
+    task: RecordsQuery,
+    screen: &Screen,
+    stop: &CancellationToken,
+) -> Result<Exit, Error> {
     let (flags, mut filter) = match &task {
-        RecordsQuery::List(List { selector, clusters }) => {
-            (clusters, DeploymentFilter { labels: selector.iter().cloned().collect(), ..Default::default() })
-        }
+        RecordsQuery::List(List { selector, clusters }) => (
+            clusters,
+            DeploymentFilter { labels: selector.iter().cloned().collect(), ..Default::default() },
+        ),
         RecordsQuery::Status { named, .. } | RecordsQuery::History(named) => {
             let name = named.name().to_owned();
             let instance = named.instance.clone();
@@ -38,26 +46,32 @@ pub(super) async fn run(task: RecordsQuery, screen: &Screen, stop: &Cancellation
     let executor = interruptible(stop, Executor::reading(flags)).await?;
     let ended = async {
         filter.namespace = flags.namespace.clone().unwrap_or_default();
-        filter.clusters = if flags.all_contexts || (executor.is_server() && flags.contexts.is_empty()) {
-            Vec::new()
-        } else {
-            executor.contexts(&flags.contexts)?
-        };
+        filter.clusters =
+            if flags.all_contexts || (executor.is_server() && flags.contexts.is_empty()) {
+                Vec::new()
+            } else {
+                executor.contexts(&flags.contexts)?
+            };
         match &task {
             RecordsQuery::List(_) => list(&executor, filter, flags, screen).await,
             RecordsQuery::History(_) => history(&executor, filter, flags, screen).await,
-            RecordsQuery::Status { watch, .. } => status(&executor, filter, flags, *watch, screen).await,
+            RecordsQuery::Status { watch, .. } => {
+                status(&executor, filter, flags, *watch, screen).await
+            }
         }
     };
     let ended = match (interruptible(stop, ended).await, &task) {
         // An interrupt is the usual end of a watch, and needs no message.
-        (Err(Error::Interrupted), RecordsQuery::Status { watch: true, .. }) => Ok(Exit::Interrupted),
+        (Err(Error::Interrupted), RecordsQuery::Status { watch: true, .. }) => {
+            Ok(Exit::Interrupted)
+        }
         (ended, _) => ended,
     };
     executor.finish(ended).await
 }
 
-/// Shows the responses as JSON, or their warnings. Returns the exit code of a command that has read what it could.
+/// Shows the responses as JSON, or their warnings. Returns the exit code of a command that has read
+/// what it could.
 fn note(responses: &[ListDeploymentsResponse], flags: &Clusters, screen: &Screen) -> Exit {
     for response in responses {
         if flags.output.is_json() {
@@ -69,10 +83,19 @@ fn note(responses: &[ListDeploymentsResponse], flags: &Clusters, screen: &Screen
             )));
         }
     }
-    if responses.iter().all(|response| response.error.is_empty()) { Exit::Done } else { Exit::Indeterminate }
+    if responses.iter().all(|response| response.error.is_empty()) {
+        Exit::Done
+    } else {
+        Exit::Indeterminate
+    }
 }
 
-async fn list(executor: &Executor, filter: DeploymentFilter, flags: &Clusters, screen: &Screen) -> Result<Exit, Error> {
+async fn list(
+    executor: &Executor,
+    filter: DeploymentFilter,
+    flags: &Clusters,
+    screen: &Screen,
+) -> Result<Exit, Error> {
     let responses = records::list(executor, filter).await?;
     let exit = note(&responses, flags, screen);
     if flags.output.is_json() {
@@ -123,7 +146,10 @@ impl<'a> StatusView<'a> {
         if self.is_json {
             json_lines.for_each(|line| self.screen.result(&line));
         } else if self.watches {
-            self.screen.result(&format!("{}\n{text}\n\n", humantime::format_rfc3339_seconds(SystemTime::now())));
+            self.screen.result(&format!(
+                "{}\n{text}\n\n",
+                humantime::format_rfc3339_seconds(SystemTime::now())
+            ));
         } else {
             self.screen.result(&text);
         }
@@ -141,14 +167,23 @@ async fn status(
     let mut view = StatusView::new(screen, flags, watches);
     loop {
         let began = std::time::Instant::now();
-        let responses =
-            executor.deployments.clone().get_status(GetStatusRequest { filter: Some(filter.clone()) }).await;
-        let mut responses: Vec<_> = responses.map_err(refused)?.into_inner().try_collect().await.map_err(refused)?;
-        let is_absent = |response: &GetStatusResponse| response.deployment.is_none() && response.error.is_empty();
+        let responses = executor
+            .deployments
+            .clone()
+            .get_status(GetStatusRequest { filter: Some(filter.clone()) })
+            .await;
+        let mut responses: Vec<_> =
+            responses.map_err(refused)?.into_inner().try_collect().await.map_err(refused)?;
+        let is_absent = |response: &GetStatusResponse| {
+            response.deployment.is_none() && response.error.is_empty()
+        };
         if responses.iter().all(is_absent) && !watches {
             for response in &responses {
                 for warning in &response.warnings {
-                    screen.note(&render::caution(&format!("cluster {}: {warning}", response.cluster)));
+                    screen.note(&render::caution(&format!(
+                        "cluster {}: {warning}",
+                        response.cluster
+                    )));
                 }
             }
             return Err(not_found(&filter));
@@ -169,7 +204,8 @@ async fn status(
 /// What is known to be wrong counts for more than what is not known.
 pub(super) fn exit(responses: &[GetStatusResponse]) -> Exit {
     let is_bad = |response: &GetStatusResponse| {
-        response.error.is_empty() && matches!(response.health(), Health::Unhealthy | Health::Unspecified)
+        response.error.is_empty()
+            && matches!(response.health(), Health::Unhealthy | Health::Unspecified)
     };
     if responses.iter().all(|response| response.health() == Health::Healthy) {
         Exit::Done

@@ -32,7 +32,9 @@ pub(super) async fn list(flags: &args::Models, screen: &Screen) -> Result<Exit, 
     let entries: Vec<_> = response.into_inner().try_collect().await.map_err(refused)?;
     match &flags.model {
         Some(model) if entries.is_empty() => {
-            return Err(Error::NotFound(format!("the registry has no model {model}, and no default registrant")));
+            return Err(Error::NotFound(format!(
+                "the registry has no model {model}, and no default registrant"
+            )));
         }
         _ if flags.output.is_json() => {
             for entry in &entries {
@@ -46,7 +48,9 @@ pub(super) async fn list(flags: &args::Models, screen: &Screen) -> Result<Exit, 
 
 pub(super) async fn import(flags: &args::Import, screen: &Screen) -> Result<Exit, Error> {
     let is_read = |path: &std::path::Path| {
-        path.extension().is_some_and(|extension| ["json", "yaml", "yml"].iter().any(|known| extension == *known))
+        path.extension().is_some_and(|extension| {
+            ["json", "yaml", "yml"].iter().any(|known| extension == *known)
+        })
     };
     if let Some(path) = flags.output.as_deref().filter(|path| !is_read(path)) {
         return Err(Error::Usage(format!(
@@ -56,22 +60,25 @@ pub(super) async fn import(flags: &args::Import, screen: &Screen) -> Result<Exit
     }
     let mut import = Import::default();
     for path in &flags.models {
-        let (entries, others) = import.add_models(path).map_err(|error| Error::Usage(chain(&error)))?;
+        let (entries, others) =
+            import.add_models(path).map_err(|error| Error::Usage(chain(&error)))?;
         if entries == 0 {
             return Err(Error::Usage(format!(
-                "{} has none of Meshery's models with a registrant; name a model that Meshery has exported, or a folder of them",
+                "{} has none of Meshery's models with a registrant; name a model that Meshery has \
+                 exported, or a folder of them",
                 path.display()
             )));
         }
-        let others = if others > 0 { format!("; files without a model: {others}") } else { String::new() };
+        let others =
+            if others > 0 { format!("; files without a model: {others}") } else { String::new() };
         screen.say(&format!("versions of models in {}: {entries}{others}", path.display()));
     }
     if flags.models.is_empty() || !flags.contexts.is_empty() {
         let executor = Executor::connecting(flags.kubeconfig.as_deref()).await?;
         for context in executor.contexts(&flags.contexts)? {
-            let kinds = served(&executor, &context, screen)
-                .await
-                .map_err(|why| Error::Cluster(format!("cluster {context} cannot be read: {why}")))?;
+            let kinds = served(&executor, &context, screen).await.map_err(|why| {
+                Error::Cluster(format!("cluster {context} cannot be read: {why}"))
+            })?;
             screen.say(&format!("kinds that cluster {context} serves: {}", kinds.len()));
             import.add_cluster(&context, kinds);
         }
@@ -79,7 +86,10 @@ pub(super) async fn import(flags: &args::Import, screen: &Screen) -> Result<Exit
     }
     match &flags.output {
         Some(path) => import.write(path).map_err(|error| {
-            Error::Usage(format!("cannot write {}: {error}; name another file with --output", path.display()))
+            Error::Usage(format!(
+                "cannot write {}: {error}; name another file with --output",
+                path.display()
+            ))
         })?,
         None => {
             for line in import.text().lines() {
@@ -90,8 +100,13 @@ pub(super) async fn import(flags: &args::Import, screen: &Screen) -> Result<Exit
     Ok(Exit::Done)
 }
 
-/// Returns the apiVersion and name of each kind that can be applied. An aggregated API that is down is left out, with a warning.
-async fn served(executor: &Executor, context: &str, screen: &Screen) -> Result<Vec<(String, String)>, String> {
+/// Returns the apiVersion and name of each kind that can be applied. An aggregated API that is down
+/// is left out, with a warning.
+async fn served(
+    executor: &Executor,
+    context: &str,
+    screen: &Screen,
+) -> Result<Vec<(String, String)>, String> {
     let client = executor.cluster(context).await?;
     let mut lists = vec![response(client.list_core_api_resources("v1")).await?];
     let versions = response(client.list_api_groups())
@@ -105,23 +120,27 @@ async fn served(executor: &Executor, context: &str, screen: &Screen) -> Result<V
     for (list, version) in requests.buffered(AT_ONCE).collect::<Vec<_>>().await {
         match list {
             Ok(list) => lists.push(list),
-            Err(why) => screen
-                .note(&render::caution(&format!("the kinds of {version} on cluster {context} are left out: {why}"))),
+            Err(why) => screen.note(&render::caution(&format!(
+                "the kinds of {version} on cluster {context} are left out: {why}"
+            ))),
         }
     }
     let kinds = lists.iter().flat_map(|list| {
-        let applied = list
-            .resources
-            .iter()
-            .filter(|resource| !resource.name.contains('/') && resource.verbs.iter().any(|verb| verb == "patch"));
+        let applied = list.resources.iter().filter(|resource| {
+            !resource.name.contains('/') && resource.verbs.iter().any(|verb| verb == "patch")
+        });
         applied.map(|resource| (list.group_version.clone(), resource.kind.clone()))
     });
     Ok(kinds.collect())
 }
 
 async fn response<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, String> {
-    timeout(LIMIT, request).await.map_err(|_| format!("no response within {LIMIT:?}"))?.map_err(|error| match error {
-        kube::Error::Api(status) => format!("the API server responds with HTTP {}", status.code),
-        other => chain(&other),
-    })
+    timeout(LIMIT, request).await.map_err(|_| format!("no response within {LIMIT:?}"))?.map_err(
+        |error| match error {
+            kube::Error::Api(status) => {
+                format!("the API server responds with HTTP {}", status.code)
+            }
+            other => chain(&other),
+        },
+    )
 }

@@ -21,14 +21,24 @@ use crate::{
     sops::{Sops, WithoutKey},
 };
 
-pub(super) async fn run(flags: &Render, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
+pub(super) async fn run(
+    flags: &Render,
+    screen: &Screen,
+    stop: &CancellationToken,
+) -> Result<Exit, Error> {
     let Render { input, without_cluster, output, .. } = flags;
     let is_offline = flags.offline || without_cluster.describes_cluster();
     let plan = if is_offline || crate::chart::named(input)?.is_none() {
         let purpose = PlanPurpose::Render { kubeconfig: flags.kubeconfig.as_deref() };
-        interruptible(stop, planned(input, without_cluster, purpose, output.is_json(), screen)).await?.0
+        interruptible(stop, planned(input, without_cluster, purpose, output.is_json(), screen))
+            .await?
+            .0
     } else {
-        let starting = Executor::for_revisions(None, flags.kubeconfig.as_deref(), flags.lock_namespace.as_deref());
+        let starting = Executor::for_revisions(
+            None,
+            flags.kubeconfig.as_deref(),
+            flags.lock_namespace.as_deref(),
+        );
         let executor = interruptible(stop, starting).await?;
         let ended = interruptible(stop, of_chart(flags, &executor, screen, stop)).await;
         executor.finish(ended).await?
@@ -48,7 +58,9 @@ async fn of_chart(
     let is_json = flags.output.is_json();
     let offline = "--offline renders it without a cluster";
     if !input.has_name() {
-        return Err(Error::Usage(format!("name the deployment, which the chart sees as its release; {offline}")));
+        return Err(Error::Usage(format!(
+            "name the deployment, which the chart sees as its release; {offline}"
+        )));
     }
     let mut sops = Sops::new(WithoutKey::Fail, screen);
     let source = match ChartSource::named(input, &mut sops).await? {
@@ -66,24 +78,38 @@ async fn of_chart(
         _ => input.contexts.clone(),
     };
     let destination = executor.destination(&named, input.namespace.as_ref());
-    let (clusters, namespace) = destination.map_err(|error| Error::Usage(format!("{error}; {offline}")))?;
+    let (clusters, namespace) =
+        destination.map_err(|error| Error::Usage(format!("{error}; {offline}")))?;
     let mut request = input.request(clusters, namespace);
     patches::add(&mut request, input, &planner, &mut sops).await?;
     let calls = Calls { planner: &planner, executor, is_json, screen, stop };
-    Deployment { source, fleet, request, sops }.origin(calls).await?.plan(false, is_json, screen).await
+    Deployment { source, fleet, request, sops }
+        .origin(calls)
+        .await?
+        .plan(false, is_json, screen)
+        .await
 }
 
 pub(super) fn print(plan: &Plan, output: ObjectOutput, screen: &Screen) {
     let steps = plan.parts.iter().filter(|part| part.kind() == PlanPartKind::Step);
     let mut all = Vec::new();
-    for (clusters, manifest) in hooks::each_object_once(steps.filter_map(|part| PlanStep::decode(&*part.bytes).ok())) {
+    for (clusters, manifest) in
+        hooks::each_object_once(steps.filter_map(|part| PlanStep::decode(&*part.bytes).ok()))
+    {
         all.push((clusters, serde_json::from_str::<Value>(&manifest).unwrap_or_default()));
     }
-    let encrypted: Vec<_> = plan.sources.iter().flat_map(|source| source.secret_values.clone()).collect();
-    let masker = (!output.show_secrets).then(|| Masker::new(all.iter().map(|(_, object)| object), &encrypted));
+    let encrypted: Vec<_> =
+        plan.sources.iter().flat_map(|source| source.secret_values.clone()).collect();
+    let masker = (!output.show_secrets)
+        .then(|| Masker::new(all.iter().map(|(_, object)| object), &encrypted));
     for (clusters, object) in &all {
         let masked = masker.as_ref().map(|masker| masker.object(object));
         let are_all = clusters.len() == plan.header.clusters.len();
-        screen.result(&objects::for_clusters(masked.as_ref().unwrap_or(object), clusters, are_all, output.is_json()));
+        screen.result(&objects::for_clusters(
+            masked.as_ref().unwrap_or(object),
+            clusters,
+            are_all,
+            output.is_json(),
+        ));
     }
 }

@@ -43,12 +43,15 @@ pub(super) async fn run(
         let mut all = Vec::new();
         for cluster in &filter.clusters {
             let deployment = records::only_one(&listed, cluster, &filter)?;
-            let refused = |why| Error::Cluster(format!("on cluster {cluster}, {} {why}", filter.name));
+            let refused =
+                |why| Error::Cluster(format!("on cluster {cluster}, {} {why}", filter.name));
             all.push(ClusterRevision::current(cluster, deployment).map_err(refused)?);
         }
         all.iter().for_each(|chosen| announce(chosen, screen));
-        let mut options = flags.for_current_revision(apply, all.iter().all(ClusterRevision::was_deployed_in_full));
-        // With the limit that the revision was first deployed with, a repair could delete older ones.
+        let mut options = flags
+            .for_current_revision(apply, all.iter().all(ClusterRevision::was_deployed_in_full));
+        // With the limit that the revision was first deployed with, a repair could delete older
+        // ones.
         let kept = all.iter().map(|chosen| chosen.deployment.revisions.len() as u32).max();
         options.history_max = apply.history_max.filter(|most| *most > 0).or(kept);
         let (stored, header) = revisions::plan(&all, options);
@@ -67,7 +70,10 @@ pub(super) async fn run(
     executor.finish(ended).await
 }
 
-fn filter(args::RunArgs { input, .. }: &args::RunArgs, executor: &Executor) -> Result<DeploymentFilter, Error> {
+fn filter(
+    args::RunArgs { input, .. }: &args::RunArgs,
+    executor: &Executor,
+) -> Result<DeploymentFilter, Error> {
     Ok(DeploymentFilter {
         clusters: executor.contexts(&input.contexts)?,
         name: input.name.not_empty()?.to_owned(),
@@ -83,12 +89,14 @@ fn announce(chosen: &ClusterRevision<'_>, screen: &Screen) {
     let number = chosen.revision.number;
     screen.say(&format!("{cluster}: no files are named, so revision {number} is deployed again"));
     if !chosen.was_deployed_in_full() {
-        screen.note(&render::caution(&format!("revision {number} was never deployed in full on {cluster}")));
+        screen.note(&render::caution(&format!(
+            "revision {number} was never deployed in full on {cluster}"
+        )));
     }
 }
 
-/// Returns the labels that all clusters have of their last run, and those of the flags. Without the former, `diff --all -l` would
-/// no longer find a deployment once it is repaired.
+/// Returns the labels that all clusters have of their last run, and those of the flags. Without the
+/// former, `diff --all -l` would no longer find a deployment once it is repaired.
 fn labels(all: &[ClusterRevision<'_>], given: &[(String, String)]) -> Vec<(String, String)> {
     let mut labels = BTreeMap::from_iter(all[0].deployment.labels.clone());
     labels.retain(|key, value| {

@@ -1,4 +1,5 @@
-//! `rollback`: a new run of a revision that a cluster keeps, or of the plan that an earlier run has stored.
+//! `rollback`: a new run of a revision that a cluster keeps, or of the plan that an earlier run has
+//! stored.
 
 use switchyard_proto::v1::{self, DeploymentFilter, GetRunResponse, Verdict};
 use tokio_util::sync::CancellationToken;
@@ -22,7 +23,11 @@ use crate::{
     store::Need,
 };
 
-pub(super) async fn run(flags: &args::Rollback, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
+pub(super) async fn run(
+    flags: &args::Rollback,
+    screen: &Screen,
+    stop: &CancellationToken,
+) -> Result<Exit, Error> {
     let mode = Mode::of(&flags.approval, Stdin::Free)?;
     let report = flags.report.as_deref().map(ReportFile::prepare).transpose()?;
     let need = match (flags.name.get(), &mode) {
@@ -34,7 +39,10 @@ pub(super) async fn run(flags: &args::Rollback, screen: &Screen, stop: &Cancella
     let executor = interruptible(stop, starting).await?;
     let ended = async {
         let (origin, to) = match flags.name.get() {
-            Some(_) => interruptible(stop, of_revisions(&executor, flags, flags.name.not_empty()?, screen)).await?,
+            Some(_) => {
+                interruptible(stop, of_revisions(&executor, flags, flags.name.not_empty()?, screen))
+                    .await?
+            }
             None => interruptible(stop, of_run(&executor, flags, screen)).await?,
         };
         let mut labels = flags.labels.clone();
@@ -56,7 +64,8 @@ async fn of_run(
     flags: &args::Rollback,
     screen: &Screen,
 ) -> Result<(Origin<'static>, String), Error> {
-    let GetRunResponse { run, header, .. } = earlier(executor, flags.to().unwrap_or_default()).await?;
+    let GetRunResponse { run, header, .. } =
+        earlier(executor, flags.to().unwrap_or_default()).await?;
     let run = run.unwrap_or_default();
     let header = header.unwrap_or_default();
     let caution = |text: &str| screen.note(&render::caution(&format!("run {} {text}", run.run_id)));
@@ -76,8 +85,11 @@ async fn of_revisions(
     name: &str,
     screen: &Screen,
 ) -> Result<(Origin<'static>, String), Error> {
-    let not_a_number =
-        |to| Error::Usage(format!("--to {to} is not the number of a revision; leave out the name to name a run"));
+    let not_a_number = |to| {
+        Error::Usage(format!(
+            "--to {to} is not the number of a revision; leave out the name to name a run"
+        ))
+    };
     let to = flags.to().map(|to| to.parse::<u32>().map_err(|_| not_a_number(to))).transpose()?;
     let filter = DeploymentFilter {
         clusters: executor.contexts(&flags.contexts)?,
@@ -90,10 +102,13 @@ async fn of_revisions(
     let mut all = Vec::new();
     for cluster in &filter.clusters {
         let deployment = records::only_one(&listed, cluster, &filter)?;
-        let revision =
-            chosen(deployment, to).map_err(|why| Error::Cluster(format!("on cluster {cluster}, {name} {why}")))?;
-        let version =
-            if revision.version.is_empty() { String::new() } else { format!(" (version {})", revision.version) };
+        let revision = chosen(deployment, to)
+            .map_err(|why| Error::Cluster(format!("on cluster {cluster}, {name} {why}")))?;
+        let version = if revision.version.is_empty() {
+            String::new()
+        } else {
+            format!(" (version {})", revision.version)
+        };
         screen.say(&format!("{cluster}: going back to revision {}{version}", revision.number));
         if revision.state() != v1::DeploymentState::Deployed {
             screen.note(&render::caution(&format!(
@@ -112,32 +127,48 @@ async fn of_revisions(
     let (stored, header) = revisions::plan(&all, flags.stored(String::new()));
     let mut numbers: Vec<_> = all.iter().map(|chosen| chosen.revision.number).collect();
     numbers.dedup();
-    let to = if let [number] = numbers[..] { format!("{REVISION} {number}") } else { format!("{REVISION}s") };
+    let to = if let [number] = numbers[..] {
+        format!("{REVISION} {number}")
+    } else {
+        format!("{REVISION}s")
+    };
     Ok((Origin::Stored(stored, header), to))
 }
 
-/// Returns the revision with this number, or the last good one. The error follows the name of the deployment.
+/// Returns the revision with this number, or the last good one. The error follows the name of the
+/// deployment.
 fn chosen(deployment: &v1::Deployment, to: Option<u32>) -> Result<&v1::Revision, String> {
     let number = to.unwrap_or(deployment.last_good_revision);
     let all = &deployment.revisions;
     all.iter().find(|revision| revision.number == number).ok_or_else(|| {
-        let kept = all.iter().map(|revision| revision.number.to_string()).collect::<Vec<_>>().join(", ");
+        let kept =
+            all.iter().map(|revision| revision.number.to_string()).collect::<Vec<_>>().join(", ");
         match to {
-            _ if all.is_empty() => {
-                "has no revisions; `switchyard runs` lists the runs that --to alone can name".to_owned()
-            }
+            _ if all.is_empty() => "has no revisions; `switchyard runs` lists the runs that --to \
+                                    alone can name"
+                .to_owned(),
             Some(_) => format!("has no revision {number}; give --to one of {kept}"),
-            None if all.iter().any(|revision| revision.unverified && revision.number != deployment.revision) => {
-                format!("has no earlier revision that has passed its soak and tests; give --to one of {kept}")
+            None if all
+                .iter()
+                .any(|revision| revision.unverified && revision.number != deployment.revision) =>
+            {
+                format!(
+                    "has no earlier revision that has passed its soak and tests; give --to one of \
+                     {kept}"
+                )
             }
-            None => format!("has no earlier revision that was deployed in full; give --to one of {kept}"),
+            None => format!(
+                "has no earlier revision that was deployed in full; give --to one of {kept}"
+            ),
         }
     })
 }
 
 async fn earlier(executor: &Executor, run: &str) -> Result<GetRunResponse, Error> {
     if !executor.has_feature("stored_plan").await? {
-        return Err(Error::Usage("this executor keeps no plans; a rollback needs one that runs with --store".into()));
+        return Err(Error::Usage(
+            "this executor keeps no plans; a rollback needs one that runs with --store".into(),
+        ));
     }
     let found = history::get(executor, run).await?;
     if found.run.as_ref().is_some_and(|run| run.comparison) {

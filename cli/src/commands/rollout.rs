@@ -28,7 +28,11 @@ use crate::{
     store::Need,
 };
 
-pub(super) async fn run(command: RolloutSubcommand, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
+pub(super) async fn run(
+    command: RolloutSubcommand,
+    screen: &Screen,
+    stop: &CancellationToken,
+) -> Result<Exit, Error> {
     let (name, format) = match &command {
         RolloutSubcommand::List { .. } => ("", Format::Text),
         RolloutSubcommand::Report { rollout, .. } => (rollout.as_str(), Format::Text),
@@ -37,7 +41,9 @@ pub(super) async fn run(command: RolloutSubcommand, screen: &Screen, stop: &Canc
         | RolloutSubcommand::Pause { flags, .. } => (flags.rollout.as_str(), flags.output.format),
         RolloutSubcommand::Approve { flags, .. }
         | RolloutSubcommand::Resume { flags, .. }
-        | RolloutSubcommand::Abort(Abort { flags, .. }) => (flags.rollout.as_str(), flags.output.format),
+        | RolloutSubcommand::Abort(Abort { flags, .. }) => {
+            (flags.rollout.as_str(), flags.output.format)
+        }
     };
     let executor = interruptible(stop, executor_for(&command, screen)).await?;
     let ended = async {
@@ -47,20 +53,40 @@ pub(super) async fn run(command: RolloutSubcommand, screen: &Screen, stop: &Canc
                 open: *active,
                 ..Default::default()
             };
-            return interruptible(stop, list(&executor, request, *max, output.is_json(), screen)).await;
+            return interruptible(stop, list(&executor, request, *max, output.is_json(), screen))
+                .await;
         }
         let id = interruptible(stop, rollout::resolve(&executor, name)).await?;
         let view = match interruptible(stop, rollout::get(&executor, &id, screen)).await {
-            Err(Error::Refused(status)) if reason(&status) == Some(ExtendedReason::StoreUnreadable) => {
-                if matches!(command, RolloutSubcommand::Abort(Abort { keep: true, dry_run: false, .. })) {
+            Err(Error::Refused(status))
+                if reason(&status) == Some(ExtendedReason::StoreUnreadable) =>
+            {
+                if matches!(
+                    command,
+                    RolloutSubcommand::Abort(Abort { keep: true, dry_run: false, .. })
+                ) {
                     return abort::unreadable(&executor, id, format, screen).await;
                 }
-                screen.say(&format!("if the key is lost, `switchyard rollout abort --keep {id}` deletes the rollout"));
+                screen.say(&format!(
+                    "if the key is lost, `switchyard rollout abort --keep {id}` deletes the \
+                     rollout"
+                ));
                 return Err(Error::Refused(status));
             }
             view => view?,
         };
-        act(&command, RolloutFollower { executor: &executor, screen, stop, format, view, is_of_deploy: false }).await
+        act(
+            &command,
+            RolloutFollower {
+                executor: &executor,
+                screen,
+                stop,
+                format,
+                view,
+                is_of_deploy: false,
+            },
+        )
+        .await
     };
     let ended = ended.await;
     executor.send_events(screen).await;
@@ -95,7 +121,8 @@ async fn list(
     is_json: bool,
     screen: &Screen,
 ) -> Result<Exit, Error> {
-    let all: Vec<_> = rollout::list(executor, request).take(max.saturating_add(1)).try_collect().await?;
+    let all: Vec<_> =
+        rollout::list(executor, request).take(max.saturating_add(1)).try_collect().await?;
     let shown = &all[..all.len().min(max)];
     if is_json {
         for info in shown {
@@ -112,17 +139,28 @@ async fn list(
     Ok(Exit::Done)
 }
 
-async fn act(command: &RolloutSubcommand, mut follower: RolloutFollower<'_>) -> Result<Exit, Error> {
+async fn act(
+    command: &RolloutSubcommand,
+    mut follower: RolloutFollower<'_>,
+) -> Result<Exit, Error> {
     let exit = match command {
         RolloutSubcommand::Status(_) | RolloutSubcommand::List { .. } => Exit::Done,
         RolloutSubcommand::Report { output, .. } => {
-            let path = output.clone().unwrap_or_else(|| page_name("rollout", &follower.id()).into());
-            report::write(follower.executor, follower.screen, &follower.id(), ReportFile::prepare(&path)?).await?;
+            let path =
+                output.clone().unwrap_or_else(|| page_name("rollout", &follower.id()).into());
+            report::write(
+                follower.executor,
+                follower.screen,
+                &follower.id(),
+                ReportFile::prepare(&path)?,
+            )
+            .await?;
             follower.screen.result(&render::remark(&path.display().to_string()));
             return Ok(Exit::Done);
         }
         RolloutSubcommand::Watch { until_end, .. } => {
-            watch(&mut follower, if *until_end { View::has_ended } else { View::is_at_rest }).await?
+            watch(&mut follower, if *until_end { View::has_ended } else { View::is_at_rest })
+                .await?
         }
         RolloutSubcommand::Pause { reason, .. } => {
             follower.pause(reason.clone().unwrap_or_default()).await?;
@@ -131,9 +169,10 @@ async fn act(command: &RolloutSubcommand, mut follower: RolloutFollower<'_>) -> 
         }
         RolloutSubcommand::Approve { digest: None, yes: false, .. } => {
             if follower.view.awaited().is_some() {
-                let advice =
-                    "there is no terminal to ask; give the --digest that `switchyard rollout status` shows, or --yes";
-                let terminal = Terminal::open(Stdin::Free).map_err(|_| Error::Usage(advice.into()))?;
+                let advice = "there is no terminal to ask; give the --digest that `switchyard \
+                              rollout status` shows, or --yes";
+                let terminal =
+                    Terminal::open(Stdin::Free).map_err(|_| Error::Usage(advice.into()))?;
                 follower.ask_for_approval(terminal).await?;
             }
             follower.approve(None).await?;
@@ -164,7 +203,10 @@ async fn act(command: &RolloutSubcommand, mut follower: RolloutFollower<'_>) -> 
 }
 
 /// Shows the events of the rollout from the first one on. An interrupt only stops watching.
-async fn watch(follower: &mut RolloutFollower<'_>, is_done: fn(&View) -> bool) -> Result<Exit, Error> {
+async fn watch(
+    follower: &mut RolloutFollower<'_>,
+    is_done: fn(&View) -> bool,
+) -> Result<Exit, Error> {
     if follower.view.is_unattended {
         follower.screen.say(render::UNATTENDED);
     }

@@ -32,14 +32,21 @@ pub(super) struct ReportFile {
 impl ReportFile {
     /// Fails before the run if the file cannot be written.
     pub(super) fn prepare(path: &Path) -> Result<Self, Error> {
-        let unusable = |why: &dyn std::fmt::Display| Error::Usage(format!("--report {}: {why}", path.display()));
-        // The page is renamed into place, which would also replace a device such as /dev/null, or a design that was named by mistake.
+        let unusable = |why: &dyn std::fmt::Display| {
+            Error::Usage(format!("--report {}: {why}", path.display()))
+        };
+        // The page is renamed into place, which would also replace a device such as /dev/null, or a
+        // design that was named by mistake.
         if path.exists()
-            && !(path.is_file() && path.extension().is_some_and(|extension| extension == "html" || extension == "htm"))
+            && !(path.is_file()
+                && path
+                    .extension()
+                    .is_some_and(|extension| extension == "html" || extension == "htm"))
         {
             return Err(unusable(&"it exists, and is not an .html file"));
         }
-        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let folder =
+            path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         // As for any new file, the umask decides who may read it.
         let file = tempfile::Builder::new()
             .permissions(Permissions::from_mode(0o666))
@@ -54,7 +61,8 @@ impl ReportFile {
 
     pub(super) fn write_page(self, page: Result<String, askama::Error>) -> Result<(), Error> {
         let Self { path, mut file } = self;
-        let written = page.map_err(io::Error::other).and_then(|page| file.write_all(page.as_bytes()));
+        let written =
+            page.map_err(io::Error::other).and_then(|page| file.write_all(page.as_bytes()));
         written
             .and_then(|()| file.persist(&path).map(drop).map_err(io::Error::from))
             .map_err(|source| Error::Report { path, source })
@@ -78,12 +86,16 @@ pub(super) async fn list(
         screen.result(&render::runs(&runs));
     }
     if has_more && let Some(last) = runs.last() {
-        screen.note(&render::remark(&format!("there are older runs; --max shows more, or --before {}", last.run_id)));
+        screen.note(&render::remark(&format!(
+            "there are older runs; --max shows more, or --before {}",
+            last.run_id
+        )));
     }
     Ok(Exit::Done)
 }
 
-/// Writes the report of a run. The exit code says whether that worked, whatever the verdict of the run.
+/// Writes the report of a run. The exit code says whether that worked, whatever the verdict of the
+/// run.
 pub(super) async fn report(
     executor: &Executor,
     run: &str,
@@ -116,7 +128,10 @@ pub(super) async fn events(
     stop: &CancellationToken,
 ) -> Result<Vec<ExecuteResponse>, Error> {
     let mut events = Vec::new();
-    run::follow(executor, EventSource::Watch { run_id }, (screen, stop), |event| events.push(event)).await?;
+    run::follow(executor, EventSource::Watch { run_id }, (screen, stop), |event| {
+        events.push(event)
+    })
+    .await?;
     for event in events.iter_mut().filter_map(|response| response.event.as_mut()) {
         wording::reword(event);
     }
@@ -153,7 +168,13 @@ pub(super) async fn cancel(
 ) -> Result<Exit, Error> {
     let request = CancelRunRequest { run_id: history::resolve(executor, run).await?, reason };
     let mut client = executor.client.clone();
-    let run = client.cancel_run(request).await.map_err(Error::Refused)?.into_inner().run.unwrap_or_default();
+    let run = client
+        .cancel_run(request)
+        .await
+        .map_err(Error::Refused)?
+        .into_inner()
+        .run
+        .unwrap_or_default();
     screen.result(&if output.is_json() { json::line("run", &run) } else { render::runs(&[run]) });
     Ok(Exit::Done)
 }

@@ -91,18 +91,25 @@ impl Session<'_> {
             Mode::DryRun => self.show(&origin, &plan, report, Method::Execute).await,
             Mode::Ask(terminal) => {
                 let preview = self.preview(&plan, Method::Execute, Format::Text).await?;
-                let approved = self.ask(&mut origin, &plan, &Run::read(&plan.steps, &preview), terminal).await?;
+                let approved = self
+                    .ask(&mut origin, &plan, &Run::read(&plan.steps, &preview), terminal)
+                    .await?;
                 self.execute(&origin, approved, report, &preview).await
             }
-            Mode::Run => self.execute(&origin, Approved { plan, withholds_prune: false }, report, &[]).await,
+            Mode::Run => {
+                self.execute(&origin, Approved { plan, withholds_prune: false }, report, &[]).await
+            }
         }
     }
 
     pub(super) async fn recording(&self, has_report: bool, mode: &Mode) -> Recording {
-        // Without a preview, a report or a page of Markdown has no other source for its diffs than the run itself. The executor of
-        // an earlier release would refuse a plan that asks for them.
-        let wants_diff = matches!(mode, Mode::Run) && (has_report || self.format == Format::Markdown);
-        let diffs = self.shows_diff || (wants_diff && self.executor.has_feature("report_diff").await.unwrap_or(false));
+        // Without a preview, a report or a page of Markdown has no other source for its diffs than
+        // the run itself. The executor of an earlier release would refuse a plan that asks for
+        // them.
+        let wants_diff =
+            matches!(mode, Mode::Run) && (has_report || self.format == Format::Markdown);
+        let diffs = self.shows_diff
+            || (wants_diff && self.executor.has_feature("report_diff").await.unwrap_or(false));
         let is_watched = self.format == Format::Text && std::io::stderr().is_terminal();
         let logs = if mode.only_shows() { None } else { self.logs(is_watched).await };
         Recording { diffs, logs }
@@ -110,17 +117,24 @@ impl Session<'_> {
 
     /// Returns the first plan, unless the executor is too old for it.
     pub(super) async fn plan(&self, origin: &mut Origin<'_>, dry_run: bool) -> Result<Plan, Error> {
-        let plan = interruptible(self.stop, origin.plan(dry_run, self.format == Format::Json, self.screen)).await?;
+        let plan = interruptible(
+            self.stop,
+            origin.plan(dry_run, self.format == Format::Json, self.screen),
+        )
+        .await?;
         interruptible(self.stop, refuse_old_executor(self.executor, &plan)).await?;
         Ok(plan)
     }
 
-    /// Returns what the run shows of the output of hooks and Jobs; `None` for an executor of an earlier release, which would refuse
-    /// a plan that says anything about it.
+    /// Returns what the run shows of the output of hooks and Jobs; `None` for an executor of an
+    /// earlier release, which would refuse a plan that says anything about it.
     pub(super) async fn logs(&self, is_watched: bool) -> Option<Logs> {
         if self.executor.is_server() && !self.executor.has_feature("logs").await.unwrap_or(false) {
             if self.logs.logs == Some(true) {
-                self.screen.say("--logs has no effect, because the executor is of a release that cannot show logs");
+                self.screen.say(
+                    "--logs has no effect, because the executor is of a release that cannot show \
+                     logs",
+                );
             }
             return None;
         }
@@ -162,7 +176,8 @@ impl Session<'_> {
     ) -> Result<Approved, Error> {
         self.show_before_question(&render::changes_of(preview));
         if MergedChanges::of(preview).needs_approval() || origin.takes_over() {
-            interruptible(self.stop, terminal.ask(&render::question(&plan.header), self.screen)).await?;
+            interruptible(self.stop, terminal.ask(&render::question(&plan.header), self.screen))
+                .await?;
         }
         self.check_deletions(plan, preview).await?;
         origin.approved(preview).await
@@ -177,14 +192,19 @@ impl Session<'_> {
         }
     }
 
-    /// Repeats a dry run after the question, and fails if it would now delete something that the user has not seen.
+    /// Repeats a dry run after the question, and fails if it would now delete something that the
+    /// user has not seen.
     async fn check_deletions(&self, plan: &Plan, preview: &Run<'_>) -> Result<(), Error> {
         let shown = approval::deletions(preview);
         if shown.is_empty() && plan.header.operation() != Operation::Undeploy {
             return Ok(());
         }
         let again = self.preview(plan, Method::Execute, Format::Text).await?;
-        if approval::deletions(&Run::read(&[], &again)).is_subset(&shown) { Ok(()) } else { Err(Error::Outdated) }
+        if approval::deletions(&Run::read(&[], &again)).is_subset(&shown) {
+            Ok(())
+        } else {
+            Err(Error::Outdated)
+        }
     }
 
     /// Does a dry run or a comparison.
@@ -213,11 +233,13 @@ impl Session<'_> {
         let Ran { events, followed } = self.run(origin, plan, &preview).await;
         let run = Run::read(&plan.steps, &events);
         // The summary of a run without any test would say that it has succeeded.
-        let has_tested_nothing = plan.header.operation() == Operation::Test && run.results().next().is_none();
+        let has_tested_nothing =
+            plan.header.operation() == Operation::Test && run.results().next().is_none();
         if followed.is_ok() && !(has_tested_nothing && run.exit(false) == Exit::Done) {
             render::conclude(self.screen, self.format, &run);
         }
-        // The report is written also for a run whose stream was lost, but that loss is the more important error.
+        // The report is written also for a run whose stream was lost, but that loss is the more
+        // important error.
         let written = match report {
             Some(report) if !events.is_empty() => report.write(&run, &preview),
             _ => Ok(()),
@@ -229,12 +251,14 @@ impl Session<'_> {
 
     /// Carries a plan out, and holds it to the states that a preview has seen.
     pub(super) async fn run(&self, origin: &Origin<'_>, plan: &Plan, preview: &Run<'_>) -> Ran {
-        let mut live = Live::new(&plan.steps, self.screen).format(self.format).diffs(self.shows_diff);
+        let mut live =
+            Live::new(&plan.steps, self.screen).format(self.format).diffs(self.shows_diff);
         let following = async {
             let mut expectations = approval::expectations(preview);
             let has_written = origin.before_run(&mut expectations).await?;
             let source = self.source(plan, Method::Execute, expectations);
-            let followed = run::show(self.executor, source, (self.screen, self.stop), &mut live).await;
+            let followed =
+                run::show(self.executor, source, (self.screen, self.stop), &mut live).await;
             followed.map_err(|error| error.after_adoption(has_written))
         };
         let followed = following.await;
@@ -242,11 +266,18 @@ impl Session<'_> {
     }
 
     /// Does what comes after a run, and returns the exit code.
-    pub(super) async fn end(&self, origin: &Origin<'_>, approved: &Approved, run: &Run<'_>) -> Exit {
+    pub(super) async fn end(
+        &self,
+        origin: &Origin<'_>,
+        approved: &Approved,
+        run: &Run<'_>,
+    ) -> Exit {
         let exit = run.exit(self.stop.is_cancelled());
-        let exit = origin.after_run(run, &approved.plan.header, exit, self.format, self.screen).await;
+        let exit =
+            origin.after_run(run, &approved.plan.header, exit, self.format, self.screen).await;
         if approved.withholds_prune && exit == Exit::Done {
-            self.screen.say("nothing was pruned, because the preview could not; run the command again");
+            self.screen
+                .say("nothing was pruned, because the preview could not; run the command again");
             return Exit::Failed;
         }
         exit
@@ -255,8 +286,14 @@ impl Session<'_> {
     fn source(&self, plan: &Plan, method: Method, expectations: Vec<Expectation>) -> EventSource {
         let labels = self.labels.iter().cloned().collect();
         let sources = plan.sources.clone();
-        let call =
-            RunCall { method, parts: plan.parts.clone(), stored: plan.stored.clone(), labels, expectations, sources };
+        let call = RunCall {
+            method,
+            parts: plan.parts.clone(),
+            stored: plan.stored.clone(),
+            labels,
+            expectations,
+            sources,
+        };
         EventSource::Start(Box::new(call))
     }
 }
@@ -265,15 +302,17 @@ impl Session<'_> {
 pub(super) async fn refuse_old_executor(executor: &Executor, plan: &Plan) -> Result<(), Error> {
     if plan.header.clusters_differ && !executor.has_feature("variants").await? {
         return Err(Error::Usage(
-                "the clusters differ, and the server of --executor is too old to deploy to them together; upgrade it, or name \
-                 clusters that are equal with --context"
-                    .into(),
-            ));
+            "the clusters differ, and the server of --executor is too old to deploy to them \
+             together; upgrade it, or name clusters that are equal with --context"
+                .into(),
+        ));
     }
     if !plan.sources.is_empty() && executor.is_server() && !executor.has_feature("source").await? {
         return Err(Error::Usage(
-                "the server of --executor is too old to mask the values that were encrypted; upgrade it, or leave --executor out".into(),
-            ));
+            "the server of --executor is too old to mask the values that were encrypted; upgrade \
+             it, or leave --executor out"
+                .into(),
+        ));
     }
     Ok(())
 }

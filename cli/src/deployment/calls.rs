@@ -37,11 +37,21 @@ impl Calls<'_> {
         method: Method,
     ) -> Result<Vec<ExecuteResponse>, Error> {
         let parts = self.plan(request).await?.parts;
-        let call = RunCall { method, parts, stored: None, labels: [].into(), expectations: Vec::new(), sources };
+        let call = RunCall {
+            method,
+            parts,
+            stored: None,
+            labels: [].into(),
+            expectations: Vec::new(),
+            sources,
+        };
         let mut events = Vec::new();
-        run::follow(self.executor, EventSource::Start(Box::new(call)), (self.screen, self.stop), |event| {
-            events.push(event)
-        })
+        run::follow(
+            self.executor,
+            EventSource::Start(Box::new(call)),
+            (self.screen, self.stop),
+            |event| events.push(event),
+        )
         .await?;
         // A run that writes has to be judged by its events, also if it was interrupted.
         let only_reads = method == Method::Compare || request.dry_run;

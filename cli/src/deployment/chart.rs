@@ -68,37 +68,50 @@ pub(super) async fn request<'a>(
     let id = calls.plan(&search).await?.header.design.unwrap_or_default().id;
     let histories = SetOnce::new();
     let reading = async {
-        let found = history::read(calls, search, &id, source.records.clone(), source.from_helm != FromHelm::No).await?;
+        let found = history::read(
+            calls,
+            search,
+            &id,
+            source.records.clone(),
+            source.from_helm != FromHelm::No,
+        )
+        .await?;
         calls.executor.connect(&message.clusters);
         // An API server takes long to list CRDs, and has nothing to do while helm renders.
         if message.operation() == Operation::Deploy
             && source.from_helm == FromHelm::No
             && chart.contents().await.may_have_crds()
         {
-            let installed = found.iter().filter(|(_, history)| history.stage == InstallStage::Installed);
-            calls.executor.list_crds(&id, &installed.map(|(cluster, _)| cluster.clone()).collect::<Vec<_>>());
+            let installed =
+                found.iter().filter(|(_, history)| history.stage == InstallStage::Installed);
+            calls
+                .executor
+                .list_crds(&id, &installed.map(|(cluster, _)| cluster.clone()).collect::<Vec<_>>());
         }
         histories.set(found).ok();
         Ok(())
     };
-    let renderer = Renderer { calls, chart: &chart, source, request: message, histories: &histories };
+    let renderer =
+        Renderer { calls, chart: &chart, source, request: message, histories: &histories };
     let mut renderings = Vec::new();
     for group in groups {
         renderings.extend(group.clusters.iter().map(|context| renderer.render_for(context, group)));
     }
     let rendering = stream::iter(renderings).buffered(AT_ONCE).try_collect::<(Vec<_>, Vec<_>)>();
     let ((), (rendered, clusters)) = tokio::try_join!(reading, rendering)?;
-    let asks_for_annotations = rendered.iter().flat_map(|own: &OfClusters| &own.files).any(|file| file.helm_release);
+    let asks_for_annotations =
+        rendered.iter().flat_map(|own: &OfClusters| &own.files).any(|file| file.helm_release);
     if asks_for_annotations && !calls.planner.has_feature("rendered").await? {
-        let why =
-            "the chart looks for Helm's annotations on its objects, and the server of --planner is too old to add them";
+        let why = "the chart looks for Helm's annotations on its objects, and the server of \
+                   --planner is too old to add them";
         return Err(Error::Usage(format!("{why}; upgrade it, or leave --planner out")));
     }
     let rendered_chart = Rendered { calls, chart, clusters };
     let message = &mut request.message;
     message.design = Some(files::design(rendered));
     if source.gives_version {
-        message.options.get_or_insert_default().app_version = rendered_chart.chart.contents().await.version.clone();
+        message.options.get_or_insert_default().app_version =
+            rendered_chart.chart.contents().await.version.clone();
     }
     if message.operation() == Operation::Deploy {
         rendered_chart.guard_omitted_values(message.options.get_or_insert_default());
@@ -108,7 +121,11 @@ pub(super) async fn request<'a>(
 }
 
 impl Renderer<'_> {
-    async fn render_for(&self, context: &str, group: &ClusterGroup) -> Result<(OfClusters, OnCluster), Error> {
+    async fn render_for(
+        &self,
+        context: &str,
+        group: &ClusterGroup,
+    ) -> Result<(OfClusters, OnCluster), Error> {
         let &Self { calls, chart, source, request, .. } = self;
         let flags = &source.flags;
         let mut release = Release {
@@ -120,28 +137,40 @@ impl Renderer<'_> {
             overrides: group.overrides.clone(),
             provided_apis: source.apis_provided_on(context),
         };
-        let (client, template) =
-            tokio::try_join!(self.connect(context), async { Ok(self.render_ahead(&release, context).await) })?;
+        let (client, template) = tokio::try_join!(self.connect(context), async {
+            Ok(self.render_ahead(&release, context).await)
+        })?;
         let mut history = self.history(context).await.clone();
         let mut takeover = None;
         if source.from_helm != FromHelm::No {
-            takeover = Takeover::begin(&client, &release, &mut history, flags, source.from_helm).await?;
+            takeover =
+                Takeover::begin(&client, &release, &mut history, flags, source.from_helm).await?;
         }
         release.is_upgrade = history.stage == InstallStage::Installed;
-        let reuses = flags.reuse_values || (takeover.is_some() && !flags.has_values() && !flags.reset_values);
-        let earlier = Earlier::of(&history, flags, reuses, !group.overrides.is_empty()).map_err(|why| {
-            Error::Cluster(format!(
-                "--reuse-values cannot get the values of {} on cluster {context}: {why}. Give them with --values",
-                release.name
-            ))
-        })?;
+        let reuses = flags.reuse_values
+            || (takeover.is_some() && !flags.has_values() && !flags.reset_values);
+        let earlier =
+            Earlier::of(&history, flags, reuses, !group.overrides.is_empty()).map_err(|why| {
+                Error::Cluster(format!(
+                    "--reuse-values cannot get the values of {} on cluster {context}: {why}. Give \
+                     them with --values",
+                    release.name
+                ))
+            })?;
         release.reused = earlier.argument();
         let secret_values = secret_values(group, &history, &earlier);
         calls.screen.hide(&secret_values[group.secret_values.len()..]);
-        let work =
-            ClusterRenderer { calls, chart, request, client: &client, history: &history, changes: group.changes };
+        let work = ClusterRenderer {
+            calls,
+            chart,
+            request,
+            client: &client,
+            history: &history,
+            changes: group.changes,
+        };
         let (files, mut record) = work.render(&mut release, template).await?;
-        record.omitted_values = if let Earlier::Omitted(values) = &earlier { values.clone() } else { String::new() };
+        record.omitted_values =
+            if let Earlier::Omitted(values) = &earlier { values.clone() } else { String::new() };
         let mut own = PlanSource {
             clusters: vec![context.to_owned()],
             chart: Some(record),
@@ -174,7 +203,8 @@ impl Renderer<'_> {
         Ok(client)
     }
 
-    /// Renders an upgrade while the past is read, since most runs are upgrades. Stops if there is no deployment.
+    /// Renders an upgrade while the past is read, since most runs are upgrades. Stops if there is
+    /// no deployment.
     async fn render_ahead(&self, release: &Release, context: &str) -> Option<Manifests> {
         let is_upgrade = async || self.history(context).await.stage == InstallStage::Installed;
         // The values of the last deployment are not known yet.
@@ -194,7 +224,8 @@ impl Renderer<'_> {
             return None;
         }
         let template = tokio::select! {
-            // Rendering the revision reports the same error, unless the chart only lacks its own CRDs.
+            // Rendering the revision reports the same error, unless the chart only lacks its own
+            // CRDs.
             template = self.chart.template(release, None) => template.ok(),
             false = is_upgrade() => None,
         };
@@ -202,8 +233,13 @@ impl Renderer<'_> {
     }
 }
 
-/// Returns the values to mask: first those that this command has decrypted, then those that it takes from the last deployment.
-fn secret_values(group: &ClusterGroup, history: &DeploymentHistory, earlier: &Earlier) -> Vec<String> {
+/// Returns the values to mask: first those that this command has decrypted, then those that it
+/// takes from the last deployment.
+fn secret_values(
+    group: &ClusterGroup,
+    history: &DeploymentHistory,
+    earlier: &Earlier,
+) -> Vec<String> {
     let mut all = group.secret_values.clone();
     if let (Last::Known { secret_values, .. }, Earlier::Reused(values) | Earlier::Omitted(values)) =
         (&history.last, earlier)
@@ -224,7 +260,8 @@ impl Rendered<'_> {
         let mut positions = HashMap::new();
         for OnCluster { context, source, .. } in &self.clusters {
             let source = PlanSource { clusters: Vec::new(), ..source.clone() };
-            let position = *positions.entry(prost::Message::encode_to_vec(&source)).or_insert(sources.len());
+            let position =
+                *positions.entry(prost::Message::encode_to_vec(&source)).or_insert(sources.len());
             if position == sources.len() {
                 sources.push(source);
             }
@@ -233,11 +270,14 @@ impl Rendered<'_> {
         sources
     }
 
-    /// Warns of a deployment without the values that it had, and keeps it from deleting what these have turned on, such as a claim.
+    /// Warns of a deployment without the values that it had, and keeps it from deleting what these
+    /// have turned on, such as a claim.
     fn guard_omitted_values(&self, options: &mut v1::RunOptions) {
         let prunes = options.prune() == v1::Prune::Delete;
         let warning = |OnCluster { context, earlier, .. }: &OnCluster| match earlier {
-            Earlier::Omitted(_) => Some(format!("an earlier deployment to cluster {context} had values")),
+            Earlier::Omitted(_) => {
+                Some(format!("an earlier deployment to cluster {context} had values"))
+            }
             Earlier::MayBeOmitted(why) if prunes => {
                 Some(format!("the values on cluster {context} cannot be read ({why})"))
             }
@@ -245,8 +285,8 @@ impl Rendered<'_> {
         };
         let Some(cause) = self.clusters.iter().find_map(warning) else { return };
         self.calls.screen.note(&render::caution(&format!(
-            "{cause}, and this command gives none, so the chart's defaults apply{}; give the values, or keep them with --reuse-values, \
-             or confirm the defaults with --reset-values",
+            "{cause}, and this command gives none, so the chart's defaults apply{}; give the \
+             values, or keep them with --reuse-values, or confirm the defaults with --reset-values",
             if prunes { " and nothing is pruned" } else { "" }
         )));
         if prunes {
@@ -259,11 +299,16 @@ impl Rendered<'_> {
     }
 
     /// Does what has to come before the run. Reports whether that has written anything.
-    pub(super) async fn before(&self, expectations: &mut Vec<v1::Expectation>) -> Result<bool, Error> {
+    pub(super) async fn before(
+        &self,
+        expectations: &mut Vec<v1::Expectation>,
+    ) -> Result<bool, Error> {
         let mut has_written = false;
         for takeover in self.clusters.iter().filter_map(|cluster| cluster.takeover.as_ref()) {
-            has_written |=
-                takeover.adopt_dropped(self.calls).await.map_err(|error| error.after_adoption(has_written))?;
+            has_written |= takeover
+                .adopt_dropped(self.calls)
+                .await
+                .map_err(|error| error.after_adoption(has_written))?;
             expectations.retain(|expectation| !takeover.writes(expectation));
         }
         Ok(has_written)
@@ -274,7 +319,10 @@ impl Rendered<'_> {
         for left in run.summary.iter().flat_map(|summary| &summary.clusters) {
             let own = self.clusters.iter().find(|cluster| cluster.context == left.cluster);
             if let Some(takeover) = own.and_then(|own| own.takeover.as_ref())
-                && matches!(left.state(), v1::DeploymentState::Untouched | v1::DeploymentState::RolledBack)
+                && matches!(
+                    left.state(),
+                    v1::DeploymentState::Untouched | v1::DeploymentState::RolledBack
+                )
             {
                 takeover.disown_dropped(self.calls).await;
             }
@@ -300,7 +348,8 @@ impl Rendered<'_> {
                     render::remark(context),
                     render::quotation(&screen.masked(notes))
                 );
-                // Notes often have a password, and the other formats are for programs and pull requests.
+                // Notes often have a password, and the other formats are for programs and pull
+                // requests.
                 if format == Format::Text { screen.result(&text) } else { screen.note(&text) }
             }
         }

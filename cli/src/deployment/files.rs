@@ -1,4 +1,5 @@
-//! Puts the files of several clusters into one request, in which those that are equal stand once. Pure.
+//! Puts the files of several clusters into one request, in which those that are equal stand once.
+//! Pure.
 
 use std::collections::{HashMap, HashSet};
 
@@ -38,7 +39,8 @@ pub(super) fn design(mut all: Vec<OfClusters>) -> v1::Design {
     v1::Design { source: Some(Source::FilesByCluster(v1::FilesByCluster { groups })) }
 }
 
-/// Adds a cluster to the names of files that differ, so that a problem says where it is and shows the right line.
+/// Adds a cluster to the names of files that differ, so that a problem says where it is and shows
+/// the right line.
 fn name_by_cluster(groups: &mut [FileGroup]) {
     let mut contents = HashMap::new();
     let mut differing = HashSet::new();
@@ -74,11 +76,21 @@ mod tests {
             of("west", &[("crd", "same"), ("password", "2"), ("ingress", "only")]),
         ];
 
-        let Some(Source::FilesByCluster(files)) = design(all).source else { panic!("the clusters differ") };
+        let Some(Source::FilesByCluster(files)) = design(all).source else {
+            panic!("the clusters differ")
+        };
 
-        let groups: Vec<_> =
-            files.groups.iter().map(|group| (&*group.files[0].name, group.clusters.join(","))).collect();
-        let wanted = [("crd", ""), ("password for east", "east"), ("password for west", "west"), ("ingress", "west")];
+        let groups: Vec<_> = files
+            .groups
+            .iter()
+            .map(|group| (&*group.files[0].name, group.clusters.join(",")))
+            .collect();
+        let wanted = [
+            ("crd", ""),
+            ("password for east", "east"),
+            ("password for west", "west"),
+            ("ingress", "west"),
+        ];
         assert_eq!(groups, wanted.map(|(name, clusters)| (name, clusters.to_owned())));
         let equal = design(vec![of("east", &[("a", "1")]), of("west", &[("a", "1")])]);
         assert!(matches!(equal.source, Some(Source::Files(_))));

@@ -36,7 +36,8 @@ pub(crate) struct Fleet<'a> {
     fleet: fleet::Fleet,
     file: v1::File,
     path: PathBuf,
-    /// Whether the fleet may have `values`: the command passes them to its chart, or has no files to which they could apply.
+    /// Whether the fleet may have `values`: the command passes them to its chart, or has no files
+    /// to which they could apply.
     takes_values: bool,
     is_json: bool,
     screen: &'a Screen,
@@ -56,7 +57,8 @@ impl<'a> Fleet<'a> {
         }
         if !planner.has_feature("fleet").await? {
             return Err(Error::Usage(
-                "the server of --planner would ignore --fleet; upgrade it, or leave --planner out".into(),
+                "the server of --planner would ignore --fleet; upgrade it, or leave --planner out"
+                    .into(),
             ));
         }
         let file = input::one_file(path).await?;
@@ -65,10 +67,17 @@ impl<'a> Fleet<'a> {
     }
 
     /// `path` is where the user has written what `file` has.
-    pub(crate) fn of(file: v1::File, path: &Path, is_json: bool, screen: &'a Screen) -> Result<Self, Error> {
-        let fleet = fleet::Fleet::read(&file.name, &file.content, &Budget::of_document(file.content.len()));
-        let fleet = fleet
-            .map_err(|invalid| show_problems(&invalid.into_problems(), std::slice::from_ref(&file), is_json, screen))?;
+    pub(crate) fn of(
+        file: v1::File,
+        path: &Path,
+        is_json: bool,
+        screen: &'a Screen,
+    ) -> Result<Self, Error> {
+        let fleet =
+            fleet::Fleet::read(&file.name, &file.content, &Budget::of_document(file.content.len()));
+        let fleet = fleet.map_err(|invalid| {
+            show_problems(&invalid.into_problems(), std::slice::from_ref(&file), is_json, screen)
+        })?;
         Ok(Self { fleet, file, path: path.to_owned(), takes_values: true, is_json, screen })
     }
 
@@ -100,7 +109,8 @@ impl<'a> Fleet<'a> {
 
     /// Returns those of all `contexts` that are in the fleet.
     pub(crate) fn members(&self, mut contexts: Vec<String>) -> Result<Vec<String>, Invalid> {
-        // An executor with contexts does not list its own cluster, so that no pattern deploys to it by accident.
+        // An executor with contexts does not list its own cluster, so that no pattern deploys to it
+        // by accident.
         let in_cluster = IN_CLUSTER.to_owned();
         if self.fleet.names().contains(&in_cluster) && !contexts.contains(&in_cluster) {
             contexts.push(in_cluster);
@@ -108,12 +118,14 @@ impl<'a> Fleet<'a> {
         self.fleet.members(&contexts)
     }
 
-    /// Returns what the clusters record of the fleet; `None` if leaving it out would change no object.
+    /// Returns what the clusters record of the fleet; `None` if leaving it out would change no
+    /// object.
     pub(crate) fn recorded_name(&self) -> Option<String> {
         if self.fleet.has_overrides() { self.name() } else { None }
     }
 
-    /// Without its folder, the name is the same in every job, so that a repeated `deploy` still joins its rollout.
+    /// Without its folder, the name is the same in every job, so that a repeated `deploy` still
+    /// joins its rollout.
     pub(crate) fn name(&self) -> Option<String> {
         let name = self.path.file_name()?.to_string_lossy();
         Some(name[..name.floor_char_boundary(MAX_FLEET_NAME)].to_owned())
@@ -129,7 +141,10 @@ impl<'a> Fleet<'a> {
     }
 
     pub(super) fn input(&self) -> v1::FleetInput {
-        v1::FleetInput { source: Some(Source::File(self.file.clone())), values_applied: self.takes_values }
+        v1::FleetInput {
+            source: Some(Source::File(self.file.clone())),
+            values_applied: self.takes_values,
+        }
     }
 
     /// Groups clusters by their values. Fails if one of them is not in the fleet.
@@ -141,8 +156,11 @@ impl<'a> Fleet<'a> {
         };
         let mut all = Vec::<ClusterValueFiles>::new();
         let mut positions = HashMap::new();
-        for clusters in self.fleet.groups(clusters, self.takes_values).map_err(|invalid| self.show(invalid))? {
-            let files = self.fleet.values(&clusters[0], readable).map_err(|invalid| self.show(invalid))?;
+        for clusters in
+            self.fleet.groups(clusters, self.takes_values).map_err(|invalid| self.show(invalid))?
+        {
+            let files =
+                self.fleet.values(&clusters[0], readable).map_err(|invalid| self.show(invalid))?;
             match *positions.entry(files.clone()).or_insert(all.len()) {
                 position if position < all.len() => all[position].clusters.extend(clusters),
                 _ => all.push(ClusterValueFiles { clusters, files }),
@@ -151,18 +169,28 @@ impl<'a> Fleet<'a> {
         Ok(all)
     }
 
-    /// Returns the digest of the file and of the values that it names. A missing file is reported if a cluster needs it.
+    /// Returns the digest of the file and of the values that it names. A missing file is reported
+    /// if a cluster needs it.
     pub(super) fn digest(&self) -> Digest {
-        let values = self.fleet.all_values().map(|name| input::content(&self.path_of(name)).unwrap_or_default());
+        let values = self
+            .fleet
+            .all_values()
+            .map(|name| input::content(&self.path_of(name)).unwrap_or_default());
         digest::of([self.file.content.to_vec()].into_iter().chain(values))
     }
 
-    /// Returns the path of a file with values. With `./` before it, helm takes no name for a URL or for its standard input.
+    /// Returns the path of a file with values. With `./` before it, helm takes no name for a URL or
+    /// for its standard input.
     fn path_of(&self, name: &str) -> PathBuf {
         Path::new(".").join(&self.path).with_file_name(name)
     }
 
     fn show(&self, invalid: Invalid) -> Error {
-        show_problems(&invalid.into_problems(), std::slice::from_ref(&self.file), self.is_json, self.screen)
+        show_problems(
+            &invalid.into_problems(),
+            std::slice::from_ref(&self.file),
+            self.is_json,
+            self.screen,
+        )
     }
 }

@@ -1,4 +1,5 @@
-//! The Helm release that has the name of a deployment: it is refused, or taken over with `--from-helm`.
+//! The Helm release that has the name of a deployment: it is refused, or taken over with
+//! `--from-helm`.
 
 use std::{
     collections::HashSet,
@@ -9,7 +10,8 @@ use std::{
 
 use futures::future::try_join_all;
 use switchyard_proto::v1::{
-    self, Change, Expectation, File, ObjectRef, Operation, Outcome, PlanRequest, PlanSource, RunOptions, TargetResult,
+    self, Change, Expectation, File, ObjectRef, Operation, Outcome, PlanRequest, PlanSource,
+    RunOptions, TargetResult,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -46,14 +48,18 @@ pub(super) struct Takeover {
     revisions: Vec<Stored>,
     /// Whether the deployment has to have the release as a revision before Helm's record goes.
     keeps_revisions: bool,
-    /// Each deploys objects that the new version lacks as the release has them, which makes them those of the deployment.
+    /// Each deploys objects that the new version lacks as the release has them, which makes them
+    /// those of the deployment.
     dropped: Vec<PlanRequest>,
     /// That of those runs.
     source: PlanSource,
 }
 
 pub(super) async fn client(executor: &Executor, context: &str) -> Result<kube::Client, Error> {
-    executor.cluster(context).await.map_err(|why| Error::Cluster(format!("cluster {context} cannot be used: {why}")))
+    executor
+        .cluster(context)
+        .await
+        .map_err(|why| Error::Cluster(format!("cluster {context} cannot be used: {why}")))
 }
 
 /// Does the same as [`refuse_release`] on several clusters.
@@ -62,21 +68,31 @@ pub(crate) async fn refuse_releases(
     request: &PlanRequest,
     contexts: &[String],
 ) -> Result<(), Error> {
-    let check = async |context: &String| refuse_release(&client(executor, context).await?, request, context).await;
+    let check = async |context: &String| {
+        refuse_release(&client(executor, context).await?, request, context).await
+    };
     try_join_all(contexts.iter().map(check)).await.map(drop)
 }
 
-/// Fails if Helm has a release with the deployment's name. Deploying over it would replace its values with the defaults and leave two
-/// tools in charge, and an undeploy would run its delete hooks.
-pub(super) async fn refuse_release(client: &kube::Client, request: &PlanRequest, context: &str) -> Result<(), Error> {
+/// Fails if Helm has a release with the deployment's name. Deploying over it would replace its
+/// values with the defaults and leave two tools in charge, and an undeploy would run its delete
+/// hooks.
+pub(super) async fn refuse_release(
+    client: &kube::Client,
+    request: &PlanRequest,
+    context: &str,
+) -> Result<(), Error> {
     let name = &request.name;
     let namespace = default_namespace(request);
-    if !request.instance.is_empty() || request.options.as_ref().is_some_and(|options| options.keep_objects) {
+    if !request.instance.is_empty()
+        || request.options.as_ref().is_some_and(|options| options.keep_objects)
+    {
         return Ok(());
     }
     let advice = match request.operation() {
         Operation::Undeploy => {
-            "`helm uninstall` removes it, and `switchyard undeploy --keep-objects` leaves it to Helm alone"
+            "`helm uninstall` removes it, and `switchyard undeploy --keep-objects` leaves it to \
+             Helm alone"
         }
         _ => "`switchyard deploy --from-helm` takes it over",
     };
@@ -87,7 +103,8 @@ pub(super) async fn refuse_release(client: &kube::Client, request: &PlanRequest,
         // Credentials that may not list Secrets could not use helm either.
         Ok(None) | Err(release::Error::Forbidden(_)) => Ok(()),
         Err(release::Error::Failed(why)) => Err(Error::Cluster(format!(
-            "cannot check whether {name} is a Helm release on cluster {context}: {why}. Run the command again"
+            "cannot check whether {name} is a Helm release on cluster {context}: {why}. Run the \
+             command again"
         ))),
     }
 }
@@ -99,15 +116,22 @@ fn chart_of(stored: &Stored) -> v1::RenderedChart {
         values: stored.values(),
         notes: stored.info.notes.clone(),
         revision: stored.version,
-        output_digest: output_digest(&output::templates(&stored.manifests()), &PlanRequest::default()),
+        output_digest: output_digest(
+            &output::templates(&stored.manifests()),
+            &PlanRequest::default(),
+        ),
         ..v1::RenderedChart::default()
     }
 }
 
-/// Returns the request for the objects of a release as Helm has written them, also one that a patch now drops.
+/// Returns the request for the objects of a release as Helm has written them, also one that a patch
+/// now drops.
 fn as_written(new: &PlanRequest, files: Vec<File>, options: RunOptions) -> PlanRequest {
     PlanRequest {
-        options: Some(RunOptions { default_namespace: default_namespace(new).to_owned(), ..options }),
+        options: Some(RunOptions {
+            default_namespace: default_namespace(new).to_owned(),
+            ..options
+        }),
         fleet: None,
         patches: Vec::new(),
         images: Vec::new(),
@@ -119,7 +143,8 @@ fn as_written(new: &PlanRequest, files: Vec<File>, options: RunOptions) -> PlanR
 }
 
 impl Takeover {
-    /// Reads the release, and makes it the deployment's past. Returns `None` if it has been taken over already.
+    /// Reads the release, and makes it the deployment's past. Returns `None` if it has been taken
+    /// over already.
     pub(super) async fn begin(
         client: &kube::Client,
         release: &Release,
@@ -128,8 +153,10 @@ impl Takeover {
         from_helm: FromHelm,
     ) -> Result<Option<Self>, Error> {
         let Release { name, namespace, .. } = release;
-        let label =
-            format!("Helm release {namespace}/{name} on cluster {}", release.context.as_deref().unwrap_or_default());
+        let label = format!(
+            "Helm release {namespace}/{name} on cluster {}",
+            release.context.as_deref().unwrap_or_default()
+        );
         let unread = |why| Error::Cluster(format!("the {label} cannot be read: {why}"));
         let names_values = flags.has_values() || flags.reuse_values || flags.reset_values;
         let record = match ReleaseRecord::read(client, namespace, name).await.map_err(unread)? {
@@ -137,19 +164,23 @@ impl Takeover {
             None if from_helm == FromHelm::IfPresent => return Ok(None),
             None if history.stage == InstallStage::Installed && names_values => return Ok(None),
             None if history.stage == InstallStage::Installed => {
-                let advice =
-                    "leave out --from-helm, and give its values with --values or keep them with --reuse-values";
-                return Err(Error::Cluster(format!("the {label} has been taken over already; {advice}")));
+                let advice = "leave out --from-helm, and give its values with --values or keep \
+                              them with --reuse-values";
+                return Err(Error::Cluster(format!(
+                    "the {label} has been taken over already; {advice}"
+                )));
             }
             None => {
                 return Err(Error::Cluster(format!(
-                    "there is no {label}; check --name and --namespace with `helm list --all-namespaces`"
+                    "there is no {label}; check --name and --namespace with `helm list \
+                     --all-namespaces`"
                 )));
             }
         };
         if let Some(status) = record.unfinished() {
             return Err(Error::Cluster(format!(
-                "the {label} is {status}; wait for helm, or run `helm rollback` if it was interrupted"
+                "the {label} is {status}; wait for helm, or run `helm rollback` if it was \
+                 interrupted"
             )));
         }
         let revisions = record.current().await.map_err(unread)?;
@@ -157,7 +188,11 @@ impl Takeover {
         let is_in_place = record.is_deployed() && history.next_revision <= record.last_number() + 1;
         history.stage = InstallStage::Installed;
         history.next_revision = history.next_revision.max(record.last_number() + 1);
-        history.last = Last::Known { chart: chart_of(&revisions[0]).into(), secret_values: Vec::new(), is_in_place };
+        history.last = Last::Known {
+            chart: chart_of(&revisions[0]).into(),
+            secret_values: Vec::new(),
+            is_in_place,
+        };
         let release = release.clone();
         Ok(Some(Self {
             record,
@@ -170,7 +205,8 @@ impl Takeover {
         }))
     }
 
-    /// Returns the release as the first revision of the deployment that `new` makes. `helm_release` is as for the files of that.
+    /// Returns the release as the first revision of the deployment that `new` makes. `helm_release`
+    /// is as for the files of that.
     pub(super) async fn as_revision(
         &mut self,
         calls: Calls<'_>,
@@ -179,7 +215,8 @@ impl Takeover {
     ) -> Result<v1::HelmRelease, Error> {
         let stored = &self.revisions[0];
         let chart = chart_of(stored);
-        let RunOptions { history_max, step_timeout, require_ready, .. } = new.options.clone().unwrap_or_default();
+        let RunOptions { history_max, step_timeout, require_ready, .. } =
+            new.options.clone().unwrap_or_default();
         // With room for one revision, that is the new one.
         self.keeps_revisions = history_max > 1;
         let options = RunOptions {
@@ -189,13 +226,20 @@ impl Takeover {
             require_ready,
             ..RunOptions::default()
         };
-        let files =
-            output::templates(&stored.manifests()).into_iter().map(|file| File { helm_release, ..file }).collect();
+        let files = output::templates(&stored.manifests())
+            .into_iter()
+            .map(|file| File { helm_release, ..file })
+            .collect();
         let plan = calls.plan(&as_written(new, files, options)).await?.parts.to_vec();
-        Ok(v1::HelmRelease { plan, chart: Some(chart), time: stored.info.last_deployed.parse().ok() })
+        Ok(v1::HelmRelease {
+            plan,
+            chart: Some(chart),
+            time: stored.info.last_deployed.parse().ok(),
+        })
     }
 
-    /// Finds the objects that the release has and `new` lacks, and names them. `ours` are the objects that the deployment has already.
+    /// Finds the objects that the release has and `new` lacks, and names them. `ours` are the
+    /// objects that the deployment has already.
     pub(super) async fn find_dropped(
         &mut self,
         calls: Calls<'_>,
@@ -210,32 +254,49 @@ impl Takeover {
             hooks: v1::Hooks::Never.into(),
             ..RunOptions::default()
         };
-        let staying: HashSet<_> = calls.plan(&new).await?.steps.into_iter().map(|step| step.id).collect();
+        let staying: HashSet<_> =
+            calls.plan(&new).await?.steps.into_iter().map(|step| step.id).collect();
         let mut adopted = HashSet::new();
         let mut names = Vec::new();
         let mut requests = Vec::new();
         // A revision that has failed may have created objects too.
         for stored in &self.revisions {
             let mut old = as_written(&new, output::templates(&stored.manifest), options.clone());
-            if calls.plan(&old).await?.steps.iter().all(|step| staying.contains(&step.id) || adopted.contains(&step.id))
+            if calls
+                .plan(&old)
+                .await?
+                .steps
+                .iter()
+                .all(|step| staying.contains(&step.id) || adopted.contains(&step.id))
             {
                 continue;
             }
             let tried = calls
-                .events(&PlanRequest { dry_run: true, ..old.clone() }, vec![self.source.clone()], Method::Execute)
+                .events(
+                    &PlanRequest { dry_run: true, ..old.clone() },
+                    vec![self.source.clone()],
+                    Method::Execute,
+                )
                 .await?;
-            let (mut dropped, common) = self.sort(&Run::read(&[], &tried).targets, &staying, ours)?;
+            let (mut dropped, common) =
+                self.sort(&Run::read(&[], &tried).targets, &staying, ours)?;
             dropped.retain(|result| adopted.insert(result.step_id.clone()));
             if !dropped.is_empty() {
                 names.extend(dropped.iter().map(|result| object_label(result.object.as_ref())));
-                // A run prunes only what an earlier one has deployed together with one of its own objects.
-                old.only = dropped.into_iter().chain(common).map(|result| result.step_id.clone()).collect();
+                // A run prunes only what an earlier one has deployed together with one of its own
+                // objects.
+                old.only = dropped
+                    .into_iter()
+                    .chain(common)
+                    .map(|result| result.step_id.clone())
+                    .collect();
                 requests.push(old);
             }
         }
         if !names.is_empty() {
             calls.screen.note(&render::remark(&format!(
-                "the {} has objects that this version lacks; they become left-overs, which --prune deletes: {}",
+                "the {} has objects that this version lacks; they become left-overs, which \
+                 --prune deletes: {}",
                 self.label,
                 names.join(", ")
             )));
@@ -253,8 +314,10 @@ impl Takeover {
     ) -> Result<(Vec<&'r TargetResult>, Option<&'r TargetResult>), Error> {
         // An earlier attempt may have written a newer version of such an object.
         let is_ours = |object: &ObjectRef| {
-            ours.iter()
-                .any(|own| (&own.kind, &own.namespace, &own.name) == (&object.kind, &object.namespace, &object.name))
+            ours.iter().any(|own| {
+                (&own.kind, &own.namespace, &own.name)
+                    == (&object.kind, &object.namespace, &object.name)
+            })
         };
         let mut dropped = Vec::new();
         let mut common = None;
@@ -265,7 +328,8 @@ impl Takeover {
             let has_succeeded = result.outcome() == Outcome::Succeeded;
             let reason = result.error.as_ref().map_or("", |error| &error.reason);
             // Another release may have taken the object since.
-            let is_not_of_release = matches!(reason, "KIND_UNKNOWN" | "NAMESPACE_NOT_FOUND" | "NOT_OURS");
+            let is_not_of_release =
+                matches!(reason, "KIND_UNKNOWN" | "NAMESPACE_NOT_FOUND" | "NOT_OURS");
             if staying.contains(&result.step_id) {
                 if has_succeeded {
                     common.get_or_insert(result);
@@ -285,10 +349,15 @@ impl Takeover {
             let events = calls.events(request, vec![self.source.clone()], Method::Execute).await?;
             let run = Run::read(&[], &events);
             if run.exit(false) != Exit::Done {
-                return Err(Error::Takeover(match run.targets.iter().find(|result| result.error.is_some()) {
-                    Some(result) => self.not_adopted(result),
-                    None => format!("the objects of the {} that this version lacks were not adopted", self.label),
-                }));
+                return Err(Error::Takeover(
+                    match run.targets.iter().find(|result| result.error.is_some()) {
+                        Some(result) => self.not_adopted(result),
+                        None => format!(
+                            "the objects of the {} that this version lacks were not adopted",
+                            self.label
+                        ),
+                    },
+                ));
             }
         }
         Ok(!self.dropped.is_empty())
@@ -301,24 +370,31 @@ impl Takeover {
         // An older planner would drop the option, and its plan would delete the objects.
         let can_keep = calls.planner.has_feature("keep_objects").await.unwrap_or(false);
         for adoption in &self.dropped {
-            let mut request = PlanRequest { operation: Operation::Undeploy.into(), ..adoption.clone() };
+            let mut request =
+                PlanRequest { operation: Operation::Undeploy.into(), ..adoption.clone() };
             request.options.get_or_insert_default().keep_objects = true;
             let has_succeeded = |events: Vec<_>| Run::read(&[], &events).exit(false) == Exit::Done;
-            let is_disowned =
-                can_keep && calls.events(&request, Vec::new(), Method::Execute).await.is_ok_and(has_succeeded);
+            let is_disowned = can_keep
+                && calls
+                    .events(&request, Vec::new(), Method::Execute)
+                    .await
+                    .is_ok_and(has_succeeded);
             if !is_disowned {
                 return calls.screen.note(&render::caution(&format!(
-                    "objects of the {} keep the deployment's label; repeat the takeover, or remove the label with `switchyard undeploy \
-                     --keep-objects`",
+                    "objects of the {} keep the deployment's label; repeat the takeover, or \
+                     remove the label with `switchyard undeploy --keep-objects`",
                     self.label
                 )));
             }
         }
     }
 
-    /// Reports whether the adoption writes an object, which is then no longer as a preview has observed it.
+    /// Reports whether the adoption writes an object, which is then no longer as a preview has
+    /// observed it.
     pub(super) fn writes(&self, Expectation { step_id, cluster, .. }: &Expectation) -> bool {
-        self.dropped.iter().any(|request| request.clusters.contains(cluster) && request.only.contains(step_id))
+        self.dropped
+            .iter()
+            .any(|request| request.clusters.contains(cluster) && request.only.contains(step_id))
     }
 
     fn not_adopted(&self, result: &TargetResult) -> String {
@@ -326,12 +402,15 @@ impl Takeover {
         format!("{} of the {} cannot be adopted: {why}", result.step_id, self.label)
     }
 
-    /// Removes Helm's record. That record may hold the only copy of the release and its values, so they are saved first.
+    /// Removes Helm's record. That record may hold the only copy of the release and its values, so
+    /// they are saved first.
     pub(super) async fn end(&self, calls: Calls<'_>) -> Exit {
         let screen = calls.screen;
         let removed = async {
             if self.keeps_revisions && !self.is_stored(calls).await {
-                return Err("it was not stored as a revision, which --history-max 0 would not ask for".to_owned());
+                return Err("it was not stored as a revision, which --history-max 0 would not \
+                            ask for"
+                    .to_owned());
             }
             // Values that are kept encrypted must not reach a disk in plain text.
             let is_encrypted = !self.source.secret_values.is_empty();
@@ -342,19 +421,25 @@ impl Takeover {
                     .save(yaml::write(&values).as_bytes())
                     .map_err(|error| format!("its values cannot be saved: {error}"))?;
                 screen.note(&render::remark(&format!(
-                    "the values of the release are in {}; give them to later deployments with --values, or use --reuse-values",
+                    "the values of the release are in {}; give them to later deployments with \
+                     --values, or use --reuse-values",
                     path.display()
                 )));
             }
             self.record.remove().await.map_err(|error| error.to_string())
         };
         let (text, exit) = match removed.await {
-            Ok(()) => {
-                (render::remark(&format!("the {} is taken over, and helm no longer lists it", self.label)), Exit::Done)
-            }
+            Ok(()) => (
+                render::remark(&format!(
+                    "the {} is taken over, and helm no longer lists it",
+                    self.label
+                )),
+                Exit::Done,
+            ),
             Err(why) => {
                 let text = format!(
-                    "the deployment has succeeded, but the record of the {} stays: {why}. Repeat the command, and do not run `helm uninstall`",
+                    "the deployment has succeeded, but the record of the {} stays: {why}. Repeat \
+                     the command, and do not run `helm uninstall`",
                     self.label
                 );
                 (render::caution(&text), Exit::Failed)
@@ -372,8 +457,10 @@ impl Takeover {
             ..v1::DeploymentFilter::default()
         };
         let listed = records::list(calls.executor, filter).await.unwrap_or_default();
-        let mut revisions =
-            listed.iter().filter_map(|response| response.deployment.as_ref()).flat_map(|found| &found.revisions);
+        let mut revisions = listed
+            .iter()
+            .filter_map(|response| response.deployment.as_ref())
+            .flat_map(|found| &found.revisions);
         revisions.any(|revision| revision.caller == HELM)
     }
 
@@ -382,7 +469,8 @@ impl Takeover {
         let folder = store::state_folder()?.join("values");
         fs::create_dir_all(&folder)?;
         let prefix = format!("{}-{}-", self.release.namespace, self.release.name);
-        let (mut file, path) = tempfile::Builder::new().prefix(&prefix).suffix(".yaml").tempfile_in(folder)?.keep()?;
+        let (mut file, path) =
+            tempfile::Builder::new().prefix(&prefix).suffix(".yaml").tempfile_in(folder)?.keep()?;
         file.write_all(values).and_then(|()| file.sync_all()).map(|()| path)
     }
 }

@@ -1,4 +1,5 @@
-//! What a cluster has of the earlier deployments of a chart. Its record says that; only without one do its objects.
+//! What a cluster has of the earlier deployments of a chart. Its record says that; only without one
+//! do its objects.
 
 use std::collections::HashMap;
 
@@ -31,7 +32,8 @@ pub(super) struct DeploymentHistory {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum InstallStage {
-    /// There is no record of a working deployment, and none of its objects. Another tool may have deployed the chart.
+    /// There is no record of a working deployment, and none of its objects. Another tool may have
+    /// deployed the chart.
     #[default]
     Nothing,
     /// No run has succeeded so far.
@@ -56,7 +58,8 @@ pub(super) enum Last {
     },
 }
 
-/// Returns the request for a plan without files, beside which every object of the deployment is a left-over.
+/// Returns the request for a plan without files, beside which every object of the deployment is a
+/// left-over.
 pub(super) fn search_of(request: &PlanRequest) -> PlanRequest {
     let options = RunOptions {
         default_namespace: default_namespace(request).into(),
@@ -79,8 +82,8 @@ pub(super) fn search_of(request: &PlanRequest) -> PlanRequest {
     }
 }
 
-/// Returns the past of the design with this `id` on each cluster of a search. With `needs_objects`, these are searched for in any case.
-/// Its `records` are read unless they are given.
+/// Returns the past of the design with this `id` on each cluster of a search. With `needs_objects`,
+/// these are searched for in any case. Its `records` are read unless they are given.
 pub(super) async fn read(
     calls: Calls<'_>,
     mut search: PlanRequest,
@@ -111,24 +114,36 @@ pub(super) async fn read(
     }
     let reads = search.clusters.iter().map(async |cluster| {
         let recorded = match deployments.get(cluster) {
-            Some(deployment) if deployment.state() != State::Undeployed => recorded(calls, cluster, deployment).await,
+            Some(deployment) if deployment.state() != State::Undeployed => {
+                recorded(calls, cluster, deployment).await
+            }
             _ => RecordedHistory::default(),
         };
         (cluster.clone(), recorded)
     });
     let mut all: HashMap<_, _> = stream::iter(reads).buffer_unordered(AT_ONCE).collect().await;
-    search.clusters.retain(|cluster| needs_objects || all[cluster].history.stage == InstallStage::Nothing);
+    search
+        .clusters
+        .retain(|cluster| needs_objects || all[cluster].history.stage == InstallStage::Nothing);
     if !search.clusters.is_empty() {
         for found in objects(calls, search, id).await? {
-            let Some(RecordedHistory { history, has_lost_namespace }) = all.get_mut(&found.cluster) else { continue };
-            if history.stage == InstallStage::Nothing && shows_deployment(&found, *has_lost_namespace) {
+            let Some(RecordedHistory { history, has_lost_namespace }) = all.get_mut(&found.cluster)
+            else {
+                continue;
+            };
+            if history.stage == InstallStage::Nothing
+                && shows_deployment(&found, *has_lost_namespace)
+            {
                 history.stage = InstallStage::Installed;
             }
             history.objects.extend(found.object);
         }
     }
-    // Credentials that may not list Leases have no record. After any other failure there may be one, with values.
-    if let Some(failed) = listed.iter().find(|response| !response.error.is_empty() && !response.forbidden) {
+    // Credentials that may not list Leases have no record. After any other failure there may be
+    // one, with values.
+    if let Some(failed) =
+        listed.iter().find(|response| !response.error.is_empty() && !response.forbidden)
+    {
         return Err(Error::Cluster(format!(
             "the deployments of cluster {} cannot be read: {}",
             failed.cluster, failed.error
@@ -147,9 +162,12 @@ struct RecordedHistory {
 
 async fn recorded(calls: Calls<'_>, cluster: &str, deployment: &v1::Deployment) -> RecordedHistory {
     let next_revision = deployment.revisions.last().map_or(0, |revision| revision.number) + 1;
-    let stage = if deployment.installing { InstallStage::Installing } else { InstallStage::Nothing };
+    let stage =
+        if deployment.installing { InstallStage::Installing } else { InstallStage::Nothing };
     let mut history = DeploymentHistory { stage, next_revision, ..DeploymentHistory::default() };
-    let Some(revision) = with_values(deployment) else { return RecordedHistory { history, has_lost_namespace: false } };
+    let Some(revision) = with_values(deployment) else {
+        return RecordedHistory { history, has_lost_namespace: false };
+    };
     if revision.chart.is_empty() {
         if revision.state() != State::Deployed && deployment.revisions[0].number == 1 {
             history.stage = InstallStage::Installing;
@@ -160,7 +178,11 @@ async fn recorded(calls: Calls<'_>, cluster: &str, deployment: &v1::Deployment) 
         };
     }
     let request = v1::GetRevisionRequest {
-        revision: Some(records::stored_revision(deployment, revision.number, vec![cluster.to_owned()])),
+        revision: Some(records::stored_revision(
+            deployment,
+            revision.number,
+            vec![cluster.to_owned()],
+        )),
         show_secrets: true,
         without_objects: true,
     };
@@ -179,7 +201,10 @@ async fn recorded(calls: Calls<'_>, cluster: &str, deployment: &v1::Deployment) 
         }
         Err(gone) if gone.code() == Code::InvalidArgument => {
             return RecordedHistory {
-                history: DeploymentHistory { last: Last::Unreadable(gone.message().to_owned()), ..history },
+                history: DeploymentHistory {
+                    last: Last::Unreadable(gone.message().to_owned()),
+                    ..history
+                },
                 has_lost_namespace: true,
             };
         }
@@ -191,29 +216,40 @@ async fn recorded(calls: Calls<'_>, cluster: &str, deployment: &v1::Deployment) 
     RecordedHistory { history, has_lost_namespace: false }
 }
 
-/// Returns the revision whose values count, as with Helm: the current one if it has succeeded, else the last that has, else the last.
+/// Returns the revision whose values count, as with Helm: the current one if it has succeeded, else
+/// the last that has, else the last.
 fn with_values(deployment: &v1::Deployment) -> Option<&v1::Revision> {
-    let succeeded = || deployment.revisions.iter().rev().filter(|revision| revision.state() == State::Deployed);
+    let succeeded =
+        || deployment.revisions.iter().rev().filter(|revision| revision.state() == State::Deployed);
     let current = succeeded().find(|revision| revision.number == deployment.revision);
     current.or(succeeded().next()).or(deployment.revisions.last())
 }
 
 /// Returns the objects that the deployment with this id has.
-async fn objects(calls: Calls<'_>, mut search: PlanRequest, id: &str) -> Result<Vec<v1::LeftOver>, Error> {
+async fn objects(
+    calls: Calls<'_>,
+    mut search: PlanRequest,
+    id: &str,
+) -> Result<Vec<v1::LeftOver>, Error> {
     let events = calls.events(&search, Vec::new(), Method::Compare).await?;
     let run = Run::read(&[], &events);
     let mut found: Vec<_> = run.left_overs.iter().copied().cloned().collect();
-    // That search has only looked at the kinds in the Lease, which may be lost or unreadable. Searching all kinds takes longer than
-    // most installs, so it needs a sign that there is something to find.
+    // That search has only looked at the kinds in the Lease, which may be lost or unreadable.
+    // Searching all kinds takes longer than most installs, so it needs a sign that there is
+    // something to find.
     let is_incomplete = run.summary.is_some_and(|summary| !summary.warnings.is_empty());
-    let has_deployment =
-        |context: &str| found.iter().any(|object| object.cluster == context && shows_deployment(object, false));
+    let has_deployment = |context: &str| {
+        found.iter().any(|object| object.cluster == context && shows_deployment(object, false))
+    };
     let namespace = default_namespace(&search);
-    let clusters_to_search = search.clusters.iter().filter(|context| !has_deployment(context)).map(async |context| {
-        let is_labelled =
-            async { release::has_labelled(&calls.executor.cluster(context).await.ok()?, namespace, id).await };
-        (is_incomplete || is_labelled.await.unwrap_or(true)).then(|| context.clone())
-    });
+    let clusters_to_search =
+        search.clusters.iter().filter(|context| !has_deployment(context)).map(async |context| {
+            let is_labelled = async {
+                release::has_labelled(&calls.executor.cluster(context).await.ok()?, namespace, id)
+                    .await
+            };
+            (is_incomplete || is_labelled.await.unwrap_or(true)).then(|| context.clone())
+        });
     search.clusters = join_all(clusters_to_search).await.into_iter().flatten().collect();
     if !search.clusters.is_empty() {
         let options = search.options.get_or_insert_default();
@@ -225,8 +261,8 @@ async fn objects(calls: Calls<'_>, mut search: PlanRequest, id: &str) -> Result<
     Ok(found)
 }
 
-/// Reports whether an object makes the run an upgrade: an undeploy, a failed hook or the deletion of the namespace would not have left
-/// it behind.
+/// Reports whether an object makes the run an upgrade: an undeploy, a failed hook or the deletion
+/// of the namespace would not have left it behind.
 fn shows_deployment(found: &v1::LeftOver, has_lost_namespace: bool) -> bool {
     let reason = found.kept.as_ref().map_or("", |kept| &kept.reason);
     let Some(object) = &found.object else { return false };

@@ -1,7 +1,8 @@
 //! What the plan of a run comes from, and all that depends on it before and after the run.
 
 use switchyard_proto::v1::{
-    Expectation, FleetInput, Logs, Operation, Outcome, PlanHeader, Problem, Prune, RunOptions, StoredPlan,
+    Expectation, FleetInput, Logs, Operation, Outcome, PlanHeader, Problem, Prune, RunOptions,
+    StoredPlan,
 };
 
 use super::{chart::Rendered, problems::show_findings, request::PlannerRequest};
@@ -27,7 +28,8 @@ pub(crate) enum Origin<'a> {
 /// The plan that follows a preview.
 pub(crate) struct Approved {
     pub(crate) plan: Plan,
-    /// Whether the plan leaves out a prune that was asked for, because the preview could not show it.
+    /// Whether the plan leaves out a prune that was asked for, because the preview could not show
+    /// it.
     pub(crate) withholds_prune: bool,
 }
 
@@ -45,7 +47,8 @@ impl Origin<'_> {
     pub(crate) fn set_logs(&mut self, logs: Option<Logs>) {
         let Some(logs) = logs else { return };
         match self {
-            // The default needs no option, and so the plan keeps the id that it has in `switchyard plan`.
+            // The default needs no option, and so the plan keeps the id that it has in
+            // `switchyard plan`.
             Self::Files(_) | Self::Name(_) | Self::Chart(..) if logs == Logs::AsAnnotated => {}
             Self::Files(request) | Self::Name(request) | Self::Chart(request, _) => {
                 request.message.options.get_or_insert_default().set_logs(logs);
@@ -63,7 +66,9 @@ impl Origin<'_> {
 
     /// Returns the problems that the planner finds, without showing them.
     pub(crate) async fn problems(&self) -> Vec<Problem> {
-        let (Self::Files(request) | Self::Name(request) | Self::Chart(request, _)) = self else { return Vec::new() };
+        let (Self::Files(request) | Self::Name(request) | Self::Chart(request, _)) = self else {
+            return Vec::new();
+        };
         match plan::plan(request.planner, request.message.clone()).await {
             Err(Refusal::Problems(problems)) => problems,
             Ok(_) | Err(Refusal::Status(_)) => Vec::new(),
@@ -82,7 +87,12 @@ impl Origin<'_> {
     }
 
     /// Returns the first plan, and shows what the planner has found.
-    pub(crate) async fn plan(&mut self, dry_run: bool, is_json: bool, screen: &Screen) -> Result<Plan, Error> {
+    pub(crate) async fn plan(
+        &mut self,
+        dry_run: bool,
+        is_json: bool,
+        screen: &Screen,
+    ) -> Result<Plan, Error> {
         match self {
             Self::Files(request) | Self::Name(request) | Self::Chart(request, _) => {
                 request.message.dry_run = dry_run;
@@ -93,7 +103,9 @@ impl Origin<'_> {
                 }
                 Ok(Plan { sources: request.sources.clone(), ..plan })
             }
-            Self::Stored(stored, header) => Ok(Plan::stored(StoredPlan { dry_run, ..stored.clone() }, header.clone())),
+            Self::Stored(stored, header) => {
+                Ok(Plan::stored(StoredPlan { dry_run, ..stored.clone() }, header.clone()))
+            }
         }
     }
 
@@ -102,19 +114,24 @@ impl Origin<'_> {
         match self {
             Self::Files(request) | Self::Name(request) | Self::Chart(request, _) => {
                 let mut message = std::mem::take(&mut request.message);
-                let withholds_prune = approval::limit_prune(message.options.get_or_insert_default(), preview);
+                let withholds_prune =
+                    approval::limit_prune(message.options.get_or_insert_default(), preview);
                 message.dry_run = false;
                 match plan::plan(request.planner, message).await {
-                    Ok(plan) => {
-                        Ok(Approved { plan: Plan { sources: request.sources.clone(), ..plan }, withholds_prune })
-                    }
+                    Ok(plan) => Ok(Approved {
+                        plan: Plan { sources: request.sources.clone(), ..plan },
+                        withholds_prune,
+                    }),
                     Err(Refusal::Status(status)) => Err(Error::Refused(status)),
                     Err(Refusal::Problems(problems)) => Err(Error::Problems(problems.len())),
                 }
             }
             Self::Stored(stored, header) => {
-                let mut options =
-                    RunOptions { prune: stored.prune, prune_at_most: stored.prune_at_most(), ..RunOptions::default() };
+                let mut options = RunOptions {
+                    prune: stored.prune,
+                    prune_at_most: stored.prune_at_most(),
+                    ..RunOptions::default()
+                };
                 let withholds_prune = approval::limit_prune(&mut options, preview);
                 stored.prune = options.prune;
                 stored.prune_at_most = Some(options.prune_at_most);
@@ -123,19 +140,24 @@ impl Origin<'_> {
         }
     }
 
-    /// Returns the digest of a chart with its values; `None` for other sources, and if it cannot be told.
+    /// Returns the digest of a chart with its values; `None` for other sources, and if it cannot be
+    /// told.
     pub(crate) async fn digest_of_chart(&self) -> Option<Digest> {
         let Self::Chart(_, rendered) = self else { return None };
         rendered.chart.digest().await
     }
 
-    /// Reports whether a release of Helm is taken over, which needs an approval even if no object changes.
+    /// Reports whether a release of Helm is taken over, which needs an approval even if no object
+    /// changes.
     pub(crate) fn takes_over(&self) -> bool {
         matches!(self, Self::Chart(_, rendered) if rendered.takes_over())
     }
 
     /// Does what has to come before the run. Reports whether that has written anything.
-    pub(crate) async fn before_run(&self, expectations: &mut Vec<Expectation>) -> Result<bool, Error> {
+    pub(crate) async fn before_run(
+        &self,
+        expectations: &mut Vec<Expectation>,
+    ) -> Result<bool, Error> {
         match self {
             Self::Chart(_, rendered) => rendered.before(expectations).await,
             Self::Files(_) | Self::Name(_) | Self::Stored(..) => Ok(false),
@@ -150,7 +172,8 @@ impl Origin<'_> {
         }
     }
 
-    /// Does what comes after the run, and returns the exit code. `exit` is the one that the events of the run give.
+    /// Does what comes after the run, and returns the exit code. `exit` is the one that the events
+    /// of the run give.
     pub(crate) async fn after_run(
         &self,
         run: &Run<'_>,
@@ -171,7 +194,9 @@ impl Origin<'_> {
             _ if exit != Exit::Done => exit,
             _ if header.operation() == Operation::Test => self.tested(run, header, screen),
             Self::Name(_) => removed_by_name(run, screen),
-            Self::Chart(_, rendered) if header.operation() == Operation::Deploy => rendered.after(run, format).await,
+            Self::Chart(_, rendered) if header.operation() == Operation::Deploy => {
+                rendered.after(run, format).await
+            }
             Self::Files(_) | Self::Chart(..) => exit,
         }
     }
@@ -194,14 +219,16 @@ impl Origin<'_> {
     }
 }
 
-/// Fails if objects have namespaces and none of them has the one that the user has named, who then expects them elsewhere.
+/// Fails if objects have namespaces and none of them has the one that the user has named, who then
+/// expects them elsewhere.
 fn check_namespace(plan: &Plan, setting: &str, named: &str) -> Result<(), Error> {
-    let namespaces = plan.steps.iter().filter_map(|step| Some(step.object.as_ref()?.namespace.as_str()));
+    let namespaces =
+        plan.steps.iter().filter_map(|step| Some(step.object.as_ref()?.namespace.as_str()));
     let namespaces: Vec<_> = namespaces.filter(|namespace| !namespace.is_empty()).collect();
     match namespaces.first() {
         Some(other) if !namespaces.contains(&named) => Err(Error::Usage(format!(
-            "{setting} is {named}, but the kustomization puts its objects into {other}; leave out {setting}, or change `namespace` \
-             in the kustomization"
+            "{setting} is {named}, but the kustomization puts its objects into {other}; leave out \
+             {setting}, or change `namespace` in the kustomization"
         ))),
         _ => Ok(()),
     }
@@ -209,16 +236,21 @@ fn check_namespace(plan: &Plan, setting: &str, named: &str) -> Result<(), Error>
 
 /// Says that a rollback has not restored the earlier state in full.
 fn note_left_overs(run: &Run<'_>, screen: &Screen) {
-    let only_reported =
-        run.left_overs.iter().filter(|left| left.outcome() == Outcome::Unspecified && left.kept.is_none());
+    let only_reported = run
+        .left_overs
+        .iter()
+        .filter(|left| left.outcome() == Outcome::Unspecified && left.kept.is_none());
     match only_reported.count() {
         0 => {}
         1 => screen.say("1 object that other runs have added stays; --prune deletes it"),
-        count => screen.note(&format!("{count} objects that other runs have added stay; --prune deletes them")),
+        count => screen.note(&format!(
+            "{count} objects that other runs have added stay; --prune deletes them"
+        )),
     }
 }
 
-/// Judges an undeploy without files, which succeeds just as well if the name or the namespace is wrong.
+/// Judges an undeploy without files, which succeeds just as well if the name or the namespace is
+/// wrong.
 fn removed_by_name(run: &Run<'_>, screen: &Screen) -> Exit {
     if run.left_overs.is_empty() {
         if run.results().next().is_none() {
@@ -226,8 +258,10 @@ fn removed_by_name(run: &Run<'_>, screen: &Screen) -> Exit {
         }
         return Exit::Done;
     }
-    let are_of_another_copy =
-        run.left_overs.iter().all(|left| left.kept.as_ref().is_some_and(|kept| kept.reason == "OTHER_INSTANCE"));
+    let are_of_another_copy = run
+        .left_overs
+        .iter()
+        .all(|left| left.kept.as_ref().is_some_and(|kept| kept.reason == "OTHER_INSTANCE"));
     if are_of_another_copy {
         screen.say("nothing was deleted: the objects were deployed with another --namespace");
         return Exit::Failed;

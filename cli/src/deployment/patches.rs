@@ -17,7 +17,8 @@ pub(crate) async fn add(
         return Ok(());
     }
     if !planner.has_feature("patches").await? {
-        let why = "the server of --planner would ignore --patch and --image; upgrade it, or leave --planner out";
+        let why = "the server of --planner would ignore --patch and --image; upgrade it, or leave \
+                   --planner out";
         return Err(Error::Usage(why.into()));
     }
     for path in &flags.patches {

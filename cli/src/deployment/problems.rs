@@ -22,33 +22,50 @@ pub(super) fn show_findings(
     let plan = match planned {
         Ok(plan) => plan,
         Err(Refusal::Status(status)) => return Err(Error::Refused(status)),
-        Err(Refusal::Problems(problems)) => return Err(show_problems(&problems, files, is_json, screen)),
+        Err(Refusal::Problems(problems)) => {
+            return Err(show_problems(&problems, files, is_json, screen));
+        }
     };
     for warning in &plan.header.warnings {
-        let warning =
-            v1::Warning { message: screen.masked(&warning.message), ..screen.source_map().original_warning(warning) };
+        let warning = v1::Warning {
+            message: screen.masked(&warning.message),
+            ..screen.source_map().original_warning(warning)
+        };
         screen.note_once(render::warning(&warning, files));
     }
     if let Some(id) = plan.with_ciphertext.first()
         && request.operation() == v1::Operation::Deploy
     {
         return Err(Error::Usage(format!(
-            "{id} would reach the cluster with a value that SOPS has encrypted; give the encrypted file itself to -f or --values, with \
-             its `sops` section, so that it is decrypted. If the application decrypts it, annotate the object with `{ALLOWED}: \"true\"`"
+            "{id} would reach the cluster with a value that SOPS has encrypted; give the \
+             encrypted file itself to -f or --values, with its `sops` section, so that it is \
+             decrypted. If the application decrypts it, annotate the object with `{ALLOWED}: \
+             \"true\"`"
         )));
     }
     let mut components = plan.steps.iter().filter_map(|step| step.component.as_ref());
-    if request.registry == Some(args::all_direct()) && components.any(|component| component.model != args::DIRECT) {
-        screen.say("without --registry, every model is applied directly, with no adapter and no chart");
+    if request.registry == Some(args::all_direct())
+        && components.any(|component| component.model != args::DIRECT)
+    {
+        screen.say(
+            "without --registry, every model is applied directly, with no adapter and no chart",
+        );
     }
     Ok(plan)
 }
 
-pub(crate) fn show_problems(problems: &[v1::Problem], files: &[v1::File], is_json: bool, screen: &Screen) -> Error {
+pub(crate) fn show_problems(
+    problems: &[v1::Problem],
+    files: &[v1::File],
+    is_json: bool,
+    screen: &Screen,
+) -> Error {
     let files = &[files, &originals(screen)].concat();
     for problem in problems {
-        let problem =
-            &v1::Problem { message: screen.masked(&problem.message), ..screen.source_map().original_problem(problem) };
+        let problem = &v1::Problem {
+            message: screen.masked(&problem.message),
+            ..screen.source_map().original_problem(problem)
+        };
         if is_json {
             screen.result(&json::line("problem", problem));
         } else {
@@ -67,7 +84,9 @@ fn files_of(request: &PlanRequest, screen: &Screen) -> Vec<v1::File> {
         }
         _ => Vec::new(),
     };
-    if let Some(v1::fleet_input::Source::File(file)) = request.fleet.as_ref().and_then(|fleet| fleet.source.as_ref()) {
+    if let Some(v1::fleet_input::Source::File(file)) =
+        request.fleet.as_ref().and_then(|fleet| fleet.source.as_ref())
+    {
         files.push(file.clone());
     }
     files.extend_from_slice(&request.patches);

@@ -1,4 +1,5 @@
-//! Renders a chart for one cluster, with the values and the revision that follow from its past there.
+//! Renders a chart for one cluster, with the values and the revision that follow from its past
+//! there.
 
 use prost::Message as _;
 use switchyard_proto::v1::{self, File, Operation, PlanRequest};
@@ -51,7 +52,11 @@ impl Earlier {
         let gives_none = !flags.has_values() && !has_overrides && !flags.reset_values;
         match &history.last {
             Last::Known { chart, .. } => {
-                let values = if chart.omitted_values.is_empty() { &chart.values } else { &chart.omitted_values };
+                let values = if chart.omitted_values.is_empty() {
+                    &chart.values
+                } else {
+                    &chart.omitted_values
+                };
                 Ok(match values.clone() {
                     values if values.is_empty() => Self::Replaced,
                     values if reuses => Self::Reused(values),
@@ -62,10 +67,10 @@ impl Earlier {
             _ if history.stage == InstallStage::Nothing => Ok(Self::Replaced),
             Last::Unreadable(why) if reuses => Err(why.clone()),
             Last::Unreadable(why) if gives_none => Ok(Self::MayBeOmitted(why.clone())),
-            Last::None | Last::WithoutChart if reuses => {
-                Err("no revision has them, since an earlier release of Switchyard or --history-max 0 has deployed it"
-                    .into())
-            }
+            Last::None | Last::WithoutChart if reuses => Err("no revision has them, since an \
+                                                              earlier release of Switchyard or \
+                                                              --history-max 0 has deployed it"
+                .into()),
             _ => Ok(Self::Replaced),
         }
     }
@@ -76,19 +81,25 @@ impl Earlier {
     }
 }
 
-/// Returns the digest of what a chart deploys. Patches count, so that a Job that is named after the revision gets another name with them.
+/// Returns the digest of what a chart deploys. Patches count, so that a Job that is named after the
+/// revision gets another name with them.
 pub(super) fn output_digest(templates: &[File], request: &PlanRequest) -> Vec<u8> {
     let patches = request.patches.iter().map(|patch| patch.content.to_vec());
     let images = request.images.iter().map(v1::Image::encode_to_vec);
-    digest::of([output::digest(templates).to_vec()].into_iter().chain(patches).chain(images)).to_vec()
+    digest::of([output::digest(templates).to_vec()].into_iter().chain(patches).chain(images))
+        .to_vec()
 }
 
 pub(super) fn on_cluster(all: &PlanRequest, files: &[File], cluster: &str) -> PlanRequest {
-    switchyard_planner::convert::on_clusters(&with_files(all, files.to_vec()), vec![cluster.to_owned()])
+    switchyard_planner::convert::on_clusters(
+        &with_files(all, files.to_vec()),
+        vec![cluster.to_owned()],
+    )
 }
 
 impl ClusterRenderer<'_> {
-    /// Returns the files, and what a revision keeps of them. `template` is the release as revision 1, if that is at hand.
+    /// Returns the files, and what a revision keeps of them. `template` is the release as revision
+    /// 1, if that is at hand.
     pub(super) async fn render(
         &self,
         release: &mut Release,
@@ -104,7 +115,8 @@ impl ClusterRenderer<'_> {
         let (crds, mut revision, mut rendering) =
             self.with_crds(release, template.map(|template| template.crds)).await?;
         if self.history.stage == InstallStage::Nothing
-            && release::has_unowned_workload(self.client, &release.namespace, &rendering.templates).await
+            && release::has_unowned_workload(self.client, &release.namespace, &rendering.templates)
+                .await
         {
             release.is_upgrade = true;
             (_, revision, rendering) = self.with_crds(release, Some(crds.clone())).await?;
@@ -124,9 +136,14 @@ impl ClusterRenderer<'_> {
         Ok((Manifests { crds, templates }.into_files(), record))
     }
 
-    /// Returns the last revision, unless a run has failed since. Its Jobs then have to run again, under new names.
+    /// Returns the last revision, unless a run has failed since. Its Jobs then have to run again,
+    /// under new names.
     fn in_place(&self) -> Option<&v1::RenderedChart> {
-        if let Last::Known { chart, is_in_place: true, .. } = &self.history.last { Some(chart) } else { None }
+        if let Last::Known { chart, is_in_place: true, .. } = &self.history.last {
+            Some(chart)
+        } else {
+            None
+        }
     }
 
     fn output_digest(&self, templates: &[File]) -> Vec<u8> {
@@ -139,10 +156,15 @@ impl ClusterRenderer<'_> {
 
     async fn input_digest(&self, release: &Release) -> Digest {
         let contents = self.chart.contents().await;
-        digest::of([contents.name.as_bytes(), contents.version.as_bytes(), &self.chart.digest_of_values(release)])
+        digest::of([
+            contents.name.as_bytes(),
+            contents.version.as_bytes(),
+            &self.chart.digest_of_values(release),
+        ])
     }
 
-    /// Returns the files of the `crds` folders, which may be `known`, and the number and the rendering of the revision.
+    /// Returns the files of the `crds` folders, which may be `known`, and the number and the
+    /// rendering of the revision.
     async fn with_crds(
         &self,
         release: &Release,
@@ -154,8 +176,10 @@ impl ClusterRenderer<'_> {
             Some(crds) => crds,
             None if !chart.has_crds().await => Vec::new(),
             None => {
-                let (template, rendered) =
-                    tokio::join!(chart.template(release, cluster.as_ref()), self.revision(release, cluster.as_ref()));
+                let (template, rendered) = tokio::join!(
+                    chart.template(release, cluster.as_ref()),
+                    self.revision(release, cluster.as_ref())
+                );
                 let crds = template?.crds;
                 // The values may have turned off a subchart whose CRDs the templates have seen.
                 if cluster.as_ref().is_none_or(|cluster| cluster.has_only(&crds)) {
@@ -170,19 +194,26 @@ impl ClusterRenderer<'_> {
     }
 
     /// Renders the next revision if anything changes, and else the current one.
-    async fn revision(&self, release: &Release, cluster: Option<&WithCrds>) -> Result<(u32, Rendering), Error> {
+    async fn revision(
+        &self,
+        release: &Release,
+        cluster: Option<&WithCrds>,
+    ) -> Result<(u32, Rendering), Error> {
         let Self { chart, history, request, .. } = self;
-        let render = async |revision| Ok((revision, chart.render(release, revision, cluster).await?));
+        let render =
+            async |revision| Ok((revision, chart.render(release, revision, cluster).await?));
         if !release.is_upgrade {
             return render(1).await;
         }
         let next = history.next_revision.max(1);
         // Earlier releases of Switchyard have rendered every revision as the first.
-        let current = if let Last::Known { chart, .. } = &history.last { chart.revision.max(1) } else { 1 };
+        let current =
+            if let Last::Known { chart, .. } = &history.last { chart.revision.max(1) } else { 1 };
         if request.operation() != Operation::Deploy {
             return render(current).await;
         }
-        let may_be_unchanged = self.in_place().is_some() || matches!(history.last, Last::WithoutChart);
+        let may_be_unchanged =
+            self.in_place().is_some() || matches!(history.last, Last::WithoutChart);
         if may_be_unchanged && chart.may_use_revision(release).await {
             let as_current: Result<_, Error> = render(current).await;
             if let Ok((_, rendering)) = &as_current
@@ -198,7 +229,8 @@ impl ClusterRenderer<'_> {
         if let Some(last) = self.in_place() {
             return Ok(last.output_digest == self.output_digest(templates));
         }
-        let mut request = on_cluster(self.request, templates, release.context.as_deref().unwrap_or_default());
+        let mut request =
+            on_cluster(self.request, templates, release.context.as_deref().unwrap_or_default());
         request.options.get_or_insert_default().set_prune(v1::Prune::Never);
         let events = self.calls.events(&request, Vec::new(), Method::Compare).await?;
         Ok(MergedChanges::of(&Run::read(&[], &events)).exit() == Exit::Done)

@@ -8,6 +8,7 @@ pub(crate) struct PlannerRequest<'a> {
     pub(super) planner: &'a Planner,
     pub(super) message: PlanRequest,
     pub(super) sources: Vec<PlanSource>,
-    /// What the user has named the default namespace with, if that is for a kustomization, which may set another one for all objects.
+    /// What the user has named the default namespace with, if that is for a kustomization, which
+    /// may set another one for all objects.
     pub(super) namespace_setting: Option<&'static str>,
 }

@@ -63,7 +63,8 @@ pub(crate) struct ChangeEntry {
     pub(crate) clusters: Vec<String>,
 }
 
-/// An entry as it is shown: with the fields that change on all of its clusters, and then those that change on only some.
+/// An entry as it is shown: with the fields that change on all of its clusters, and then those that
+/// change on only some.
 #[derive(Debug)]
 pub(crate) struct Shown {
     pub(crate) common: ChangeEntry,
@@ -86,21 +87,32 @@ impl ChangeEntry {
 impl MergedChanges {
     pub(crate) fn of(run: &Run<'_>) -> Self {
         let labels = &run.labels;
-        let order: HashMap<_, _> = run.plan.iter().enumerate().map(|(ix, step)| (&step.id, ix)).collect();
+        let order: HashMap<_, _> =
+            run.plan.iter().enumerate().map(|(ix, step)| (&step.id, ix)).collect();
         let mut targets: Vec<_> = run.results().collect();
-        let places: HashMap<_, _> = run.started.clusters.iter().map(|cluster| cluster.name.clone()).zip(0..).collect();
+        let places: HashMap<_, _> =
+            run.started.clusters.iter().map(|cluster| cluster.name.clone()).zip(0..).collect();
         targets.sort_by_key(|result| {
-            (order.get(&result.step_id), &result.step_id, places.get(target_name(result)), target_name(result))
+            (
+                order.get(&result.step_id),
+                &result.step_id,
+                places.get(target_name(result)),
+                target_name(result),
+            )
         });
-        let mut entries: Vec<_> =
-            targets.into_iter().map(|result| of_target(result, labels.of(&result.step_id))).collect();
+        let mut entries: Vec<_> = targets
+            .into_iter()
+            .map(|result| of_target(result, labels.of(&result.step_id)))
+            .collect();
         for result in &run.steps {
             if result.targets.is_empty() && result.outcome() != Outcome::Succeeded {
                 let withheld = result
                     .withheld
                     .as_ref()
                     .map(|withheld| format!("withheld by {}", labels.of(&withheld.root_step_id)));
-                let note = withheld.or_else(|| Some(result.error.as_ref()?.message.clone())).unwrap_or_default();
+                let note = withheld
+                    .or_else(|| Some(result.error.as_ref()?.message.clone()))
+                    .unwrap_or_default();
                 entries.push(entry(
                     action(result.outcome(), Change::Unspecified, None),
                     labels.of(&result.step_id),
@@ -109,9 +121,15 @@ impl MergedChanges {
                 ));
             }
             for chart in &result.prerequisites {
-                let label = format!("chart {}", chart.chart.as_ref().map_or("", |source| &source.url));
+                let label =
+                    format!("chart {}", chart.chart.as_ref().map_or("", |source| &source.url));
                 let note = chart.error.as_ref().map_or(&chart.note, |error| &error.message);
-                entries.push(entry(action(chart.outcome(), chart.change(), None), &label, note, &chart.cluster));
+                entries.push(entry(
+                    action(chart.outcome(), chart.change(), None),
+                    &label,
+                    note,
+                    &chart.cluster,
+                ));
             }
         }
         for left in &run.left_overs {
@@ -121,7 +139,11 @@ impl MergedChanges {
                 Outcome::Unspecified | Outcome::Cancelled => Action::Keep,
                 outcome => action(outcome, left.change(), left.kept.as_ref()),
             };
-            let note = left.error.as_ref().map(|error| &error.message).or(left.kept.as_ref().map(|kept| &kept.message));
+            let note = left
+                .error
+                .as_ref()
+                .map(|error| &error.message)
+                .or(left.kept.as_ref().map(|kept| &kept.message));
             let label = object_label(left.object.as_ref());
             entries.push(entry(action, &label, note.map_or("", |note| note), &left.cluster));
         }
@@ -129,7 +151,8 @@ impl MergedChanges {
         Self { entries: merged(entries), places }
     }
 
-    /// Combines what dry runs on single clusters have found. Each stands for its group, and `clusters` are those of all groups.
+    /// Combines what dry runs on single clusters have found. Each stands for its group, and
+    /// `clusters` are those of all groups.
     pub(crate) fn of_groups(clusters: &[String], groups: Vec<(Vec<String>, Self)>) -> Self {
         let mut entries = Vec::new();
         let mut first_by_label = HashMap::new();
@@ -152,16 +175,18 @@ impl MergedChanges {
         counts
     }
 
-    /// Returns what is not unchanged. Entries of an object that differ only in their fields become one, so that a change of all
-    /// clusters is not repeated for each that has a further one.
+    /// Returns what is not unchanged. Entries of an object that differ only in their fields become
+    /// one, so that a change of all clusters is not repeated for each that has a further one.
     pub(crate) fn shown(&self) -> Vec<Shown> {
-        let is_complete = |entry: &ChangeEntry| fields::is_complete(&entry.fields, entry.fields_left_out);
+        let is_complete =
+            |entry: &ChangeEntry| fields::is_complete(&entry.fields, entry.fields_left_out);
         let are_alike = |one: &ChangeEntry, other: &ChangeEntry| {
             is_complete(one)
                 && is_complete(other)
                 && (one.action, &one.label, &one.note) == (other.action, &other.label, &other.note)
         };
-        let changed = self.entries.chunk_by(are_alike).filter(|alike| alike[0].action != Action::Unchanged);
+        let changed =
+            self.entries.chunk_by(are_alike).filter(|alike| alike[0].action != Action::Unchanged);
         changed.map(|alike| self.by_field(alike)).collect()
     }
 
@@ -170,8 +195,10 @@ impl MergedChanges {
         let diffs: Vec<_> = alike.iter().map(|entry| entry.fields.as_slice()).collect();
         let Split { common, parts } = fields::split(&diffs);
         let part = |(positions, fields): (Vec<usize>, _)| {
-            let mut clusters: Vec<_> =
-                positions.into_iter().flat_map(|position| alike[position].clusters.clone()).collect();
+            let mut clusters: Vec<_> = positions
+                .into_iter()
+                .flat_map(|position| alike[position].clusters.clone())
+                .collect();
             clusters.sort_by_key(|cluster| self.places.get(cluster));
             ChangeEntry { fields, clusters, ..alike[0].clone() }
         };
@@ -189,7 +216,8 @@ impl MergedChanges {
         self.entries.iter().any(ChangeEntry::may_write)
     }
 
-    /// Reports whether whoever has approved these changes has seen all that a `later` preview would write.
+    /// Reports whether whoever has approved these changes has seen all that a `later` preview would
+    /// write.
     pub(crate) fn cover(&self, later: &Self) -> bool {
         let mut approved = HashMap::<_, Vec<_>>::new();
         for entry in &self.entries {
@@ -200,7 +228,13 @@ impl MergedChanges {
             _ => (seen.action, &seen.fields) == (entry.action, &entry.fields),
         };
         later.entries.iter().filter(|entry| entry.may_write()).all(|entry| {
-            let same = || approved.get(&entry.label).into_iter().flatten().filter(|seen| has_seen(seen, entry));
+            let same = || {
+                approved
+                    .get(&entry.label)
+                    .into_iter()
+                    .flatten()
+                    .filter(|seen| has_seen(seen, entry))
+            };
             entry.clusters.iter().all(|cluster| same().any(|seen| seen.clusters.contains(cluster)))
         })
     }
@@ -233,7 +267,11 @@ fn action(outcome: Outcome, change: Change, kept: Option<&KeptObject>) -> Action
 }
 
 fn of_target(result: &TargetResult, label: &str) -> ChangeEntry {
-    let message = result.error.as_ref().map(|error| &error.message).or(result.kept.as_ref().map(|kept| &kept.message));
+    let message = result
+        .error
+        .as_ref()
+        .map(|error| &error.message)
+        .or(result.kept.as_ref().map(|kept| &kept.message));
     let message = message.map_or("", |message| message);
     let (action, note) = finding(result, message);
     let mut fields = result.diff.clone();
@@ -241,10 +279,15 @@ fn of_target(result: &TargetResult, label: &str) -> ChangeEntry {
     for writer in fields.iter_mut().filter_map(|field| field.changed_by.as_mut()) {
         writer.time = None;
     }
-    ChangeEntry { fields, fields_left_out: result.diff_left_out, ..entry(action, label, &note, target_name(result)) }
+    ChangeEntry {
+        fields,
+        fields_left_out: result.diff_left_out,
+        ..entry(action, label, &note, target_name(result))
+    }
 }
 
-/// Returns what would happen to an object, and a note on that. `message` says why it has failed or is kept.
+/// Returns what would happen to an object, and a note on that. `message` says why it has failed or
+/// is kept.
 fn finding(result: &TargetResult, message: &str) -> (Action, String) {
     if result.outcome() == Outcome::Succeeded
         && let Some((event, hook)) = hook_event(result).zip(result.hook.as_ref())
@@ -255,17 +298,22 @@ fn finding(result: &TargetResult, message: &str) -> (Action, String) {
         return (Action::Recreate, String::new());
     }
     if let Some(refusal) = &result.would_fail {
-        // A conflict shows a change by hand. That is what a comparison is there to find, and its user decides who wins.
+        // A conflict shows a change by hand. That is what a comparison is there to find, and its
+        // user decides who wins.
         let action = if refusal.reason == "CONFLICT" { Action::Change } else { Action::Fail };
         return (action, refusal.message.clone());
     }
     let (action, note) = match result.standing() {
-        Standing::Unspecified => (action(result.outcome(), result.change(), result.kept.as_ref()), message),
+        Standing::Unspecified => {
+            (action(result.outcome(), result.change(), result.kept.as_ref()), message)
+        }
         Standing::AsAsked => (Action::Unchanged, ""),
         Standing::Absent => (Action::Create, ""),
         // The message only repeats the first fields.
         Standing::Differs if !result.diff.is_empty() => (Action::Change, ""),
-        Standing::Differs | Standing::OfAnotherDesign | Standing::BeingDeleted => (Action::Change, message),
+        Standing::Differs | Standing::OfAnotherDesign | Standing::BeingDeleted => {
+            (Action::Change, message)
+        }
         Standing::Unknown => (Action::Unknown, message),
     };
     (action, note.to_owned())
@@ -273,14 +321,20 @@ fn finding(result: &TargetResult, message: &str) -> (Action, String) {
 
 fn entry(action: Action, label: &str, note: &str, cluster: &str) -> ChangeEntry {
     let label = label.to_owned();
-    let note = if action == Action::Disown { String::new() } else { without_cluster(note, cluster) };
+    let note =
+        if action == Action::Disown { String::new() } else { without_cluster(note, cluster) };
     let clusters = vec![cluster.to_owned()];
     ChangeEntry { action, label, fields: Vec::new(), fields_left_out: 0, note, clusters }
 }
 
-/// Removes the name of the cluster from a message, so that the same message of another cluster is equal to it.
+/// Removes the name of the cluster from a message, so that the same message of another cluster is
+/// equal to it.
 pub(crate) fn without_cluster(message: &str, cluster: &str) -> String {
-    if cluster.is_empty() { message.to_owned() } else { message.replace(&format!(" on cluster {cluster}"), "") }
+    if cluster.is_empty() {
+        message.to_owned()
+    } else {
+        message.replace(&format!(" on cluster {cluster}"), "")
+    }
 }
 
 fn merged(entries: Vec<ChangeEntry>) -> Vec<ChangeEntry> {
@@ -339,7 +393,9 @@ mod tests {
     #[test]
     fn approval_covers_only_the_same_changes_on_the_same_clusters() {
         let changes = |results: &[(usize, usize, usize)]| {
-            let event = |&(step, cluster, kind): &_| response(Event::TargetResult(result(step, cluster, kind)));
+            let event = |&(step, cluster, kind): &_| {
+                response(Event::TargetResult(result(step, cluster, kind)))
+            };
             MergedChanges::of(&Run::read(&[], &results.iter().map(event).collect::<Vec<_>>()))
         };
         let approved = changes(&[(0, 0, 2), (0, 1, 2), (1, 0, 0)]);
@@ -357,8 +413,12 @@ mod tests {
             let mut expected = BTreeMap::<_, BTreeSet<_>>::new();
             let mut events = Vec::new();
             for (cluster, paths) in paths.iter().enumerate() {
-                let diff = paths.iter().map(|path| FieldDiff { path: path.clone(), ..FieldDiff::default() }).collect();
-                events.push(response(Event::TargetResult(TargetResult { diff, ..result(0, cluster, 2) })));
+                let diff = paths.iter().map(
+                    |path| FieldDiff { path: path.clone(), ..FieldDiff::default() }
+                ).collect();
+                events.push(
+                    response(Event::TargetResult(TargetResult { diff, ..result(0, cluster, 2) }))
+                );
                 for path in paths {
                     expected.entry(path.clone()).or_default().insert(format!("c{cluster}"));
                 }
@@ -369,7 +429,11 @@ mod tests {
             prop_assert_eq!((shown.len(), shown[0].common.clusters.len()), (1, paths.len()));
             let mut found = Vec::new();
             for entry in shown[0].parts.iter().chain([&shown[0].common]) {
-                found.extend(entry.fields.iter().map(|field| (field.path.clone(), BTreeSet::from_iter(entry.clusters.clone()))));
+                found.extend(
+                    entry.fields.iter().map(
+                        |field| (field.path.clone(), BTreeSet::from_iter(entry.clusters.clone()))
+                    )
+                );
             }
             found.sort();
             prop_assert_eq!(found, Vec::from_iter(expected));
@@ -383,7 +447,10 @@ mod tests {
             let mut events = Vec::new();
             for (step, kinds) in kinds.iter().enumerate() {
                 for (cluster, &kind) in kinds.iter().enumerate() {
-                    expected.entry((format!("s{step}"), kind.to_string())).or_default().push(format!("c{cluster}"));
+                    expected.entry((
+                        format!("s{step}"),
+                        kind.to_string(),
+                    )).or_default().push(format!("c{cluster}"));
                     events.push(response(Event::TargetResult(result(step, cluster, kind))));
                 }
             }
@@ -392,7 +459,9 @@ mod tests {
 
             prop_assert!(entries.iter().map(|entry| entry.action == Action::Delete).is_sorted());
             prop_assert_eq!(entries.len(), expected.len());
-            let found = entries.into_iter().map(|entry| ((entry.label, entry.fields[0].path.clone()), entry.clusters));
+            let found = entries.into_iter().map(
+                |entry| ((entry.label, entry.fields[0].path.clone()), entry.clusters)
+            );
             prop_assert_eq!(found.collect::<BTreeMap<_, _>>(), expected);
         }
     }

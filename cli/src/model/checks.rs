@@ -1,4 +1,5 @@
-//! The checks of a rollout in words: their bounds, and what they have shown on the clusters of a stage.
+//! The checks of a rollout in words: their bounds, and what they have shown on the clusters of a
+//! stage.
 
 use std::collections::BTreeMap;
 
@@ -21,9 +22,12 @@ pub(crate) struct Summary {
 impl Summary {
     pub(crate) fn new(check: &PlannedCheck, members: &[&RolloutCluster]) -> Self {
         let is_of_check = |result: &&CheckResult| result.name == check.name;
-        let latest: Vec<_> = members.iter().flat_map(|cluster| &cluster.checks).filter(is_of_check).collect();
-        let before: Vec<_> = members.iter().flat_map(|cluster| &cluster.checks_before).filter(is_of_check).collect();
-        let mut values = if latest.is_empty() { "not evaluated".to_owned() } else { values(&latest) };
+        let latest: Vec<_> =
+            members.iter().flat_map(|cluster| &cluster.checks).filter(is_of_check).collect();
+        let before: Vec<_> =
+            members.iter().flat_map(|cluster| &cluster.checks_before).filter(is_of_check).collect();
+        let mut values =
+            if latest.is_empty() { "not evaluated".to_owned() } else { values(&latest) };
         if !before.is_empty() {
             values += &format!("; before the change: {}", self::values(&before));
         }
@@ -46,12 +50,17 @@ fn bounds(check: &PlannedCheck) -> String {
     if check.on_no_data() == OnNoData::Pass { format!("{bounds}, or no data") } else { bounds }
 }
 
-/// Returns the span of the values, and counts the clusters that have none or fail, such as `0.1 to 0.7, failed on 2 of 30`.
+/// Returns the span of the values, and counts the clusters that have none or fail, such as
+/// `0.1 to 0.7, failed on 2 of 30`.
 fn values(results: &[&CheckResult]) -> String {
     let numbers = || results.iter().filter_map(|result| result.value).map(rounded);
     let mut parts = Vec::new();
     if let Some((least, most)) = numbers().reduce(f64::min).zip(numbers().reduce(f64::max)) {
-        parts.push(if least == most { number(least) } else { format!("{} to {}", number(least), number(most)) });
+        parts.push(if least == most {
+            number(least)
+        } else {
+            format!("{} to {}", number(least), number(most))
+        });
     }
     let mut counts = BTreeMap::<_, usize>::new();
     for remark in results.iter().filter_map(|result| remark(result)) {
@@ -59,7 +68,11 @@ fn values(results: &[&CheckResult]) -> String {
     }
     for (remark, count) in counts {
         let all = results.len();
-        parts.push(if all == 1 { remark.to_owned() } else { format!("{remark} on {count} of {all}") });
+        parts.push(if all == 1 {
+            remark.to_owned()
+        } else {
+            format!("{remark} on {count} of {all}")
+        });
     }
     parts.join(", ")
 }
@@ -91,12 +104,18 @@ pub(crate) fn tone(state: CheckState) -> Tone {
 
 /// Returns the latest results of a cluster, such as `check errors: 0.002`.
 pub(crate) fn results(cluster: &RolloutCluster) -> Vec<String> {
-    cluster.checks.iter().map(|result| format!("check {}: {}", result.name, values(&[result]))).collect()
+    cluster
+        .checks
+        .iter()
+        .map(|result| format!("check {}: {}", result.name, values(&[result])))
+        .collect()
 }
 
-/// Returns what the dry run of a cluster has to say of the checks that the new version has no result for.
+/// Returns what the dry run of a cluster has to say of the checks that the new version has no
+/// result for.
 pub(crate) fn warnings(cluster: &RolloutCluster) -> Vec<String> {
-    let is_outdated = |before: &CheckResult| cluster.checks.iter().any(|result| result.name == before.name);
+    let is_outdated =
+        |before: &CheckResult| cluster.checks.iter().any(|result| result.name == before.name);
     let warning = |before: &CheckResult| match before.state() {
         // A refusal is the cause of the cluster's failure.
         CheckState::Passed | CheckState::Refused => None,
@@ -116,7 +135,12 @@ mod tests {
     #[test]
     fn summary_has_the_span_of_values_and_counts_the_clusters_in_trouble() {
         let cluster = |state: CheckState, value| {
-            let result = CheckResult { name: "errors".into(), state: state.into(), value, ..Default::default() };
+            let result = CheckResult {
+                name: "errors".into(),
+                state: state.into(),
+                value,
+                ..Default::default()
+            };
             RolloutCluster { checks: vec![result], ..Default::default() }
         };
         let check = PlannedCheck { name: "errors".into(), max: Some(0.5), ..Default::default() };

@@ -1,4 +1,5 @@
-//! Finds the fields that several diffs of one object have in common, so that each field is shown once.
+//! Finds the fields that several diffs of one object have in common, so that each field is shown
+//! once.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -34,7 +35,8 @@ pub(crate) fn split<F: Clone + Eq + Hash>(diffs: &[&[F]]) -> Split<F> {
     Split { common, parts: fields_by_diffs.into_iter().collect() }
 }
 
-/// Reports whether a diff can be split. A field that is left out on one cluster would seem to change only on the others.
+/// Reports whether a diff can be split. A field that is left out on one cluster would seem to
+/// change only on the others.
 pub(crate) fn is_complete<F>(fields: &[F], left_out: u32) -> bool {
     !fields.is_empty() && left_out == 0
 }

@@ -42,31 +42,44 @@ pub(crate) fn of(diff: &FieldDiff) -> Vec<(Sign, String)> {
     };
     let mut lines: Vec<_> = diff.unified_diff.split_terminator('\n').map(line).collect();
     if diff.lines_left_out > 0 {
-        lines.push((Sign::Note, format!("{} more changed lines are not shown.", diff.lines_left_out)));
+        lines.push((
+            Sign::Note,
+            format!("{} more changed lines are not shown.", diff.lines_left_out),
+        ));
     }
     lines
 }
 
-/// Returns the lines for a field without a unified diff: it is short, there was no room left, or the executor is an earlier one.
+/// Returns the lines for a field without a unified diff: it is short, there was no room left, or
+/// the executor is an earlier one.
 fn of_values(diff: &FieldDiff) -> Vec<(Sign, String)> {
     let is_cut = diff.before_cut || diff.after_cut;
     let mut lines = match (text(&diff.before, diff.before_cut), text(&diff.after, diff.after_cut)) {
         _ if diff.before == diff.after && !is_cut => vec![(Sign::Note, SECRET.into())],
-        (Some(before), Some(after)) if before != after && (before.contains('\n') || after.contains('\n')) => {
+        (Some(before), Some(after))
+            if before != after && (before.contains('\n') || after.contains('\n')) =>
+        {
             line_diff(&before, &after, diff)
         }
         _ => {
             let values = [(Sign::Removed, &diff.before), (Sign::Added, &diff.after)].into_iter();
-            values.filter(|(_, value)| !value.is_empty()).map(|(sign, value)| (sign, value.clone())).collect()
+            values
+                .filter(|(_, value)| !value.is_empty())
+                .map(|(sign, value)| (sign, value.clone()))
+                .collect()
         }
     };
     if is_cut {
-        lines.push((Sign::Note, "Only the beginning of the value is known. The rest may differ.".into()));
+        lines.push((
+            Sign::Note,
+            "Only the beginning of the value is known. The rest may differ.".into(),
+        ));
     }
     lines
 }
 
-/// Returns the text of a JSON string, an empty one for an absent value, and `None` for other values.
+/// Returns the text of a JSON string, an empty one for an absent value, and `None` for other
+/// values.
 fn text(json: &str, is_cut: bool) -> Option<String> {
     if json.is_empty() {
         return Some(String::new());
@@ -76,19 +89,24 @@ fn text(json: &str, is_cut: bool) -> Option<String> {
     }
     // The cut may be within an escape sequence, which has at most 12 bytes.
     let json = json.strip_suffix('…')?;
-    (0..12).find_map(|less| serde_json::from_str(&format!("{}\"", json.get(..json.len().checked_sub(less)?)?)).ok())
+    (0..12).find_map(|less| {
+        serde_json::from_str(&format!("{}\"", json.get(..json.len().checked_sub(less)?)?)).ok()
+    })
 }
 
 fn line_diff(before: &str, after: &str, field: &FieldDiff) -> Vec<(Sign, String)> {
     let diff = TextDiff::from_lines(before, after);
     let last = diff.ops().last().filter(|op| op.tag() != DiffTag::Equal && diff.ops().len() > 1);
-    let endings_differ = !before.is_empty() && !after.is_empty() && before.ends_with('\n') != after.ends_with('\n');
+    let endings_differ =
+        !before.is_empty() && !after.is_empty() && before.ends_with('\n') != after.ends_with('\n');
     let mut lines = Vec::new();
     for (ix, group) in diff.grouped_ops(3).iter().enumerate() {
         if ix > 0 {
             lines.push((Sign::Note, "⋯".into()));
         }
-        for (op, change) in group.iter().flat_map(|op| diff.iter_changes(op).map(move |change| (op, change))) {
+        for (op, change) in
+            group.iter().flat_map(|op| diff.iter_changes(op).map(move |change| (op, change)))
+        {
             let (sign, is_other_cut) = match change.tag() {
                 ChangeTag::Equal => (Sign::Same, false),
                 ChangeTag::Delete => (Sign::Removed, field.after_cut),
@@ -115,8 +133,13 @@ mod tests {
     fn lines(before: &str, after: &str) -> Vec<String> {
         let before_cut = before.ends_with('…');
         let after_cut = after.ends_with('…');
-        let diff =
-            FieldDiff { before: before.into(), after: after.into(), before_cut, after_cut, ..Default::default() };
+        let diff = FieldDiff {
+            before: before.into(),
+            after: after.into(),
+            before_cut,
+            after_cut,
+            ..Default::default()
+        };
         of(&diff).iter().map(|(sign, text)| format!("{sign:?} {text}")).collect()
     }
 
@@ -128,8 +151,14 @@ mod tests {
 
     #[test]
     fn values_of_several_lines_are_compared_by_line() {
-        assert_eq!(lines(r#""a\nb\nc\n""#, r#""a\nx\nc\n""#), ["Same a", "Removed b", "Added x", "Same c"]);
-        assert_eq!(lines(r#""a\n""#, r#""a""#), ["Removed a", "Added a", "Note No newline at the end."]);
+        assert_eq!(
+            lines(r#""a\nb\nc\n""#, r#""a\nx\nc\n""#),
+            ["Same a", "Removed b", "Added x", "Same c"]
+        );
+        assert_eq!(
+            lines(r#""a\n""#, r#""a""#),
+            ["Removed a", "Added a", "Note No newline at the end."]
+        );
     }
 
     #[test]

@@ -6,11 +6,13 @@ use std::{
 };
 
 use switchyard_proto::v1::{
-    self, Component, ObjectRef, PlanStep, StepResult, TargetResult, execute_response::Event, target_result::Target,
+    self, Component, ObjectRef, PlanStep, StepResult, TargetResult, execute_response::Event,
+    target_result::Target,
 };
 pub(crate) use switchyard_service::text::{deployment_name, design_name, recorded_name};
 
-/// Label of a run of `rollback`. Its value is the id of the run whose plan was deployed, or begins with [`REVISION`].
+/// Label of a run of `rollback`. Its value is the id of the run whose plan was deployed, or begins
+/// with [`REVISION`].
 pub(crate) const ROLLBACK_TO: &str = "switchyard.dev/rollback-to";
 pub(crate) const REVISION: &str = "revision";
 /// Reasons of the causes that hold the end of a container's log, and why that is not shown.
@@ -53,7 +55,8 @@ impl Label {
         Self::new(kind, "", if name.is_empty() { id } else { name })
     }
 
-    /// Reads the id of a manifest's step, such as `Deployment.apps/shop/web`. No result names an object that does not exist.
+    /// Reads the id of a manifest's step, such as `Deployment.apps/shop/web`. No result names an
+    /// object that does not exist.
     fn of_manifest_id(id: &str, name: &str) -> Option<Self> {
         let (kind_and_group, path) = id.split_once('/')?;
         let (kind, group) = kind_and_group.split_once('.').unwrap_or((kind_and_group, ""));
@@ -64,7 +67,11 @@ impl Label {
 
     /// Returns `namespace/name`, or the name alone.
     pub(crate) fn path(&self) -> String {
-        if self.namespace.is_empty() { self.name.clone() } else { format!("{}/{}", self.namespace, self.name) }
+        if self.namespace.is_empty() {
+            self.name.clone()
+        } else {
+            format!("{}/{}", self.namespace, self.name)
+        }
     }
 
     /// Returns kind and path, as in `Service shop/web`.
@@ -83,16 +90,23 @@ impl Labels {
     pub(crate) fn learn(&mut self, event: &Event) {
         match event {
             Event::StepStarted(v1::StepStarted { step_id, component: name })
-            | Event::StepResult(StepResult { step_id, component: Some(v1::Component { name, .. }), .. })
-                if !self.names.contains_key(step_id) =>
-            {
-                let label = Label::of_manifest_id(step_id, name).map_or_else(|| name.clone(), |label| label.text());
+            | Event::StepResult(StepResult {
+                step_id,
+                component: Some(v1::Component { name, .. }),
+                ..
+            }) if !self.names.contains_key(step_id) => {
+                let label = Label::of_manifest_id(step_id, name)
+                    .map_or_else(|| name.clone(), |label| label.text());
                 self.names.insert(step_id.clone(), label);
             }
-            Event::RecordedHook(TargetResult { step_id, object: Some(object), .. }) if !object.name.is_empty() => {
+            Event::RecordedHook(TargetResult { step_id, object: Some(object), .. })
+                if !object.name.is_empty() =>
+            {
                 self.names.entry(step_id.clone()).or_insert_with(|| object_label(Some(object)));
             }
-            Event::TargetResult(TargetResult { step_id, object: Some(object), .. }) if !self.has_plan => {
+            Event::TargetResult(TargetResult { step_id, object: Some(object), .. })
+                if !self.has_plan =>
+            {
                 self.names.insert(step_id.clone(), object_label(Some(object)));
             }
             _ => {}
@@ -107,7 +121,9 @@ impl Labels {
 /// Names the object of a step, and its component if that has another name.
 fn step_label(step: &PlanStep) -> String {
     let component = step.component.clone().unwrap_or_default();
-    let Some(object) = &step.object else { return Label::new(&component.kind, "", &component.name).text() };
+    let Some(object) = &step.object else {
+        return Label::new(&component.kind, "", &component.name).text();
+    };
     let label = Label::of_step(step).text();
     if component.name.is_empty() || component.name == object.name {
         label

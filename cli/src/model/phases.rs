@@ -1,4 +1,5 @@
-//! The past of a rollout's clusters, as its events show it: when each was worked on, and what its checks have shown.
+//! The past of a rollout's clusters, as its events show it: when each was worked on, and what its
+//! checks have shown.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -55,9 +56,11 @@ impl ClusterHistories {
         }
     }
 
-    /// Gives a phase the times of its run. Those of the events include the wait for a place in an executor.
+    /// Gives a phase the times of its run. Those of the events include the wait for a place in an
+    /// executor.
     pub(crate) fn take_run(&mut self, cluster: &str, run: &Run<'_>) {
-        let mut phases = self.0.get_mut(cluster).into_iter().flat_map(|history| &mut history.phases);
+        let mut phases =
+            self.0.get_mut(cluster).into_iter().flat_map(|history| &mut history.phases);
         if let Some(phase) = phases.find(|phase| phase.run_id == run.started.run_id)
             && let Some(began) = run.began
         {
@@ -139,7 +142,8 @@ impl ClusterHistory {
     fn end_phase(&mut self, time: Duration) {
         let Some(phase) = self.open_phase() else { return };
         phase.took = Some(time.saturating_sub(phase.began));
-        // A pause or a failure can come before the run has started. Nothing has happened on the cluster then.
+        // A pause or a failure can come before the run has started. Nothing has happened on the
+        // cluster then.
         if phase.purpose != State::Soaking && phase.run_id.is_empty() {
             self.phases.pop();
         }
@@ -165,7 +169,9 @@ pub(crate) mod tests {
         }
 
         pub(crate) fn lists(&mut self, run_id: &str) -> &mut Self {
-            self.cluster.runs.push(v1::RolloutRun { run_id: run_id.into(), purpose: self.cluster.state });
+            self.cluster
+                .runs
+                .push(v1::RolloutRun { run_id: run_id.into(), purpose: self.cluster.state });
             self
         }
 
@@ -177,7 +183,13 @@ pub(crate) mod tests {
                 None => v1::CheckState::NoData,
             };
             let time = Some(prost_types::Timestamp { seconds: second.cast_signed(), nanos: 0 });
-            let result = CheckResult { name: "errors".into(), state: state.into(), value, time, ..Default::default() };
+            let result = CheckResult {
+                name: "errors".into(),
+                state: state.into(),
+                value,
+                time,
+                ..Default::default()
+            };
             if self.cluster.state() == State::Checking {
                 self.cluster.checks_before = vec![result];
             } else {
@@ -192,12 +204,20 @@ pub(crate) mod tests {
         let mut story = Story::default();
         story.enters(0, State::Checking).lists("dry").enters(1, State::Waiting);
         story.enters(2, State::Deploying).enters(3, State::Waiting);
-        story.enters(10, State::Deploying).lists("deploy").enters(12, State::Deploying).enters(15, State::Soaking);
+        story
+            .enters(10, State::Deploying)
+            .lists("deploy")
+            .enters(12, State::Deploying)
+            .enters(15, State::Soaking);
         story.cluster.waits_for = "no data".into();
         story.enters(20, State::Soaking);
         story.cluster.waits_for.clear();
         story.enters(27, State::Soaking).enters(40, State::RollingBack);
-        story.lists("lost").enters(42, State::RollingBack).lists("again").enters(50, State::RollingBack);
+        story
+            .lists("lost")
+            .enters(42, State::RollingBack)
+            .lists("again")
+            .enters(50, State::RollingBack);
 
         let shown = |phase: &ClusterPhase| {
             let ClusterPhase { purpose, began, took, stood_still, run_id } = phase;
@@ -216,12 +236,31 @@ pub(crate) mod tests {
     #[test]
     fn each_result_is_kept_once_with_its_trigger() {
         let mut story = Story::default();
-        story.enters(0, State::Checking).measures(1, Some(0.1)).lists("dry").enters(1, State::Deploying);
-        story.lists("deploy").enters(5, State::Soaking).measures(6, Some(0.2)).enters(7, State::Passed);
+        story
+            .enters(0, State::Checking)
+            .measures(1, Some(0.1))
+            .lists("dry")
+            .enters(1, State::Deploying);
+        story
+            .lists("deploy")
+            .enters(5, State::Soaking)
+            .measures(6, Some(0.2))
+            .enters(7, State::Passed);
         story.measures(900, Some(2.0)).enters(901, State::RollingBack);
 
-        let results: Vec<_> =
-            story.history.results.iter().map(|(trigger, result)| (*trigger, result.value())).collect();
-        assert_eq!(results, [(CheckTrigger::DryRun, 0.1), (CheckTrigger::Soak(1), 0.2), (CheckTrigger::Recheck, 2.0)]);
+        let results: Vec<_> = story
+            .history
+            .results
+            .iter()
+            .map(|(trigger, result)| (*trigger, result.value()))
+            .collect();
+        assert_eq!(
+            results,
+            [
+                (CheckTrigger::DryRun, 0.1),
+                (CheckTrigger::Soak(1), 0.2),
+                (CheckTrigger::Recheck, 2.0)
+            ]
+        );
     }
 }

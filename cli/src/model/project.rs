@@ -19,7 +19,8 @@ pub(crate) struct Outcome {
     /// Each after its needs, and then those that have left the file.
     pub(crate) rows: Vec<DeploymentRow>,
     pub(crate) elapsed: Duration,
-    /// The exit code for what is about no single deployment, such as a cluster that cannot be searched.
+    /// The exit code for what is about no single deployment, such as a cluster that cannot be
+    /// searched.
     pub(crate) exit_of_project: Exit,
 }
 
@@ -140,7 +141,8 @@ impl Ending {
         matches!(self, Self::WouldBeInstalled | Self::Differs | Self::WouldBeUndeployed)
     }
 
-    /// Returns the ending for the exit code of a run or a rollout. `of_success` is that for exit code 0.
+    /// Returns the ending for the exit code of a run or a rollout. `of_success` is that for exit
+    /// code 0.
     pub(crate) fn of(exit: Exit, of_success: Self) -> Self {
         match exit {
             Exit::Done | Exit::Differs => of_success,
@@ -192,7 +194,8 @@ impl DeploymentRow {
         self.error = Some(error);
     }
 
-    /// Sets the ending from a dry run or a comparison. `of_change` is that for one which would write.
+    /// Sets the ending from a dry run or a comparison. `of_change` is that for one which would
+    /// write.
     pub(crate) fn set_preview(&mut self, preview: RecordedRun, of_change: Ending) {
         self.exit = MergedChanges::of(&preview.run()).exit();
         self.ending = match self.exit {
@@ -209,18 +212,23 @@ impl DeploymentRow {
     pub(crate) fn shown(&self) -> Option<&RecordedRun> {
         let is_previewed = self.ending.would_write()
             || self.ending == Ending::WouldFail
-            || (matches!(self.ending, Ending::Unchanged | Ending::Unknown | Ending::Absent) && self.rollout.is_none());
+            || (matches!(self.ending, Ending::Unchanged | Ending::Unknown | Ending::Absent)
+                && self.rollout.is_none());
         self.runs.first().or(self.preview.as_ref().filter(|_| is_previewed))
     }
 
-    /// Returns why it has no result, without the claim that nothing was changed, which other deployments may belie.
+    /// Returns why it has no result, without the claim that nothing was changed, which other
+    /// deployments may belie.
     pub(crate) fn error_text(&self) -> Option<String> {
         self.error.as_ref().map(|error| error.to_string().replace("; nothing was changed", ""))
     }
 
     pub(crate) fn has_written(&self) -> bool {
-        let is_changed = |rollout: &DeploymentRollout| rollout.view.clusters.iter().any(|cluster| !cluster.unchanged);
-        self.runs.iter().any(RecordedRun::has_written) || self.rollout.as_ref().is_some_and(is_changed)
+        let is_changed = |rollout: &DeploymentRollout| {
+            rollout.view.clusters.iter().any(|cluster| !cluster.unchanged)
+        };
+        self.runs.iter().any(RecordedRun::has_written)
+            || self.rollout.as_ref().is_some_and(is_changed)
     }
 
     /// Reports whether those that need it can go on.
@@ -231,9 +239,14 @@ impl DeploymentRow {
 
 impl Outcome {
     pub(crate) fn exit(&self) -> Exit {
-        let exits: Vec<_> = self.rows.iter().map(|row| row.exit).chain([self.exit_of_project]).collect();
+        let exits: Vec<_> =
+            self.rows.iter().map(|row| row.exit).chain([self.exit_of_project]).collect();
         let has_result = |row: &DeploymentRow| {
-            if self.verb.only_shows() { row.preview.is_some() } else { !row.runs.is_empty() || row.rollout.is_some() }
+            if self.verb.only_shows() {
+                row.preview.is_some()
+            } else {
+                !row.runs.is_empty() || row.rollout.is_some()
+            }
         };
         combined(&exits, self.verb, self.rows.iter().any(has_result))
     }
@@ -263,7 +276,8 @@ impl Outcome {
     }
 }
 
-/// Returns the exit code of a command from those of its deployments. `has_result` says whether any of them got as far as a run.
+/// Returns the exit code of a command from those of its deployments. `has_result` says whether any
+/// of them got as far as a run.
 fn combined(exits: &[Exit], verb: ProjectVerb, has_result: bool) -> Exit {
     let own = |exit: Exit| match exit {
         // These two promise that nothing was written or compared.
@@ -283,7 +297,10 @@ fn combined(exits: &[Exit], verb: ProjectVerb, has_result: bool) -> Exit {
         Exit::WithinBudget,
         Exit::Differs,
     ];
-    worst_first.into_iter().find(|wanted| exits.iter().any(|&exit| own(exit) == *wanted)).unwrap_or(Exit::Done)
+    worst_first
+        .into_iter()
+        .find(|wanted| exits.iter().any(|&exit| own(exit) == *wanted))
+        .unwrap_or(Exit::Done)
 }
 
 #[cfg(test)]

@@ -22,12 +22,17 @@ impl Reversal {
         let mut reversal = Self::default();
         for result in run.targets.iter().filter(|result| result.hook.is_none()) {
             let Some(object) = &result.object else { continue };
-            let is_volume = matches!(object.kind.as_str(), "PersistentVolumeClaim" | "PersistentVolume");
+            let is_volume =
+                matches!(object.kind.as_str(), "PersistentVolumeClaim" | "PersistentVolume");
             let objects = match result.change() {
                 Change::Configured => &mut reversal.reverted,
                 Change::Created if is_volume && has_passed => &mut reversal.kept,
                 Change::Created => &mut reversal.deleted,
-                Change::Unspecified | Change::Unchanged | Change::Removed | Change::Absent | Change::Acknowledged => {
+                Change::Unspecified
+                | Change::Unchanged
+                | Change::Removed
+                | Change::Absent
+                | Change::Acknowledged => {
                     continue;
                 }
             };
@@ -40,7 +45,8 @@ impl Reversal {
     }
 }
 
-/// Returns the clusters that an abort rolls back, each with the id of the run that shows its changes.
+/// Returns the clusters that an abort rolls back, each with the id of the run that shows its
+/// changes.
 pub(crate) fn runs_to_revert(view: &View) -> Vec<(&RolloutCluster, &str)> {
     // Pruning has begun then, and nothing is rolled back.
     if view.stages.iter().all(|stage| stage.state() == StageState::Passed) {

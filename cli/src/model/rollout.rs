@@ -6,8 +6,8 @@ use std::{
 };
 
 use switchyard_proto::v1::{
-    self, OnStageFailure, PlannedStage, RolloutCluster, RolloutClusterState as State, RolloutStage, RolloutState,
-    StageState, watch_rollout_response::Event,
+    self, OnStageFailure, PlannedStage, RolloutCluster, RolloutClusterState as State, RolloutStage,
+    RolloutState, StageState, watch_rollout_response::Event,
 };
 use switchyard_service::rollout::{has_failed, has_stuck_cluster, is_unknown};
 pub(crate) use switchyard_service::{rollout::stage_name, text::subject};
@@ -58,7 +58,10 @@ impl From<v1::GetRolloutResponse> for View {
 
 impl View {
     pub(crate) fn before_events(id: &str) -> Self {
-        Self { info: v1::RolloutInfo { rollout_id: id.into(), ..Default::default() }, ..Self::default() }
+        Self {
+            info: v1::RolloutInfo { rollout_id: id.into(), ..Default::default() },
+            ..Self::default()
+        }
     }
 
     pub(crate) fn take(&mut self, event: v1::WatchRolloutResponse) {
@@ -73,7 +76,8 @@ impl View {
                 }
             }
             Some(Event::Cluster(cluster)) => {
-                let position = *self.positions.entry(cluster.name.clone()).or_insert(self.clusters.len());
+                let position =
+                    *self.positions.entry(cluster.name.clone()).or_insert(self.clusters.len());
                 self.clusters.resize_with(self.positions.len(), Default::default);
                 self.clusters[position] = cluster;
             }
@@ -103,9 +107,14 @@ impl View {
         self.clusters.iter().filter(|cluster| cluster.stage == stage_name(stage)).collect()
     }
 
-    /// Groups the `wanted` clusters by the diff of their last dry run, in their order. Each group has the id of one such dry run.
-    pub(crate) fn by_diff(&self, wanted: impl Fn(&RolloutCluster) -> bool) -> Vec<(&str, Vec<&RolloutCluster>)> {
-        let with_diff = self.clusters.iter().filter(|cluster| !cluster.diff_id.is_empty() && wanted(cluster));
+    /// Groups the `wanted` clusters by the diff of their last dry run, in their order. Each group
+    /// has the id of one such dry run.
+    pub(crate) fn by_diff(
+        &self,
+        wanted: impl Fn(&RolloutCluster) -> bool,
+    ) -> Vec<(&str, Vec<&RolloutCluster>)> {
+        let with_diff =
+            self.clusters.iter().filter(|cluster| !cluster.diff_id.is_empty() && wanted(cluster));
         let mut groups = grouped(with_diff, |cluster| Some(&cluster.diff_id));
         groups.sort_by_key(|(_, clusters)| self.positions[&clusters[0].name]);
         let with_dry_run = groups.into_iter().filter_map(|(_, clusters)| {
@@ -150,7 +159,9 @@ impl View {
             RolloutState::Succeeded => Exit::Done,
             RolloutState::Partial => Exit::WithinBudget,
             RolloutState::Refused if !self.info.dry_run => Exit::Refused,
-            RolloutState::Paused | RolloutState::AwaitingApproval if !self.has_failed() => Exit::Waiting,
+            RolloutState::Paused | RolloutState::AwaitingApproval if !self.has_failed() => {
+                Exit::Waiting
+            }
             RolloutState::Refused
             | RolloutState::Paused
             | RolloutState::AwaitingApproval
@@ -168,12 +179,18 @@ impl View {
     pub(crate) fn stage_badge(&self, stage: &RolloutStage) -> Badge {
         let name = words(stage.state().as_str_name());
         match stage.state() {
-            StageState::Passed => self.badge_after_rollback(stage).unwrap_or(Badge::new(Tone::Good, name)),
+            StageState::Passed => {
+                self.badge_after_rollback(stage).unwrap_or(Badge::new(Tone::Good, name))
+            }
             StageState::Pending if self.has_ended() => {
                 self.badge_after_rollback(stage).unwrap_or(Badge::new(Tone::Idle, "not started"))
             }
-            StageState::Failed if is_unknown(stage, &self.clusters) => Badge::new(Tone::Warn, "unknown"),
-            StageState::Running if self.info.state() == RolloutState::Paused => Badge::new(Tone::Warn, "paused"),
+            StageState::Failed if is_unknown(stage, &self.clusters) => {
+                Badge::new(Tone::Warn, "unknown")
+            }
+            StageState::Running if self.info.state() == RolloutState::Paused => {
+                Badge::new(Tone::Warn, "paused")
+            }
             StageState::Failed => Badge::new(Tone::Bad, name),
             StageState::AwaitingApproval | StageState::Stopped => Badge::new(Tone::Warn, name),
             StageState::Checking | StageState::Running => Badge::new(Tone::Info, name),
@@ -181,10 +198,12 @@ impl View {
         }
     }
 
-    /// A stage keeps the state `passed` when it is rolled back later, so only its clusters show that.
+    /// A stage keeps the state `passed` when it is rolled back later, so only its clusters show
+    /// that.
     fn badge_after_rollback(&self, stage: &RolloutStage) -> Option<Badge> {
         let has = |state| self.members(stage).iter().any(|cluster| cluster.state() == state);
-        // Clusters that have failed within the stage's budget are rolled back while the others keep the new version.
+        // Clusters that have failed within the stage's budget are rolled back while the others keep
+        // the new version.
         let keeps_version = has(State::Passed) || has(State::Pruning);
         if has(State::RollingBack) {
             Some(Badge::new(Tone::Warn, "rolling back"))
@@ -201,7 +220,8 @@ impl View {
 
     /// Says which clusters of the fleet get nothing.
     pub(crate) fn without_stage(&self) -> Option<String> {
-        let v1::RolloutInfo { without_stage: names, without_stage_left_out: left_out, .. } = &self.info;
+        let v1::RolloutInfo { without_stage: names, without_stage_left_out: left_out, .. } =
+            &self.info;
         if names.is_empty() { None } else { Some(in_no_stage(names, *left_out)) }
     }
 }
@@ -226,10 +246,13 @@ pub(crate) fn rollout_badge(info: &v1::RolloutInfo) -> Badge {
         RolloutState::Partial => Badge::new(Tone::Warn, "passed, with failures"),
         RolloutState::RolledBack => Badge::new(Tone::Bad, "failed, rolled back"),
         RolloutState::Failed | RolloutState::Refused => Badge::new(Tone::Bad, name),
-        RolloutState::Checking | RolloutState::Running | RolloutState::Pruning => Badge::new(Tone::Info, name),
-        RolloutState::AwaitingApproval | RolloutState::Paused | RolloutState::RollingBack | RolloutState::Aborted => {
-            Badge::new(Tone::Warn, name)
+        RolloutState::Checking | RolloutState::Running | RolloutState::Pruning => {
+            Badge::new(Tone::Info, name)
         }
+        RolloutState::AwaitingApproval
+        | RolloutState::Paused
+        | RolloutState::RollingBack
+        | RolloutState::Aborted => Badge::new(Tone::Warn, name),
     };
     if info.dry_run {
         badge.text += " (dry run)";
@@ -240,22 +263,28 @@ pub(crate) fn rollout_badge(info: &v1::RolloutInfo) -> Badge {
 /// Returns the warnings of a cluster, in words that are the same for all clusters that have them.
 pub(crate) fn warnings(cluster: &RolloutCluster) -> Vec<String> {
     // An object that was kept is part of the version again once the cluster has been retried.
-    let is_back = matches!(cluster.state(), State::RolledBack | State::Untouched | State::NotRolledBack);
+    let is_back =
+        matches!(cluster.state(), State::RolledBack | State::Untouched | State::NotRolledBack);
     let kept = if is_back { &cluster.kept[..] } else { &[] };
     let of_checks = checks::warnings(cluster);
     let all = [&cluster.warning].into_iter().chain(&cluster.notes).chain(kept).chain(&of_checks);
-    all.filter(|text| !text.is_empty()).map(|text| with_flags(&without_cluster(text, &cluster.name))).collect()
+    all.filter(|text| !text.is_empty())
+        .map(|text| with_flags(&without_cluster(text, &cluster.name)))
+        .collect()
 }
 
 pub(crate) fn cluster_badge(cluster: &RolloutCluster) -> Badge {
     let state = cluster.state();
-    let name = if state == State::NotRolledBack { INCOMPLETE.into() } else { words(state.as_str_name()) };
+    let name =
+        if state == State::NotRolledBack { INCOMPLETE.into() } else { words(state.as_str_name()) };
     let tone = match state {
         State::NotRolledBack | State::Superseded => Tone::Bad,
         State::Passed => Tone::Good,
         State::RollingBack | State::RolledBack | State::Deployed => Tone::Warn,
         State::Waiting | State::Untouched | State::Unspecified => Tone::Idle,
-        State::Checking | State::Deploying | State::Soaking | State::Testing | State::Pruning => Tone::Info,
+        State::Checking | State::Deploying | State::Soaking | State::Testing | State::Pruning => {
+            Tone::Info
+        }
     };
     if cluster.skipped {
         Badge::new(Tone::Warn, format!("skipped and {name}"))
@@ -301,7 +330,10 @@ pub(crate) fn seconds(duration: Option<prost_types::Duration>) -> String {
 pub(crate) fn rules(stage: &PlannedStage, clusters: usize) -> String {
     let mut rules = Vec::new();
     if stage.approval {
-        rules.push(if stage.separate_approver { "approval by another person" } else { "approval" }.to_owned());
+        rules.push(
+            if stage.separate_approver { "approval by another person" } else { "approval" }
+                .to_owned(),
+        );
     }
     if (1..clusters).contains(&(stage.at_once as usize)) {
         rules.push(format!("{} at once", stage.at_once));

@@ -6,8 +6,8 @@ use std::{
 };
 
 use switchyard_proto::v1::{
-    CancelledBy, ExecuteResponse, LeftOver, Outcome, PlanStep, RolloutClusterState, RunStarted, RunSummary, StepResult,
-    SummaryRow, TargetResult, Verdict, execute_response::Event,
+    CancelledBy, ExecuteResponse, LeftOver, Outcome, PlanStep, RolloutClusterState, RunStarted,
+    RunSummary, StepResult, SummaryRow, TargetResult, Verdict, execute_response::Event,
 };
 
 use super::{
@@ -91,7 +91,9 @@ impl<'a> Run<'a> {
             run.add(&step.id, Label::of_step(step));
         }
         for response in events {
-            let at = since_1970(response.time).zip(run.began).map(|(time, began)| time.saturating_sub(began));
+            let at = since_1970(response.time)
+                .zip(run.began)
+                .map(|(time, began)| time.saturating_sub(began));
             run.length = run.length.max(at.unwrap_or_default());
             if let Some(event) = &response.event {
                 run.labels.learn(event);
@@ -128,7 +130,9 @@ impl<'a> Run<'a> {
             }
             Event::NoLongerReady(result) => {
                 self.readiness_losses.push(result);
-                if let Some(unit) = self.component(&result.step_id, "").units.get_mut(target_name(result)) {
+                if let Some(unit) =
+                    self.component(&result.step_id, "").units.get_mut(target_name(result))
+                {
                     unit.lost_readiness = Some(result);
                 }
             }
@@ -145,7 +149,8 @@ impl<'a> Run<'a> {
                 let component = self.component(&result.step_id, "");
                 component.result = Some(result);
                 component.state = StateLabel::of(result.outcome());
-                // The events of the targets are complete, and these copies may have been cut to fit a message.
+                // The events of the targets are complete, and these copies may have been cut to fit
+                // a message.
                 for result in &result.targets {
                     component.units.entry(target_name(result)).or_insert(StepOnTarget {
                         result,
@@ -183,7 +188,15 @@ impl<'a> Run<'a> {
         let ix = self.components.len();
         let units = BTreeMap::new();
         let state = StateLabel::NO_RESULT;
-        self.components.push(Component { id, label, state, is_critical: false, result: None, because: "", units });
+        self.components.push(Component {
+            id,
+            label,
+            state,
+            is_critical: false,
+            result: None,
+            because: "",
+            units,
+        });
         self.positions.insert(id, ix);
         ix
     }
@@ -206,9 +219,14 @@ impl<'a> Run<'a> {
         self.positions.get(id).copied()
     }
 
-    /// Returns the results of steps on their targets and of recorded hooks, without the hooks that did not run.
+    /// Returns the results of steps on their targets and of recorded hooks, without the hooks that
+    /// did not run.
     pub(crate) fn results(&self) -> impl Iterator<Item = &'a TargetResult> {
-        self.targets.iter().chain(&self.recorded_hooks).copied().filter(|result| !is_skipped(result))
+        self.targets
+            .iter()
+            .chain(&self.recorded_hooks)
+            .copied()
+            .filter(|result| !is_skipped(result))
     }
 
     /// Returns the results of the rollback.
@@ -220,13 +238,16 @@ impl<'a> Run<'a> {
         self.started.dry_run || self.started.comparison
     }
 
-    /// Reports whether it is a run of `switchyard rollback`, or one with which a rollout rolls a cluster back.
+    /// Reports whether it is a run of `switchyard rollback`, or one with which a rollout rolls a
+    /// cluster back.
     pub(crate) fn rolls_back(&self) -> bool {
-        self.purpose == RolloutClusterState::RollingBack || self.started.labels.contains_key(ROLLBACK_TO)
+        self.purpose == RolloutClusterState::RollingBack
+            || self.started.labels.contains_key(ROLLBACK_TO)
     }
 
-    /// Returns the summary of a run with which a rollout has rolled a cluster back. The executor treats it as the run that has deployed
-    /// being cancelled, so only its state says how it went, and not its verdict.
+    /// Returns the summary of a run with which a rollout has rolled a cluster back. The executor
+    /// treats it as the run that has deployed being cancelled, so only its state says how it went,
+    /// and not its verdict.
     pub(crate) fn summary_of_rollback(&self) -> Option<&'a RunSummary> {
         if self.purpose == RolloutClusterState::RollingBack { self.summary } else { None }
     }
@@ -241,7 +262,8 @@ impl<'a> Run<'a> {
         } else if is_interrupted && summary.cancelled_by() == CancelledBy::Caller {
             Exit::Interrupted
         } else if outcomes.any(|outcome| outcome == Outcome::Indeterminate) {
-            // This comes before a failure, since only this code tells a script that the state of a cluster is not known.
+            // This comes before a failure, since only this code tells a script that the state of a
+            // cluster is not known.
             Exit::Indeterminate
         } else {
             Exit::Failed
@@ -249,7 +271,10 @@ impl<'a> Run<'a> {
     }
 
     /// Merges what is equal on several targets, and names the targets of each.
-    pub(crate) fn merged<'t, T: Ord>(&self, items: impl IntoIterator<Item = (T, &'t str)>) -> Vec<(T, String)> {
+    pub(crate) fn merged<'t, T: Ord>(
+        &self,
+        items: impl IntoIterator<Item = (T, &'t str)>,
+    ) -> Vec<(T, String)> {
         let mut targets = BTreeMap::<T, Vec<&str>>::new();
         for (item, target) in items {
             targets.entry(item).or_default().push(target);
@@ -264,7 +289,11 @@ impl<'a> Run<'a> {
         let clusters = &self.started.clusters;
         let is_all = names.len() == clusters.len()
             && clusters.iter().all(|cluster| names.binary_search(&cluster.name.as_str()).is_ok());
-        if is_all && names.len() > 3 { format!("all {} clusters", names.len()) } else { names.join(", ") }
+        if is_all && names.len() > 3 {
+            format!("all {} clusters", names.len())
+        } else {
+            names.join(", ")
+        }
     }
 }
 
@@ -285,16 +314,21 @@ impl Component<'_> {
         let worst_hook = hooks
             .map(|unit| StateLabel::of_target(unit.result))
             .min_by_key(|state| (state.tone == Tone::Good, state.tone));
-        // A recorded hook has no result as a step, and the step of a hook succeeds also if the hook did not run.
+        // A recorded hook has no result as a step, and the step of a hook succeeds also if the hook
+        // did not run.
         if let Some(worst) = worst_hook
             && [StateLabel::NO_RESULT, StateLabel::SUCCEEDED].contains(&self.state)
         {
-            let has_run_somewhere = worst.tone == Tone::Idle && states().any(|state| state.tone == Tone::Good);
+            let has_run_somewhere =
+                worst.tone == Tone::Idle && states().any(|state| state.tone == Tone::Good);
             self.state = if has_run_somewhere { StateLabel::SUCCEEDED } else { worst };
         } else if self.state == StateLabel::SUCCEEDED {
-            let of_success = states().filter(|state| state.tone == Tone::Good || *state == StateLabel::NOT_READY);
+            let of_success = states()
+                .filter(|state| state.tone == Tone::Good || *state == StateLabel::NOT_READY);
             self.state = of_success.max().unwrap_or(self.state);
-        } else if states().any(|state| state == StateLabel::DIFFERS) && states().all(|state| state.tone != Tone::Bad) {
+        } else if states().any(|state| state == StateLabel::DIFFERS)
+            && states().all(|state| state.tone != Tone::Bad)
+        {
             self.state = StateLabel::DIFFERS;
         }
     }
@@ -303,7 +337,8 @@ impl Component<'_> {
 /// The step of a manifest has an id with its kind, such as `Service/shop/web`.
 fn is_of_design(StepResult { step_id, component, .. }: &StepResult) -> bool {
     let Some(component) = component else { return false };
-    let is_of_manifest = component.model == DIRECT && step_id.contains(&component.kind) && step_id.contains('/');
+    let is_of_manifest =
+        component.model == DIRECT && step_id.contains(&component.kind) && step_id.contains('/');
     !is_of_manifest
 }
 
@@ -320,7 +355,13 @@ pub(crate) mod tests {
         for (outcome, verdict, by, is_interrupted, expected) in [
             (Outcome::Succeeded, Verdict::Succeeded, CancelledBy::Caller, true, Exit::Done),
             (Outcome::Failed, Verdict::Partial, CancelledBy::Unspecified, false, Exit::Failed),
-            (Outcome::Indeterminate, Verdict::Failed, CancelledBy::Unspecified, false, Exit::Indeterminate),
+            (
+                Outcome::Indeterminate,
+                Verdict::Failed,
+                CancelledBy::Unspecified,
+                false,
+                Exit::Indeterminate,
+            ),
             (Outcome::Succeeded, Verdict::Cancelled, CancelledBy::Caller, true, Exit::Interrupted),
             (Outcome::Succeeded, Verdict::Cancelled, CancelledBy::Caller, false, Exit::Failed),
         ] {
@@ -332,7 +373,11 @@ pub(crate) mod tests {
             };
             let target = TargetResult { outcome: outcome.into(), ..TargetResult::default() };
             let events = [Event::TargetResult(target), Event::Summary(summary)].map(response);
-            assert_eq!(Run::read(&[], &events).exit(is_interrupted), expected, "{outcome:?} {verdict:?}");
+            assert_eq!(
+                Run::read(&[], &events).exit(is_interrupted),
+                expected,
+                "{outcome:?} {verdict:?}"
+            );
             assert_eq!(Run::read(&[], &events[..1]).exit(is_interrupted), Exit::Indeterminate);
         }
     }

@@ -6,8 +6,8 @@ use std::{
 };
 
 use switchyard_proto::v1::{
-    DeploymentState, KeptObject, Outcome, Readiness, RolloutClusterState, RunInfo, RunSummary, Standing, TargetResult,
-    Verdict,
+    DeploymentState, KeptObject, Outcome, Readiness, RolloutClusterState, RunInfo, RunSummary,
+    Standing, TargetResult, Verdict,
 };
 use switchyard_service::rollout::{PURPOSE_LABEL, purpose_name};
 
@@ -52,7 +52,8 @@ impl StateLabel {
         }
     }
 
-    /// A comparison reports a difference as a failure, and a write succeeds whether or not its object becomes ready.
+    /// A comparison reports a difference as a failure, and a write succeeds whether or not its
+    /// object becomes ready.
     pub(crate) fn of_target(result: &TargetResult) -> Self {
         if result.error.as_ref().is_some_and(|error| error.reason == "NOT_AS_ASKED") {
             Self::DIFFERS
@@ -99,7 +100,8 @@ pub(crate) fn is_skipped(result: &TargetResult) -> bool {
     result.hook.is_some() && hook_event(result).is_none() && result.outcome() == Outcome::Succeeded
 }
 
-/// Returns the words for a state; `None` for a dry run, and for a run of an executor that reports no state.
+/// Returns the words for a state; `None` for a dry run, and for a run of an executor that reports
+/// no state.
 pub(crate) fn state_name(state: DeploymentState) -> Option<&'static str> {
     Some(match state {
         DeploymentState::Unspecified => return None,
@@ -115,11 +117,16 @@ pub(crate) fn state_name(state: DeploymentState) -> Option<&'static str> {
 /// Returns what a rollout has started the run with these labels for; unspecified for other runs.
 pub(crate) fn purpose_in(labels: &HashMap<String, String>) -> RolloutClusterState {
     use RolloutClusterState::{Checking, Deploying, Pruning, RollingBack, Testing};
-    let is_named = |purpose: &_| labels.get(PURPOSE_LABEL).is_some_and(|name| name == purpose_name(*purpose));
-    [Checking, Deploying, Testing, Pruning, RollingBack].into_iter().find(is_named).unwrap_or_default()
+    let is_named =
+        |purpose: &_| labels.get(PURPOSE_LABEL).is_some_and(|name| name == purpose_name(*purpose));
+    [Checking, Deploying, Testing, Pruning, RollingBack]
+        .into_iter()
+        .find(is_named)
+        .unwrap_or_default()
 }
 
-/// Returns how a run has ended: whether it has succeeded and, if not, in what state it has left the design.
+/// Returns how a run has ended: whether it has succeeded and, if not, in what state it has left the
+/// design.
 pub(crate) fn ending(run: &RunInfo) -> String {
     match state_name(run.state()) {
         Some(state) if purpose_in(&run.labels) == RolloutClusterState::RollingBack => state.into(),
@@ -130,7 +137,8 @@ pub(crate) fn ending(run: &RunInfo) -> String {
 /// Returns how a run has ended with which a rollout has rolled a cluster back.
 pub(crate) fn ending_of_rollback(summary: &RunSummary) -> StateLabel {
     let state = state_of(summary).unwrap_or("state unknown");
-    let is_back = matches!(summary.state(), DeploymentState::RolledBack | DeploymentState::Untouched);
+    let is_back =
+        matches!(summary.state(), DeploymentState::RolledBack | DeploymentState::Untouched);
     StateLabel::new(state, if is_back && state != STILL_DOWN { Tone::Good } else { Tone::Bad })
 }
 
@@ -146,7 +154,8 @@ fn in_words(verdict: Verdict, state: Option<&str>) -> String {
     }
 }
 
-/// Returns how a run has ended from its summary, which also knows whether a rollback has brought the former version back to work.
+/// Returns how a run has ended from its summary, which also knows whether a rollback has brought
+/// the former version back to work.
 pub(crate) fn ending_of(summary: &RunSummary) -> String {
     in_words(summary.verdict(), state_of(summary))
 }

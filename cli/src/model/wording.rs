@@ -1,19 +1,32 @@
 //! Puts the command's flags in place of the API's options in the messages of planner and executor.
 
-use switchyard_proto::v1::{Failure, KeptObject, PrerequisiteResult, TargetResult, execute_response::Event};
+use switchyard_proto::v1::{
+    Failure, KeptObject, PrerequisiteResult, TargetResult, execute_response::Event,
+};
 
 /// Whole phrases come before the words in them.
 const PHRASES: [(&str, &str); 20] = [
-    ("remove the component from one of the two designs", "remove it from one of the two deployments"),
+    (
+        "remove the component from one of the two designs",
+        "remove it from one of the two deployments",
+    ),
     ("undeploy that design", "undeploy the other one"),
     (
-        "the design has no id, and no object in common with the deployment that left it, which may be another design of the same name",
-        "the files have no object in common with the deployment that left it, which may be another one of the same name",
+        "the design has no id, and no object in common with the deployment that left it, which \
+         may be another design of the same name",
+        "the files have no object in common with the deployment that left it, which may be \
+         another one of the same name",
     ),
     ("give the design an id", "check the files and the name"),
-    ("set `existing` to `EXISTING_TAKE_OVER` or `EXISTING_SHARE`", "add --take-ownership or --existing share"),
+    (
+        "set `existing` to `EXISTING_TAKE_OVER` or `EXISTING_SHARE`",
+        "add --take-ownership or --existing share",
+    ),
     ("start the executor with --adapter-allow", "add --adapter-allow"),
-    ("start the planner with `--default-registrant kubernetes`", "add --default-registrant kubernetes"),
+    (
+        "start the planner with `--default-registrant kubernetes`",
+        "add --default-registrant kubernetes",
+    ),
     ("set `existing` to EXISTING_TAKE_OVER", "add --take-ownership"),
     ("set `existing` to EXISTING_REFUSE", "leave out --existing"),
     ("set `hooks` to HOOKS_NEVER", "add --no-hooks"),
@@ -41,7 +54,8 @@ const RENAMED: [(&str, &str); 5] = [
     ("roll_back_on_cancel", "--rollback-on-cancel"),
 ];
 
-/// Fields that are plain words too, so that they stand for a flag only where a message names the field with the mistake.
+/// Fields that are plain words too, so that they stand for a flag only where a message names the
+/// field with the mistake.
 const FIELDS: [(&str, &str); 14] = [
     ("clusters", "--context"),
     ("default_registrant", "--default-registrant"),
@@ -60,7 +74,8 @@ const FIELDS: [(&str, &str); 14] = [
 ];
 
 /// The messages of the API whose fields are flags.
-const PARENTS: [&str; 6] = ["header.options.", "options.", "start.", "stored.", "filter.", "registry."];
+const PARENTS: [&str; 6] =
+    ["header.options.", "options.", "start.", "stored.", "filter.", "registry."];
 
 /// Options whose flags have the same words.
 const OPTIONS: [&str; 19] = [
@@ -85,19 +100,23 @@ const OPTIONS: [&str; 19] = [
     "write_always",
 ];
 
-/// Returns the flag for a field of a request, such as `--timeout` for `options.step_timeout` and `--only` for `only[0]`.
+/// Returns the flag for a field of a request, such as `--timeout` for `options.step_timeout` and
+/// `--only` for `only[0]`.
 pub(crate) fn flag_of_field(field: &str) -> Option<String> {
     let field = PARENTS.iter().find_map(|parent| field.strip_prefix(parent)).unwrap_or(field);
     let name = field.split('[').next()?;
     let listed = RENAMED.iter().chain(&FIELDS).find(|(known, _)| *known == name);
-    listed.map(|(_, flag)| (*flag).to_owned()).or_else(|| OPTIONS.contains(&name).then(|| same_words(name)))
+    listed
+        .map(|(_, flag)| (*flag).to_owned())
+        .or_else(|| OPTIONS.contains(&name).then(|| same_words(name)))
 }
 
 fn same_words(option: &str) -> String {
     format!("--{}", option.replace('_', "-"))
 }
 
-/// Rewrites a refusal, which names the field before each mistake, as in `invalid request: instance: …`.
+/// Rewrites a refusal, which names the field before each mistake, as in
+/// `invalid request: instance: …`.
 pub(crate) fn refusal_with_flags(message: &str) -> String {
     let rewrite = |line: &str| match line.split_once(": ") {
         Some((field, what)) if let Some(flag) = flag_of_field(field) => format!("{flag}: {what}"),
@@ -127,7 +146,8 @@ pub(crate) fn with_flags(message: &str) -> String {
     text
 }
 
-/// Replaces an option where it is a word of the sentence. Within a name, a path or quotes it is the user's text.
+/// Replaces an option where it is a word of the sentence. Within a name, a path or quotes it is the
+/// user's text.
 fn replaced(text: &str, option: &str, flag: &str) -> String {
     let text = text.replace(&format!("`{option}`"), option);
     let mut rewritten = String::new();
@@ -136,7 +156,8 @@ fn replaced(text: &str, option: &str, flag: &str) -> String {
         let end = start + option.len();
         let begins_word = text[..start].chars().next_back().is_none_or(|c| c == ' ');
         let rest = &text[end..];
-        let ends_word = matches!(rest, "" | ".") || rest.starts_with([' ', ',', ';']) || rest.starts_with(". ");
+        let ends_word =
+            matches!(rest, "" | ".") || rest.starts_with([' ', ',', ';']) || rest.starts_with(". ");
         if !begins_word || !ends_word {
             continue;
         }
@@ -157,7 +178,9 @@ pub(crate) fn reword(event: &mut Event) {
     match event {
         Event::RunStarted(started) => started.warnings.iter_mut().for_each(text),
         Event::RunResumed(resumed) => resumed.warnings.iter_mut().for_each(text),
-        Event::TargetResult(result) | Event::RecordedHook(result) | Event::NoLongerReady(result) => target(result),
+        Event::TargetResult(result)
+        | Event::RecordedHook(result)
+        | Event::NoLongerReady(result) => target(result),
         Event::StepResult(result) => {
             result.targets.iter_mut().chain(&mut result.rolled_back).for_each(target);
             result.prerequisites.iter_mut().for_each(chart);
@@ -168,9 +191,11 @@ pub(crate) fn reword(event: &mut Event) {
             kept(&mut left_over.kept);
         }
         Event::StepProgress(progress) => text(&mut progress.waiting_for),
-        Event::Summary(summary) => {
-            summary.warnings.iter_mut().chain(summary.rows.iter_mut().map(|row| &mut row.because)).for_each(text)
-        }
+        Event::Summary(summary) => summary
+            .warnings
+            .iter_mut()
+            .chain(summary.rows.iter_mut().map(|row| &mut row.because))
+            .for_each(text),
         Event::StepStarted(_) | Event::ContainerOutput(_) => {}
     }
 }
@@ -219,8 +244,14 @@ mod tests {
                 "set force_conflicts, or name it in take_over_managers; or",
                 "add --force-conflicts, or name it in --take-over-managers; or",
             ),
-            ("delete it, or set `existing` to EXISTING_TAKE_OVER", "delete it, or add --take-ownership"),
-            ("3 would be removed, and `prune_at_most` is 2", "3 would be removed, and --prune-at-most is 2"),
+            (
+                "delete it, or set `existing` to EXISTING_TAKE_OVER",
+                "delete it, or add --take-ownership",
+            ),
+            (
+                "3 would be removed, and `prune_at_most` is 2",
+                "3 would be removed, and --prune-at-most is 2",
+            ),
             (
                 "`data.on_failure` and \"step_timeout\" in my_on_failure",
                 "`data.on_failure` and \"step_timeout\" in my_on_failure",
@@ -233,14 +264,23 @@ mod tests {
     #[test]
     fn refusal_names_the_flag_with_the_mistake() {
         for (message, wanted) in [
-            ("invalid request: options.step_timeout: must be more than 0", "--timeout: must be more than 0"),
+            (
+                "invalid request: options.step_timeout: must be more than 0",
+                "--timeout: must be more than 0",
+            ),
             ("start.labels[team]: the value is too long", "--labels: the value is too long"),
-            ("invalid request: 2 are wrong\ninstance: a\nclusters[1]: b", "2 are wrong\n--instance: a\n--context: b"),
+            (
+                "invalid request: 2 are wrong\ninstance: a\nclusters[1]: b",
+                "2 are wrong\n--instance: a\n--context: b",
+            ),
             (
                 "placements[0].clusters[0]: west is not in `clusters`",
                 "--placement: west is not among those of --context",
             ),
-            ("unusable clusters: east\ncluster east: gone", "unusable clusters: east\ncluster east: gone"),
+            (
+                "unusable clusters: east\ncluster east: gone",
+                "unusable clusters: east\ncluster east: gone",
+            ),
         ] {
             assert_eq!(refusal_with_flags(message), wanted);
         }
@@ -254,12 +294,14 @@ mod tests {
             .flat_map(|subcommand| subcommand.get_arguments())
             .filter_map(|argument| argument.get_long())
             .collect();
-        let pool = prost_reflect::DescriptorPool::decode(switchyard_proto::FILE_DESCRIPTOR_SET).unwrap();
+        let pool =
+            prost_reflect::DescriptorPool::decode(switchyard_proto::FILE_DESCRIPTOR_SET).unwrap();
         let options = pool.get_message_by_name("switchyard.v1.RunOptions").unwrap();
         // The command sets these by itself, and no message names them.
         for option in options.fields().filter(|field| {
             field.name().contains('_')
-                && !["is_rollback", "is_repair", "report_diff", "fleet_name"].contains(&field.name())
+                && !["is_rollback", "is_repair", "report_diff", "fleet_name"]
+                    .contains(&field.name())
         }) {
             let flag = with_flags(option.name());
             assert!(flag.strip_prefix("--").is_some_and(|flag| flags.contains(&flag)), "{flag}");

@@ -1,6 +1,7 @@
 //! The patches and images of a project's deployment, as the overrides of a fleet for the planner.
 //!
-//! The overrides of an environment are for all its deployments, so each of them may hit nothing in this one.
+//! The overrides of an environment are for all its deployments, so each of them may hit nothing in
+//! this one.
 
 use switchyard_planner::document::{self, At, Entry, Map, Node, Value};
 use switchyard_proto::v1::{FleetInput, Problem, fleet_input};
@@ -52,13 +53,18 @@ impl DeploymentOverrides {
         let digest = digest_of(&changes);
         match self.groups.iter_mut().find(|group| group.digest == digest) {
             Some(group) => group.clusters.extend_from_slice(clusters),
-            None => self.groups.push(OverrideGroup { clusters: clusters.to_vec(), digest, changes }),
+            None => {
+                self.groups.push(OverrideGroup { clusters: clusters.to_vec(), digest, changes })
+            }
         }
     }
 
     /// Returns where those of the environment are written.
     pub(crate) fn of_environment(&self) -> impl Iterator<Item = At> {
-        self.groups.iter().flat_map(|group| &group.changes).filter_map(|change| change.of_environment)
+        self.groups
+            .iter()
+            .flat_map(|group| &group.changes)
+            .filter_map(|change| change.of_environment)
     }
 
     pub(crate) fn without_environment(mut self) -> Self {
@@ -68,7 +74,8 @@ impl DeploymentOverrides {
         self
     }
 
-    /// Removes the changes of the environment that hit nothing, according to the problems of [`Self::fleet`]. Returns these problems.
+    /// Removes the changes of the environment that hit nothing, according to the problems of
+    /// [`Self::fleet`]. Returns these problems.
     pub(crate) fn drop_misses(&mut self, problems: Vec<Problem>) -> Vec<(At, Problem)> {
         let mut misses = Vec::new();
         let mut position = 0;
@@ -77,7 +84,8 @@ impl DeploymentOverrides {
                 let path = format!("overrides[{position}].");
                 position += 1;
                 let is_miss = |problem: &&Problem| {
-                    problem.field.starts_with(&path) && MISSES.iter().any(|start| problem.message.contains(start))
+                    problem.field.starts_with(&path)
+                        && MISSES.iter().any(|start| problem.message.contains(start))
                 };
                 let miss = change.of_environment.zip(problems.iter().find(is_miss).cloned());
                 let is_kept = miss.is_none();
@@ -99,10 +107,14 @@ impl DeploymentOverrides {
         for (number, group) in self.groups.iter().enumerate() {
             for name in &group.clusters {
                 let labels = object(vec![entry("group", text(number.to_string()))]);
-                clusters.push(object(vec![entry("name", text(name.clone())), entry("labels", labels)]));
+                clusters
+                    .push(object(vec![entry("name", text(name.clone())), entry("labels", labels)]));
             }
             for change in &group.changes {
-                overrides.push(object(vec![entry("select", text(format!("group={number}"))), change.entry.clone()]));
+                overrides.push(object(vec![
+                    entry("select", text(format!("group={number}"))),
+                    change.entry.clone(),
+                ]));
             }
         }
         if overrides.is_empty() {
@@ -112,7 +124,8 @@ impl DeploymentOverrides {
         clusters.sort_by_key(|cluster| {
             cluster.get(&["name"]).and_then(Node::as_str).is_some_and(|name| name.contains('*'))
         });
-        let fleet = object(vec![entry("clusters", list(clusters)), entry("overrides", list(overrides))]);
+        let fleet =
+            object(vec![entry("clusters", list(clusters)), entry("overrides", list(overrides))]);
         let file = map.generate(&format!("the patches and images of {}", self.name), &[fleet]);
         Some(FleetInput { source: Some(fleet_input::Source::File(file)), values_applied: true })
     }

@@ -46,7 +46,8 @@ impl Declared {
     }
 }
 
-/// Checks the keys of the defaults and of all deployments, also of those that are for other environments.
+/// Checks the keys of the defaults and of all deployments, also of those that are for other
+/// environments.
 pub(super) fn check_all(reader: &mut ProjectReader<'_>, project: &Map<'static>) -> Option<()> {
     if let Some(defaults) = project.get("defaults") {
         reader.fields(defaults, "`defaults`", &[options::KEYS]);
@@ -55,7 +56,10 @@ pub(super) fn check_all(reader: &mut ProjectReader<'_>, project: &Map<'static>) 
     let items = all.node.as_list().or_else(|| reader.wrong(all, "a list"))?;
     if !(1..=MAX_DEPLOYMENTS).contains(&items.len()) {
         let advice = "`switchyard undeploy` removes all deployments of a project";
-        return reader.refuse(all.node.at, format!("`deployments` must have 1 to {MAX_DEPLOYMENTS} items; {advice}"));
+        return reader.refuse(
+            all.node.at,
+            format!("`deployments` must have 1 to {MAX_DEPLOYMENTS} items; {advice}"),
+        );
     }
     for item in items {
         check_quotes(reader, item);
@@ -67,7 +71,8 @@ pub(super) fn check_all(reader: &mut ProjectReader<'_>, project: &Map<'static>) 
             continue;
         }
         if fields.get("name").is_none() {
-            reader.refuse::<()>(item.at, "a deployment needs a `name`, like that of a Helm release");
+            reader
+                .refuse::<()>(item.at, "a deployment needs a `name`, like that of a Helm release");
         }
         source::check_keys(reader, &fields, item.at);
     }
@@ -90,8 +95,14 @@ pub(super) fn read(
             deployments.extend(declared(reader, own, &defaults));
         } else {
             // Its name may have a variable that only its own environments set.
-            elsewhere
-                .extend(reader.scope.substitute(own.get("name")?).as_ref().and_then(Node::as_str).map(str::to_owned));
+            elsewhere.extend(
+                reader
+                    .scope
+                    .substitute(own.get("name")?)
+                    .as_ref()
+                    .and_then(Node::as_str)
+                    .map(str::to_owned),
+            );
             reader.scope.mistakes.clear();
         }
     }
@@ -100,14 +111,23 @@ pub(super) fn read(
         return None;
     }
     if deployments.is_empty() {
-        return reader
-            .refuse(all.at, format!("no deployment is for the environment {environment}; check their `environments`"));
+        return reader.refuse(
+            all.at,
+            format!(
+                "no deployment is for the environment {environment}; check their `environments`"
+            ),
+        );
     }
     let warnings = link(reader, &mut deployments, &elsewhere, environment);
     Some((in_order(reader, deployments)?, warnings))
 }
 
-fn is_in(reader: &mut ProjectReader<'_>, own: &Map<'static>, environments: &Map<'static>, environment: &str) -> bool {
+fn is_in(
+    reader: &mut ProjectReader<'_>,
+    own: &Map<'static>,
+    environments: &Map<'static>,
+    environment: &str,
+) -> bool {
     let Some(field) = field(own, "environments") else { return true };
     let names = reader.texts(Some(field));
     for (name, at) in names.iter().filter(|(name, _)| environments.get(name).is_none()) {
@@ -118,7 +138,11 @@ fn is_in(reader: &mut ProjectReader<'_>, own: &Map<'static>, environments: &Map<
     names.iter().any(|(name, _)| name == environment)
 }
 
-fn declared(reader: &mut ProjectReader<'_>, own: &Map<'static>, defaults: &Map<'static>) -> Option<Declared> {
+fn declared(
+    reader: &mut ProjectReader<'_>,
+    own: &Map<'static>,
+    defaults: &Map<'static>,
+) -> Option<Declared> {
     let mut fields = defaults.clone();
     for entry in own.iter() {
         fields.set(entry.key.clone(), entry.node.clone());
@@ -157,7 +181,8 @@ fn name(reader: &mut ProjectReader<'_>, field: MappingField<'_>, signs: &str) ->
     reader.refuse(field.node.at, format!("`{}` is `{name}`; it can have {rule}", field.key))
 }
 
-/// Finds the needs by their names. Returns a warning for each one that is only in other environments.
+/// Finds the needs by their names. Returns a warning for each one that is only in other
+/// environments.
 fn link(
     reader: &mut ProjectReader<'_>,
     deployments: &mut [Declared],
@@ -169,8 +194,10 @@ fn link(
         let first = *positions.entry(declared.name.clone()).or_insert(position);
         if first != position {
             let advice = "rename one, or give them different `environments`";
-            let why =
-                format!("environment {environment} has two deployments with the name {}; {advice}", declared.name);
+            let why = format!(
+                "environment {environment} has two deployments with the name {}; {advice}",
+                declared.name
+            );
             let mut problem = reader.map.problem("PROJECT_INVALID", declared.at, why);
             reader.map.add_position(&mut problem, deployments[first].at);
             reader.add(problem);
@@ -189,8 +216,12 @@ fn link(
                 warnings.push(reader.map.problem("", at, why));
             } else {
                 let advice = suggestion(&name, positions.keys().map(String::as_str));
-                let advice = advice.unwrap_or_else(|| "write the `name` of a deployment in this file".into());
-                let why = format!("{} needs {name}, and there is no such deployment; {advice}", declared.name);
+                let advice = advice
+                    .unwrap_or_else(|| "write the `name` of a deployment in this file".into());
+                let why = format!(
+                    "{} needs {name}, and there is no such deployment; {advice}",
+                    declared.name
+                );
                 reader.add(reader.map.problem("UNKNOWN_DEPENDENCY", at, why));
             }
         }
@@ -205,14 +236,23 @@ fn in_order(reader: &mut ProjectReader<'_>, deployments: Vec<Declared>) -> Optio
     let order = match order::sorted(&needs) {
         Ok(order) => order,
         Err(cycle) => {
-            let names: Vec<_> =
-                cycle.iter().chain(cycle.first()).map(|&position| deployments[position].name.as_str()).collect();
-            let why = format!("the needs form a cycle: {}; remove one of them", names.join(" needs "));
-            reader.add(reader.map.problem("DEPENDENCY_CYCLE", deployments[cycle[0]].own.get("needs")?.at, why));
+            let names: Vec<_> = cycle
+                .iter()
+                .chain(cycle.first())
+                .map(|&position| deployments[position].name.as_str())
+                .collect();
+            let why =
+                format!("the needs form a cycle: {}; remove one of them", names.join(" needs "));
+            reader.add(reader.map.problem(
+                "DEPENDENCY_CYCLE",
+                deployments[cycle[0]].own.get("needs")?.at,
+                why,
+            ));
             return None;
         }
     };
-    let places: HashMap<_, _> = order.iter().enumerate().map(|(place, &position)| (position, place)).collect();
+    let places: HashMap<_, _> =
+        order.iter().enumerate().map(|(place, &position)| (position, place)).collect();
     let mut placed: Vec<_> = deployments.into_iter().enumerate().collect();
     placed.sort_by_key(|(position, _)| places[position]);
     let mut sorted = Vec::<Declared>::new();

@@ -52,15 +52,19 @@ impl Project<'_> {
         let mut reader = ProjectReader::new(files.map(), &self.variables, ClusterVariables::None);
         let options = Options::for_deploy(&mut reader, &declared.fields);
         let source = source::read(&mut reader, declared, resets_values, files);
-        let substitutes = field(&declared.fields, "substitute").and_then(|field| reader.flag(field)) == Some(true);
+        let substitutes = field(&declared.fields, "substitute")
+            .and_then(|field| reader.flag(field))
+            == Some(true);
         let source = reader.finish(source).map_err(|problems| files.show(&problems))?;
 
         let mut all = Vec::<(ClusterGroup, Vec<OverrideEntry>)>::new();
-        // The position of the group that has no variable of a cluster, by the overrides that it gets.
+        // The position of the group that has no variable of a cluster, by the overrides that it
+        // gets.
         let mut common = HashMap::<Vec<bool>, usize>::new();
         let overrides = &self.environment.overrides;
         for cluster in clusters {
-            let selected: Vec<_> = overrides.iter().map(|own| self.fleet().selects(&own.select, cluster)).collect();
+            let selected: Vec<_> =
+                overrides.iter().map(|own| self.fleet().selects(&own.select, cluster)).collect();
             if let Some(&position) = common.get(&selected) {
                 all[position].0.clusters.push(cluster.clone());
                 continue;
@@ -75,7 +79,8 @@ impl Project<'_> {
             let group = ClusterGroup { clusters: vec![cluster.clone()], ..ClusterGroup::default() };
             let mut own = ClusterInputReader { reader, files, group, changes: Vec::new() };
             own.add_deployment(declared, substitutes).await?;
-            for (Override { fields, .. }, _) in overrides.iter().zip(&selected).filter(|(_, is_selected)| **is_selected)
+            for (Override { fields, .. }, _) in
+                overrides.iter().zip(&selected).filter(|(_, is_selected)| **is_selected)
             {
                 own.add_override(fields, &self.environment.file, declared.has_chart()).await?;
             }
@@ -104,7 +109,11 @@ impl Project<'_> {
     }
 
     /// Describes a deployment whose clusters know its objects.
-    pub(crate) fn describe_by_name(&self, declared: &Declared, files: &ProjectFiles<'_>) -> Result<Described, Error> {
+    pub(crate) fn describe_by_name(
+        &self,
+        declared: &Declared,
+        files: &ProjectFiles<'_>,
+    ) -> Result<Described, Error> {
         let mut reader = ProjectReader::new(files.map(), &self.variables, ClusterVariables::None);
         let options = Options::for_undeploy(&mut reader, &declared.fields);
         let options = reader.finish(Some(options)).map_err(|problems| files.show(&problems))?;
@@ -124,7 +133,11 @@ impl Described {
 }
 
 impl ClusterInputReader<'_, '_> {
-    async fn add_deployment(&mut self, declared: &Declared, substitutes: bool) -> Result<(), Error> {
+    async fn add_deployment(
+        &mut self,
+        declared: &Declared,
+        substitutes: bool,
+    ) -> Result<(), Error> {
         let fields = &declared.fields;
         for key in ["manifests", "kustomize"] {
             for (name, at) in self.reader.texts(field(fields, key)) {
@@ -133,38 +146,54 @@ impl ClusterInputReader<'_, '_> {
         }
         // Every object of the deployment would be a left-over.
         if !declared.has_chart() && self.group.files.is_empty() && self.reader.problems.is_empty() {
-            self.reader.refuse::<()>(declared.at, format!("{} has no file; name some in `manifests`", declared.name));
+            self.reader.refuse::<()>(
+                declared.at,
+                format!("{} has no file; name some in `manifests`", declared.name),
+            );
         }
         let project = self.files.project().to_owned();
         self.add_values(field(fields, "values"), &project).await?;
         for key in ["patches", "images"] {
             if let Some(node) = self.changes_in(fields, key) {
-                self.changes.push(OverrideEntry { entry: Entry { key: key.into(), node }, of_environment: None });
+                self.changes.push(OverrideEntry {
+                    entry: Entry { key: key.into(), node },
+                    of_environment: None,
+                });
             }
         }
         Ok(())
     }
 
     /// `file` has the override.
-    async fn add_override(&mut self, fields: &Map<'static>, file: &Path, has_chart: bool) -> Result<(), Error> {
+    async fn add_override(
+        &mut self,
+        fields: &Map<'static>,
+        file: &Path,
+        has_chart: bool,
+    ) -> Result<(), Error> {
         if has_chart {
             self.add_values(field(fields, "values"), file).await?;
         }
         for key in ["patches", "images"] {
             let Some(all) = self.changes_in(fields, key) else { continue };
             let each = match all.value {
-                Value::List(items) => {
-                    items.into_iter().map(|item| Node::new(item.at, Value::List(vec![item]))).collect()
-                }
-                Value::Map(map) if key == "images" => {
-                    map.0.into_iter().map(|entry| Node::new(entry.node.at, Value::Map(Map(vec![entry])))).collect()
-                }
+                Value::List(items) => items
+                    .into_iter()
+                    .map(|item| Node::new(item.at, Value::List(vec![item])))
+                    .collect(),
+                Value::Map(map) if key == "images" => map
+                    .0
+                    .into_iter()
+                    .map(|entry| Node::new(entry.node.at, Value::Map(Map(vec![entry]))))
+                    .collect(),
                 // The planner says what is wrong with it.
                 other => vec![Node::new(all.at, other)],
             };
             for node in each {
-                self.changes
-                    .push(OverrideEntry { of_environment: Some(node.at), entry: Entry { key: key.into(), node } });
+                self.changes.push(OverrideEntry {
+                    of_environment: Some(node.at),
+                    entry: Entry { key: key.into(), node },
+                });
             }
         }
         Ok(())
@@ -205,7 +234,11 @@ impl ClusterInputReader<'_, '_> {
     }
 
     /// Paths are relative to `file`.
-    async fn add_values(&mut self, values: Option<MappingField<'_>>, file: &Path) -> Result<(), Error> {
+    async fn add_values(
+        &mut self,
+        values: Option<MappingField<'_>>,
+        file: &Path,
+    ) -> Result<(), Error> {
         for node in self.reader.items(values) {
             let argument = match &node.value {
                 Value::Map(_) => {
@@ -218,7 +251,11 @@ impl ClusterInputReader<'_, '_> {
                     let read = self.files.values(&path, node.at).await?;
                     self.group.secret_values.extend_from_slice(&read.secret_values);
                     let content = read.content.content().to_vec().into();
-                    let plain = File { name: presentable(&path.to_string_lossy()), content, ..File::default() };
+                    let plain = File {
+                        name: presentable(&path.to_string_lossy()),
+                        content,
+                        ..File::default()
+                    };
                     let substituted = self.substituted(&plain, true)?;
                     if substituted == plain {
                         read.content.clone()
@@ -227,8 +264,10 @@ impl ClusterInputReader<'_, '_> {
                     }
                 }
                 _ => {
-                    self.reader
-                        .refuse::<()>(node.at, "an item of `values` must be the name of a file, or a map of values");
+                    self.reader.refuse::<()>(
+                        node.at,
+                        "an item of `values` must be the name of a file, or a map of values",
+                    );
                     continue;
                 }
             };
@@ -240,10 +279,15 @@ impl ClusterInputReader<'_, '_> {
     /// Returns `patches` or `images` with their variables replaced.
     fn changes_in(&mut self, fields: &Map<'static>, key: &str) -> Option<Node<'static>> {
         let written = fields.get(key)?;
-        for merge in written.as_list().unwrap_or_default().iter().filter_map(|patch| patch.get(&["merge"])) {
+        for merge in
+            written.as_list().unwrap_or_default().iter().filter_map(|patch| patch.get(&["merge"]))
+        {
             // That text is read as YAML later, so a variable could add keys to it.
-            if merge.as_str().is_some_and(has_variable) && self.reader.resolve(merge)?.as_str().is_some() {
-                self.reader.refuse::<()>(merge.at, "with a variable, `merge` must be a map and no text");
+            if merge.as_str().is_some_and(has_variable)
+                && self.reader.resolve(merge)?.as_str().is_some()
+            {
+                self.reader
+                    .refuse::<()>(merge.at, "with a variable, `merge` must be a map and no text");
             }
         }
         let resolved = self.reader.resolve(written)?;
@@ -253,11 +297,14 @@ impl ClusterInputReader<'_, '_> {
 
     /// Returns the file itself if it has no variable.
     fn substituted(&mut self, file: &File, may_repeat_keys: bool) -> Result<File, Error> {
-        if !switchyard_planner::encoding::decode(&file.content).is_ok_and(|text| has_variable(&text)) {
+        if !switchyard_planner::encoding::decode(&file.content)
+            .is_ok_and(|text| has_variable(&text))
+        {
             return Ok(file.clone());
         }
         let documents = self.files.parsed(file, may_repeat_keys)?;
-        let resolved: Vec<_> = documents.iter().filter_map(|document| self.reader.resolve(document)).collect();
+        let resolved: Vec<_> =
+            documents.iter().filter_map(|document| self.reader.resolve(document)).collect();
         let generated = self.reader.map.generate(&file.name, &resolved);
         self.add_secret_values_of(&generated.content);
         Ok(generated)

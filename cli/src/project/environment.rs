@@ -13,7 +13,8 @@ use super::{
 use crate::{deployment::fleet::Fleet, error::Error};
 
 pub(super) const OWN_KEYS: &[&str] = &["fleet", "vars"];
-pub(super) const KEYS_OF_A_FLEET: &[&str] = &["clusters", "overrides", "stages", "onFailure", "prometheus"];
+pub(super) const KEYS_OF_A_FLEET: &[&str] =
+    &["clusters", "overrides", "stages", "onFailure", "prometheus"];
 /// The keys of an override that are read for each deployment and cluster.
 const CHANGES: [&str; 3] = ["patches", "images", "values"];
 
@@ -34,28 +35,44 @@ pub(super) struct Override {
 }
 
 /// Checks the keys of all environments.
-pub(super) fn check_all(reader: &mut ProjectReader<'_>, environments: MappingField<'_>) -> Option<()> {
+pub(super) fn check_all(
+    reader: &mut ProjectReader<'_>,
+    environments: MappingField<'_>,
+) -> Option<()> {
     let example = "{prod: {clusters: [{name: CONTEXT}]}}";
     let Some(all) = environments.node.as_map().filter(|all| !all.is_empty()) else {
-        return reader
-            .refuse(environments.node.at, format!("`environments` must be a map with at least one, as in {example}"));
+        return reader.refuse(
+            environments.node.at,
+            format!("`environments` must be a map with at least one, as in {example}"),
+        );
     };
     for Entry { key: name, node } in all.iter() {
         let at = reader.map.start_of_key(name, node.at);
         if !is_word(name) {
-            reader.refuse::<()>(at, "the name of an environment can have up to 63 letters, digits and `-_.`");
+            reader.refuse::<()>(
+                at,
+                "the name of an environment can have up to 63 letters, digits and `-_.`",
+            );
         }
         let known = reader.problems.len();
-        let Some(fields) = reader.fields(node, "an environment", &[OWN_KEYS, KEYS_OF_A_FLEET]) else { continue };
+        let Some(fields) = reader.fields(node, "an environment", &[OWN_KEYS, KEYS_OF_A_FLEET])
+        else {
+            continue;
+        };
         let of_a_fleet = fields.iter().find(|entry| KEYS_OF_A_FLEET.contains(&&*entry.key));
         if let (Some(_), Some(Entry { key, node })) = (fields.get("fleet"), of_a_fleet) {
             let at = reader.map.start_of_key(key, node.at);
             reader.refuse::<()>(
                 at,
-                format!("beside `fleet`, an environment cannot have `{key}`; move it into that file"),
+                format!(
+                    "beside `fleet`, an environment cannot have `{key}`; move it into that file"
+                ),
             );
-        } else if fields.get("fleet").or(fields.get("clusters")).is_none() && reader.problems.len() == known {
-            let advice = "add `clusters: [{name: CONTEXT}]` or `fleet: FILE`; a project never uses the current context";
+        } else if fields.get("fleet").or(fields.get("clusters")).is_none()
+            && reader.problems.len() == known
+        {
+            let advice = "add `clusters: [{name: CONTEXT}]` or `fleet: FILE`; a project never \
+                          uses the current context";
             reader.refuse::<()>(at, format!("environment {name} has no clusters; {advice}"));
         }
     }
@@ -63,13 +80,17 @@ pub(super) fn check_all(reader: &mut ProjectReader<'_>, environments: MappingFie
 }
 
 /// Returns the environment that `-e` names, or the only one.
-pub(super) fn choose<'m>(all: &'m Map<'static>, named: Option<&str>) -> Result<&'m Entry<'static>, Error> {
+pub(super) fn choose<'m>(
+    all: &'m Map<'static>,
+    named: Option<&str>,
+) -> Result<&'m Entry<'static>, Error> {
     let names: Vec<_> = all.iter().map(|entry| &*entry.key).collect();
     match (named, &all.0[..]) {
         (None, [only]) => Ok(only),
-        (None, _) => {
-            Err(Error::Usage(format!("the project has the environments {}; choose one with -e", names.join(", "))))
-        }
+        (None, _) => Err(Error::Usage(format!(
+            "the project has the environments {}; choose one with -e",
+            names.join(", ")
+        ))),
         (Some(name), _) => all.iter().find(|entry| entry.key == name).ok_or_else(|| {
             let advice = suggestion(name, names.iter().copied());
             let advice = advice.unwrap_or_else(|| format!("give -e one of {}", names.join(", ")));
@@ -81,7 +102,8 @@ pub(super) fn choose<'m>(all: &'m Map<'static>, named: Option<&str>) -> Result<&
 /// Reports whether some environment declares a variable. One job may give it for all of them.
 pub(super) fn any_declares(all: &Map<'static>, name: &str) -> bool {
     let vars = all.iter().filter_map(|entry| entry.node.get(&["vars"]));
-    vars.flat_map(|vars| vars.as_list().unwrap_or(std::slice::from_ref(vars))).any(|map| map.get(&[name]).is_some())
+    vars.flat_map(|vars| vars.as_list().unwrap_or(std::slice::from_ref(vars)))
+        .any(|map| map.get(&[name]).is_some())
 }
 
 impl<'a> Environment<'a> {
@@ -101,11 +123,13 @@ impl<'a> Environment<'a> {
         if let Some(named) = node.as_map().and_then(|fields| field(fields, "fleet")) {
             let mut reader = ProjectReader::new(files.map(), variables, ClusterVariables::None);
             let name = reader.text(named);
-            file = files.path(Path::new(&reader.finish(name).map_err(|problems| files.show(&problems))?));
+            file = files
+                .path(Path::new(&reader.finish(name).map_err(|problems| files.show(&problems))?));
             root = files.document(&file, Some(named.node.at)).await?.root;
         }
-        let used =
-            super::variables::names_in(&switchyard_planner::document::to_json(&root)).map(str::to_owned).collect();
+        let used = super::variables::names_in(&switchyard_planner::document::to_json(&root))
+            .map(str::to_owned)
+            .collect();
         let mut reader = ProjectReader::new(files.map(), variables, ClusterVariables::None);
         let mut overrides = Vec::new();
         if let Value::Map(fields) = &mut root.value {
@@ -115,7 +139,11 @@ impl<'a> Environment<'a> {
             overrides = take_overrides(&mut reader, fields);
             add_selectors(fields, deployments, root.at);
             for entry in &mut fields.0 {
-                let cluster = if entry.key == "stages" { ClusterVariables::LeftAlone } else { ClusterVariables::None };
+                let cluster = if entry.key == "stages" {
+                    ClusterVariables::LeftAlone
+                } else {
+                    ClusterVariables::None
+                };
                 let mut of_key = ProjectReader::new(files.map(), variables, cluster);
                 if entry.key != "overrides" {
                     check_quotes(&mut of_key, &entry.node);
@@ -131,19 +159,26 @@ impl<'a> Environment<'a> {
     }
 }
 
-/// Leaves only the selectors and the unknown keys of the overrides in a fleet, which is then checked without knowing a cluster.
+/// Leaves only the selectors and the unknown keys of the overrides in a fleet, which is then
+/// checked without knowing a cluster.
 fn take_overrides(reader: &mut ProjectReader<'_>, fleet: &mut Map<'static>) -> Vec<Override> {
-    let Some(Node { value: Value::List(items), .. }) = fleet.get_mut("overrides") else { return Vec::new() };
+    let Some(Node { value: Value::List(items), .. }) = fleet.get_mut("overrides") else {
+        return Vec::new();
+    };
     let mut overrides = Vec::new();
     for item in items {
         check_quotes(reader, item);
         let Value::Map(own) = &mut item.value else { continue };
-        let mut fields = Map(own.0.extract_if(.., |entry| CHANGES.contains(&&*entry.key)).collect());
+        let mut fields =
+            Map(own.0.extract_if(.., |entry| CHANGES.contains(&&*entry.key)).collect());
         fields.0.retain(|entry| !entry.node.is_null());
         if let Some(select) = own.get_mut("select")
             && let Some(resolved) = reader.resolve(select)
         {
-            overrides.push(Override { select: resolved.as_str().unwrap_or_default().to_owned(), fields });
+            overrides.push(Override {
+                select: resolved.as_str().unwrap_or_default().to_owned(),
+                fields,
+            });
             *select = resolved;
         }
     }
@@ -152,10 +187,16 @@ fn take_overrides(reader: &mut ProjectReader<'_>, fleet: &mut Map<'static>) -> V
 
 fn add_selectors(fleet: &mut Map<'static>, deployments: &[Declared], at: At) {
     let as_override = |select: &Node<'static>| {
-        Node::new(select.at, Value::Map(Map(vec![Entry { key: "select".into(), node: select.clone() }])))
+        Node::new(
+            select.at,
+            Value::Map(Map(vec![Entry { key: "select".into(), node: select.clone() }])),
+        )
     };
-    let mut selectors: Vec<_> =
-        deployments.iter().filter_map(|declared| declared.select.as_ref()).map(as_override).collect();
+    let mut selectors: Vec<_> = deployments
+        .iter()
+        .filter_map(|declared| declared.select.as_ref())
+        .map(as_override)
+        .collect();
     match fleet.get_mut("overrides").map(|overrides| &mut overrides.value) {
         Some(Value::List(items)) => items.append(&mut selectors),
         None | Some(Value::Null) => fleet.set("overrides", Node::new(at, Value::List(selectors))),
@@ -164,7 +205,8 @@ fn add_selectors(fleet: &mut Map<'static>, deployments: &[Declared], at: At) {
     }
 }
 
-/// Refuses a selector whose `!` YAML has taken for a tag: `! canary` would be read as `canary`, its opposite.
+/// Refuses a selector whose `!` YAML has taken for a tag: `! canary` would be read as `canary`, its
+/// opposite.
 pub(super) fn check_quotes(reader: &mut ProjectReader<'_>, node: &Node<'static>) {
     for item in node.as_list().unwrap_or_default() {
         check_quotes(reader, item);
@@ -179,7 +221,8 @@ pub(super) fn check_quotes(reader: &mut ProjectReader<'_>, node: &Node<'static>)
         let line = reader.map.line_at(node.at);
         let value = line.split_once(&format!("{key}:")).map_or("", |(_, value)| value.trim_start());
         if value.starts_with('!') && !value.starts_with("!!") {
-            let why = "YAML takes the `!` at the start of a selector for its own; put the selector in quotes";
+            let why = "YAML takes the `!` at the start of a selector for its own; put the \
+                       selector in quotes";
             reader.refuse::<()>(node.at, why);
         }
     }

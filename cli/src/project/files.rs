@@ -23,7 +23,8 @@ use crate::{
 pub(crate) struct ProjectFiles<'a> {
     project: PathBuf,
     sops: Sops<'a>,
-    /// What was encrypted in the project, its fleet and its variables. A deployment only gets those that it uses.
+    /// What was encrypted in the project, its fleet and its variables. A deployment only gets those
+    /// that it uses.
     secret_values: BTreeSet<String>,
     manifests: HashMap<PathBuf, Rc<DecryptedInput<Vec<File>>>>,
     values: HashMap<PathBuf, Rc<DecryptedInput<Argument>>>,
@@ -85,29 +86,38 @@ impl<'a> ProjectFiles<'a> {
     /// Returns those of the project's own secret values that are part of a text or of its JSON.
     pub(super) fn secret_values_in(&self, json: &[u8]) -> impl Iterator<Item = String> {
         let is_in = move |secret: &&String| {
-            let quoted = switchyard_planner::document::to_json(&Node::string(At::START, secret.as_str()));
+            let quoted =
+                switchyard_planner::document::to_json(&Node::string(At::START, secret.as_str()));
             memchr::memmem::find(json, &quoted.as_bytes()[1..quoted.len() - 1]).is_some()
         };
         self.secret_values.iter().filter(is_in).cloned()
     }
 
     /// Reads the project, a fleet or variables. `named_at` is where the project names the file.
-    pub(super) async fn document(&mut self, path: &Path, named_at: Option<At>) -> Result<Document, Error> {
-        let file = input::one_file(path).await.map_err(|error| self.at_its_name(error, named_at))?;
+    pub(super) async fn document(
+        &mut self,
+        path: &Path,
+        named_at: Option<At>,
+    ) -> Result<Document, Error> {
+        let file =
+            input::one_file(path).await.map_err(|error| self.at_its_name(error, named_at))?;
         let content = self.sops.plain(&file.name, file.content.clone()).await?;
         let is_encrypted = content != file.content;
         self.secret_values.extend(self.sops.take_secret_values());
         let file = File { content, ..file };
-        let mut documents = self.map().parse(&file, false).map_err(|problems| self.show(&problems))?;
+        let mut documents =
+            self.map().parse(&file, false).map_err(|problems| self.show(&problems))?;
         if let Some(second) = documents.get(1) {
             let why = "there must be one document; remove the `---` before this one";
             return Err(self.show(&[self.map().problem("PROJECT_INVALID", second.at, why)]));
         }
-        let root = documents.pop().ok_or_else(|| Error::Usage(format!("{} is empty", file.name)))?;
+        let root =
+            documents.pop().ok_or_else(|| Error::Usage(format!("{} is empty", file.name)))?;
         Ok(Document { root, is_encrypted })
     }
 
-    /// Reads a file, a folder or a URL. With `is_kustomization`, and for a folder that has one, kustomize builds it.
+    /// Reads a file, a folder or a URL. With `is_kustomization`, and for a folder that has one,
+    /// kustomize builds it.
     pub(super) async fn manifests(
         &mut self,
         path: &Path,
@@ -122,14 +132,21 @@ impl<'a> ProjectFiles<'a> {
             };
             let mut content = read.map_err(|error| self.at_its_name(error, Some(named_at)))?;
             let project = self.project.canonicalize().ok();
-            content.retain(|file| project.is_none() || Path::new(&file.name).canonicalize().ok() != project);
+            content.retain(|file| {
+                project.is_none() || Path::new(&file.name).canonicalize().ok() != project
+            });
             let secret_values = self.sops.take_secret_values();
-            self.manifests.insert(path.to_owned(), Rc::new(DecryptedInput { content, secret_values }));
+            self.manifests
+                .insert(path.to_owned(), Rc::new(DecryptedInput { content, secret_values }));
         }
         Ok(self.manifests[path].clone())
     }
 
-    pub(super) async fn values(&mut self, path: &Path, named_at: At) -> Result<Rc<DecryptedInput<Argument>>, Error> {
+    pub(super) async fn values(
+        &mut self,
+        path: &Path,
+        named_at: At,
+    ) -> Result<Rc<DecryptedInput<Argument>>, Error> {
         if !self.values.contains_key(path) {
             let read = Argument::read(path, &Tls::default(), &mut self.sops).await;
             let content = read.map_err(|error| self.at_its_name(error, Some(named_at)))?;
@@ -139,9 +156,14 @@ impl<'a> ProjectFiles<'a> {
         Ok(self.values[path].clone())
     }
 
-    pub(super) fn parsed(&mut self, file: &File, may_repeat_keys: bool) -> Result<Rc<[Node<'static>]>, Error> {
+    pub(super) fn parsed(
+        &mut self,
+        file: &File,
+        may_repeat_keys: bool,
+    ) -> Result<Rc<[Node<'static>]>, Error> {
         if !self.parsed.contains_key(file) {
-            let documents = self.map().parse(file, may_repeat_keys).map_err(|problems| self.show(&problems))?;
+            let documents =
+                self.map().parse(file, may_repeat_keys).map_err(|problems| self.show(&problems))?;
             self.parsed.insert(file.clone(), documents.into());
         }
         Ok(self.parsed[file].clone())

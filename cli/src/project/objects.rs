@@ -1,5 +1,5 @@
-//! What the plans of a project's deployments have to do with each other: an object that two hold, and the CRDs and Namespaces that
-//! one brings for another. Pure.
+//! What the plans of a project's deployments have to do with each other: an object that two hold,
+//! and the CRDs and Namespaces that one brings for another. Pure.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -15,7 +15,8 @@ const CRD: &str = "CustomResourceDefinition";
 #[derive(Default)]
 pub(crate) struct Provided {
     crds: Vec<Crd>,
-    /// The names of its Namespaces, and of those that it creates if they are missing, each with a cluster.
+    /// The names of its Namespaces, and of those that it creates if they are missing, each with a
+    /// cluster.
     namespaces: HashSet<(String, String)>,
 }
 
@@ -92,7 +93,8 @@ fn group_of(api_version: &str) -> &str {
 impl Provided {
     pub(crate) fn of(plan: &Plan) -> Self {
         let mut provided = Self::default();
-        let creates_namespaces = plan.header.options.as_ref().is_some_and(|options| options.create_namespaces);
+        let creates_namespaces =
+            plan.header.options.as_ref().is_some_and(|options| options.create_namespaces);
         for step in &plan.steps {
             let Some(object) = &step.object else { continue };
             let namespace = match object.kind.as_str() {
@@ -100,15 +102,20 @@ impl Provided {
                 _ if creates_namespaces => &object.namespace,
                 _ => continue,
             };
-            provided.namespaces.extend(clusters_of(step).iter().map(|cluster| (namespace.clone(), cluster.clone())));
+            provided.namespaces.extend(
+                clusters_of(step).iter().map(|cluster| (namespace.clone(), cluster.clone())),
+            );
         }
-        let is_crd = |step: &PlanStep| step.object.as_ref().is_some_and(|object| object.kind == CRD);
+        let is_crd =
+            |step: &PlanStep| step.object.as_ref().is_some_and(|object| object.kind == CRD);
         if !plan.steps.iter().any(is_crd) {
             return provided;
         }
         let parts = plan.parts.iter().filter(|part| part.kind() == PlanPartKind::Step);
         for step in parts.filter_map(|part| PlanStep::decode(&*part.bytes).ok()).filter(is_crd) {
-            let Some(Route::Direct(v1::DirectRoute { clusters, manifest })) = step.route else { continue };
+            let Some(Route::Direct(v1::DirectRoute { clusters, manifest })) = step.route else {
+                continue;
+            };
             let Manifest { spec } = serde_json::from_str(&manifest).unwrap_or_default();
             provided.crds.push(Crd { step_id: step.id, clusters, spec, manifest });
         }
@@ -135,8 +142,9 @@ impl Provided {
         self.crds.iter().any(|crd| crd.is_used_by(plan))
     }
 
-    /// Adds what a plan uses of it on a cluster to that cluster's source. `deployment` is its name, and `changes` reports whether
-    /// the step with an id would write. A CRD that stays as it is would only hide what the cluster itself says of an object.
+    /// Adds what a plan uses of it on a cluster to that cluster's source. `deployment` is its name,
+    /// and `changes` reports whether the step with an id would write. A CRD that stays as it is
+    /// would only hide what the cluster itself says of an object.
     pub(crate) fn add_to(
         &self,
         source: &mut v1::PlanSource,
@@ -144,7 +152,8 @@ impl Provided {
         deployment: &str,
         changes: impl Fn(&str) -> bool,
     ) {
-        for crd in self.crds_on(cluster).filter(|crd| crd.is_used_by(plan) && changes(&crd.step_id)) {
+        for crd in self.crds_on(cluster).filter(|crd| crd.is_used_by(plan) && changes(&crd.step_id))
+        {
             source.provided_crds.push(v1::ProvidedCrd {
                 group: crd.spec.group.clone(),
                 kind: crd.spec.names.kind.clone(),
@@ -152,8 +161,10 @@ impl Provided {
                 deployment: deployment.to_owned(),
             });
         }
-        let used: BTreeSet<_> = plan.steps.iter().filter_map(|step| Some(&step.object.as_ref()?.namespace)).collect();
-        let is_provided = |name: &&String| self.namespaces.contains(&((*name).clone(), cluster.to_owned()));
+        let used: BTreeSet<_> =
+            plan.steps.iter().filter_map(|step| Some(&step.object.as_ref()?.namespace)).collect();
+        let is_provided =
+            |name: &&String| self.namespaces.contains(&((*name).clone(), cluster.to_owned()));
         source.provided_namespaces.extend(used.into_iter().filter(is_provided).cloned());
     }
 
@@ -165,23 +176,33 @@ impl Provided {
 impl Crd {
     fn is_used_by(&self, plan: &Plan) -> bool {
         let mut objects = plan.steps.iter().filter_map(|step| step.object.as_ref());
-        objects.any(|object| object.kind == self.spec.names.kind && group_of(&object.api_version) == self.spec.group)
+        objects.any(|object| {
+            object.kind == self.spec.names.kind && group_of(&object.api_version) == self.spec.group
+        })
     }
 }
 
 impl ObjectOwners {
-    /// A plan gives every custom resource a namespace, so the scope of its kind is taken from the CRDs that are `provided`.
+    /// A plan gives every custom resource a namespace, so the scope of its kind is taken from the
+    /// CRDs that are `provided`.
     pub(crate) fn new<'p>(provided: impl Iterator<Item = &'p Provided>) -> Self {
-        let specs = provided.flat_map(|own| &own.crds).map(|crd| &crd.spec).filter(|spec| spec.scope == "Cluster");
-        let cluster_scoped = specs.map(|spec| (spec.group.clone(), spec.names.kind.clone())).collect();
+        let specs = provided
+            .flat_map(|own| &own.crds)
+            .map(|crd| &crd.spec)
+            .filter(|spec| spec.scope == "Cluster");
+        let cluster_scoped =
+            specs.map(|spec| (spec.group.clone(), spec.names.kind.clone())).collect();
         Self { by_object: HashMap::new(), cluster_scoped }
     }
 
-    /// Notes the objects of the deployment at a position, and returns those that an earlier one holds.
+    /// Notes the objects of the deployment at a position, and returns those that an earlier one
+    /// holds.
     pub(crate) fn add(&mut self, position: usize, plan: &Plan) -> Vec<Clash> {
         let mut clashes = Vec::new();
         for step in &plan.steps {
-            let Some(object) = step.object.as_ref().filter(|object| !object.name.is_empty()) else { continue };
+            let Some(object) = step.object.as_ref().filter(|object| !object.name.is_empty()) else {
+                continue;
+            };
             let mut clash = None;
             for cluster in clusters_of(step) {
                 let key = self.key(cluster, &object.api_version, Label::of_step(step));
@@ -208,7 +229,10 @@ impl ObjectOwners {
             (&other.cluster, &other.group, &other.label.kind, &other.label.name)
                 == (&key.cluster, &key.group, &key.label.kind, &key.label.name)
         };
-        self.by_object.iter().find(|(other, _)| is_cluster_scoped && is_same(other)).map(|(_, &holder)| holder)
+        self.by_object
+            .iter()
+            .find(|(other, _)| is_cluster_scoped && is_same(other))
+            .map(|(_, &holder)| holder)
     }
 
     fn key(&self, cluster: &str, api_version: &str, mut label: Label) -> ClusterObjectKey {

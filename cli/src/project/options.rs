@@ -27,7 +27,8 @@ pub(super) const KEYS: &[&str] = &[
     "appVersion",
 ];
 
-const HOOKS: [(&str, Hooks); 3] = [("on-change", Hooks::OnChange), ("always", Hooks::Always), ("never", Hooks::Never)];
+const HOOKS: [(&str, Hooks); 3] =
+    [("on-change", Hooks::OnChange), ("always", Hooks::Always), ("never", Hooks::Never)];
 const EXISTING: [(&str, Existing); 4] = [
     ("refuse", Existing::Refuse),
     ("share", Existing::Share),
@@ -51,10 +52,12 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Reads only those that count for an undeploy, which must not need the variables of the others.
+    /// Reads only those that count for an undeploy, which must not need the variables of the
+    /// others.
     pub(super) fn for_undeploy(reader: &mut ProjectReader<'_>, fields: &Map<'static>) -> Self {
         Self {
-            timeout: field(fields, "timeout").and_then(|field| reader.duration(field, LONGEST_STEP)),
+            timeout: field(fields, "timeout")
+                .and_then(|field| reader.duration(field, LONGEST_STEP)),
             hooks: field(fields, "hooks").and_then(|field| reader.choice(field, &HOOKS)),
             ..Self::default()
         }
@@ -62,7 +65,8 @@ impl Options {
 
     pub(super) fn for_deploy(reader: &mut ProjectReader<'_>, fields: &Map<'static>) -> Self {
         let Self { timeout, hooks, .. } = Self::for_undeploy(reader, fields);
-        let mut flag = |key| field(fields, key).and_then(|field| reader.flag(field)).unwrap_or(false);
+        let mut flag =
+            |key| field(fields, key).and_then(|field| reader.flag(field)).unwrap_or(false);
         Self {
             timeout,
             hooks,
@@ -77,7 +81,8 @@ impl Options {
                 .into_iter()
                 .map(|(name, _)| name)
                 .collect(),
-            history_max: field(fields, "historyMax").and_then(|field| reader.number(field, MAX_HISTORY)),
+            history_max: field(fields, "historyMax")
+                .and_then(|field| reader.number(field, MAX_HISTORY)),
             app_version: field(fields, "appVersion").and_then(|field| reader.version(field)),
         }
     }
@@ -88,7 +93,9 @@ impl Options {
         if options.hooks() == Hooks::Unspecified && !options.keep_objects {
             options.set_hooks(self.hooks.unwrap_or_default());
         }
-        if let (Existing::Refuse | Existing::Unspecified, Some(existing)) = (options.existing(), self.existing) {
+        if let (Existing::Refuse | Existing::Unspecified, Some(existing)) =
+            (options.existing(), self.existing)
+        {
             options.set_existing(existing);
         }
         options.create_namespaces |= self.create_namespace;

@@ -1,4 +1,5 @@
-//! The order that `needs` gives the deployments of a project, and the part of them that a command is about. Pure.
+//! The order that `needs` gives the deployments of a project, and the part of them that a command
+//! is about. Pure.
 //!
 //! A deployment is its position in a list, and `needs` has the positions that each one needs.
 
@@ -6,11 +7,13 @@ use std::collections::BTreeSet;
 
 use crate::args::Selection;
 
-/// Returns the positions with the needs first, and otherwise in their order. The error is a cycle, in which each needs the next.
+/// Returns the positions with the needs first, and otherwise in their order. The error is a cycle,
+/// in which each needs the next.
 pub(super) fn sorted(needs: &[Vec<usize>]) -> Result<Vec<usize>, Vec<usize>> {
     let dependents = reversed(needs);
     let mut missing: Vec<_> = needs.iter().map(Vec::len).collect();
-    let mut ready: BTreeSet<_> = (0..needs.len()).filter(|&position| missing[position] == 0).collect();
+    let mut ready: BTreeSet<_> =
+        (0..needs.len()).filter(|&position| missing[position] == 0).collect();
     let mut order = Vec::new();
     while let Some(next) = ready.pop_first() {
         order.push(next);
@@ -62,7 +65,10 @@ pub(super) fn chosen<'s>(
     selection: &'s Selection,
 ) -> Result<BTreeSet<usize>, &'s str> {
     let positions = |wanted: &'s [String]| -> Result<Vec<usize>, &'s str> {
-        wanted.iter().map(|name| names.iter().position(|known| known == name).ok_or(name.as_str())).collect()
+        wanted
+            .iter()
+            .map(|name| names.iter().position(|known| known == name).ok_or(name.as_str()))
+            .collect()
     };
     let only = positions(&selection.only)?;
     let mut chosen: BTreeSet<_> =
@@ -79,7 +85,8 @@ pub(super) fn chosen<'s>(
     Ok(chosen)
 }
 
-/// Returns the needs among some deployments, by their positions in `part`. One that is left out passes its own needs on.
+/// Returns the needs among some deployments, by their positions in `part`. One that is left out
+/// passes its own needs on.
 pub(super) fn within(needs: &[Vec<usize>], part: &[usize]) -> Vec<Vec<usize>> {
     let of_one = |&deployment: &usize| {
         let mut found = BTreeSet::new();
@@ -105,7 +112,10 @@ mod tests {
 
     fn graphs() -> impl Strategy<Value = Vec<Vec<usize>>> {
         (1..10usize).prop_flat_map(|count| {
-            prop::collection::vec(prop::collection::btree_set(0..count, 0..2).prop_map(Vec::from_iter), count)
+            prop::collection::vec(
+                prop::collection::btree_set(0..count, 0..2).prop_map(Vec::from_iter),
+                count,
+            )
         })
     }
 
@@ -116,7 +126,9 @@ mod tests {
                 Ok(order) => {
                     prop_assert_eq!(BTreeSet::from_iter(&order).len(), needs.len());
                     for (place, &deployment) in order.iter().enumerate() {
-                        prop_assert!(needs[deployment].iter().all(|need| order[..place].contains(need)));
+                        prop_assert!(
+                            needs[deployment].iter().all(|need| order[..place].contains(need))
+                        );
                     }
                 }
                 Err(cycle) => {
@@ -129,11 +141,15 @@ mod tests {
 
         #[test]
         fn part_keeps_exactly_the_order_of_the_whole(needs in graphs(), mask in any::<u16>()) {
-            let part: Vec<_> = (0..needs.len()).filter(|position| mask >> position & 1 == 1).collect();
+            let part: Vec<_> = (0..needs.len()).filter(
+                |position| mask >> position & 1 == 1
+            ).collect();
             let among = within(&needs, &part);
             for (position, &deployment) in part.iter().enumerate() {
                 let found: Vec<_> = all_needs(&among, &[position]).into_iter().map(|need| part[need]).collect();
-                let wanted: Vec<_> = all_needs(&needs, &[deployment]).into_iter().filter(|need| part.contains(need)).collect();
+                let wanted: Vec<_> = all_needs(&needs, &[deployment]).into_iter().filter(
+                    |need| part.contains(need)
+                ).collect();
                 prop_assert_eq!(found, wanted);
             }
         }
@@ -143,11 +159,19 @@ mod tests {
     fn flags_choose_deployments_with_their_needs_or_dependents() {
         let names = ["db", "api", "web", "other"];
         let needs = [vec![], vec![0], vec![1], vec![]];
-        let of = |selection: Selection| chosen(&names, &needs, &selection).map(Vec::from_iter).map_err(str::to_owned);
+        let of = |selection: Selection| {
+            chosen(&names, &needs, &selection).map(Vec::from_iter).map_err(str::to_owned)
+        };
         let api = || Selection { only: vec!["api".into()], ..Selection::default() };
         assert_eq!(of(api()), Ok(vec![1]));
         assert_eq!(of(Selection { with_dependencies: true, ..api() }), Ok(vec![0, 1]));
-        assert_eq!(of(Selection { with_dependents: true, except: vec!["api".into()], ..api() }), Ok(vec![2]));
-        assert_eq!(of(Selection { except: vec!["wbe".into()], ..Selection::default() }), Err("wbe".into()));
+        assert_eq!(
+            of(Selection { with_dependents: true, except: vec!["api".into()], ..api() }),
+            Ok(vec![2])
+        );
+        assert_eq!(
+            of(Selection { except: vec!["wbe".into()], ..Selection::default() }),
+            Err("wbe".into())
+        );
     }
 }

@@ -29,15 +29,28 @@ pub(super) fn field<'n>(map: &'n Map<'static>, key: &'n str) -> Option<MappingFi
 }
 
 impl<'a> ProjectReader<'a> {
-    pub(super) fn new(map: &'a SourceMap, variables: &'a Variables, cluster: ClusterVariables<'a>) -> Self {
+    pub(super) fn new(
+        map: &'a SourceMap,
+        variables: &'a Variables,
+        cluster: ClusterVariables<'a>,
+    ) -> Self {
         Self { map, scope: Scope::new(variables, cluster), problems: Vec::new() }
     }
 
-    /// Returns a map that may have only these keys, without the others. `what` is its name in a sentence.
-    pub(super) fn fields(&mut self, node: &Node<'static>, what: &str, keys: &[&[&str]]) -> Option<Map<'static>> {
+    /// Returns a map that may have only these keys, without the others. `what` is its name in a
+    /// sentence.
+    pub(super) fn fields(
+        &mut self,
+        node: &Node<'static>,
+        what: &str,
+        keys: &[&[&str]],
+    ) -> Option<Map<'static>> {
         let keys = keys.concat();
         let Some(map) = node.as_map() else {
-            return self.refuse(node.at, format!("{what} is {}; it must be a map", node.value.type_name()));
+            return self.refuse(
+                node.at,
+                format!("{what} is {}; it must be a map", node.value.type_name()),
+            );
         };
         let mut known = Map::default();
         for entry in map.iter() {
@@ -78,7 +91,10 @@ impl<'a> ProjectReader<'a> {
     /// Does the same for a value whose variables have been replaced.
     pub(super) fn plain_text(&mut self, field: MappingField<'_>) -> Option<String> {
         match field.node.as_str() {
-            Some("") => self.refuse(field.node.at, format!("`{}` is empty; give it a value, or remove it", field.key)),
+            Some("") => self.refuse(
+                field.node.at,
+                format!("`{}` is empty; give it a value, or remove it", field.key),
+            ),
             Some(text) => Some(text.to_owned()),
             None if matches!(field.node.value, Value::Bool(_) | Value::Number(_)) => {
                 self.wrong(field, "a string; put it in quotes")
@@ -89,7 +105,9 @@ impl<'a> ProjectReader<'a> {
 
     /// Takes a number too. The version 1.10 stays as it is written.
     pub(super) fn version(&mut self, field: MappingField<'_>) -> Option<String> {
-        if matches!(field.node.value, Value::Number(_)) && !self.map.written(field.node.at).is_empty() {
+        if matches!(field.node.value, Value::Number(_))
+            && !self.map.written(field.node.at).is_empty()
+        {
             return Some(self.map.written(field.node.at));
         }
         match self.resolve(field.node)? {
@@ -98,7 +116,8 @@ impl<'a> ProjectReader<'a> {
         }
     }
 
-    /// Returns the items of a list, with their variables replaced. One value stands for a list of it.
+    /// Returns the items of a list, with their variables replaced. One value stands for a list of
+    /// it.
     pub(super) fn items(&mut self, field: Option<MappingField<'_>>) -> Vec<Node<'static>> {
         match field.and_then(|field| self.resolve(field.node)) {
             Some(Node { value: Value::List(items), .. }) => items,
@@ -110,7 +129,10 @@ impl<'a> ProjectReader<'a> {
     pub(super) fn texts(&mut self, field: Option<MappingField<'_>>) -> Vec<(String, At)> {
         let key = field.map_or("", |field| field.key);
         let items = self.items(field);
-        items.iter().filter_map(|node| Some((self.plain_text(MappingField { key, node })?, node.at))).collect()
+        items
+            .iter()
+            .filter_map(|node| Some((self.plain_text(MappingField { key, node })?, node.at)))
+            .collect()
     }
 
     pub(super) fn flag(&mut self, field: MappingField<'_>) -> Option<bool> {
@@ -118,7 +140,11 @@ impl<'a> ProjectReader<'a> {
         match &node.value {
             Value::Bool(flag) => Some(*flag),
             // A flag and an environment variable only have text.
-            Value::String(text) if node.value != field.node.value && text.parse::<bool>().is_ok() => text.parse().ok(),
+            Value::String(text)
+                if node.value != field.node.value && text.parse::<bool>().is_ok() =>
+            {
+                text.parse().ok()
+            }
             _ => self.wrong(MappingField { node: &node, ..field }, "true or false"),
         }
     }
@@ -131,30 +157,51 @@ impl<'a> ProjectReader<'a> {
             _ => "",
         };
         let number = text.parse().ok().filter(|number| *number <= most);
-        number.or_else(|| self.refuse(node.at, format!("`{}` must be a whole number from 0 to {most}", field.key)))
+        number.or_else(|| {
+            self.refuse(node.at, format!("`{}` must be a whole number from 0 to {most}", field.key))
+        })
     }
 
-    pub(super) fn duration(&mut self, field: MappingField<'_>, longest: Duration) -> Option<Duration> {
+    pub(super) fn duration(
+        &mut self,
+        field: MappingField<'_>,
+        longest: Duration,
+    ) -> Option<Duration> {
         let node = self.resolve(field.node)?;
         let duration = node.as_str().and_then(|text| humantime::parse_duration(text).ok());
         duration.filter(|duration| !duration.is_zero() && *duration <= longest).or_else(|| {
             let longest = humantime::format_duration(longest);
             self.refuse(
                 node.at,
-                format!("`{}` must be a duration with its unit, such as 90s or 5m, of at most {longest}", field.key),
+                format!(
+                    "`{}` must be a duration with its unit, such as 90s or 5m, of at most \
+                     {longest}",
+                    field.key
+                ),
             )
         })
     }
 
-    pub(super) fn choice<T: Copy>(&mut self, field: MappingField<'_>, choices: &[(&str, T)]) -> Option<T> {
+    pub(super) fn choice<T: Copy>(
+        &mut self,
+        field: MappingField<'_>,
+        choices: &[(&str, T)],
+    ) -> Option<T> {
         let text = self.text(field)?;
         choices.iter().find(|(name, _)| *name == text).map(|(_, choice)| *choice).or_else(|| {
             let names: Vec<_> = choices.iter().map(|(name, _)| *name).collect();
-            self.refuse(field.node.at, format!("`{}` is `{text}`; write one of {}", field.key, names.join(", ")))
+            self.refuse(
+                field.node.at,
+                format!("`{}` is `{text}`; write one of {}", field.key, names.join(", ")),
+            )
         })
     }
 
-    pub(super) fn wrong<T>(&mut self, MappingField { key, node }: MappingField<'_>, wanted: &str) -> Option<T> {
+    pub(super) fn wrong<T>(
+        &mut self,
+        MappingField { key, node }: MappingField<'_>,
+        wanted: &str,
+    ) -> Option<T> {
         self.refuse(node.at, format!("`{key}` is {}; it must be {wanted}", node.value.type_name()))
     }
 
@@ -172,7 +219,9 @@ impl<'a> ProjectReader<'a> {
 
     /// Returns what was read, unless that has problems.
     pub(super) fn finish<T>(mut self, read: Option<T>) -> Result<T, Vec<Problem>> {
-        self.problems.sort_by_key(|problem| (problem.files.clone(), problem.at.first().map(|at| (at.line, at.column))));
+        self.problems.sort_by_key(|problem| {
+            (problem.files.clone(), problem.at.first().map(|at| (at.line, at.column)))
+        });
         read.filter(|_| self.problems.is_empty()).ok_or(self.problems)
     }
 }

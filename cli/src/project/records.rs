@@ -10,7 +10,8 @@ use switchyard_proto::{
 const ENVIRONMENT_LABEL: &str = "switchyard.dev/project-environment";
 /// The name in the file. A design with an id is recorded under its own name.
 const NAME_LABEL: &str = "switchyard.dev/project-deployment";
-/// Once a deployment has left the file, only this says whether it has to go before or after another.
+/// Once a deployment has left the file, only this says whether it has to go before or after
+/// another.
 const DEPTH_LABEL: &str = "switchyard.dev/project-depth";
 
 /// The deployments of some clusters.
@@ -76,12 +77,14 @@ impl NamespacedName<'_> {
     /// Reports whether a run with this name and default namespace works on a recorded deployment.
     fn is_that_of(self, deployment: &v1::Deployment) -> bool {
         let namespaces = [&deployment.default_namespace, &deployment.namespace];
-        self.has_name_of(deployment) && namespaces.iter().any(|namespace| *namespace == self.namespace)
+        self.has_name_of(deployment)
+            && namespaces.iter().any(|namespace| *namespace == self.namespace)
     }
 
     fn has_name_of(self, deployment: &v1::Deployment) -> bool {
         // The first release has recorded only the id.
-        let is_derived = || deployment.name.is_empty() && deployment.design_id == derived::id(self.name, "");
+        let is_derived =
+            || deployment.name.is_empty() && deployment.design_id == derived::id(self.name, "");
         deployment.instance.is_empty() && (name_of(deployment) == self.name || is_derived())
     }
 }
@@ -89,10 +92,13 @@ impl NamespacedName<'_> {
 impl Records {
     /// Adds the responses of one list. Lists of single namespaces may repeat a deployment.
     pub(crate) fn add(&mut self, responses: Vec<ListDeploymentsResponse>) {
-        for ListDeploymentsResponse { cluster, deployment, error, warning, forbidden } in responses {
+        for ListDeploymentsResponse { cluster, deployment, error, warning, forbidden } in responses
+        {
             if let Some(found) = deployment {
                 let known = self.by_cluster.entry(cluster).or_default();
-                if !known.iter().any(|other| other.design_id == found.design_id && other.namespace == found.namespace) {
+                if !known.iter().any(|other| {
+                    other.design_id == found.design_id && other.namespace == found.namespace
+                }) {
                     known.push(found);
                 }
             } else if !error.is_empty() && !forbidden {
@@ -105,12 +111,15 @@ impl Records {
 
     pub(crate) fn find(&self, place: NamespacedName<'_>, cluster: &str) -> Option<&v1::Deployment> {
         let here = || self.on(cluster).iter().filter(|deployment| place.is_that_of(deployment));
-        here().find(|deployment| deployment.default_namespace == place.namespace).or_else(|| here().next())
+        here()
+            .find(|deployment| deployment.default_namespace == place.namespace)
+            .or_else(|| here().next())
     }
 
     /// Reports whether the last run of a deployment has deployed it in full.
     pub(crate) fn is_deployed(&self, place: NamespacedName<'_>, cluster: &str) -> bool {
-        self.find(place, cluster).is_some_and(|deployment| deployment.state() == DeploymentState::Deployed)
+        self.find(place, cluster)
+            .is_some_and(|deployment| deployment.state() == DeploymentState::Deployed)
     }
 
     /// Returns what a list of one deployment would return; `None` if only such a list can tell.
@@ -141,13 +150,22 @@ impl Records {
     }
 
     /// Returns the deployments of a project on a cluster.
-    pub(crate) fn of_owner(&self, owner: Owner<'_>, cluster: &str) -> impl Iterator<Item = &v1::Deployment> {
+    pub(crate) fn of_owner(
+        &self,
+        owner: Owner<'_>,
+        cluster: &str,
+    ) -> impl Iterator<Item = &v1::Deployment> {
         // An undeploy leaves a record of the objects that it has to keep.
-        let is_there = |deployment: &&v1::Deployment| deployment.state() != DeploymentState::Undeployed;
-        self.on(cluster).iter().filter(move |deployment| Owner::of(deployment) == Some(owner)).filter(is_there)
+        let is_there =
+            |deployment: &&v1::Deployment| deployment.state() != DeploymentState::Undeployed;
+        self.on(cluster)
+            .iter()
+            .filter(move |deployment| Owner::of(deployment) == Some(owner))
+            .filter(is_there)
     }
 
-    /// Returns the deployments of a project that have left its file. `wanted` returns those that the file has for a cluster.
+    /// Returns the deployments of a project that have left its file. `wanted` returns those that
+    /// the file has for a cluster.
     pub(crate) fn removed<'p>(
         &self,
         owner: Owner<'_>,
@@ -157,14 +175,22 @@ impl Records {
         let mut removed = BTreeMap::new();
         for cluster in clusters {
             let wanted = wanted(cluster);
-            let is_wanted = |deployment: &v1::Deployment| wanted.iter().any(|place| place.is_that_of(deployment));
+            let is_wanted = |deployment: &v1::Deployment| {
+                wanted.iter().any(|place| place.is_that_of(deployment))
+            };
             // `--labels` can give any run these labels, but no project has an instance.
-            for deployment in
-                self.of_owner(owner, cluster).filter(|found| !is_wanted(found) && found.instance.is_empty())
+            for deployment in self
+                .of_owner(owner, cluster)
+                .filter(|found| !is_wanted(found) && found.instance.is_empty())
             {
                 let name = name_of(deployment).to_owned();
                 let namespace = deployment.default_namespace.clone();
-                let new = Removed { name: name.clone(), namespace: namespace.clone(), clusters: Vec::new(), depth: 0 };
+                let new = Removed {
+                    name: name.clone(),
+                    namespace: namespace.clone(),
+                    clusters: Vec::new(),
+                    depth: 0,
+                };
                 let entry = removed.entry((name, namespace)).or_insert(new);
                 let depth = deployment.labels.get(DEPTH_LABEL).and_then(|depth| depth.parse().ok());
                 entry.depth = entry.depth.max(depth.unwrap_or_default());
@@ -189,17 +215,22 @@ mod tests {
 
     #[test]
     fn only_deployments_of_this_project_and_environment_that_the_file_lacks_are_removed() {
-        let recorded = |cluster: &str, name: &str, namespace: &str, owner: Option<Owner<'_>>, depth| {
-            let deployment = v1::Deployment {
-                design_id: name.into(),
-                name: name.into(),
-                namespace: namespace.into(),
-                default_namespace: namespace.into(),
-                labels: owner.into_iter().flat_map(|owner| owner.labels(name, depth)).collect(),
-                ..Default::default()
+        let recorded =
+            |cluster: &str, name: &str, namespace: &str, owner: Option<Owner<'_>>, depth| {
+                let deployment = v1::Deployment {
+                    design_id: name.into(),
+                    name: name.into(),
+                    namespace: namespace.into(),
+                    default_namespace: namespace.into(),
+                    labels: owner.into_iter().flat_map(|owner| owner.labels(name, depth)).collect(),
+                    ..Default::default()
+                };
+                ListDeploymentsResponse {
+                    cluster: cluster.into(),
+                    deployment: Some(deployment),
+                    ..Default::default()
+                }
             };
-            ListDeploymentsResponse { cluster: cluster.into(), deployment: Some(deployment), ..Default::default() }
-        };
         let mut records = Records::default();
         records.add(vec![
             recorded("east", "shop", "shop", Some(PROD), 0),
@@ -210,13 +241,19 @@ mod tests {
             recorded("east", "theirs", "shop", Some(Owner { project: "other", ..PROD }), 0),
         ]);
         let wanted = |cluster: &str| {
-            if cluster == "east" { vec![NamespacedName { name: "shop", namespace: "shop" }] } else { vec![] }
+            if cluster == "east" {
+                vec![NamespacedName { name: "shop", namespace: "shop" }]
+            } else {
+                vec![]
+            }
         };
 
         let removed = records.removed(PROD, &["east".into(), "west".into()], wanted);
 
-        let found: Vec<_> =
-            removed.iter().map(|one| format!("{} {} {:?}", one.name, one.namespace, one.clusters)).collect();
+        let found: Vec<_> = removed
+            .iter()
+            .map(|one| format!("{} {} {:?}", one.name, one.namespace, one.clusters))
+            .collect();
         assert_eq!(found, [r#"shop shop ["west"]"#, r#"shop former ["east"]"#]);
     }
 }

@@ -55,10 +55,17 @@ enum ScheduleState {
 
 impl Schedule {
     /// `after` has for each deployment those that it waits for. At most `at_once` are in progress.
-    pub(crate) fn new(after: &[Vec<usize>], at_once: usize, on_failure: ProjectFailurePolicy) -> Self {
+    pub(crate) fn new(
+        after: &[Vec<usize>],
+        at_once: usize,
+        on_failure: ProjectFailurePolicy,
+    ) -> Self {
         Self {
             waiting: reversed(after),
-            states: after.iter().map(|earlier| ScheduleState::Pending { waits_for: earlier.len() }).collect(),
+            states: after
+                .iter()
+                .map(|earlier| ScheduleState::Pending { waits_for: earlier.len() })
+                .collect(),
             ready: (0..after.len()).filter(|&position| after[position].is_empty()).collect(),
             room: at_once.max(1),
             on_failure,
@@ -142,10 +149,15 @@ mod tests {
         Skipped(Skipped),
     }
 
-    /// Each deployment has its needs among the earlier ones, whether it fails, and which of those in progress ends next.
+    /// Each deployment has its needs among the earlier ones, whether it fails, and which of those
+    /// in progress ends next.
     fn projects() -> impl Strategy<Value = Vec<(Vec<Index>, bool, Index)>> {
         prop::collection::vec(
-            (prop::collection::vec(any::<Index>(), 0..3), prop::bool::weighted(0.2), any::<Index>()),
+            (
+                prop::collection::vec(any::<Index>(), 0..3),
+                prop::bool::weighted(0.2),
+                any::<Index>(),
+            ),
             1..16,
         )
     }
@@ -155,31 +167,49 @@ mod tests {
         fn needs_come_first_only_dependents_are_withheld_and_each_ends_once(
             project in projects(),
             at_once in 1..6usize,
-            on_failure in prop::sample::select(vec![ProjectFailurePolicy::Continue, ProjectFailurePolicy::Stop]),
+            on_failure in prop::sample::select(
+                vec![ProjectFailurePolicy::Continue, ProjectFailurePolicy::Stop]
+            ),
             interrupt_at in prop::option::of(0..16usize),
             is_undeploy in any::<bool>(),
         ) {
             let earlier = |position: usize, picks: &[Index]| {
-                Vec::from_iter(picks.iter().filter(|_| position > 0).map(|pick| pick.index(position)).collect::<BTreeSet<_>>())
+                Vec::from_iter(
+                    picks.iter().filter(|_| position > 0).map(
+                        |pick| pick.index(position)
+                    ).collect::<BTreeSet<_>>()
+                )
             };
-            let needs: Vec<_> = project.iter().enumerate().map(|(position, (picks, ..))| earlier(position, picks)).collect();
+            let needs: Vec<_> = project.iter().enumerate().map(
+                |(position, (picks, ..))| earlier(position, picks)
+            ).collect();
             let after = if is_undeploy { reversed(&needs) } else { needs };
             let mut schedule = Schedule::new(&after, at_once, on_failure);
             let mut seen = vec![Seen::Nothing; after.len()];
             let mut is_stopped = false;
             let mut event = if interrupt_at == Some(0) { Event::Interrupted } else { Event::Began };
             for step in 1.. {
-                is_stopped |= event == Event::Interrupted || (matches!(event, Event::Failed(_)) && on_failure == ProjectFailurePolicy::Stop);
+                is_stopped |= event == Event::Interrupted || (
+                    matches!(event, Event::Failed(_)) && on_failure == ProjectFailurePolicy::Stop
+                );
                 for command in schedule.handle(event) {
-                    let (ScheduleCommand::Start(position) | ScheduleCommand::Skip(position, _)) = command;
+                    let (
+                        ScheduleCommand::Start(position) | ScheduleCommand::Skip(position, _)
+                    ) = command;
                     prop_assert_eq!(seen[position], Seen::Nothing);
                     seen[position] = match command {
                         ScheduleCommand::Start(_) => {
-                            prop_assert!(!is_stopped && after[position].iter().all(|&need| seen[need] == Seen::Succeeded));
+                            prop_assert!(
+                                !is_stopped && after[position].iter().all(
+                                    |&need| seen[need] == Seen::Succeeded
+                                )
+                            );
                             Seen::Running
                         }
                         ScheduleCommand::Skip(_, why @ Skipped::Withheld { because }) => {
-                            prop_assert!(seen[because] == Seen::Failed && all_needs(&after, &[position]).contains(&because));
+                            prop_assert!(
+                                seen[because] == Seen::Failed && all_needs(&after, &[position]).contains(&because)
+                            );
                             Seen::Skipped(why)
                         }
                         ScheduleCommand::Skip(_, Skipped::Stopped) => {
@@ -188,9 +218,13 @@ mod tests {
                         }
                     };
                 }
-                let running: Vec<_> = (0..seen.len()).filter(|&position| seen[position] == Seen::Running).collect();
+                let running: Vec<_> = (0..seen.len()).filter(
+                    |&position| seen[position] == Seen::Running
+                ).collect();
                 let could_start = |position: usize| {
-                    seen[position] == Seen::Nothing && after[position].iter().all(|&need| seen[need] == Seen::Succeeded)
+                    seen[position] == Seen::Nothing && after[position].iter().all(
+                        |&need| seen[need] == Seen::Succeeded
+                    )
                 };
                 prop_assert!(running.len() <= at_once);
                 prop_assert!(running.len() == at_once || !(0..seen.len()).any(could_start));

@@ -33,7 +33,8 @@ pub(super) const KEYS_OF_A_CHART: &[&str] = &[
 ];
 
 /// Keys that mean nothing without another.
-const REQUIRED: [(&str, &str); 3] = [("password", "username"), ("keyring", "verify"), ("passCredentials", "repo")];
+const REQUIRED: [(&str, &str); 3] =
+    [("password", "username"), ("keyring", "verify"), ("passCredentials", "repo")];
 
 /// Checks that a deployment has one kind of source, and no key of the other.
 pub(super) fn check_keys(reader: &mut ProjectReader<'_>, fields: &Map<'static>, at: At) {
@@ -44,9 +45,13 @@ pub(super) fn check_keys(reader: &mut ProjectReader<'_>, fields: &Map<'static>, 
     }
     for entry in fields.iter() {
         let key = &*entry.key;
-        let missing = REQUIRED.iter().find(|(dependent, required)| *dependent == key && !has(required));
+        let missing =
+            REQUIRED.iter().find(|(dependent, required)| *dependent == key && !has(required));
         let why = if has("chart") && KEYS_OF_FILES.contains(&key) {
-            format!("a deployment with a `chart` cannot have `{key}`; make a second deployment for manifests")
+            format!(
+                "a deployment with a `chart` cannot have `{key}`; make a second deployment for \
+                 manifests"
+            )
         } else if !has("chart") && KEYS_OF_A_CHART.contains(&key) {
             format!("`{key}` is for a `chart`, and this deployment has none")
         } else if let Some((_, required)) = missing {
@@ -67,12 +72,14 @@ pub(super) fn read(
 ) -> Option<DeploymentSource> {
     let fields = &declared.fields;
     let Some(chart) = field(fields, "chart") else {
-        let has_only_kustomize = !declared.has_manifests() && declared.own.get("namespace").is_some();
+        let has_only_kustomize =
+            !declared.has_manifests() && declared.own.get("namespace").is_some();
         let namespace_setting = has_only_kustomize.then_some("the deployment's `namespace`");
         return Some(DeploymentSource::Files { files: Vec::new(), namespace_setting });
     };
     let [repo, username, password, keyring, ca_file] =
-        ["repo", "username", "password", "keyring", "caFile"].map(|key| reader.text(field(fields, key)?));
+        ["repo", "username", "password", "keyring", "caFile"]
+            .map(|key| reader.text(field(fields, key)?));
     let version = field(fields, "version").and_then(|field| reader.version(field));
     let mut flag = |key| field(fields, key).and_then(|field| reader.flag(field)).unwrap_or(false);
     let path = |name: String| files.path(Path::new(&name));
@@ -94,23 +101,33 @@ pub(super) fn read(
         ..args::ChartArgs::default()
     };
     let name = reader.text(chart)?;
-    let reference = if flags.repo.is_some() { name.into() } else { reference(reader, &name, chart.node.at, files)? };
+    let reference = if flags.repo.is_some() {
+        name.into()
+    } else {
+        reference(reader, &name, chart.node.at, files)?
+    };
     Some(DeploymentSource::Chart(Box::new(ChartSource::without_values(&reference, flags))))
 }
 
 /// Returns the path of a chart that is beside the project, or else its name for helm.
-fn reference(reader: &mut ProjectReader<'_>, name: &str, at: At, files: &ProjectFiles<'_>) -> Option<PathBuf> {
+fn reference(
+    reader: &mut ProjectReader<'_>,
+    name: &str,
+    at: At,
+    files: &ProjectFiles<'_>,
+) -> Option<PathBuf> {
     let path = files.path(Path::new(name));
     // A chart with this path in the current folder is not the one that the file means.
-    let may_be_in_a_repository =
-        name.matches('/').count() == 1 && !name.starts_with(['.', '/']) && !Path::new(name).exists();
+    let may_be_in_a_repository = name.matches('/').count() == 1
+        && !name.starts_with(['.', '/'])
+        && !Path::new(name).exists();
     if path.exists() {
         Some(path)
     } else if name.contains("://") || may_be_in_a_repository {
         Some(name.into())
     } else {
-        let forms =
-            "name a folder or an archive relative to this file, a URL, oci://REGISTRY/NAME, or a name beside `repo`";
+        let forms = "name a folder or an archive relative to this file, a URL, \
+                     oci://REGISTRY/NAME, or a name beside `repo`";
         reader.refuse(at, format!("the chart {} does not exist; {forms}", presentable(name)))
     }
 }

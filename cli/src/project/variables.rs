@@ -8,7 +8,8 @@ const OPEN: &str = "${{";
 const CLOSE: &str = "}}";
 /// Maximum length of what stands between these marks.
 const LONGEST: usize = 400;
-/// Maximum size of all that the variables of one scope expand to, in bytes. Variables that repeat each other grow exponentially.
+/// Maximum size of all that the variables of one scope expand to, in bytes. Variables that repeat
+/// each other grow exponentially.
 const MOST_BYTES: usize = 64 << 20;
 /// Maximum number of variables of which each uses the next.
 const DEEPEST: usize = 32;
@@ -107,14 +108,17 @@ pub(super) fn names_in(text: &str) -> impl Iterator<Item = &str> {
 
 impl<'t> Reference<'t> {
     fn parse(text: &'t str) -> Option<Self> {
-        let is_label =
-            |key: &str| !key.is_empty() && key.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c));
+        let is_label = |key: &str| {
+            !key.is_empty() && key.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c))
+        };
         match text.split_once('.') {
             None if text == "environment" => Some(Self::Environment),
             Some(("vars", path)) if path.split('.').all(is_name) => Some(Self::Var(path)),
             Some(("env", name)) if is_name(name) => Some(Self::Env(name)),
             Some(("cluster", "name")) => Some(Self::ClusterName),
-            Some(("cluster", rest)) => rest.strip_prefix("labels.").filter(|key| is_label(key)).map(Self::ClusterLabel),
+            Some(("cluster", rest)) => {
+                rest.strip_prefix("labels.").filter(|key| is_label(key)).map(Self::ClusterLabel)
+            }
             _ => None,
         }
     }
@@ -126,14 +130,18 @@ fn pieces(text: &str) -> Vec<Piece<'_>> {
     let mut done = 0;
     for (start, _) in text.match_indices(OPEN) {
         let inside = &text[start + OPEN.len()..];
-        let Some((inner, _)) = inside[..inside.floor_char_boundary(LONGEST)].split_once(CLOSE) else { continue };
+        let Some((inner, _)) = inside[..inside.floor_char_boundary(LONGEST)].split_once(CLOSE)
+        else {
+            continue;
+        };
         let Some(reference) = Reference::parse(inner.trim()) else { continue };
         let end = start + OPEN.len() + inner.len() + CLOSE.len();
         let written = &text[start..end];
         match text[done..start].strip_suffix('$') {
             Some(before) => pieces.extend([Piece::Text(before), Piece::Text(written)]),
             None if done == start => pieces.push(Piece::Variable { reference, written }),
-            None => pieces.extend([Piece::Text(&text[done..start]), Piece::Variable { reference, written }]),
+            None => pieces
+                .extend([Piece::Text(&text[done..start]), Piece::Variable { reference, written }]),
         }
         done = end;
     }
@@ -180,8 +188,13 @@ impl<'a> Scope<'a> {
             match piece {
                 Piece::Text(text) => key += text,
                 Piece::Variable { written, .. } => {
-                    let message = format!("the key has the variable {written}, but only values can have one");
-                    self.mistakes.push(Mistake { at: entry.node.at, written: String::new(), message });
+                    let message =
+                        format!("the key has the variable {written}, but only values can have one");
+                    self.mistakes.push(Mistake {
+                        at: entry.node.at,
+                        written: String::new(),
+                        message,
+                    });
                     return None;
                 }
             }
@@ -207,7 +220,8 @@ impl<'a> Scope<'a> {
             Value::String(text) | Value::Number(text) => Some(text.into_owned()),
             Value::Bool(flag) => Some(flag.to_string()),
             other @ (Value::Null | Value::List(_) | Value::Map(_)) => {
-                let message = format!("{written} is {}, so it can only be a whole value", other.type_name());
+                let message =
+                    format!("{written} is {}, so it can only be a whole value", other.type_name());
                 self.mistakes.push(Mistake { at, written: written.to_owned(), message });
                 None
             }
@@ -235,28 +249,42 @@ impl<'a> Scope<'a> {
         None
     }
 
-    fn look_up(&mut self, reference: Reference<'_>, written: &str) -> Result<Value<'static>, Unset> {
+    fn look_up(
+        &mut self,
+        reference: Reference<'_>,
+        written: &str,
+    ) -> Result<Value<'static>, Unset> {
         let text = |text: &str| Value::String(text.to_owned().into());
-        self.uses_cluster |= matches!(reference, Reference::ClusterName | Reference::ClusterLabel(_));
+        self.uses_cluster |=
+            matches!(reference, Reference::ClusterName | Reference::ClusterLabel(_));
         match (reference, self.cluster) {
             (Reference::Var(path), _) => self.var(path),
             (Reference::Environment, _) => Ok(text(&self.variables.environment)),
             (Reference::Env(name), _) => {
                 self.variables.of_process.get(name).map(|value| text(value)).ok_or_else(|| {
-                    Unset::Because(format!("the environment variable {name} is not set; export it before the command"))
+                    Unset::Because(format!(
+                        "the environment variable {name} is not set; export it before the command"
+                    ))
                 })
             }
-            (Reference::ClusterName | Reference::ClusterLabel(_), ClusterVariables::LeftAlone) => Ok(text(written)),
+            (Reference::ClusterName | Reference::ClusterLabel(_), ClusterVariables::LeftAlone) => {
+                Ok(text(written))
+            }
             (Reference::ClusterName | Reference::ClusterLabel(_), ClusterVariables::None) => {
                 Err(Unset::Because(format!(
-                    "{written} cannot be used for this value, which is the same for all clusters; it works in paths of manifests and \
-                 values, in their content, and in patches and images"
+                    "{written} cannot be used for this value, which is the same for all clusters; \
+                     it works in paths of manifests and values, in their content, and in patches \
+                     and images"
                 )))
             }
             (Reference::ClusterName, ClusterVariables::Known { name, .. }) => Ok(text(name)),
-            (Reference::ClusterLabel(key), ClusterVariables::Known { name, label }) => label(key)
-                .map(|value| text(&value))
-                .ok_or_else(|| Unset::Because(format!("cluster {name} has no label {key}; add it in `clusters`"))),
+            (Reference::ClusterLabel(key), ClusterVariables::Known { name, label }) => {
+                label(key).map(|value| text(&value)).ok_or_else(|| {
+                    Unset::Because(format!(
+                        "cluster {name} has no label {key}; add it in `clusters`"
+                    ))
+                })
+            }
         }
     }
 
@@ -267,12 +295,15 @@ impl<'a> Scope<'a> {
         let variables = self.variables;
         let Some(variable) = variables.declared.get(name) else {
             let advice = super::suggestion(name, variables.declared.keys().map(String::as_str));
-            let advice = advice.unwrap_or_else(|| format!("add it to `vars`, or give it with --var {name}=VALUE"));
+            let advice = advice
+                .unwrap_or_else(|| format!("add it to `vars`, or give it with --var {name}=VALUE"));
             return Err(Unset::Because(format!("there is no variable {name}; {advice}")));
         };
         if self.open.iter().any(|open| open == path) || self.open.len() >= DEEPEST {
             let chain = self.open.join(" → ");
-            return Err(Unset::Because(format!("the variable {path} is part of its own value: {chain} → {path}")));
+            return Err(Unset::Because(format!(
+                "the variable {path} is part of its own value: {chain} → {path}"
+            )));
         }
         let node = match variable.value.get(&keys[1..]) {
             Some(node) if !node.is_null() => node,
@@ -281,7 +312,11 @@ impl<'a> Scope<'a> {
                     "the variable {name} has no value; give it with --var {name}=VALUE"
                 )));
             }
-            _ => return Err(Unset::Because(format!("the variable {name} has no value for {path}; add one in `vars`"))),
+            _ => {
+                return Err(Unset::Because(format!(
+                    "the variable {name} has no value for {path}; add one in `vars`"
+                )));
+            }
         };
         if variable.is_literal {
             return Ok(node.value.clone());
@@ -299,7 +334,9 @@ fn bytes(value: &Value<'_>) -> usize {
             Value::Null | Value::Bool(_) => 0,
             Value::Number(text) | Value::String(text) => text.len(),
             Value::List(items) => items.iter().map(|item| bytes(&item.value)).sum(),
-            Value::Map(map) => map.iter().map(|entry| entry.key.len() + bytes(&entry.node.value)).sum(),
+            Value::Map(map) => {
+                map.iter().map(|entry| entry.key.len() + bytes(&entry.node.value)).sum()
+            }
         }
 }
 
@@ -316,22 +353,29 @@ mod tests {
 
     fn variables(text: &str) -> Variables {
         let Value::Map(map) = parsed(text).value else { panic!("{text}") };
-        let declared =
-            map.0.into_iter().map(|entry| (entry.key.into(), Variable { value: entry.node, is_literal: false }));
+        let declared = map
+            .0
+            .into_iter()
+            .map(|entry| (entry.key.into(), Variable { value: entry.node, is_literal: false }));
         let of_process = [("HOME".to_owned(), "/root".to_owned())].into();
         Variables { environment: "prod".into(), declared: declared.collect(), of_process }
     }
 
     fn substituted(variables: &Variables, node: &Node<'static>) -> Result<String, String> {
         let label = |key: &str| (key == "a.example/region").then(|| "eu".to_owned());
-        let mut scope = Scope::new(variables, ClusterVariables::Known { name: "east", label: &label });
-        scope.substitute(node).map(|node| to_json(&node)).ok_or_else(|| scope.mistakes[0].message.clone())
+        let mut scope =
+            Scope::new(variables, ClusterVariables::Known { name: "east", label: &label });
+        scope
+            .substitute(node)
+            .map(|node| to_json(&node))
+            .ok_or_else(|| scope.mistakes[0].message.clone())
     }
 
     #[test]
     fn variables_are_replaced_and_other_text_is_left_alone() {
         let variables = variables(
-            "{count: 3, db: {host: '${{ environment }}.db'}, tag: null, a: '${{ vars.b }}', b: 'x${{vars.a}}'}",
+            "{count: 3, db: {host: '${{ environment }}.db'}, tag: null, a: '${{ vars.b }}', b: \
+             'x${{vars.a}}'}",
         );
         let of = |text: &str| substituted(&variables, &Node::string(At::START, text.to_owned()));
         for (text, wanted) in [
@@ -360,14 +404,19 @@ mod tests {
         ] {
             assert!(of(text).unwrap_err().contains(wanted), "{text}: {:?}", of(text));
         }
-        assert!(substituted(&variables, &parsed("${{ vars.count }}: a")).unwrap_err().contains("only values"));
+        assert!(
+            substituted(&variables, &parsed("${{ vars.count }}: a"))
+                .unwrap_err()
+                .contains("only values")
+        );
     }
 
     #[test]
     fn variables_that_repeat_each_other_end() {
         for first in ["x".repeat(100_000), "${{ vars.none }}".to_owned()] {
-            let levels =
-                (1..30).map(|level| format!("v{level}: '{}'\n", format!("${{{{ vars.v{} }}}}", level - 1).repeat(9)));
+            let levels = (1..30).map(|level| {
+                format!("v{level}: '{}'\n", format!("${{{{ vars.v{} }}}}", level - 1).repeat(9))
+            });
             let variables = variables(&format!("v0: '{first}'\n{}", levels.collect::<String>()));
             assert!(substituted(&variables, &parsed("${{ vars.v29 }}")).is_err());
         }
@@ -375,11 +424,22 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_value_adds_a_key_or_is_read_again(value in r#"([a:"'\n{}\[\],#&* -]|\$\{\{ vars\.v \}\}|\PC){0,30}"#) {
-            let variable = Variable { value: Node::string(At::START, value.clone()), is_literal: true };
-            let variables = Variables { declared: [("v".to_owned(), variable)].into(), ..Variables::default() };
+        fn no_value_adds_a_key_or_is_read_again(
+            value in r#"([a:"'\n{}\[\],#&* -]|\$\{\{ vars\.v \}\}|\PC){0,30}"#
+        ) {
+            let variable = Variable {
+                value: Node::string(At::START, value.clone()),
+                is_literal: true,
+            };
+            let variables = Variables {
+                declared: [("v".to_owned(), variable)].into(),
+                ..Variables::default()
+            };
 
-            let json = substituted(&variables, &parsed("a: ${{ vars.v }}\nb: <${{ vars.v }}>")).unwrap();
+            let json = substituted(
+                &variables,
+                &parsed("a: ${{ vars.v }}\nb: <${{ vars.v }}>"),
+            ).unwrap();
 
             let read: serde_json::Value = serde_json::from_str(&json).unwrap();
             prop_assert_eq!(read, serde_json::json!({"a": value, "b": format!("<{value}>")}));

@@ -40,15 +40,21 @@ pub(super) async fn add(
     Ok(())
 }
 
-/// Sets the variables of `--var`. They are text, unless they replace a whole number or a boolean and are one too.
+/// Sets the variables of `--var`. They are text, unless they replace a whole number or a boolean
+/// and are one too.
 pub(super) fn set(variables: &mut Variables, given: &[(String, String)]) {
     for (name, text) in given {
         let value = match variables.declared.get(name).map(|variable| &variable.value.value) {
             Some(Value::Bool(_)) if text.parse::<bool>().is_ok() => Value::Bool(text == "true"),
-            Some(Value::Number(number)) if is_integer(number) && is_integer(text) => Value::Number(text.clone().into()),
+            Some(Value::Number(number)) if is_integer(number) && is_integer(text) => {
+                Value::Number(text.clone().into())
+            }
             _ => Value::String(text.clone().into()),
         };
-        variables.declared.insert(name.clone(), Variable { value: Node::new(At::START, value), is_literal: true });
+        variables.declared.insert(
+            name.clone(),
+            Variable { value: Node::new(At::START, value), is_literal: true },
+        );
     }
 }
 
@@ -56,17 +62,30 @@ fn is_integer(text: &str) -> bool {
     text.parse::<i64>().is_ok_and(|number| number.to_string() == text)
 }
 
-fn declared(reader: &mut ProjectReader<'_>, node: Node<'static>, is_literal: bool) -> Option<Vec<(String, Variable)>> {
+fn declared(
+    reader: &mut ProjectReader<'_>,
+    node: Node<'static>,
+    is_literal: bool,
+) -> Option<Vec<(String, Variable)>> {
     let Value::Map(map) = node.value else {
-        return reader.wrong(MappingField { key: "vars", node: &node }, "a map, a file with one, or a list of these");
+        return reader.wrong(
+            MappingField { key: "vars", node: &node },
+            "a map, a file with one, or a list of these",
+        );
     };
     let mut declared = Vec::new();
     for entry in map.0 {
         let at = || reader.map.start_of_key(&entry.key, entry.node.at);
         if entry.key.parse::<bool>().is_ok() {
-            reader.refuse::<()>(at(), "YAML reads the name of this variable as a boolean; put it in quotes");
+            reader.refuse::<()>(
+                at(),
+                "YAML reads the name of this variable as a boolean; put it in quotes",
+            );
         } else if !is_name(&entry.key) {
-            reader.refuse::<()>(at(), "the name of a variable can only have letters, digits, `-` and `_`");
+            reader.refuse::<()>(
+                at(),
+                "the name of a variable can only have letters, digits, `-` and `_`",
+            );
         }
         // sops has written that file, and a message must not quote its values.
         if !is_literal {
@@ -77,7 +96,8 @@ fn declared(reader: &mut ProjectReader<'_>, node: Node<'static>, is_literal: boo
     Some(declared)
 }
 
-/// Refuses a value that would come out differently from how it is written, as the tag 1.10 and the country `no` would.
+/// Refuses a value that would come out differently from how it is written, as the tag 1.10 and the
+/// country `no` would.
 fn check_spelling(reader: &mut ProjectReader<'_>, node: &Node<'static>) {
     let read = match &node.value {
         Value::List(items) => return items.iter().for_each(|item| check_spelling(reader, item)),
@@ -90,6 +110,9 @@ fn check_spelling(reader: &mut ProjectReader<'_>, node: &Node<'static>) {
     let written = reader.map.written(node.at);
     // The position of an alias or of a value with a tag is that of its sign.
     if !written.is_empty() && !written.eq_ignore_ascii_case(&read) {
-        reader.refuse::<()>(node.at, format!("YAML reads {written} as {read}; write that, or put the text in quotes"));
+        reader.refuse::<()>(
+            node.at,
+            format!("YAML reads {written} as {read}; write that, or put the text in quotes"),
+        );
     }
 }

@@ -38,7 +38,10 @@ impl Tag {
         match text.strip_prefix('{') {
             Some(rest) if self.is_json => {
                 let comma = if rest.starts_with('}') { "" } else { "," };
-                format!("{{\"deployment\":{}{comma}{rest}", serde_json::Value::from(self.name.as_str()))
+                format!(
+                    "{{\"deployment\":{}{comma}{rest}",
+                    serde_json::Value::from(self.name.as_str())
+                )
             }
             _ => self.on_lines(text),
         }
@@ -56,7 +59,9 @@ impl Board {
     }
 
     pub(super) fn lines(&self) -> String {
-        let line = |(tag, activity): (&Tag, &String)| format!("\n  {:1$}  {activity}", escape(&tag.name), tag.width);
+        let line = |(tag, activity): (&Tag, &String)| {
+            format!("\n  {:1$}  {activity}", escape(&tag.name), tag.width)
+        };
         let mut text: String = self.0.iter().take(LISTED).map(line).collect();
         if self.0.len() > LISTED {
             text += &format!("\n  and {} more", self.0.len() - LISTED);

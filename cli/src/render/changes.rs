@@ -19,7 +19,8 @@ use crate::model::{
 /// Number of clusters that are named in a line.
 pub(super) const CLUSTERS: usize = 8;
 
-/// Returns what a dry run or a comparison has found. What is equal on several clusters is shown once.
+/// Returns what a dry run or a comparison has found. What is equal on several clusters is shown
+/// once.
 pub fn changes(steps: &[PlanStep], events: &[ExecuteResponse]) -> String {
     changes_of(&Run::read(steps, events))
 }
@@ -42,7 +43,8 @@ impl RolloutDryRuns {
         self.warnings.extend(warnings(dry_run));
     }
 
-    /// Returns one diff for all clusters, which are named in the order of `order`; nothing if no dry run was added.
+    /// Returns one diff for all clusters, which are named in the order of `order`; nothing if no
+    /// dry run was added.
     pub(crate) fn diff<'a>(mut self, order: impl Iterator<Item = &'a String>) -> String {
         let added: HashSet<_> = self.groups.iter().flat_map(|(clusters, _)| clusters).collect();
         let clusters: Vec<_> = order.filter(|cluster| added.contains(cluster)).cloned().collect();
@@ -55,7 +57,10 @@ impl RolloutDryRuns {
         let mut known = HashSet::new();
         self.warnings.retain(|warning| known.insert(warning.clone()));
         let heading = paint(STRONG, &format!("On {}:", some_of(&clusters, CLUSTERS)));
-        format!("{heading}\n{}\n\n", listed(&MergedChanges::of_groups(&clusters, self.groups), self.warnings))
+        format!(
+            "{heading}\n{}\n\n",
+            listed(&MergedChanges::of_groups(&clusters, self.groups), self.warnings)
+        )
     }
 }
 
@@ -89,7 +94,11 @@ pub(super) fn counts(changes: &MergedChanges) -> String {
 }
 
 pub(crate) fn question(header: &PlanHeader) -> String {
-    let (verb, to) = if header.operation() == Operation::Undeploy { ("Undeploy", "from") } else { ("Deploy", "to") };
+    let (verb, to) = if header.operation() == Operation::Undeploy {
+        ("Undeploy", "from")
+    } else {
+        ("Deploy", "to")
+    };
     let name = deployment_name(header.design.as_ref(), &header.instance);
     paint(STRONG, &format!("{verb} {name} {to} {}?", some_of(&header.clusters, CLUSTERS)))
 }
@@ -146,7 +155,8 @@ pub(super) fn written_by(field: &FieldDiff) -> Option<String> {
 
 fn field(field: &FieldDiff, shown: &mut Vec<String>) {
     let FieldDiff { path, before, after, item, .. } = field;
-    let remarks = Some(item.clone()).filter(|item| !item.is_empty()).into_iter().chain(written_by(field));
+    let remarks =
+        Some(item.clone()).filter(|item| !item.is_empty()).into_iter().chain(written_by(field));
     let remarks: String = remarks.map(|remark| paint(FAINT, &format!("  ({remark})"))).collect();
     let values = if !lines::is_short(field) {
         String::new()
@@ -176,7 +186,9 @@ fn field(field: &FieldDiff, shown: &mut Vec<String>) {
 
 #[cfg(test)]
 mod tests {
-    use switchyard_proto::v1::{Change, Outcome, TargetResult, execute_response::Event, target_result::Target};
+    use switchyard_proto::v1::{
+        Change, Outcome, TargetResult, execute_response::Event, target_result::Target,
+    };
 
     use super::*;
     use crate::model::run::tests::response;
@@ -184,8 +196,11 @@ mod tests {
     #[test]
     fn dry_runs_of_a_rollout_show_a_common_field_once() {
         let names = |names: &str| names.split(' ').map(str::to_owned).collect::<Vec<_>>();
-        let field =
-            |path: &str, after: &str| FieldDiff { path: path.into(), after: after.into(), ..FieldDiff::default() };
+        let field = |path: &str, after: &str| FieldDiff {
+            path: path.into(),
+            after: after.into(),
+            ..FieldDiff::default()
+        };
         let mut dry_runs = RolloutDryRuns::default();
         for (clusters, replicas) in [("a c", "2"), ("b", "3")] {
             let result = |step_id: &str, diff| TargetResult {
@@ -225,7 +240,12 @@ mod tests {
     fn shown(before: &str, after: &str) -> String {
         let mut lines = Vec::new();
         field(
-            &FieldDiff { path: "p".into(), before: before.into(), after: after.into(), ..FieldDiff::default() },
+            &FieldDiff {
+                path: "p".into(),
+                before: before.into(),
+                after: after.into(),
+                ..FieldDiff::default()
+            },
             &mut lines,
         );
         anstream::adapter::strip_str(&lines.join("\n")).to_string()
@@ -237,6 +257,9 @@ mod tests {
         assert_eq!(shown("", "2"), "    p: + 2");
         assert_eq!(shown("1", ""), "    p: - 1");
         assert_eq!(shown(r#""***""#, r#""***""#), "    p: a secret value differs");
-        assert_eq!(shown(r#""a\nb\n""#, r#""a\n\u001bc\n""#), "    p:\n        a\n      - b\n      + \\u{1b}c");
+        assert_eq!(
+            shown(r#""a\nb\n""#, r#""a\n\u001bc\n""#),
+            "    p:\n        a\n      - b\n      + \\u{1b}c"
+        );
     }
 }

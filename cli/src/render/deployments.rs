@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use anstyle::Style;
 use switchyard_proto::PROJECT_LABEL;
 use switchyard_proto::v1::{
-    Deployment, DeploymentState, ForeignChange, GetStatusResponse, Health, ListDeploymentsResponse, ObjectStatus,
-    Readiness,
+    Deployment, DeploymentState, ForeignChange, GetStatusResponse, Health, ListDeploymentsResponse,
+    ObjectStatus, Readiness,
 };
 
 use super::{
@@ -31,23 +31,41 @@ pub(crate) fn deployments(responses: &[ListDeploymentsResponse]) -> String {
     lines.join("\n")
 }
 
-/// A response has a deployment, an error or a warning. The command prints the warnings on standard error.
-fn without_warnings(responses: &[ListDeploymentsResponse]) -> impl Iterator<Item = &ListDeploymentsResponse> {
+/// A response has a deployment, an error or a warning. The command prints the warnings on standard
+/// error.
+fn without_warnings(
+    responses: &[ListDeploymentsResponse],
+) -> impl Iterator<Item = &ListDeploymentsResponse> {
     responses.iter().filter(|response| response.warning.is_empty())
 }
 
-fn deployment_row(ListDeploymentsResponse { cluster, deployment, .. }: &ListDeploymentsResponse) -> [String; 8] {
-    let Some(found) = deployment else { return [cluster, "", "", "", "", "cannot be read", "", ""].map(String::from) };
+fn deployment_row(
+    ListDeploymentsResponse { cluster, deployment, .. }: &ListDeploymentsResponse,
+) -> [String; 8] {
+    let Some(found) = deployment else {
+        return [cluster, "", "", "", "", "cannot be read", "", ""].map(String::from);
+    };
     let revision = if found.revision == 0 { String::new() } else { found.revision.to_string() };
     let Deployment { namespace, version, caller, .. } = found.clone();
-    [cluster.clone(), namespace, recorded_name(found), version, revision, state(found), time(found.time), caller]
+    [
+        cluster.clone(),
+        namespace,
+        recorded_name(found),
+        version,
+        revision,
+        state(found),
+        time(found.time),
+        caller,
+    ]
 }
 
 pub(crate) fn history(responses: &[ListDeploymentsResponse]) -> String {
     let mut blocks = Vec::new();
     for ListDeploymentsResponse { cluster, deployment, error, .. } in without_warnings(responses) {
         blocks.push(match deployment {
-            Some(found) => format!("{}\n{}", paint(STRONG, &title(found, cluster)), revisions(found)),
+            Some(found) => {
+                format!("{}\n{}", paint(STRONG, &title(found, cluster)), revisions(found))
+            }
             None => unread(cluster, error),
         });
     }
@@ -94,16 +112,23 @@ fn note_on_revision(deployment: &Deployment, ix: usize) -> String {
 
 /// `asked` is the name that the user has given.
 pub(crate) fn status(asked: &str, responses: &[GetStatusResponse]) -> String {
-    let blocks: Vec<_> = responses.iter().map(|response| status_on_cluster(asked, response, |_| true)).collect();
+    let blocks: Vec<_> =
+        responses.iter().map(|response| status_on_cluster(asked, response, |_| true)).collect();
     blocks.join("\n\n")
 }
 
 /// Does the same for one cluster, without the lines of the objects that need no attention.
 pub(super) fn findings_of_status(asked: &str, response: &GetStatusResponse) -> String {
-    status_on_cluster(asked, response, |object| object.health() != Health::Healthy || !object.changed_by.is_empty())
+    status_on_cluster(asked, response, |object| {
+        object.health() != Health::Healthy || !object.changed_by.is_empty()
+    })
 }
 
-fn status_on_cluster(asked: &str, response: &GetStatusResponse, is_listed: fn(&ObjectStatus) -> bool) -> String {
+fn status_on_cluster(
+    asked: &str,
+    response: &GetStatusResponse,
+    is_listed: fn(&ObjectStatus) -> bool,
+) -> String {
     let cluster = &response.cluster;
     let mut lines = Vec::new();
     if let Some(found) = &response.deployment {
@@ -114,7 +139,11 @@ fn status_on_cluster(asked: &str, response: &GetStatusResponse, is_listed: fn(&O
         }
         lines.extend(objects_and_health(response, is_listed));
     } else if response.error.is_empty() {
-        lines.push(format!("{} {}", paint(STRONG, &format!("{asked} on {cluster}:")), paint(BAD, "not deployed")));
+        lines.push(format!(
+            "{} {}",
+            paint(STRONG, &format!("{asked} on {cluster}:")),
+            paint(BAD, "not deployed")
+        ));
     } else {
         lines.push(unread(cluster, &response.error));
     }
@@ -144,15 +173,20 @@ fn facts(deployment: &Deployment) -> String {
     if let Some(project) = deployment.labels.get(PROJECT_LABEL) {
         facts.push(format!("project {project}"));
     }
-    let sorted: BTreeMap<_, _> = deployment.labels.iter().filter(|(key, _)| !key.starts_with(PROJECT_LABEL)).collect();
+    let sorted: BTreeMap<_, _> =
+        deployment.labels.iter().filter(|(key, _)| !key.starts_with(PROJECT_LABEL)).collect();
     if !sorted.is_empty() {
-        let labels: Vec<_> = sorted.into_iter().map(|(key, value)| format!("{key}={value}")).collect();
+        let labels: Vec<_> =
+            sorted.into_iter().map(|(key, value)| format!("{key}={value}")).collect();
         facts.push(format!("labels {}", labels.join(",")));
     }
     facts.join(", ")
 }
 
-fn objects_and_health(status: &GetStatusResponse, is_listed: fn(&ObjectStatus) -> bool) -> Vec<String> {
+fn objects_and_health(
+    status: &GetStatusResponse,
+    is_listed: fn(&ObjectStatus) -> bool,
+) -> Vec<String> {
     // What needs attention comes last, where it stays on the screen.
     let mut objects: Vec<_> = status.objects.iter().map(|object| (look(object), object)).collect();
     objects.sort_by_key(|((rank, ..), object)| (*rank, !object.changed_by.is_empty()));
@@ -170,10 +204,13 @@ fn objects_and_health(status: &GetStatusResponse, is_listed: fn(&ObjectStatus) -
         } else {
             lines.push(paragraph(&format!("{start}: "), without_state(&object.cause), ""));
         }
-        lines.extend(object.container_log.iter().flat_map(log).map(|line| format!("{:10}{line}", "")));
+        lines.extend(
+            object.container_log.iter().flat_map(log).map(|line| format!("{:10}{line}", "")),
+        );
         lines.extend(object.changed_by.iter().map(change));
     }
-    let mut counts: Vec<_> = by_state.into_iter().map(|((_, word), count)| format!("{count} {word}")).collect();
+    let mut counts: Vec<_> =
+        by_state.into_iter().map(|((_, word), count)| format!("{count} {word}")).collect();
     let changed = status.objects.iter().filter(|object| !object.changed_by.is_empty()).count();
     if changed > 0 {
         counts.push(format!("{changed} changed by others"));
@@ -186,7 +223,10 @@ fn objects_and_health(status: &GetStatusResponse, is_listed: fn(&ObjectStatus) -
         Health::Unhealthy => paint(BAD, "unhealthy"),
         Health::Unknown | Health::Unspecified => paint(WARY, "health unknown"),
     };
-    lines.push(format!("{health}: {}", if counts.is_empty() { "no objects".into() } else { counts.join(", ") }));
+    lines.push(format!(
+        "{health}: {}",
+        if counts.is_empty() { "no objects".into() } else { counts.join(", ") }
+    ));
     lines
 }
 
@@ -201,7 +241,9 @@ fn look(object: &ObjectStatus) -> (u8, Style, &'static str) {
     match (object.health(), object.readiness()) {
         _ if object.left_over => (1, WARY, "left over"),
         _ if object.missing => (5, BAD, "missing"),
-        (Health::Healthy, Readiness::Unspecified) if !object.cause.is_empty() => (0, FAINT, "deployed"),
+        (Health::Healthy, Readiness::Unspecified) if !object.cause.is_empty() => {
+            (0, FAINT, "deployed")
+        }
         (Health::Healthy, _) => (0, FAINT, "ready"),
         (Health::Unhealthy, Readiness::Stalled) => (4, BAD, "stalled"),
         (Health::Unhealthy, _) => (3, BAD, "not ready"),
@@ -212,7 +254,8 @@ fn look(object: &ObjectStatus) -> (u8, Style, &'static str) {
 fn change(ForeignChange { owner, fields, fields_left_out }: &ForeignChange) -> String {
     let owner = owner.clone().unwrap_or_default();
     let at = owner.time.map(|written| format!(" at {}", time(Some(written)))).unwrap_or_default();
-    let more = if *fields_left_out == 0 { String::new() } else { format!(" and {fields_left_out} more") };
+    let more =
+        if *fields_left_out == 0 { String::new() } else { format!(" and {fields_left_out} more") };
     paragraph(
         &format!("{:12}{} ", "", paint(WARY, &format!("changed by {}{at}:", owner.manager))),
         &fields.join(", "),
@@ -228,7 +271,11 @@ pub(super) fn title(deployment: &Deployment, cluster: &str) -> String {
 }
 
 fn unread(cluster: &str, why: &str) -> String {
-    paragraph(&format!("{} ", paint(BAD, &format!("cluster {cluster} cannot be read:"))), &with_flags(why), "")
+    paragraph(
+        &format!("{} ", paint(BAD, &format!("cluster {cluster} cannot be read:"))),
+        &with_flags(why),
+        "",
+    )
 }
 
 pub(super) fn state(deployment: &Deployment) -> String {

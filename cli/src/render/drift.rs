@@ -21,8 +21,8 @@ use crate::{
     },
 };
 
-const REPAIR: &str =
-    "`switchyard deploy NAME` repairs a deployment, and with --force-conflicts also what others have written";
+const REPAIR: &str = "`switchyard deploy NAME` repairs a deployment, and with --force-conflicts \
+                      also what others have written";
 
 /// The output so far. Lines of JSON are printed at once, so that a large fleet is never in memory.
 pub(crate) struct DriftReport<'a> {
@@ -57,7 +57,9 @@ impl<'a> DriftReport<'a> {
         self.worst = self.worst.max(verdict);
         match finding.deployment {
             Some(deployment) => {
-                let known = self.verdicts.entry((deployment.design_id.clone(), deployment.namespace.clone()));
+                let known = self
+                    .verdicts
+                    .entry((deployment.design_id.clone(), deployment.namespace.clone()));
                 known.and_modify(|known| *known = verdict.max(*known)).or_insert(verdict);
             }
             None => self.unread_clusters += finding.clusters.len(),
@@ -67,12 +69,20 @@ impl<'a> DriftReport<'a> {
         }
         let title = title(&finding);
         let text = match finding.found {
-            DriftResult::NotCompared(why) => paragraph(&paint(WARY, "? not compared: "), &with_flags(&why), ""),
+            DriftResult::NotCompared(why) => {
+                paragraph(&paint(WARY, "? not compared: "), &with_flags(&why), "")
+            }
             DriftResult::NotDeployed => paint(WARY, "it is not deployed there"),
             DriftResult::Compared(mut events) => {
-                events.iter_mut().filter_map(|response| response.event.as_mut()).for_each(wording::reword);
+                events
+                    .iter_mut()
+                    .filter_map(|response| response.event.as_mut())
+                    .for_each(wording::reword);
                 let run = Run::read(&[], &events);
-                if !self.shows_all && MergedChanges::of(&run).shown().is_empty() && warnings(&run).is_empty() {
+                if !self.shows_all
+                    && MergedChanges::of(&run).shown().is_empty()
+                    && warnings(&run).is_empty()
+                {
                     return;
                 }
                 changes_of(&run)
@@ -83,11 +93,16 @@ impl<'a> DriftReport<'a> {
 
     /// Prints the text or the page, and returns the worst verdict.
     pub(crate) fn finish(self) -> DriftVerdict {
-        let sections: String =
-            self.sections.iter().map(|(title, text)| format!("{}\n{text}\n", paint(STRONG, title))).collect();
+        let sections: String = self
+            .sections
+            .iter()
+            .map(|(title, text)| format!("{}\n{text}\n", paint(STRONG, title)))
+            .collect();
         match self.format {
             Format::Json => {}
-            Format::Markdown => self.screen.result(&markdown::of_texts("Drift", &self.summary(), &sections)),
+            Format::Markdown => {
+                self.screen.result(&markdown::of_texts("Drift", &self.summary(), &sections))
+            }
             Format::Text => {
                 self.screen.result(&format!("{sections}{}", self.summary()));
                 if self.verdicts.values().any(|verdict| *verdict == DriftVerdict::Drifted) {
@@ -104,7 +119,9 @@ impl<'a> DriftReport<'a> {
         let count = |(verdict, number): (DriftVerdict, usize)| match verdict {
             DriftVerdict::Unchanged => paint(GOOD, &format!("{number} unchanged")),
             DriftVerdict::Drifted => paint(WARY, &format!("{number} drifted")),
-            DriftVerdict::WouldFail => paint(BAD, &format!("{number} drifted, whose repair would fail")),
+            DriftVerdict::WouldFail => {
+                paint(BAD, &format!("{number} drifted, whose repair would fail"))
+            }
             DriftVerdict::Unknown => paint(WARY, &format!("{number} not compared in full")),
         };
         let counts = counts.into_iter().map(count).collect::<Vec<_>>().join(", ");
@@ -130,7 +147,10 @@ fn title(DriftFinding { deployment, clusters, .. }: &DriftFinding<'_>) -> String
 }
 
 /// Returns the events of the comparison, if there was one, and then `{"drift": …}`.
-fn as_json(DriftFinding { deployment, clusters, found }: &DriftFinding<'_>, verdict: DriftVerdict) -> String {
+fn as_json(
+    DriftFinding { deployment, clusters, found }: &DriftFinding<'_>,
+    verdict: DriftVerdict,
+) -> String {
     let result = match verdict {
         DriftVerdict::Unchanged => "UNCHANGED",
         DriftVerdict::Drifted => "DRIFTED",

@@ -22,7 +22,12 @@ pub(crate) fn problem(problem: &Problem, files: &[File]) -> String {
         text if text.contains("`helm template`") => "--chart CHART --values FILE does that",
         _ => &problem.hint,
     };
-    finding(Level::ERROR, [&problem.code, &problem.message, &problem.field, hint], (&problem.at, &problem.files), files)
+    finding(
+        Level::ERROR,
+        [&problem.code, &problem.message, &problem.field, hint],
+        (&problem.at, &problem.files),
+        files,
+    )
 }
 
 pub(crate) fn warning(warning: &Warning, files: &[File]) -> String {
@@ -62,7 +67,8 @@ pub(crate) fn remark(text: &str) -> String {
 
 /// Returns the text of another program, indented.
 pub(crate) fn quotation(text: &str) -> String {
-    let lines = text.trim_end().lines().map(|line| format!("    {}", escape(&line.replace('\t', "    "))));
+    let lines =
+        text.trim_end().lines().map(|line| format!("    {}", escape(&line.replace('\t', "    "))));
     lines.map(|line| line.trim_end().to_owned()).collect::<Vec<_>>().join("\n")
 }
 
@@ -104,8 +110,9 @@ fn finding(
     (at, names): (&[Position], &[String]),
     files: &[File],
 ) -> String {
-    let mut group =
-        annotate_snippets::Group::with_title(level.primary_title(escape(&with_flags(message))).id(escape(code)));
+    let mut group = annotate_snippets::Group::with_title(
+        level.primary_title(escape(&with_flags(message))).id(escape(code)),
+    );
     for (ix, (position, name)) in at.iter().zip(names).enumerate() {
         let path = escape(name);
         let number = position.line as usize;
@@ -114,19 +121,29 @@ fn finding(
         group = match file.and_then(|file| source_line(&file.content, number, field)) {
             Some(line) if before <= line.chars().count() => {
                 let start = line.char_indices().nth(before).map_or(line.len(), |(start, _)| start);
-                let word = line[start..].find([' ', ':', ',']).filter(|&end| end > 0).unwrap_or(line.len() - start);
+                let word = line[start..]
+                    .find([' ', ':', ','])
+                    .filter(|&end| end > 0)
+                    .unwrap_or(line.len() - start);
                 let kind = if ix == 0 { AnnotationKind::Primary } else { AnnotationKind::Context };
-                let annotation = kind.span(start..start + word).label((ix > 0).then_some("first here"));
-                group.element(Snippet::source(line).line_start(number).path(path).annotation(annotation))
+                let annotation =
+                    kind.span(start..start + word).label((ix > 0).then_some("first here"));
+                group.element(
+                    Snippet::source(line).line_start(number).path(path).annotation(annotation),
+                )
             }
-            _ => group.element(Origin::path(path).line(number).char_column(position.column as usize)),
+            _ => {
+                group.element(Origin::path(path).line(number).char_column(position.column as usize))
+            }
         };
     }
     if at.is_empty() && !field.is_empty() {
         // Other fields are those of a file.
         let is_of_the_request = field.starts_with("options.") || code == "SELECTION_INVALID";
         let flag = if is_of_the_request { flag_of_field(field) } else { None };
-        group = group.element(Level::NOTE.message(format!("at {}", escape(flag.as_deref().unwrap_or(field)))));
+        group = group.element(
+            Level::NOTE.message(format!("at {}", escape(flag.as_deref().unwrap_or(field)))),
+        );
     }
     if !hint.is_empty() {
         group = group.element(Level::HELP.message(escape(&with_flags(hint))));
@@ -139,7 +156,11 @@ fn source_line(content: &[u8], number: usize, field: &str) -> Option<String> {
     let text = std::str::from_utf8(content).ok()?.trim_start_matches('\u{feff}');
     let lines: Vec<_> = text.lines().collect();
     let ix = number.checked_sub(1)?;
-    let line: String = lines.get(ix)?.chars().map(|c| if is_unsafe(c) && c != '\t' { '\u{fffd}' } else { c }).collect();
+    let line: String = lines
+        .get(ix)?
+        .chars()
+        .map(|c| if is_unsafe(c) && c != '\t' { '\u{fffd}' } else { c })
+        .collect();
     if !may_hold_a_secret(&lines[..=ix], field) {
         return Some(line);
     }
@@ -149,8 +170,8 @@ fn source_line(content: &[u8], number: usize, field: &str) -> Option<String> {
     Some(format!("{}***", &line[..shown]))
 }
 
-/// Judges the last of these lines by its own words, by the keys that it is nested in, and by its path. The file may not
-/// parse, so this goes by indentation, and masks when in doubt.
+/// Judges the last of these lines by its own words, by the keys that it is nested in, and by its
+/// path. The file may not parse, so this goes by indentation, and masks when in doubt.
 fn may_hold_a_secret(lines: &[&str], field: &str) -> bool {
     let is_telling = |text: &str| {
         let text = text.to_lowercase().replace("metadata", "");
@@ -162,7 +183,8 @@ fn may_hold_a_secret(lines: &[&str], field: &str) -> bool {
     let mut outward = lines.iter().rev().filter(|line| !line.trim().is_empty());
     let Some(own) = outward.next() else { return false };
     // A wrong indentation is a common cause of the problem, so the line before counts too.
-    let is_near = is_telling(own) || (field.is_empty() && outward.clone().next().is_some_and(|line| is_telling(line)));
+    let is_near = is_telling(own)
+        || (field.is_empty() && outward.clone().next().is_some_and(|line| is_telling(line)));
     let mut depth = if field.is_empty() { usize::MAX } else { indent(own) };
     let mut parents = outward.filter(|line| {
         let is_parent = indent(line) < depth;
@@ -179,10 +201,22 @@ mod tests {
     fn shown(text: &str, line: u32, column: u32, field: &str) -> String {
         let at = vec![Position { line, column }];
         let files = vec!["a.yaml".into()];
-        let found =
-            Problem { code: "X".into(), message: "m".into(), field: field.into(), at, files, ..Problem::default() };
-        let rendered =
-            problem(&found, &[File { name: "a.yaml".into(), content: text.to_owned().into(), ..Default::default() }]);
+        let found = Problem {
+            code: "X".into(),
+            message: "m".into(),
+            field: field.into(),
+            at,
+            files,
+            ..Problem::default()
+        };
+        let rendered = problem(
+            &found,
+            &[File {
+                name: "a.yaml".into(),
+                content: text.to_owned().into(),
+                ..Default::default()
+            }],
+        );
         anstream::adapter::strip_str(&rendered).to_string()
     }
 
@@ -196,7 +230,11 @@ mod tests {
             (ExtendedReason::AuthUnavailable, "try again"),
         ] {
             let refused = Error::Refused(extended_refusal(reason, "no").into());
-            assert!(error(&refused).split_once("no\nhelp: ").is_some_and(|(_, help)| help.contains(hint)));
+            assert!(
+                error(&refused)
+                    .split_once("no\nhelp: ")
+                    .is_some_and(|(_, help)| help.contains(hint))
+            );
             assert_eq!(refused.exit(), crate::error::Exit::Refused);
         }
     }
@@ -204,7 +242,10 @@ mod tests {
     #[test]
     fn problem_points_into_its_line() {
         let shown = shown("metadata:\r\n  dependsOn: [é, dv]\r\n", 2, 18, "metadata.dependsOn[1]");
-        assert!(shown.contains("a.yaml:2:18") && shown.contains("2 |   dependsOn: [é, dv]\n"), "{shown}");
+        assert!(
+            shown.contains("a.yaml:2:18") && shown.contains("2 |   dependsOn: [é, dv]\n"),
+            "{shown}"
+        );
         assert!(shown.contains(&format!("| {}^", " ".repeat(17))), "{shown}");
     }
 
@@ -218,7 +259,10 @@ mod tests {
             ("env:\n- name: PIN\n  value: \"hunter2\n", 3, 10),
         ] {
             let shown = shown(text, line, column, "");
-            assert!(!shown.contains("hunter2") && shown.contains(&format!("a.yaml:{line}:{column}")), "{shown}");
+            assert!(
+                !shown.contains("hunter2") && shown.contains(&format!("a.yaml:{line}:{column}")),
+                "{shown}"
+            );
         }
     }
 }

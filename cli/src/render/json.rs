@@ -11,8 +11,9 @@ use tonic_types::StatusExt as _;
 use super::text::is_unsafe;
 use crate::error::{Error, violations};
 
-static POOL: LazyLock<DescriptorPool> =
-    LazyLock::new(|| DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("the build has checked the descriptors"));
+static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
+    DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("the build has checked the descriptors")
+});
 
 /// A message, and its name in the package `switchyard.v1`.
 pub(crate) trait NamedMessage: Message + Sized {
@@ -47,10 +48,14 @@ pub(crate) fn line(key: &str, message: &impl NamedMessage) -> String {
 }
 
 pub(crate) fn object<T: NamedMessage>(message: &T) -> String {
-    let descriptor = POOL.get_message_by_name(&format!("switchyard.v1.{}", T::NAME)).expect("it is a message of ours");
-    let dynamic = DynamicMessage::decode(descriptor, &*message.encode_to_vec()).expect("both are of the same build");
+    let descriptor = POOL
+        .get_message_by_name(&format!("switchyard.v1.{}", T::NAME))
+        .expect("it is a message of ours");
+    let dynamic = DynamicMessage::decode(descriptor, &*message.encode_to_vec())
+        .expect("both are of the same build");
     // The mapping refuses times that are out of range.
-    let json = serde_json::to_string(&dynamic).unwrap_or_else(|error| json!({"error": error.to_string()}).to_string());
+    let json = serde_json::to_string(&dynamic)
+        .unwrap_or_else(|error| json!({"error": error.to_string()}).to_string());
     safe(&json)
 }
 
@@ -58,7 +63,9 @@ pub(crate) fn object<T: NamedMessage>(message: &T) -> String {
 pub(crate) fn error(error: &Error) -> String {
     let mut fields = json!({"exitCode": error.exit() as u8, "message": error.to_string()});
     if let Error::Refused(status) | Error::Lost { status, .. } = error {
-        let violations = violations(status).into_iter().map(|(what, why)| json!({"subject": what, "description": why}));
+        let violations = violations(status)
+            .into_iter()
+            .map(|(what, why)| json!({"subject": what, "description": why}));
         fields["violations"] = violations.collect();
         if let Some(info) = status.get_details_error_info() {
             fields["reason"] = info.reason.into();
@@ -84,8 +91,12 @@ mod tests {
     #[test]
     fn line_is_safe_on_a_terminal_and_keeps_the_text() {
         let message = "a\n\u{9b}\u{202e}";
-        let line = line("problem", &v1::Problem { message: message.into(), ..v1::Problem::default() });
+        let line =
+            line("problem", &v1::Problem { message: message.into(), ..v1::Problem::default() });
         assert!(line.is_ascii(), "{line}");
-        assert_eq!(serde_json::from_str::<serde_json::Value>(&line).unwrap()["problem"]["message"], message);
+        assert_eq!(
+            serde_json::from_str::<serde_json::Value>(&line).unwrap()["problem"]["message"],
+            message
+        );
     }
 }

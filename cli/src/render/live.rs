@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, HashSet};
 use anstyle::Style;
 use indicatif::ProgressBar;
 use switchyard_proto::v1::{
-    Change, ContainerOutput, ExecuteResponse, LeftOver, Outcome, PlanStep, Readiness, RunStarted, StepProgress,
-    StepResult, TargetResult, execute_response::Event, plan_step::Route, step_progress, target_result::Target,
+    Change, ContainerOutput, ExecuteResponse, LeftOver, Outcome, PlanStep, Readiness, RunStarted,
+    StepProgress, StepResult, TargetResult, execute_response::Event, plan_step::Route,
+    step_progress, target_result::Target,
 };
 
 use super::{
@@ -26,8 +27,8 @@ use crate::{
 /// Number of waiting steps that are listed below the progress bar.
 const LISTED: usize = 6;
 
-/// Shows one line for each result and, on a terminal, what is awaited and why. Of a dry run or a comparison it shows only
-/// the progress.
+/// Shows one line for each result and, on a terminal, what is awaited and why. Of a dry run or a
+/// comparison it shows only the progress.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Live<'a> {
@@ -95,7 +96,11 @@ impl<'a> Live<'a> {
     /// Returns the lines for a log that has been silent.
     pub(crate) fn reminder(&self) -> String {
         let awaited = self.awaited();
-        if awaited.is_empty() { "still waiting for the run".into() } else { format!("still in progress:{awaited}") }
+        if awaited.is_empty() {
+            "still waiting for the run".into()
+        } else {
+            format!("still in progress:{awaited}")
+        }
     }
 
     fn event(&mut self, event: &Event) {
@@ -106,7 +111,9 @@ impl<'a> Live<'a> {
                 self.running.clear();
                 self.screen.note("another executor has taken over the run, and continues it");
             }
-            Event::StepStarted(started) => _ = self.running.insert(started.step_id.clone(), BTreeMap::new()),
+            Event::StepStarted(started) => {
+                _ = self.running.insert(started.step_id.clone(), BTreeMap::new())
+            }
             Event::StepProgress(progress) => self.progress(progress),
             Event::TargetResult(result) => {
                 if let Some(targets) = self.running.get_mut(&result.step_id) {
@@ -149,18 +156,25 @@ impl<'a> Live<'a> {
         self.has_several_clusters = started.clusters.len() > 1;
         // The summary of a project has the ids of its runs.
         if self.shows_results && !self.screen.is_tagged() {
-            let clusters: Vec<_> =
-                started.clusters.iter().map(|cluster| format!("{} ({})", cluster.name, cluster.server)).collect();
-            self.screen
-                .note(&paint(FAINT, &format!("run {} on {}", started.run_id, super::text::some_of(&clusters, 4))));
+            let clusters: Vec<_> = started
+                .clusters
+                .iter()
+                .map(|cluster| format!("{} ({})", cluster.name, cluster.server))
+                .collect();
+            self.screen.note(&paint(
+                FAINT,
+                &format!("run {} on {}", started.run_id, super::text::some_of(&clusters, 4)),
+            ));
         }
-        // The progress bar begins no earlier, since a login plugin may use the terminal until the run has started.
+        // The progress bar begins no earlier, since a login plugin may use the terminal until the
+        // run has started.
         self.bar = self.screen.begin_progress(started.step_count.into());
     }
 
     fn progress(&mut self, progress: &StepProgress) {
-        let Some(step_progress::Target::Cluster(target) | step_progress::Target::AdapterAddress(target)) =
-            &progress.target
+        let Some(
+            step_progress::Target::Cluster(target) | step_progress::Target::AdapterAddress(target),
+        ) = &progress.target
         else {
             return;
         };
@@ -173,9 +187,15 @@ impl<'a> Live<'a> {
 
     /// Goes to standard error, so that nothing that a container writes can pass for a result.
     fn output(&self, output: &ContainerOutput) {
-        let ContainerOutput { step_id, cluster, namespace, pod, container, lines, not_shown } = output;
-        let source = if pod.is_empty() { self.labels.of(step_id).to_owned() } else { format!("{pod}/{container}") };
-        let source = if self.has_several_clusters { format!("{source} on {cluster}") } else { source };
+        let ContainerOutput { step_id, cluster, namespace, pod, container, lines, not_shown } =
+            output;
+        let source = if pod.is_empty() {
+            self.labels.of(step_id).to_owned()
+        } else {
+            format!("{pod}/{container}")
+        };
+        let source =
+            if self.has_several_clusters { format!("{source} on {cluster}") } else { source };
         let prefix = paint(FAINT, &format!("{source} |"));
         if !lines.is_empty() {
             self.screen.note(
@@ -188,26 +208,39 @@ impl<'a> Live<'a> {
         if !not_shown.is_empty() {
             let command = format!("; see kubectl logs -n {namespace} {pod} -c {container}");
             let hint = if pod.is_empty() { "" } else { &command };
-            self.screen.say(&format!("further output of {source} is not shown, since {not_shown}{hint}"));
+            self.screen
+                .say(&format!("further output of {source} is not shown, since {not_shown}{hint}"));
         }
     }
 
     fn waiting(&self, step_id: &str, target: &str, what: &str) -> String {
-        escape(&format!("{} on {target}: waiting for {}", self.labels.of(step_id), what.replace('\n', " ")))
+        escape(&format!(
+            "{} on {target}: waiting for {}",
+            self.labels.of(step_id),
+            what.replace('\n', " ")
+        ))
     }
 
     fn awaited(&self) -> String {
-        let explained =
-            self.running.iter().flat_map(|(id, targets)| targets.iter().map(|(on, what)| self.waiting(id, on, what)));
-        let others =
-            self.running.iter().filter(|(_, targets)| targets.is_empty()).map(|(id, _)| escape(self.labels.of(id)));
+        let explained = self
+            .running
+            .iter()
+            .flat_map(|(id, targets)| targets.iter().map(|(on, what)| self.waiting(id, on, what)));
+        let others = self
+            .running
+            .iter()
+            .filter(|(_, targets)| targets.is_empty())
+            .map(|(id, _)| escape(self.labels.of(id)));
         explained.chain(others).take(LISTED).map(|line| format!("\n  {line}")).collect()
     }
 
     fn word(&self, result: &TargetResult) -> (Style, String) {
-        let is_check = self.of_adapters.contains(&result.step_id) && matches!(result.target, Some(Target::Cluster(_)));
+        let is_check = self.of_adapters.contains(&result.step_id)
+            && matches!(result.target, Some(Target::Cluster(_)));
         match (result.outcome(), result.change()) {
-            (Outcome::Succeeded, Change::Removed | Change::Absent) if is_check => (GOOD, "gone".into()),
+            (Outcome::Succeeded, Change::Removed | Change::Absent) if is_check => {
+                (GOOD, "gone".into())
+            }
             (Outcome::Succeeded, _) if is_check => (GOOD, "confirmed".into()),
             (Outcome::Succeeded, _) if result.recreated => (ALARM, "recreated".into()),
             _ => word_of(result),
@@ -222,7 +255,8 @@ impl<'a> Live<'a> {
             Readiness::Stalled => paint(BAD, "  stalled"),
             Readiness::Unknown => paint(WARY, "  readiness unknown"),
         };
-        // On a terminal, and among the many deployments of a project, the few changes would scroll away.
+        // On a terminal, and among the many deployments of a project, the few changes would scroll
+        // away.
         let shows_unchanged = self.bar.is_none() && !self.screen.is_tagged();
         if (shows_unchanged || word.1 != "unchanged") && !is_skipped(result) {
             let event = hook_event(result).map(|event| format!("{event}  ")).unwrap_or_default();
@@ -234,9 +268,16 @@ impl<'a> Live<'a> {
     fn step(&mut self, result: &StepResult) {
         self.running.remove(&result.step_id);
         for reverted in &result.rolled_back {
-            let is_back =
-                matches!(reverted.outcome(), Outcome::Succeeded | Outcome::RolledBack) && reverted.kept.is_none();
-            self.target(reverted, if is_back { (WARY, "rolled back".into()) } else { (BAD, "not rolled back".into()) });
+            let is_back = matches!(reverted.outcome(), Outcome::Succeeded | Outcome::RolledBack)
+                && reverted.kept.is_none();
+            self.target(
+                reverted,
+                if is_back {
+                    (WARY, "rolled back".into())
+                } else {
+                    (BAD, "not rolled back".into())
+                },
+            );
         }
         if !result.rolled_back.is_empty() {
             return;
@@ -244,15 +285,26 @@ impl<'a> Live<'a> {
         if let Some(bar) = &self.bar {
             bar.inc(1);
         }
-        for chart in result.prerequisites.iter().filter(|chart| chart.change() != Change::Unchanged) {
+        for chart in result.prerequisites.iter().filter(|chart| chart.change() != Change::Unchanged)
+        {
             let label = format!("chart {}", chart.chart.as_ref().map_or("", |source| &source.url));
-            self.line(word(chart.outcome(), chart.change(), None), &label, &paint(FAINT, &chart.cluster));
+            self.line(
+                word(chart.outcome(), chart.change(), None),
+                &label,
+                &paint(FAINT, &chart.cluster),
+            );
         }
         if result.targets.is_empty() {
-            let because =
-                result.withheld.iter().map(|withheld| format!("because of {}", self.labels.of(&withheld.root_step_id)));
+            let because = result
+                .withheld
+                .iter()
+                .map(|withheld| format!("because of {}", self.labels.of(&withheld.root_step_id)));
             let word = word(result.outcome(), Change::Unspecified, None);
-            self.line(word, self.labels.of(&result.step_id), &paint(FAINT, &because.collect::<String>()));
+            self.line(
+                word,
+                self.labels.of(&result.step_id),
+                &paint(FAINT, &because.collect::<String>()),
+            );
         }
     }
 
@@ -265,7 +317,11 @@ impl<'a> Live<'a> {
     }
 
     fn line(&self, (style, word): (Style, String), label: &str, detail: &str) {
-        self.print(&format!("{} {}  {detail}", paint(style, &format!("{word:<11}")), escape(label)));
+        self.print(&format!(
+            "{} {}  {detail}",
+            paint(style, &format!("{word:<11}")),
+            escape(label)
+        ));
     }
 
     fn print(&self, line: &str) {

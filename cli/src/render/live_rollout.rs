@@ -29,9 +29,11 @@ use crate::{
 
 /// Number of different reasons to wait that are shown below the table or a reminder.
 const REASONS: usize = 3;
-/// Time after which a run that its cluster does not list has not begun. An executor lists a run after two seconds.
+/// Time after which a run that its cluster does not list has not begun. An executor lists a run
+/// after two seconds.
 const LISTED_AFTER: Duration = Duration::from_secs(10);
-const NOT_BEGUN: &str = "the run has not begun; it needs a place in an executor, and a connection to the cluster";
+const NOT_BEGUN: &str =
+    "the run has not begun; it needs a place in an executor, and a connection to the cluster";
 
 pub(crate) const UNATTENDED: &str =
     "no executor works on the rollout at the moment; if its command was killed, resume it";
@@ -44,7 +46,8 @@ pub(crate) enum Attendance {
     NotKnown,
 }
 
-/// Shows the events of a rollout as they happen: a table on a terminal, and otherwise a line for each.
+/// Shows the events of a rollout as they happen: a table on a terminal, and otherwise a line for
+/// each.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct LiveRollout<'a> {
@@ -72,10 +75,14 @@ impl<'a> LiveRollout<'a> {
 
     pub(crate) fn after(view: &View, screen: &'a Screen, format: Format) -> Self {
         let bar = screen.begin_progress(0).inspect(|bar| {
-            bar.set_style(ProgressStyle::with_template("{msg}\n{spinner} {elapsed}").expect("the template is valid"));
+            bar.set_style(
+                ProgressStyle::with_template("{msg}\n{spinner} {elapsed}")
+                    .expect("the template is valid"),
+            );
         });
         let view = view.message().into();
-        let live = Self { screen, format, view, bar, began: Instant::now(), entered: HashMap::new() };
+        let live =
+            Self { screen, format, view, bar, began: Instant::now(), entered: HashMap::new() };
         live.redraw();
         live
     }
@@ -101,7 +108,9 @@ impl<'a> LiveRollout<'a> {
         if self.view.info.started.is_some()
             && let Some(bar) = &self.bar
         {
-            bar.set_message([vec![stages(&self.view)], self.waits(Instant::now())].concat().join("\n"));
+            bar.set_message(
+                [vec![stages(&self.view)], self.waits(Instant::now())].concat().join("\n"),
+            );
         }
     }
 
@@ -111,16 +120,22 @@ impl<'a> LiveRollout<'a> {
         let now = time_of_day(Some(SystemTime::now().into()));
         let subject = escape(&format!("rollout {:.8}", info.rollout_id));
         let mut start = format!("{now} {subject} {}", painted(&rollout_badge(info)));
-        if matches!(info.state(), RolloutState::Running | RolloutState::AwaitingApproval | RolloutState::Paused) {
+        if matches!(
+            info.state(),
+            RolloutState::Running | RolloutState::AwaitingApproval | RolloutState::Paused
+        ) {
             start += &escape(&format!(" in stage {}", info.stage));
         }
         let counts = by_state(&self.view.clusters).into_iter();
-        let counts: Vec<_> = counts.map(|(badge, clusters)| format!("{} {}", clusters.len(), badge.text)).collect();
+        let counts: Vec<_> =
+            counts.map(|(badge, clusters)| format!("{} {}", clusters.len(), badge.text)).collect();
         let mut lines = vec![paragraph(&format!("{start}: "), &counts.join("; "), "")];
         match attendance {
             Attendance::Attended => lines.extend(self.waits(Instant::now())),
             Attendance::Unattended => lines.push(UNATTENDED.into()),
-            Attendance::NotKnown => lines.push("the executor does not respond, so this may be outdated".into()),
+            Attendance::NotKnown => {
+                lines.push("the executor does not respond, so this may be outdated".into())
+            }
         }
         lines.join("\n  ")
     }
@@ -128,11 +143,15 @@ impl<'a> LiveRollout<'a> {
     fn waits(&self, now: Instant) -> Vec<String> {
         waits(&self.view, REASONS, |cluster| {
             // A dry run is not listed before its end, and a soak has no run.
-            let needs_run =
-                matches!(cluster.state(), State::Deploying | State::Testing | State::Pruning | State::RollingBack);
-            // A cluster lists no run at all, not even its dry run, if the caller may see only its state.
+            let needs_run = matches!(
+                cluster.state(),
+                State::Deploying | State::Testing | State::Pruning | State::RollingBack
+            );
+            // A cluster lists no run at all, not even its dry run, if the caller may see only its
+            // state.
             let lacks_run = cluster.runs.last().is_some_and(|run| run.purpose != cluster.state);
-            let is_late = || now >= *self.entered.get(&cluster.name).unwrap_or(&self.began) + LISTED_AFTER;
+            let is_late =
+                || now >= *self.entered.get(&cluster.name).unwrap_or(&self.began) + LISTED_AFTER;
             if cluster.waits_for.is_empty() && needs_run && lacks_run && is_late() {
                 NOT_BEGUN
             } else {
@@ -156,7 +175,8 @@ impl<'a> LiveRollout<'a> {
         Some(if detail.is_empty() { start } else { paragraph(&format!("{start}: "), &detail, "") })
     }
 
-    /// A new cause always gets a line. A new state or reason to wait gets one only if no table shows it.
+    /// A new cause always gets a line. A new state or reason to wait gets one only if no table
+    /// shows it.
     fn news_of_cluster(&self, cluster: &RolloutCluster) -> Option<News> {
         let before = self.view.cluster(&cluster.name);
         let badge = cluster_badge(cluster);
@@ -167,7 +187,9 @@ impl<'a> LiveRollout<'a> {
         if self.bar.is_some() {
             return None;
         }
-        if !cluster.waits_for.is_empty() && before.is_none_or(|before| before.waits_for != cluster.waits_for) {
+        if !cluster.waits_for.is_empty()
+            && before.is_none_or(|before| before.waits_for != cluster.waits_for)
+        {
             return Some(News {
                 subject,
                 badge: Badge::new(Tone::Warn, "waits"),
@@ -179,11 +201,16 @@ impl<'a> LiveRollout<'a> {
         if let Some(detail) = before.and_then(|before| news_of_checks(before, cluster)) {
             return Some(News { subject, badge, detail });
         }
-        if is_quiet || is_known { None } else { Some(News { subject, badge, detail: String::new() }) }
+        if is_quiet || is_known {
+            None
+        } else {
+            Some(News { subject, badge, detail: String::new() })
+        }
     }
 
     fn news_of_stage(&self, stage: &v1::RolloutStage) -> Option<News> {
-        let before = self.view.stages.iter().find(|before| stage_name(before) == stage_name(stage))?;
+        let before =
+            self.view.stages.iter().find(|before| stage_name(before) == stage_name(stage))?;
         if stage.state() != StageState::Running || before.state == stage.state {
             return None;
         }
@@ -193,7 +220,8 @@ impl<'a> LiveRollout<'a> {
 
     /// A rollout at rest gets no line, since its conclusion follows.
     fn news_of_rollout(&self, info: &v1::RolloutInfo) -> Option<News> {
-        if info.state == self.view.info.state || info.state() == RolloutState::Running || !info.busy {
+        if info.state == self.view.info.state || info.state() == RolloutState::Running || !info.busy
+        {
             return None;
         }
         let subject = format!("rollout {}", info.rollout_id);
@@ -211,10 +239,12 @@ fn time_of_day(moment: Option<prost_types::Timestamp>) -> String {
     paint(FAINT, time(moment).get(11..19).unwrap_or_default())
 }
 
-/// Returns the warnings of a dry run, or the values once a further check passes. One that does not pass is a reason to wait.
+/// Returns the warnings of a dry run, or the values once a further check passes. One that does not
+/// pass is a reason to wait.
 fn news_of_checks(before: &RolloutCluster, cluster: &RolloutCluster) -> Option<String> {
-    let passing =
-        |cluster: &RolloutCluster| cluster.checks.iter().filter(|result| result.state() == CheckState::Passed).count();
+    let passing = |cluster: &RolloutCluster| {
+        cluster.checks.iter().filter(|result| result.state() == CheckState::Passed).count()
+    };
     let mut news = Vec::new();
     if before.checks_before != cluster.checks_before {
         news.extend(checks::warnings(cluster).iter().map(|warning| format!("warning: {warning}")));
@@ -233,8 +263,8 @@ mod tests {
         anstream::adapter::strip_str(text).to_string()
     }
 
-    /// Returns the view of a rollout whose 300 clusters deploy. The first five wait for a pod, the runs of the last 268 have not begun,
-    /// and the caller sees only the state of one.
+    /// Returns the view of a rollout whose 300 clusters deploy. The first five wait for a pod, the
+    /// runs of the last 268 have not begun, and the caller sees only the state of one.
     fn deploying(screen: &Screen) -> LiveRollout<'_> {
         let run = |purpose: State| v1::RolloutRun { purpose: purpose.into(), ..Default::default() };
         let cluster = |number: usize| RolloutCluster {
@@ -245,7 +275,11 @@ mod tests {
                 31 => Vec::new(),
                 32.. => vec![run(State::Checking)],
             },
-            waits_for: if number < 5 { format!("web is waiting for pod {number}") } else { String::new() },
+            waits_for: if number < 5 {
+                format!("web is waiting for pod {number}")
+            } else {
+                String::new()
+            },
             ..Default::default()
         };
         let info = v1::RolloutInfo {
@@ -266,8 +300,9 @@ mod tests {
         let lines = plain(&live.waits(Instant::now() + LISTED_AFTER).join("\n"));
         let lines = lines.split_whitespace().collect::<Vec<_>>().join(" ");
         let wanted = format!(
-            "waiting on c32, c33, c34, c35 and 264 more: {NOT_BEGUN} waiting on c0: web is waiting for pod 0 \
-             waiting on c1: web is waiting for pod 1 waiting for other reasons on c2, c3, c4"
+            "waiting on c32, c33, c34, c35 and 264 more: {NOT_BEGUN} waiting on c0: web is \
+             waiting for pod 0 waiting on c1: web is waiting for pod 1 waiting for other reasons \
+             on c2, c3, c4"
         );
         assert_eq!(lines, wanted);
         assert!(!live.waits(live.began).concat().contains("has not begun"));

@@ -1,6 +1,7 @@
 //! A diff or the summary of a run as Markdown, for a pull request.
 //!
-//! Whatever comes from files, clusters or servers is within a code block, where it cannot link, mention or format.
+//! Whatever comes from files, clusters or servers is within a code block, where it cannot link,
+//! mention or format.
 
 use std::cmp::Reverse;
 
@@ -44,19 +45,29 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
     };
     let clusters: Vec<_> = started.clusters.iter().map(|cluster| &cluster.name).collect();
     let name = code(design_name(started.design.as_ref()));
-    let mut page = MarkdownPage(format!("### {verb} {name} on {}\n", code(&some_of(&clusters, CLUSTERS))));
+    let mut page =
+        MarkdownPage(format!("### {verb} {name} on {}\n", code(&some_of(&clusters, CLUSTERS))));
     let (result, findings) = if is_done {
         (summary::verdict(run), [summary::findings(run), components(run)].concat())
     } else {
         (counts(&changes), summary::warnings(run))
     };
-    page.block("text", &[result].into_iter().chain(findings).map(|line| plain(&line)).collect::<Vec<_>>(), MOST / 4);
+    page.block(
+        "text",
+        &[result].into_iter().chain(findings).map(|line| plain(&line)).collect::<Vec<_>>(),
+        MOST / 4,
+    );
 
     // Deletions and failures come first, so that they are never what is left out.
     let mut objects = changes.shown();
-    objects.retain(|shown| !is_done || !matches!(shown.common.action, Action::Fail | Action::Unknown));
+    objects
+        .retain(|shown| !is_done || !matches!(shown.common.action, Action::Fail | Action::Unknown));
     objects.sort_by_key(|shown| Reverse(shown.common.action));
-    page.block("diff", &objects.iter().flat_map(|shown| overview(&shown.common)).collect::<Vec<_>>(), MOST / 2);
+    page.block(
+        "diff",
+        &objects.iter().flat_map(|shown| overview(&shown.common)).collect::<Vec<_>>(),
+        MOST / 2,
+    );
     let entries = objects.iter().flat_map(|shown| [&shown.common].into_iter().chain(&shown.parts));
     let with_fields: Vec<_> = entries.filter(|entry| !entry.fields.is_empty()).collect();
     for (ix, entry) in with_fields.iter().enumerate() {
@@ -67,7 +78,11 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
             );
             break;
         }
-        page.0 += &format!("\n#### {} on {}\n", code(&entry.label), code(&some_of(&entry.clusters, CLUSTERS)));
+        page.0 += &format!(
+            "\n#### {} on {}\n",
+            code(&entry.label),
+            code(&some_of(&entry.clusters, CLUSTERS))
+        );
         page.block("diff", &fields(entry), MOST / 4);
     }
     page.0
@@ -76,12 +91,21 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
 /// Returns what a command has done to the deployments of a project, or would do.
 pub(super) fn of_project(outcome: &Outcome) -> String {
     let verb = outcome.verb.heading();
-    let mut page = MarkdownPage(format!("### {verb} {} in {}\n", code(&outcome.project), code(&outcome.environment)));
+    let mut page = MarkdownPage(format!(
+        "### {verb} {} in {}\n",
+        code(&outcome.project),
+        code(&outcome.environment)
+    ));
     let lines = |text: &str| text.lines().map(plain).collect::<Vec<_>>();
-    page.block("text", &lines(&format!("{}\n\n{}", project::verdict(outcome), project::table(outcome))), MOST / 4);
+    page.block(
+        "text",
+        &lines(&format!("{}\n\n{}", project::verdict(outcome), project::table(outcome))),
+        MOST / 4,
+    );
     let mut sections: Vec<_> = outcome.rows.iter().map(|row| (row, section(row))).collect();
     sections.retain(|(_, lines)| !lines.is_empty());
-    // The short sections leave their room to the long ones, and each begins with its deletions and failures.
+    // The short sections leave their room to the long ones, and each begins with its deletions and
+    // failures.
     let mut lengths: Vec<usize> =
         sections.iter().map(|(_, lines)| lines.iter().map(|line| line.len() + 1).sum()).collect();
     lengths.sort_unstable();
@@ -96,16 +120,21 @@ pub(super) fn of_project(outcome: &Outcome) -> String {
     }
     for (done, (row, lines)) in sections.iter().enumerate() {
         if page.0.len() + FRAME_OF_SECTION > MOST {
-            page.0 +=
-                &format!("\n**{} more deployments are not shown.** The text output has them.\n", sections.len() - done);
+            page.0 += &format!(
+                "\n**{} more deployments are not shown.** The text output has them.\n",
+                sections.len() - done
+            );
             break;
         }
-        let needs_attention =
-            row.ending.state().tone == Tone::Bad || lines.iter().any(|line| line.starts_with("- DELETE"));
+        let needs_attention = row.ending.state().tone == Tone::Bad
+            || lines.iter().any(|line| line.starts_with("- DELETE"));
         let open = if needs_attention || sections.len() <= FEW_SECTIONS { " open" } else { "" };
         // The name of a deployment that has left the file comes from a cluster.
         let name = row.name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-.".contains(c), "?");
-        page.0 += &format!("\n<details{open}><summary><code>{name}</code>: {}</summary>\n", row.ending.state().text);
+        page.0 += &format!(
+            "\n<details{open}><summary><code>{name}</code>: {}</summary>\n",
+            row.ending.state().text
+        );
         page.block("diff", lines, share);
         page.0 += "\n</details>\n";
     }
@@ -116,16 +145,26 @@ pub(super) fn of_project(outcome: &Outcome) -> String {
 fn section(row: &DeploymentRow) -> Vec<String> {
     let run = row.shown().map(|recorded| recorded.run()).unwrap_or_default();
     let mut objects = MergedChanges::of(&run).shown();
-    objects.retain(|shown| run.changes_nothing() || !matches!(shown.common.action, Action::Fail | Action::Unknown));
+    objects.retain(|shown| {
+        run.changes_nothing() || !matches!(shown.common.action, Action::Fail | Action::Unknown)
+    });
     objects.sort_by_key(|shown| Reverse(shown.common.action));
     let findings = project::findings(row);
-    let findings = findings.iter().flat_map(|text| text.lines()).map(|line| format!("# {}", plain(line)));
+    let findings =
+        findings.iter().flat_map(|text| text.lines()).map(|line| format!("# {}", plain(line)));
     let overview = objects.iter().flat_map(|shown| overview(&shown.common));
-    let mut lines: Vec<_> =
-        if row.runs.is_empty() { overview.chain(findings).collect() } else { findings.chain(overview).collect() };
+    let mut lines: Vec<_> = if row.runs.is_empty() {
+        overview.chain(findings).collect()
+    } else {
+        findings.chain(overview).collect()
+    };
     let entries = objects.iter().flat_map(|shown| [&shown.common].into_iter().chain(&shown.parts));
     for entry in entries.filter(|entry| !entry.fields.is_empty()) {
-        lines.push(escape(&format!("@@ {} on {} @@", entry.label, some_of(&entry.clusters, CLUSTERS))));
+        lines.push(escape(&format!(
+            "@@ {} on {} @@",
+            entry.label,
+            some_of(&entry.clusters, CLUSTERS)
+        )));
         lines.extend(fields(entry));
     }
     lines
@@ -163,7 +202,10 @@ impl MarkdownPage {
             self.0 += &format!("\n{fence}{language}\n{text}\n{fence}\n");
         }
         if fitting < lines.len() {
-            self.0 += &format!("\n**{} more lines are not shown.** The text output has them.\n", lines.len() - fitting);
+            self.0 += &format!(
+                "\n**{} more lines are not shown.** The text output has them.\n",
+                lines.len() - fitting
+            );
         }
     }
 }
@@ -176,7 +218,8 @@ fn overview(entry: &ChangeEntry) -> impl Iterator<Item = String> {
         Action::Fail => "- would fail",
         action => look(action).1,
     };
-    let line = escape(&format!("{start} {}  ({})", entry.label, some_of(&entry.clusters, CLUSTERS)));
+    let line =
+        escape(&format!("{start} {}  ({})", entry.label, some_of(&entry.clusters, CLUSTERS)));
     [line].into_iter().chain(entry.note.lines().map(|line| format!("    {}", escape(line))))
 }
 
@@ -205,7 +248,11 @@ fn fields(entry: &ChangeEntry) -> Vec<String> {
 fn code(text: &str) -> String {
     let fence = "`".repeat(longest_run(text) + 1);
     let text = escape(text);
-    if text.is_empty() || fence.len() > 1 { format!("{fence} {text} {fence}") } else { format!("`{text}`") }
+    if text.is_empty() || fence.len() > 1 {
+        format!("{fence} {text} {fence}")
+    } else {
+        format!("`{text}`")
+    }
 }
 
 fn longest_run(text: &str) -> usize {
@@ -232,11 +279,18 @@ mod tests {
         let result = |ix: usize| v1::TargetResult {
             step_id: format!("`s{ix}"),
             outcome: v1::Outcome::Succeeded.into(),
-            change: if ix + 1 == objects { v1::Change::Removed } else { v1::Change::Configured }.into(),
-            diff: vec![v1::FieldDiff { path: "p".into(), unified_diff: format!("+{value}\n"), ..Default::default() }],
+            change: if ix + 1 == objects { v1::Change::Removed } else { v1::Change::Configured }
+                .into(),
+            diff: vec![v1::FieldDiff {
+                path: "p".into(),
+                unified_diff: format!("+{value}\n"),
+                ..Default::default()
+            }],
             ..Default::default()
         };
-        let events = [Event::RunStarted(started)].into_iter().chain((0..objects).map(result).map(Event::TargetResult));
+        let events = [Event::RunStarted(started)]
+            .into_iter()
+            .chain((0..objects).map(result).map(Event::TargetResult));
         events.map(response).collect()
     }
 
@@ -246,7 +300,10 @@ mod tests {
 
         let row = |number: usize| {
             let mut row = DeploymentRow::new(&format!("app-{number}"), "shop", &["east".into()]);
-            row.set_preview(RecordedRun { steps: Vec::new(), events: events(50, &"x".repeat(500)) }, Ending::Differs);
+            row.set_preview(
+                RecordedRun { steps: Vec::new(), events: events(50, &"x".repeat(500)) },
+                Ending::Differs,
+            );
             row
         };
         let outcome = Outcome {
@@ -261,14 +318,18 @@ mod tests {
         let page = of_project(&outcome);
 
         assert!(page.len() < 65_536 && page.contains("more lines are not shown"), "{}", page.len());
-        assert_eq!((page.matches("- DELETE `s49").count(), page.matches("</details>").count()), (60, 60));
+        assert_eq!(
+            (page.matches("- DELETE `s49").count(), page.matches("</details>").count()),
+            (60, 60)
+        );
     }
 
     #[test]
     fn text_of_users_cannot_end_its_code_block() {
         let page = page(1, "````\r@everybody");
         assert!(
-            page.contains("#### `` `s0 ``") && page.ends_with("`````diff\n# p\n+ ````\\r@everybody\n`````\n"),
+            page.contains("#### `` `s0 ``")
+                && page.ends_with("`````diff\n# p\n+ ````\\r@everybody\n`````\n"),
             "{page}"
         );
     }
@@ -277,6 +338,9 @@ mod tests {
     fn long_page_fits_a_comment_keeps_its_deletions_and_says_what_is_missing() {
         let page = page(5_000, &"x".repeat(500));
         assert!(page.len() < 65_536 && page.contains("- DELETE `s4999"), "{}", page.len());
-        assert!(page.contains("more lines are not shown") && page.contains("more objects are not shown"));
+        assert!(
+            page.contains("more lines are not shown")
+                && page.contains("more objects are not shown")
+        );
     }
 }

@@ -23,7 +23,12 @@ pub(crate) fn notes(notes: &str, is_json: bool) -> String {
 }
 
 /// Returns an object that some clusters get. YAML names them in a comment, unless they are all.
-pub(crate) fn for_clusters(object: &Value, clusters: &[String], are_all: bool, is_json: bool) -> String {
+pub(crate) fn for_clusters(
+    object: &Value,
+    clusters: &[String],
+    are_all: bool,
+    is_json: bool,
+) -> String {
     if is_json {
         json::safe(&json!({"clusters": clusters, "object": object}).to_string())
     } else if are_all {

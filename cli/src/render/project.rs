@@ -11,7 +11,9 @@ use super::{
     findings::{caution, error},
     json::safe,
     summary, tables,
-    text::{ALARM, BAD, FAINT, GOOD, PLAIN, STRONG, WARY, elapsed, escape, paint, paragraph, some_of},
+    text::{
+        ALARM, BAD, FAINT, GOOD, PLAIN, STRONG, WARY, elapsed, escape, paint, paragraph, some_of,
+    },
 };
 use crate::error::Exit;
 use crate::model::{
@@ -60,13 +62,18 @@ fn plain(styled: &str) -> String {
     anstream::adapter::strip_str(styled).to_string()
 }
 
-/// Returns a section for each deployment that has something to show, then a table of all, and the verdict.
+/// Returns a section for each deployment that has something to show, then a table of all, and the
+/// verdict.
 pub(crate) fn text(outcome: &Outcome) -> String {
     let mut parts = Vec::new();
     for row in &outcome.rows {
         let lines = match row.shown().map(|recorded| recorded.run()) {
-            Some(run) if run.changes_nothing() && MergedChanges::of(&run).shown().is_empty() => findings(row),
-            Some(run) if run.changes_nothing() => [vec![changes_of(&run)], own_findings(row)].concat(),
+            Some(run) if run.changes_nothing() && MergedChanges::of(&run).shown().is_empty() => {
+                findings(row)
+            }
+            Some(run) if run.changes_nothing() => {
+                [vec![changes_of(&run)], own_findings(row)].concat()
+            }
             _ => findings(row),
         };
         if !lines.is_empty() {
@@ -110,8 +117,12 @@ pub(crate) fn findings(row: &DeploymentRow) -> Vec<String> {
         }
     }
     if let Some(rollout) = &row.rollout {
-        let has_warnings = rollout.view.clusters.iter().any(|cluster| !rollout::warnings(cluster).is_empty());
-        if rollout.view.exit() != Exit::Done || has_warnings || rollout.view.without_stage().is_some() {
+        let has_warnings =
+            rollout.view.clusters.iter().any(|cluster| !rollout::warnings(cluster).is_empty());
+        if rollout.view.exit() != Exit::Done
+            || has_warnings
+            || rollout.view.without_stage().is_some()
+        {
             lines.push(format!("{}{}", rollout.diffs, super::rollout::status(&rollout.view)));
         }
     }
@@ -120,17 +131,27 @@ pub(crate) fn findings(row: &DeploymentRow) -> Vec<String> {
 
 /// Returns what the command itself has to say of a deployment.
 fn own_findings(row: &DeploymentRow) -> Vec<String> {
-    let failure = row.error.iter().map(|failure| error(failure).replace("; nothing was changed", ""));
-    let notes = row.notes.iter().filter(|_| row.shown().is_some() || row.error.is_some() || row.rollout.is_some());
+    let failure =
+        row.error.iter().map(|failure| error(failure).replace("; nothing was changed", ""));
+    let notes = row
+        .notes
+        .iter()
+        .filter(|_| row.shown().is_some() || row.error.is_some() || row.rollout.is_some());
     failure.chain(notes.map(|note| caution(note))).collect()
 }
 
 /// Returns in a few words what has happened to the objects of a deployment, or why nothing has.
 pub(crate) fn details(row: &DeploymentRow) -> String {
-    let later = row.runs.last().filter(|_| row.runs.len() > 1 || row.rollout.is_some()).map(|recorded| recorded.run());
+    let later = row
+        .runs
+        .last()
+        .filter(|_| row.runs.len() > 1 || row.rollout.is_some())
+        .map(|recorded| recorded.run());
     let first = details_of_first_run(row);
     match later {
-        Some(rollback) if rollback.rolls_back() => format!("rollback: {}", summary::counts(&rollback)),
+        Some(rollback) if rollback.rolls_back() => {
+            format!("rollback: {}", summary::counts(&rollback))
+        }
         Some(prune) => format!("{first}; prune: {}", summary::counts(&prune)),
         None => first,
     }
@@ -143,7 +164,11 @@ fn details_of_first_run(row: &DeploymentRow) -> String {
         }
         (_, Some(rollout)) => format!("rollout {}", rollout.view.info.rollout_id),
         (Some(run), None) if run.summary.is_some() => {
-            format!("{} in {}", summary::counts(&run), elapsed(run.summary.and_then(|summary| summary.elapsed)))
+            format!(
+                "{} in {}",
+                summary::counts(&run),
+                elapsed(run.summary.and_then(|summary| summary.elapsed))
+            )
         }
         _ if row.error.is_some() => String::new(),
         _ => row.notes.join("; "),
@@ -153,13 +178,20 @@ fn details_of_first_run(row: &DeploymentRow) -> String {
 /// Returns the line with which a deployment ends while others go on.
 pub(crate) fn ended(row: &DeploymentRow) -> String {
     let details = row.error_text().unwrap_or_else(|| details(row));
-    paragraph(&painted(row.ending.state()), &if details.is_empty() { details } else { format!(": {details}") }, "")
+    paragraph(
+        &painted(row.ending.state()),
+        &if details.is_empty() { details } else { format!(": {details}") },
+        "",
+    )
 }
 
 pub(super) fn table(outcome: &Outcome) -> String {
-    let is_shown = |row: &&DeploymentRow| outcome.rows.len() <= FEW || row.ending != Ending::Unchanged;
+    let is_shown =
+        |row: &&DeploymentRow| outcome.rows.len() <= FEW || row.ending != Ending::Unchanged;
     let rows: Vec<_> = outcome.rows.iter().filter(is_shown).collect();
-    let cells = rows.iter().map(|row| ([row.name.clone(), row.namespace.clone()], row.ending.state(), details(row)));
+    let cells = rows
+        .iter()
+        .map(|row| ([row.name.clone(), row.namespace.clone()], row.ending.state(), details(row)));
     if rows.is_empty() {
         String::new()
     } else {
@@ -169,23 +201,27 @@ pub(super) fn table(outcome: &Outcome) -> String {
 
 /// Returns a table whose third column has the colour of its state.
 fn with_states(head: [&'static str; 4], rows: Vec<([String; 2], StateLabel, String)>) -> String {
-    let cells = rows
-        .iter()
-        .map(|([name, namespace], state, rest)| [name.clone(), namespace.clone(), state.text.into(), rest.clone()]);
+    let cells = rows.iter().map(|([name, namespace], state, rest)| {
+        [name.clone(), namespace.clone(), state.text.into(), rest.clone()]
+    });
     let text = tables::table(head, cells);
     let mut lines = text.lines();
     let mut styled = vec![lines.next().unwrap_or_default().to_owned()];
     let column = plain(&styled[0]).find(&head[2].to_uppercase()).unwrap_or_default();
     for (line, (_, state, _)) in lines.zip(&rows) {
-        let parts =
-            line.split_at_checked(column).and_then(|(before, rest)| Some((before, rest.strip_prefix(state.text)?)));
-        styled.push(parts.map_or(line.to_owned(), |(before, after)| format!("{before}{}{after}", painted(*state))));
+        let parts = line
+            .split_at_checked(column)
+            .and_then(|(before, rest)| Some((before, rest.strip_prefix(state.text)?)));
+        styled.push(parts.map_or(line.to_owned(), |(before, after)| {
+            format!("{before}{}{after}", painted(*state))
+        }));
     }
     styled.join("\n")
 }
 
 pub(super) fn verdict(outcome: &Outcome) -> String {
-    let counts: Vec<_> = outcome.counts().iter().map(|(state, count)| format!("{count} {}", state.text)).collect();
+    let counts: Vec<_> =
+        outcome.counts().iter().map(|(state, count)| format!("{count} {}", state.text)).collect();
     let verdict = outcome.verdict();
     let style = if verdict.tone == Tone::Bad { ALARM } else { style(verdict.tone).bold() };
     let took = if outcome.verb.only_shows() {
@@ -193,16 +229,26 @@ pub(super) fn verdict(outcome: &Outcome) -> String {
     } else {
         format!(" after {}", elapsed(outcome.elapsed.try_into().ok()))
     };
-    let start =
-        format!("{} in {}: {}", escape(&outcome.project), escape(&outcome.environment), paint(style, verdict.text));
+    let start = format!(
+        "{} in {}: {}",
+        escape(&outcome.project),
+        escape(&outcome.environment),
+        paint(style, verdict.text)
+    );
     paragraph(&start, &format!("{took}; {}", counts.join(", ")), "")
 }
 
 pub(crate) fn question(outcome: &Outcome, verb: ProjectVerb, clusters: &[String]) -> String {
-    let (verb, to) = if verb == ProjectVerb::Undeploy { ("Undeploy", "from") } else { ("Deploy", "to") };
+    let (verb, to) =
+        if verb == ProjectVerb::Undeploy { ("Undeploy", "from") } else { ("Deploy", "to") };
     paint(
         STRONG,
-        &format!("{verb} {} {to} {} ({})?", outcome.project, outcome.environment, some_of(clusters, CLUSTERS)),
+        &format!(
+            "{verb} {} {to} {} ({})?",
+            outcome.project,
+            outcome.environment,
+            some_of(clusters, CLUSTERS)
+        ),
     )
 }
 
@@ -210,7 +256,8 @@ pub(crate) fn question(outcome: &Outcome, verb: ProjectVerb, clusters: &[String]
 pub(super) fn json(outcome: &Outcome) -> String {
     let deployment = |row: &DeploymentRow| {
         let needs: Vec<_> = row.needs.iter().map(|&need| &outcome.rows[need].name).collect();
-        let run_ids: Vec<_> = row.runs.iter().map(|recorded| recorded.run().started.run_id).collect();
+        let run_ids: Vec<_> =
+            row.runs.iter().map(|recorded| recorded.run().started.run_id).collect();
         json!({
             "name": row.name,
             "namespace": row.namespace,
@@ -226,16 +273,24 @@ pub(super) fn json(outcome: &Outcome) -> String {
     };
     let deployments: Vec<_> = outcome.rows.iter().map(deployment).collect();
     let project = json!({
-        "name": outcome.project, "environment": outcome.environment, "exitCode": outcome.exit() as u8, "deployments": deployments,
+        "name": outcome.project,
+        "environment": outcome.environment,
+        "exitCode": outcome.exit() as u8,
+        "deployments": deployments,
     });
     safe(&json!({"project": project}).to_string())
 }
 
 pub(crate) fn valid(planned: &[Planned<'_>], clusters: &[String]) -> String {
     let count = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
-    let steps = count(planned.iter().map(|deployment| deployment.steps as usize).sum(), "component");
+    let steps =
+        count(planned.iter().map(|deployment| deployment.steps as usize).sum(), "component");
     let clusters = escape(&some_of(clusters, CLUSTERS));
-    format!("{}: {} with {steps} on {clusters}", paint(GOOD, "valid"), count(planned.len(), "deployment"))
+    format!(
+        "{}: {} with {steps} on {clusters}",
+        paint(GOOD, "valid"),
+        count(planned.len(), "deployment")
+    )
 }
 
 pub(crate) fn plan(planned: &[Planned<'_>]) -> String {
@@ -249,19 +304,32 @@ pub(crate) fn plan(planned: &[Planned<'_>]) -> String {
             some_of(needs, IN_CELL),
         ]
     };
-    tables::table(["deployment", "namespace", "components", "clusters", "needs"], planned.iter().map(row))
+    tables::table(
+        ["deployment", "namespace", "components", "clusters", "needs"],
+        planned.iter().map(row),
+    )
 }
 
 /// Returns the line of JSON that comes before the plan of a deployment.
-pub(crate) fn planned_as_json(Planned { name, namespace, clusters, needs, .. }: &Planned<'_>) -> String {
-    safe(&json!({"deployment": name, "namespace": namespace, "clusters": clusters, "needs": needs}).to_string())
+pub(crate) fn planned_as_json(
+    Planned { name, namespace, clusters, needs, .. }: &Planned<'_>,
+) -> String {
+    safe(
+        &json!({"deployment": name, "namespace": namespace, "clusters": clusters, "needs": needs})
+            .to_string(),
+    )
 }
 
 impl Status {
     fn state(&self) -> StateLabel {
-        let is_absent = |response: &GetStatusResponse| response.deployment.is_none() && response.error.is_empty();
-        let has =
-            |health| self.responses.iter().any(|response| response.health() == health && response.error.is_empty());
+        let is_absent = |response: &GetStatusResponse| {
+            response.deployment.is_none() && response.error.is_empty()
+        };
+        let has = |health| {
+            self.responses
+                .iter()
+                .any(|response| response.health() == health && response.error.is_empty())
+        };
         if self.has_left_the_file {
             Ending::LeftOver.state()
         } else if self.responses.iter().all(is_absent) {
@@ -311,8 +379,13 @@ pub(crate) fn status_as_json(status: &Status) -> String {
         .collect();
     let health = as_constant(status.state());
     safe(
-        &json!({"deployment": status.name, "namespace": status.namespace, "health": health, "clusters": clusters})
-            .to_string(),
+        &json!({
+            "deployment": status.name,
+            "namespace": status.namespace,
+            "health": health,
+            "clusters": clusters,
+        })
+        .to_string(),
     )
 }
 
@@ -323,9 +396,9 @@ fn as_constant(state: StateLabel) -> String {
 /// Returns what needs attention in each deployment, and then a table of all.
 pub(crate) fn status(all: &[Status]) -> String {
     let mut parts = Vec::new();
-    for status in
-        all.iter().filter(|status| status.responses.iter().any(|own| own.deployment.is_some() || !own.error.is_empty()))
-    {
+    for status in all.iter().filter(|status| {
+        status.responses.iter().any(|own| own.deployment.is_some() || !own.error.is_empty())
+    }) {
         for response in &status.responses {
             let is_changed = response.objects.iter().any(|object| !object.changed_by.is_empty());
             if response.health() != Health::Healthy || is_changed || !response.warnings.is_empty() {
@@ -341,6 +414,9 @@ pub(crate) fn status(all: &[Status]) -> String {
         };
         ([status.name.clone(), status.namespace.clone()], status.state(), details)
     };
-    parts.push(with_states(["deployment", "namespace", "health", "details"], all.iter().map(row).collect()));
+    parts.push(with_states(
+        ["deployment", "namespace", "health", "details"],
+        all.iter().map(row).collect(),
+    ));
     parts.join("\n\n")
 }

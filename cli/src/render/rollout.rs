@@ -1,4 +1,5 @@
-//! Rollouts as text: their stages and clusters. The size of a view depends on the stages, not on the clusters.
+//! Rollouts as text: their stages and clusters. The size of a view depends on the stages, not on
+//! the clusters.
 
 use std::{
     cmp::Reverse,
@@ -22,8 +23,8 @@ use crate::{
         names::time,
         reversal::Reversal,
         rollout::{
-            Badge, View, cluster_badge, grouped, on_failure, rollout_badge, rules, seconds, stage_name, subject,
-            warnings,
+            Badge, View, cluster_badge, grouped, on_failure, rollout_badge, rules, seconds,
+            stage_name, subject, warnings,
         },
         states::Tone,
         wording::with_flags,
@@ -69,16 +70,25 @@ pub(super) fn by_state<'a>(
     groups
 }
 
-/// Returns a line for each of the `most` common reasons to wait, and one for the other clusters that wait. `reason_of` is empty for a
-/// cluster that does not.
-pub(super) fn waits<'a>(view: &'a View, most: usize, reason_of: impl Fn(&'a RolloutCluster) -> &'a str) -> Vec<String> {
+/// Returns a line for each of the `most` common reasons to wait, and one for the other clusters
+/// that wait. `reason_of` is empty for a cluster that does not.
+pub(super) fn waits<'a>(
+    view: &'a View,
+    most: usize,
+    reason_of: impl Fn(&'a RolloutCluster) -> &'a str,
+) -> Vec<String> {
     let waiting = view.clusters.iter().filter(|cluster| !reason_of(cluster).is_empty());
-    let mut groups = grouped(waiting, |cluster| Some(without_cluster(reason_of(cluster), &cluster.name)));
+    let mut groups =
+        grouped(waiting, |cluster| Some(without_cluster(reason_of(cluster), &cluster.name)));
     groups.sort_by_key(|(_, clusters)| Reverse(clusters.len()));
     let named = |clusters: &[&RolloutCluster]| paint(WARY, &some_of(&names(clusters), NAMED));
     let mut lines = Vec::new();
     for (reason, clusters) in groups.iter().take(most) {
-        lines.push(paragraph(&format!("waiting on {}: ", named(clusters)), &with_flags(reason), ""));
+        lines.push(paragraph(
+            &format!("waiting on {}: ", named(clusters)),
+            &with_flags(reason),
+            "",
+        ));
     }
     let others: Vec<_> = groups.into_iter().skip(most).flat_map(|(_, clusters)| clusters).collect();
     if !others.is_empty() {
@@ -93,7 +103,8 @@ pub(super) fn stages(view: &View) -> String {
     let mut shown_queries = HashSet::new();
     for stage in &view.stages {
         let members = view.members(stage);
-        let mut heading = format!("{}  {}", paint(STRONG, stage_name(stage)), painted(&view.stage_badge(stage)));
+        let mut heading =
+            format!("{}  {}", paint(STRONG, stage_name(stage)), painted(&view.stage_badge(stage)));
         let mut settings = rules(&stage.settings.clone().unwrap_or_default(), members.len());
         if !settings.is_empty() {
             if !stage.approved_by.is_empty() {
@@ -104,7 +115,11 @@ pub(super) fn stages(view: &View) -> String {
         lines.push(heading);
         for (Badge { tone, text }, clusters) in by_state(members) {
             let count = Badge::new(tone, format!("{:5} {text:23}", clusters.len()));
-            lines.push(format!("{} {}", painted(&count), escape(&some_of(&names(&clusters), NAMED))));
+            lines.push(format!(
+                "{} {}",
+                painted(&count),
+                escape(&some_of(&names(&clusters), NAMED))
+            ));
         }
         for Summary { name, query, bounds, values, tone } in view.checks(stage) {
             lines.push(format!(
@@ -138,17 +153,28 @@ pub(crate) fn overview(view: &View) -> String {
         lines.push(caution(&format!("on {}, {warning}", some_of(clusters, NAMED))));
     }
     if warned.len() > WARNINGS {
-        lines.push(format!("`switchyard rollout report` has {} further warnings", warned.len() - WARNINGS));
+        lines.push(format!(
+            "`switchyard rollout report` has {} further warnings",
+            warned.len() - WARNINGS
+        ));
     }
     lines.extend(waits(view, CAUSES, |cluster| &cluster.waits_for));
-    let causes = grouped(&view.clusters, |cluster| unless_empty(without_cluster(&cluster.cause, &cluster.name)));
+    let causes = grouped(&view.clusters, |cluster| {
+        unless_empty(without_cluster(&cluster.cause, &cluster.name))
+    });
     for (cause, clusters) in causes.iter().take(CAUSES) {
         let start = format!("{}: ", paint(BAD, &some_of(&names(clusters), NAMED)));
-        let last_run = clusters[0].runs.last().map(|run| paint(FAINT, &format!(" (last run {:.8})", run.run_id)));
+        let last_run = clusters[0]
+            .runs
+            .last()
+            .map(|run| paint(FAINT, &format!(" (last run {:.8})", run.run_id)));
         lines.push(paragraph(&start, &with_flags(cause), &last_run.unwrap_or_default()));
     }
     if causes.len() > CAUSES {
-        lines.push(format!("`switchyard rollout report` has {} further causes", causes.len() - CAUSES));
+        lines.push(format!(
+            "`switchyard rollout report` has {} further causes",
+            causes.len() - CAUSES
+        ));
     }
     [stages(view), lines.join("\n")].join("\n\n").trim_end().to_owned()
 }
@@ -156,7 +182,8 @@ pub(crate) fn overview(view: &View) -> String {
 pub(super) fn status(view: &View) -> String {
     let info = &view.info;
     let title = paint(STRONG, &format!("rollout {} of {}", info.rollout_id, subject(info)));
-    let mut lines = vec![overview(view), String::new(), format!("{title}: {}", painted(&rollout_badge(info)))];
+    let mut lines =
+        vec![overview(view), String::new(), format!("{title}: {}", painted(&rollout_badge(info)))];
     if !info.message.is_empty() {
         lines.push(paragraph("  ", &info.message, ""));
     }
@@ -176,7 +203,8 @@ fn next_steps(view: &View) -> Vec<String> {
         let pause = Pause::of(&view.stages, &view.clusters);
         let text = match pause {
             Pause::Unknown => {
-                "nothing shows that the version does harm. Try the unknown clusters again, go on without them, or go back:"
+                "nothing shows that the version does harm. Try the unknown clusters again, go on \
+                 without them, or go back:"
             }
             Pause::Failure | Pause::Other => "go on with one of:",
         };
@@ -185,8 +213,8 @@ fn next_steps(view: &View) -> Vec<String> {
         let approve = format!("{} --digest {}", command("approve", id), stage.digest);
         advice(&format!("approve the diffs of stage {} with:", stage_name(stage)), &[approve])
     } else if view.has_ended() && view.has_stuck_cluster() {
-        let text = "where changes remain, `switchyard rollback` deploys the former revision, and `switchyard undeploy` \
-                    removes a first one";
+        let text = "where changes remain, `switchyard rollback` deploys the former revision, and \
+                    `switchyard undeploy` removes a first one";
         advice(text, &[])
     } else {
         Vec::new()
@@ -212,9 +240,16 @@ pub(crate) fn reversals(view: &View, groups: &[(Reversal, Vec<String>)], format:
     if format == Format::Json {
         let group = |(reversal, clusters): &(Reversal, Vec<String>)| {
             let Reversal { reverted, deleted, kept } = reversal;
-            serde_json::json!({"clusters": clusters, "revert": reverted, "delete": deleted, "keepIfBound": kept})
+            serde_json::json!({
+                "clusters": clusters,
+                "revert": reverted,
+                "delete": deleted,
+                "keepIfBound": kept,
+            })
         };
-        return json::safe(&serde_json::json!({"abort": Vec::from_iter(groups.iter().map(group))}).to_string());
+        return json::safe(
+            &serde_json::json!({"abort": Vec::from_iter(groups.iter().map(group))}).to_string(),
+        );
     }
     let mut lines = Vec::new();
     for (Reversal { reverted, deleted, kept }, clusters) in groups {
@@ -226,7 +261,11 @@ pub(crate) fn reversals(view: &View, groups: &[(Reversal, Vec<String>)], format:
     if groups.is_empty() {
         lines.push("no cluster is rolled back".into());
     } else if groups.iter().any(|(reversal, _)| !reversal.deleted.is_empty()) {
-        lines.push("An object is not deleted if it is marked to be kept, or something that stays needs it.".into());
+        lines.push(
+            "An object is not deleted if it is marked to be kept, or something that stays needs \
+             it."
+            .into(),
+        );
     }
     let text = lines.join("\n");
     if format == Format::Markdown {
@@ -239,7 +278,8 @@ pub(crate) fn reversals(view: &View, groups: &[(Reversal, Vec<String>)], format:
 /// Says that `deploy` starts no new rollout.
 pub(crate) fn joining(info: &v1::RolloutInfo) -> String {
     format!(
-        "rollout {} of {} has the same input and is still open, so this command joins it. It was started at {}, and is {}",
+        "rollout {} of {} has the same input and is still open, so this command joins it. It was \
+         started at {}, and is {}",
         info.rollout_id,
         subject(info),
         time(info.started),
@@ -252,10 +292,9 @@ pub(crate) fn question(text: &str) -> String {
 }
 
 pub(crate) fn strategy(strategy: &v1::Strategy) -> String {
-    let rows = strategy
-        .stages
-        .iter()
-        .map(|stage| [stage.name.clone(), some_of(&stage.clusters, NAMED), rules(stage, stage.clusters.len())]);
+    let rows = strategy.stages.iter().map(|stage| {
+        [stage.name.clone(), some_of(&stage.clusters, NAMED), rules(stage, stage.clusters.len())]
+    });
     let rest = Some(&strategy.without_stage)
         .filter(|clusters| !clusters.is_empty())
         .map(|clusters| ["-".into(), some_of(clusters, NAMED), "not deployed".into()]);
@@ -269,9 +308,19 @@ pub(crate) fn strategy(strategy: &v1::Strategy) -> String {
 pub(crate) fn list(all: &[v1::RolloutInfo]) -> String {
     let has_callers = all.iter().any(|info| !info.caller.is_empty());
     let rows = all.iter().map(|info| {
-        let cells =
-            [info.rollout_id.clone(), time(info.started), subject(info), info.stage.clone(), rollout_badge(info).text];
+        let cells = [
+            info.rollout_id.clone(),
+            time(info.started),
+            subject(info),
+            info.stage.clone(),
+            rollout_badge(info).text,
+        ];
         cells.into_iter().chain(has_callers.then(|| info.caller.clone()))
     });
-    table(["rollout", "started", "name", "stage", "state"].into_iter().chain(has_callers.then_some("caller")), rows)
+    table(
+        ["rollout", "started", "name", "stage", "state"]
+            .into_iter()
+            .chain(has_callers.then_some("caller")),
+        rows,
+    )
 }

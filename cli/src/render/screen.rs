@@ -13,7 +13,8 @@ use tokio::time::{Instant, sleep_until};
 use super::board::{Board, Tag};
 use crate::source_map::SourceMap;
 
-/// Time without a line after which a log gets one. CI systems end a job that is silent, so this stays below a minute.
+/// Time without a line after which a log gets one. CI systems end a job that is silent, so this
+/// stays below a minute.
 const LONGEST_SILENCE: Duration = Duration::from_secs(50);
 
 const TICK: Duration = Duration::from_millis(200);
@@ -56,7 +57,8 @@ struct ScreenState {
     error: Option<io::Error>,
     noted: std::collections::HashSet<String>,
     hidden: Hidden,
-    /// When standard error was last written to. Standard output does not count, since it may go to a file.
+    /// When standard error was last written to. Standard output does not count, since it may go to
+    /// a file.
     last_note: Option<Instant>,
     board: Board,
     held_back: Option<HeldBack>,
@@ -78,9 +80,15 @@ impl Screen {
         Self::default()
     }
 
-    /// Returns the same screen for one deployment of a project. Its lines name the deployment, and it has no progress bar of its own.
+    /// Returns the same screen for one deployment of a project. Its lines name the deployment, and
+    /// it has no progress bar of its own.
     pub(crate) fn tagged(&self, tag: Tag) -> Self {
-        Self { state: self.state.clone(), source_map: self.source_map.clone(), turn: self.turn.clone(), tag: Some(tag) }
+        Self {
+            state: self.state.clone(),
+            source_map: self.source_map.clone(),
+            turn: self.turn.clone(),
+            tag: Some(tag),
+        }
     }
 
     pub(super) fn is_tagged(&self) -> bool {
@@ -101,17 +109,24 @@ impl Screen {
         !self.state().hidden.0.is_empty()
     }
 
-    /// Returns a text without the values that were encrypted. The executor masks its own texts; this is for those of other programs
-    /// and for the lines of files.
+    /// Returns a text without the values that were encrypted. The executor masks its own texts;
+    /// this is for those of other programs and for the lines of files.
     pub(crate) fn masked(&self, text: &str) -> String {
         let hidden = self.state().hidden.0.clone();
-        if hidden.is_empty() { text.to_owned() } else { Masker::new([], &hidden).without_encrypted(text) }
+        if hidden.is_empty() {
+            text.to_owned()
+        } else {
+            Masker::new([], &hidden).without_encrypted(text)
+        }
     }
 
     /// Writes lines to standard output.
     pub fn result(&self, text: &str) {
         let text = terminated(text);
-        self.write(Stream::Output, self.tag.as_ref().map_or(text.clone(), |tag| tag.on_result(&text)));
+        self.write(
+            Stream::Output,
+            self.tag.as_ref().map_or(text.clone(), |tag| tag.on_result(&text)),
+        );
     }
 
     /// Writes lines to standard error.
@@ -119,7 +134,8 @@ impl Screen {
         self.prompt(&terminated(text));
     }
 
-    /// Does the same unless it has written this text before: the plans of one command have most of their warnings in common.
+    /// Does the same unless it has written this text before: the plans of one command have most of
+    /// their warnings in common.
     pub(crate) fn note_once(&self, text: String) {
         if self.state().noted.insert(text.clone()) {
             self.note(&text);
@@ -136,10 +152,14 @@ impl Screen {
     }
 
     pub(crate) fn prompt(&self, text: &str) {
-        self.write(Stream::Error, self.tag.as_ref().map_or_else(|| text.to_owned(), |tag| tag.on_lines(text)));
+        self.write(
+            Stream::Error,
+            self.tag.as_ref().map_or_else(|| text.to_owned(), |tag| tag.on_lines(text)),
+        );
     }
 
-    /// Waits until no other deployment asks a question. Their output would otherwise come between a preview and its question.
+    /// Waits until no other deployment asks a question. Their output would otherwise come between a
+    /// preview and its question.
     pub(crate) async fn turn(&self) -> Turn<'_> {
         let held = self.turn.lock().await;
         let mut state = self.state();
@@ -165,7 +185,9 @@ impl Screen {
             Stream::Output => {
                 let written = self.above_progress(|| anstream::stdout().write_all(text.as_bytes()));
                 // A reader such as `head` has what it wants.
-                if let Some(error) = written.err().filter(|error| error.kind() != io::ErrorKind::BrokenPipe) {
+                if let Some(error) =
+                    written.err().filter(|error| error.kind() != io::ErrorKind::BrokenPipe)
+                {
                     self.state().error.get_or_insert(error);
                 }
             }
@@ -177,8 +199,13 @@ impl Screen {
         }
     }
 
-    /// Does `work`, and writes the lines of `reminder` whenever standard error has been silent for a while and shows no progress bar.
-    pub(crate) async fn reminding<T>(&self, work: impl Future<Output = T>, reminder: impl AsyncFn() -> String) -> T {
+    /// Does `work`, and writes the lines of `reminder` whenever standard error has been silent for
+    /// a while and shows no progress bar.
+    pub(crate) async fn reminding<T>(
+        &self,
+        work: impl Future<Output = T>,
+        reminder: impl AsyncFn() -> String,
+    ) -> T {
         let reminding = async {
             let mut silent_since = Instant::now();
             loop {
@@ -209,8 +236,12 @@ impl Screen {
         if self.is_tagged() {
             return None;
         }
-        let bar = io::stderr().is_terminal().then(|| ProgressBar::new(length)).filter(|bar| !bar.is_hidden())?;
-        let style = ProgressStyle::with_template("{bar:24} {pos}/{len} {elapsed}{msg}").expect("the template is valid");
+        let bar = io::stderr()
+            .is_terminal()
+            .then(|| ProgressBar::new(length))
+            .filter(|bar| !bar.is_hidden())?;
+        let style = ProgressStyle::with_template("{bar:24} {pos}/{len} {elapsed}{msg}")
+            .expect("the template is valid");
         bar.set_style(style.progress_chars("━╸─"));
         bar.enable_steady_tick(TICK);
         self.state().progress = Some(bar.clone());

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use switchyard_proto::v1::{
-    CancelledBy, Cause, Change, ExecuteResponse, Failure, KeptObject, Outcome, PlanStep, Readiness, Route, StepResult,
-    TargetResult, Verdict, target_result::Target,
+    CancelledBy, Cause, Change, ExecuteResponse, Failure, KeptObject, Outcome, PlanStep, Readiness,
+    Route, StepResult, TargetResult, Verdict, target_result::Target,
 };
 
 use super::{
@@ -51,7 +51,8 @@ pub(super) fn findings(run: &Run<'_>) -> Vec<String> {
 pub(super) fn warnings(run: &Run<'_>) -> Vec<String> {
     let mut about = BTreeMap::<String, Vec<&str>>::new();
     for result in run.targets.iter().chain(&run.recorded_hooks).copied().chain(run.rolled_back()) {
-        let mut add = |text: String| about.entry(text).or_default().push(run.labels.of(&result.step_id));
+        let mut add =
+            |text: String| about.entry(text).or_default().push(run.labels.of(&result.step_id));
         let mut warnings = result.warnings.iter();
         // Why an object is not ready has lines of its own.
         if why_not_ready(result).is_some() {
@@ -83,9 +84,11 @@ fn why_not_ready(result: &TargetResult) -> Option<&String> {
     }
 }
 
-/// Returns a line for each object and cluster that is not ready, and the log of a container that has crashed.
+/// Returns a line for each object and cluster that is not ready, and the log of a container that
+/// has crashed.
 fn not_ready(run: &Run<'_>) -> Vec<String> {
-    let deployed = run.targets.iter().chain(&run.readiness_losses).map(|result| (*result, "not ready"));
+    let deployed =
+        run.targets.iter().chain(&run.readiness_losses).map(|result| (*result, "not ready"));
     let restored = run.rolled_back().map(|result| (result, "not ready after the rollback"));
     let mut by_step = BTreeMap::<_, Vec<_>>::new();
     for (result, word) in deployed.chain(restored) {
@@ -101,9 +104,16 @@ fn not_ready(run: &Run<'_>) -> Vec<String> {
         for (result, why) in late.iter().take(NAMED) {
             let why = why.strip_prefix("not ready").map_or(format!(": {why}"), String::from);
             lines.push(paragraph(&start, &format!(" on {}{why}", target_name(result)), ""));
-            lines.extend(result.container_log.iter().filter(|cause| logs.insert(&cause.message)).flat_map(log));
+            lines.extend(
+                result
+                    .container_log
+                    .iter()
+                    .filter(|cause| logs.insert(&cause.message))
+                    .flat_map(log),
+            );
         }
-        let others: Vec<_> = late.iter().skip(NAMED).map(|(result, _)| target_name(result)).collect();
+        let others: Vec<_> =
+            late.iter().skip(NAMED).map(|(result, _)| target_name(result)).collect();
         if !others.is_empty() {
             lines.push(paragraph(&start, &format!(" also on {}", some_of(&others, CLUSTERS)), ""));
         }
@@ -114,10 +124,17 @@ fn not_ready(run: &Run<'_>) -> Vec<String> {
 /// Returns the lines for the end of a container's log, or for why that is withheld.
 pub(super) fn log(log: &Cause) -> Vec<String> {
     if log.reason == LOG_WITHHELD {
-        return vec![paint(FAINT, &escape(&format!("  the log of {} is not shown, since {}", log.field, log.message)))];
+        return vec![paint(
+            FAINT,
+            &escape(&format!("  the log of {} is not shown, since {}", log.field, log.message)),
+        )];
     }
-    let lines = log.message.lines().map(|line| format!("  | {}", escape(&line.replace('\t', "    "))));
-    [paint(FAINT, &format!("  end of the log of {}:", escape(&log.field)))].into_iter().chain(lines).collect()
+    let lines =
+        log.message.lines().map(|line| format!("  | {}", escape(&line.replace('\t', "    "))));
+    [paint(FAINT, &format!("  end of the log of {}:", escape(&log.field)))]
+        .into_iter()
+        .chain(lines)
+        .collect()
 }
 
 fn failures(run: &Run<'_>) -> Vec<String> {
@@ -147,7 +164,12 @@ fn failures(run: &Run<'_>) -> Vec<String> {
     };
     // The verdict counts the cancelled steps, which all have the same message.
     for result in run.results().filter(|result| result.outcome() != Outcome::Cancelled) {
-        add(result.outcome(), labels.of(&result.step_id), result.error.as_ref(), result.kept.as_ref());
+        add(
+            result.outcome(),
+            labels.of(&result.step_id),
+            result.error.as_ref(),
+            result.kept.as_ref(),
+        );
     }
     for result in &run.steps {
         let label = labels.of(&result.step_id);
@@ -155,23 +177,48 @@ fn failures(run: &Run<'_>) -> Vec<String> {
             add(result.outcome(), label, result.error.as_ref(), None);
         }
         for reverted in &result.rolled_back {
-            add(reverted.outcome(), &format!("rollback of {label}"), reverted.error.as_ref(), reverted.kept.as_ref());
+            add(
+                reverted.outcome(),
+                &format!("rollback of {label}"),
+                reverted.error.as_ref(),
+                reverted.kept.as_ref(),
+            );
         }
         for chart in result.prerequisites.iter() {
             add(chart.outcome(), &format!("chart of {label}"), chart.error.as_ref(), None);
         }
     }
     for left in &run.left_overs {
-        add(left.outcome(), &object_label(left.object.as_ref()), left.error.as_ref(), left.kept.as_ref());
+        add(
+            left.outcome(),
+            &object_label(left.object.as_ref()),
+            left.error.as_ref(),
+            left.kept.as_ref(),
+        );
     }
-    // The summary gives a reason for a step that has succeeded in two cases. If it is not ready, that has lines of its own. If it was
-    // not rolled back with the others, that is said here, unless a failure of its rollback is shown above.
-    let has_failed = |reverted: &TargetResult| reverted.error.is_some() && reverted.outcome() != Outcome::Succeeded;
-    let told: HashSet<_> =
-        run.steps.iter().filter(|step| step.rolled_back.iter().any(has_failed)).map(|step| &step.step_id).collect();
-    for row in run.rows.iter().filter(|row| row.outcome() == Outcome::Succeeded && !told.contains(&row.step_id)) {
+    // The summary gives a reason for a step that has succeeded in two cases. If it is not ready,
+    // that has lines of its own. If it was not rolled back with the others, that is said here,
+    // unless a failure of its rollback is shown above.
+    let has_failed = |reverted: &TargetResult| {
+        reverted.error.is_some() && reverted.outcome() != Outcome::Succeeded
+    };
+    let told: HashSet<_> = run
+        .steps
+        .iter()
+        .filter(|step| step.rolled_back.iter().any(has_failed))
+        .map(|step| &step.step_id)
+        .collect();
+    for row in run
+        .rows
+        .iter()
+        .filter(|row| row.outcome() == Outcome::Succeeded && !told.contains(&row.step_id))
+    {
         if row.because.contains("rolled back") {
-            lines.push(paragraph(&format!("{}: ", paint(STRONG, labels.of(&row.step_id))), &row.because, ""));
+            lines.push(paragraph(
+                &format!("{}: ", paint(STRONG, labels.of(&row.step_id))),
+                &row.because,
+                "",
+            ));
         }
     }
     lines
@@ -197,25 +244,34 @@ fn withheld(run: &Run<'_>) -> Vec<String> {
 pub(super) fn counts(run: &Run<'_>) -> String {
     let by_id: HashMap<_, _> = run.steps.iter().map(|step| (&step.step_id, *step)).collect();
     let mut counts = BTreeMap::<String, usize>::new();
-    let mut count = |outcome, change, kept| *counts.entry(word(outcome, change, kept).1).or_default() += 1;
-    let is_hook_that_ran =
-        |result: &&TargetResult| hook_event(result).is_some() && result.outcome() == Outcome::Succeeded;
+    let mut count =
+        |outcome, change, kept| *counts.entry(word(outcome, change, kept).1).or_default() += 1;
+    let is_hook_that_ran = |result: &&TargetResult| {
+        hook_event(result).is_some() && result.outcome() == Outcome::Succeeded
+    };
     let is_reverted = |result: &TargetResult| result.error.is_none() && result.kept.is_none();
     for target in run.results().filter(|result| !is_hook_that_ran(result)) {
         let step = by_id.get(&target.step_id);
-        let is_back = |reverted: &TargetResult| reverted.target == target.target && is_reverted(reverted);
+        let is_back =
+            |reverted: &TargetResult| reverted.target == target.target && is_reverted(reverted);
         match step {
             // The check of an adapter's work is no object of its own.
-            Some(step) if step.route() == Route::Adapter && matches!(target.target, Some(Target::Cluster(_))) => {
+            Some(step)
+                if step.route() == Route::Adapter
+                    && matches!(target.target, Some(Target::Cluster(_))) =>
+            {
                 if target.outcome() != Outcome::Succeeded {
                     count(target.outcome(), target.change(), None);
                 }
             }
-            Some(step) if step.rolled_back.iter().any(is_back) => count(Outcome::RolledBack, Change::Unspecified, None),
+            Some(step) if step.rolled_back.iter().any(is_back) => {
+                count(Outcome::RolledBack, Change::Unspecified, None)
+            }
             _ => count(target.outcome(), target.change(), target.kept.as_ref()),
         }
     }
-    // The rollback of a rollout has no results of its own on targets: those are in the run that has deployed.
+    // The rollback of a rollout has no results of its own on targets: those are in the run that has
+    // deployed.
     if run.summary_of_rollback().is_some() {
         for _ in run.rolled_back().filter(|reverted| is_reverted(reverted)) {
             count(Outcome::RolledBack, Change::Unspecified, None);
@@ -233,7 +289,8 @@ pub(super) fn counts(run: &Run<'_>) -> String {
         1 => parts.push("1 hook ran".into()),
         hooks => parts.push(format!("{hooks} hooks ran")),
     }
-    let not_ready = run.targets.iter().chain(&run.readiness_losses).copied().filter_map(why_not_ready).count();
+    let not_ready =
+        run.targets.iter().chain(&run.readiness_losses).copied().filter_map(why_not_ready).count();
     if not_ready > 0 {
         parts.push(format!("{not_ready} not ready"));
     }
@@ -248,7 +305,11 @@ pub(super) fn verdict(run: &Run<'_>) -> String {
     let took = format!(" in {}: {}", elapsed(summary.elapsed), counts(run));
     if let Some(ending) = run.summary_of_rollback().map(ending_of_rollback) {
         let style = if ending.tone == Tone::Good { GOOD.bold() } else { ALARM };
-        return paragraph(&paint(style, ending.text), &format!("{took}; reason: {}", summary.cancel_reason), "");
+        return paragraph(
+            &paint(style, ending.text),
+            &format!("{took}; reason: {}", summary.cancel_reason),
+            "",
+        );
     }
     let stopped = match summary.cancelled_by() {
         CancelledBy::Unspecified => String::new(),

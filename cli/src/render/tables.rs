@@ -21,9 +21,14 @@ pub fn plan(header: &PlanHeader, steps: &[PlanStep]) -> String {
 }
 
 /// Does the same, and names the number of `variants` of the steps that have some.
-pub(crate) fn plan_with_variants(header: &PlanHeader, steps: &[PlanStep], variants: &HashMap<String, usize>) -> String {
+pub(crate) fn plan_with_variants(
+    header: &PlanHeader,
+    steps: &[PlanStep],
+    variants: &HashMap<String, usize>,
+) -> String {
     let labels = Labels::new(steps);
-    let named = |ids: &[String]| some_of(&ids.iter().map(|id| labels.of(id)).collect::<Vec<_>>(), IN_CELL);
+    let named =
+        |ids: &[String]| some_of(&ids.iter().map(|id| labels.of(id)).collect::<Vec<_>>(), IN_CELL);
     let rows = steps.iter().map(|step| {
         let mut targets = match &step.route {
             Some(Route::Direct(direct)) => some_of(&direct.clusters, IN_CELL),
@@ -37,13 +42,22 @@ pub(crate) fn plan_with_variants(header: &PlanHeader, steps: &[PlanStep], varian
             (declared, undeclared) if undeclared.is_empty() => declared,
             (declared, undeclared) => format!("{declared} ({undeclared})").trim().to_owned(),
         };
-        let events =
-            if step.hook_events.is_empty() { String::new() } else { format!(" [{}]", step.hook_events.join(",")) };
+        let events = if step.hook_events.is_empty() {
+            String::new()
+        } else {
+            format!(" [{}]", step.hook_events.join(","))
+        };
         [step.wave.to_string(), format!("{}{events}", labels.of(&step.id)), targets, order]
     });
     let drawings = header.set_aside.iter();
-    let drawings = drawings
-        .map(|drawing| ["-".into(), format!("{} {}", drawing.kind, drawing.name), "set aside".into(), String::new()]);
+    let drawings = drawings.map(|drawing| {
+        [
+            "-".into(),
+            format!("{} {}", drawing.kind, drawing.name),
+            "set aside".into(),
+            String::new(),
+        ]
+    });
     table(["wave", "component", "targets", "depends on (runs after)"], rows.chain(drawings))
 }
 

@@ -22,12 +22,15 @@ const WIDE: usize = 160;
 
 /// Width of the terminal, or else that of `COLUMNS`.
 static COLUMNS: LazyLock<Option<usize>> = LazyLock::new(|| {
-    let of_terminal = terminal_size::terminal_size_of(std::io::stderr()).map(|(width, _)| usize::from(width.0));
-    of_terminal.or_else(|| std::env::var("COLUMNS").ok()?.parse().ok()).filter(|columns| *columns >= 40)
+    let of_terminal =
+        terminal_size::terminal_size_of(std::io::stderr()).map(|(width, _)| usize::from(width.0));
+    of_terminal
+        .or_else(|| std::env::var("COLUMNS").ok()?.parse().ok())
+        .filter(|columns| *columns >= 40)
 });
 
-/// Returns a message between two texts that are safe already. Its lines fit the terminal, and all but the first are indented, so
-/// that none can pass for a line of the command.
+/// Returns a message between two texts that are safe already. Its lines fit the terminal, and all
+/// but the first are indented, so that none can pass for a line of the command.
 pub(super) fn paragraph(start: &str, message: &str, end: &str) -> String {
     wrapped(start, message, end, *COLUMNS)
 }
@@ -36,7 +39,8 @@ fn wrapped(start: &str, message: &str, end: &str, columns: Option<usize>) -> Str
     let text = start.trim_start_matches(' ');
     let first = &start[..start.len() - text.len()];
     let further = format!("{first}  ");
-    let lines: Vec<_> = message.trim_end().split('\n').map(|line| escape(&line.replace('\t', "  "))).collect();
+    let lines: Vec<_> =
+        message.trim_end().split('\n').map(|line| escape(&line.replace('\t', "  "))).collect();
     let text = format!("{text}{}{end}", lines.join("\n"));
     let wrap = |(ix, line): (usize, &str)| {
         let width = columns.unwrap_or(if line.len() > LONGEST_LINE { WIDE } else { usize::MAX });
@@ -44,7 +48,10 @@ fn wrapped(start: &str, message: &str, end: &str, columns: Option<usize>) -> Str
             .initial_indent(if ix == 0 { first } else { &further })
             .subsequent_indent(&further);
         // A flag or a name has to stay in one piece, to be copied.
-        textwrap::fill(line, options.break_words(false).word_splitter(textwrap::WordSplitter::NoHyphenation))
+        textwrap::fill(
+            line,
+            options.break_words(false).word_splitter(textwrap::WordSplitter::NoHyphenation),
+        )
     };
     text.split('\n').enumerate().map(wrap).collect::<Vec<_>>().join("\n")
 }
@@ -69,7 +76,8 @@ pub(super) fn words(name: &str) -> String {
 }
 
 pub(super) fn elapsed(duration: Option<prost_types::Duration>) -> String {
-    let duration: Duration = duration.and_then(|duration| duration.try_into().ok()).unwrap_or_default();
+    let duration: Duration =
+        duration.and_then(|duration| duration.try_into().ok()).unwrap_or_default();
     match duration.as_millis() {
         ..1000 => format!("{} ms", duration.as_millis()),
         _ => format!("{:.1} s", duration.as_secs_f64()),
@@ -90,7 +98,8 @@ mod tests {
     #[test]
     fn message_is_wrapped_and_its_lines_are_indented() {
         let message = "two conflicts:\n- .data.a\u{1b}\nadd --force-conflicts to take them over";
-        let wanted = "failed: two conflicts:\n  - .data.a\\u{1b}\n  add --force-conflicts\n  to take them over [X]";
+        let wanted = "failed: two conflicts:\n  - .data.a\\u{1b}\n  add --force-conflicts\n  \
+                      to take them over [X]";
         assert_eq!(wrapped("failed: ", message, " [X]", Some(24)), wanted);
         let lines = |words: usize| wrapped("  ", &"word ".repeat(words), "", None).lines().count();
         assert_eq!((lines(70), lines(100)), (1, 4));
@@ -98,7 +107,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn escaped_text_has_no_control_character(text in prop::collection::vec(any::<char>(), 0..40)) {
+        fn escaped_text_has_no_control_character(
+            text in prop::collection::vec(any::<char>(), 0..40)
+        ) {
             prop_assert!(!escape(&String::from_iter(text)).contains(char::is_control));
         }
     }

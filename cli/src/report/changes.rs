@@ -55,7 +55,9 @@ impl Changed {
         let targets_of = |positions: &[usize]| -> Vec<&str> {
             positions.iter().flat_map(|&position| alike[position].1.iter().copied()).collect()
         };
-        parts.sort_by_cached_key(|(positions, _)| (Reverse(targets_of(positions).len()), targets_of(positions)));
+        parts.sort_by_cached_key(|(positions, _)| {
+            (Reverse(targets_of(positions).len()), targets_of(positions))
+        });
         let with = |fields| ObjectDiff { fields, ..alike[0].0 };
         let all: Vec<_> = (0..alike.len()).collect();
         Self {
@@ -125,26 +127,41 @@ fn diff(
     let (change, fate, source) = match own {
         Some(own) if run.started.comparison => (standing(own)?, None, own),
         Some(own) if own.outcome() == Outcome::Succeeded || own.change() != Change::Unspecified => {
-            let reverted = component
-                .result
-                .and_then(|result| result.rolled_back.iter().find(|reverted| target_name(reverted) == on));
-            let is_reverted =
-                reverted.is_some_and(|reverted| reverted.outcome() == Outcome::Succeeded && reverted.kept.is_none());
+            let reverted = component.result.and_then(|result| {
+                result.rolled_back.iter().find(|reverted| target_name(reverted) == on)
+            });
+            let is_reverted = reverted.is_some_and(|reverted| {
+                reverted.outcome() == Outcome::Succeeded && reverted.kept.is_none()
+            });
             let outcome = if is_reverted { Outcome::RolledBack } else { own.outcome() };
             // The preview's fields describe another change if the object came or went in between.
-            let source =
-                previewed.filter(|previewed| own.diff.is_empty() && previewed.change() == own.change()).unwrap_or(own);
-            (change(run, own.change())?, (outcome != Outcome::Succeeded).then(|| StateLabel::of(outcome)), source)
+            let source = previewed
+                .filter(|previewed| own.diff.is_empty() && previewed.change() == own.change())
+                .unwrap_or(own);
+            (
+                change(run, own.change())?,
+                (outcome != Outcome::Succeeded).then(|| StateLabel::of(outcome)),
+                source,
+            )
         }
         _ => {
             let attempted = own.map(|own| StateLabel::of(own.outcome()));
             let fate = attempted.or(Some(component.state).filter(|state| state.tone == Tone::Idle));
             // An adapter's work has no result of its own on a cluster that could not be checked.
-            (change(preview, previewed?.change())?, Some(fate.unwrap_or(StateLabel::NO_RESULT)), previewed?)
+            (
+                change(preview, previewed?.change())?,
+                Some(fate.unwrap_or(StateLabel::NO_RESULT)),
+                previewed?,
+            )
         }
     };
     let fields = source.diff.iter().map(field).collect();
-    (change.tone != Tone::Idle).then_some(ObjectDiff { change, fate, fields, fields_left_out: source.diff_left_out })
+    (change.tone != Tone::Idle).then_some(ObjectDiff {
+        change,
+        fate,
+        fields,
+        fields_left_out: source.diff_left_out,
+    })
 }
 
 fn standing(result: &TargetResult) -> Option<StateLabel> {
@@ -166,6 +183,7 @@ pub(super) fn field(diff: &FieldDiff) -> ChangedField {
         Sign::Note => "note",
     };
     let lines = lines::of(diff).into_iter().map(|(sign, text)| (class(sign), text)).collect();
-    let changed_by = diff.changed_by.as_ref().map(|changed_by| changed_by.manager.clone()).unwrap_or_default();
+    let changed_by =
+        diff.changed_by.as_ref().map(|changed_by| changed_by.manager.clone()).unwrap_or_default();
     ChangedField { path: lines::title(diff), changed_by, lines }
 }

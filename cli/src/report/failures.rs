@@ -30,7 +30,9 @@ impl From<&Failure> for Cause {
     fn from(failure: &Failure) -> Self {
         let details = failure.causes.iter().map(|cause| match cause.field.as_str() {
             "" => cause.message.clone(),
-            field if cause.reason == LOG => format!("End of the log of {field}:\n{}", cause.message),
+            field if cause.reason == LOG => {
+                format!("End of the log of {field}:\n{}", cause.message)
+            }
             field if cause.reason == LOG_WITHHELD => {
                 format!("The log of {field} is not shown, since {}", cause.message)
             }
@@ -46,10 +48,15 @@ impl From<&Failure> for Cause {
 pub(super) fn of(run: &Run) -> Vec<Failed> {
     let mut roots = HashMap::<&str, (Vec<usize>, Option<&Failure>)>::new();
     for (ix, component) in run.components.iter().enumerate() {
-        if let Some(hold) =
-            component.result.and_then(|result| result.withheld.as_ref().or(result.would_be_withheld.as_ref()))
+        if let Some(hold) = component
+            .result
+            .and_then(|result| result.withheld.as_ref().or(result.would_be_withheld.as_ref()))
         {
-            roots.entry(&hold.root_step_id).or_insert((Vec::new(), hold.root_error.as_ref())).0.push(ix);
+            roots
+                .entry(&hold.root_step_id)
+                .or_insert((Vec::new(), hold.root_error.as_ref()))
+                .0
+                .push(ix);
         }
     }
     let mut failures = Vec::new();
@@ -62,7 +69,11 @@ pub(super) fn of(run: &Run) -> Vec<Failed> {
                 let reason = "NOT_READY".into();
                 let message = result.warnings.join("; ");
                 let causes_of_crash = result.container_log.iter().cloned().collect();
-                causes.push(((&Failure { reason, message, retryable: false, causes: causes_of_crash }).into(), target));
+                causes.push((
+                    (&Failure { reason, message, retryable: false, causes: causes_of_crash })
+                        .into(),
+                    target,
+                ));
             } else if let Some(refusal) = &result.would_fail {
                 causes.push((refusal.into(), target));
             } else if matches!(state.tone, Tone::Bad | Tone::Warn) && state != StateLabel::DIFFERS {
@@ -70,7 +81,9 @@ pub(super) fn of(run: &Run) -> Vec<Failed> {
             }
         }
         let attempted = component.result.filter(|result| result.outcome() != Outcome::Cancelled);
-        causes.extend(attempted.and_then(|result| result.error.as_ref()).map(|error| (error.into(), "")));
+        causes.extend(
+            attempted.and_then(|result| result.error.as_ref()).map(|error| (error.into(), "")),
+        );
         let (withheld, root_error) = roots.remove(component.id).unwrap_or_default();
         if causes.is_empty() && component.state != StateLabel::DIFFERS {
             causes.extend(root_error.map(|error| (error.into(), "")));

@@ -1,4 +1,5 @@
-//! Layout of the dependency graph: a column for each wave, and one box for many components that are ordered alike.
+//! Layout of the dependency graph: a column for each wave, and one box for many components that are
+//! ordered alike.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,7 +57,8 @@ pub(super) fn with_boxes_for(run: &Run, max_single: usize) -> Result<Graph, &'st
         return Err(if is_empty {
             "The plan has no steps."
         } else {
-            "The graph is not known: this report was made from the events of the run, without its plan."
+            "The graph is not known: this report was made from the events of the run, without its \
+             plan."
         });
     }
     let edges = picture::edges(steps);
@@ -71,10 +73,14 @@ pub(super) fn with_boxes_for(run: &Run, max_single: usize) -> Result<Graph, &'st
     let edges = between(&groups, &edges);
     let columns: Vec<_> = groups.iter().map(|members| waves[members[0]]).collect();
     let rows = rows(&columns, &edges);
-    let corner = |ix: usize| (columns[ix] * (WIDTH + COLUMN_GAP) + 1, rows[ix] * (HEIGHT + ROW_GAP) + ROW_GAP);
-    let nodes: Vec<_> = groups.iter().enumerate().map(|(ix, members)| node(run, members, corner(ix))).collect();
+    let corner = |ix: usize| {
+        (columns[ix] * (WIDTH + COLUMN_GAP) + 1, rows[ix] * (HEIGHT + ROW_GAP) + ROW_GAP)
+    };
+    let nodes: Vec<_> =
+        groups.iter().enumerate().map(|(ix, members)| node(run, members, corner(ix))).collect();
     let path = run.summary.map_or(&[][..], |summary| &summary.critical_path);
-    let critical: BTreeSet<_> = path.windows(2).map(|pair| (pair[0].as_str(), pair[1].as_str())).collect();
+    let critical: BTreeSet<_> =
+        path.windows(2).map(|pair| (pair[0].as_str(), pair[1].as_str())).collect();
     let id = |ix: usize| run.components[groups[ix][0]].id;
     let arrows = edges.into_iter().map(|edge| Arrow {
         edge,
@@ -90,7 +96,8 @@ pub(super) fn with_boxes_for(run: &Run, max_single: usize) -> Result<Graph, &'st
     })
 }
 
-/// Returns the components of each box, by wave. Since they have the same edges, an arrow holds for each of them.
+/// Returns the components of each box, by wave. Since they have the same edges, an arrow holds for
+/// each of them.
 fn groups(run: &Run, edges: &[Edge], waves: &[usize], max_single: usize) -> Vec<Vec<usize>> {
     let mut neighbours = vec![Vec::new(); waves.len()];
     for edge in edges {
@@ -111,9 +118,11 @@ fn groups(run: &Run, edges: &[Edge], waves: &[usize], max_single: usize) -> Vec<
     groups
 }
 
-/// Returns the edges between boxes, without undeclared ones that others imply: nearly all would start at a Namespace.
+/// Returns the edges between boxes, without undeclared ones that others imply: nearly all would
+/// start at a Namespace.
 fn between(groups: &[Vec<usize>], edges: &[Edge]) -> Vec<Edge> {
-    let group: BTreeMap<_, _> = groups.iter().enumerate().map(|(ix, members)| (members[0], ix)).collect();
+    let group: BTreeMap<_, _> =
+        groups.iter().enumerate().map(|(ix, members)| (members[0], ix)).collect();
     let mut before = vec![Vec::new(); groups.len()];
     for edge in edges {
         if let (Some(&from), Some(&to)) = (group.get(&edge.from), group.get(&edge.to)) {
@@ -142,7 +151,8 @@ fn between(groups: &[Vec<usize>], edges: &[Edge]) -> Vec<Edge> {
     kept
 }
 
-/// Returns the row of each box: as near to the mean of those before it as the others of its column allow.
+/// Returns the row of each box: as near to the mean of those before it as the others of its column
+/// allow.
 fn rows(columns: &[usize], edges: &[Edge]) -> Vec<usize> {
     let mut before = vec![Vec::new(); columns.len()];
     for edge in edges {
@@ -153,7 +163,9 @@ fn rows(columns: &[usize], edges: &[Edge]) -> Vec<usize> {
     let height = by_column().map(<[_]>::len).max().unwrap_or_default();
     let mut rows = vec![0; columns.len()];
     for column in by_column() {
-        let mean = |ix: usize| before[ix].iter().map(|&earlier| rows[earlier]).sum::<usize>() / before[ix].len().max(1);
+        let mean = |ix: usize| {
+            before[ix].iter().map(|&earlier| rows[earlier]).sum::<usize>() / before[ix].len().max(1)
+        };
         let mut wanted: Vec<_> = column.iter().map(|&ix| (mean(ix), ix)).collect();
         wanted.sort_unstable();
         let mut free = 0;
@@ -165,7 +177,8 @@ fn rows(columns: &[usize], edges: &[Edge]) -> Vec<usize> {
     rows
 }
 
-/// Returns the SVG path between two boxes. It crosses columns between their rows, so that it never seems to end early.
+/// Returns the SVG path between two boxes. It crosses columns between their rows, so that it never
+/// seems to end early.
 fn curve(from: (usize, usize), to: (usize, usize)) -> String {
     let x1 = from.0 + WIDTH;
     let y1 = from.1 + HEIGHT / 2;
@@ -179,7 +192,12 @@ fn curve(from: (usize, usize), to: (usize, usize)) -> String {
         return format!("M{x1} {y1}{}H{x2}", bend(x1, y1, y2));
     }
     let gap = if y1 < y2 { to.1 - ROW_GAP / 2 } else { to.1 + HEIGHT + ROW_GAP / 2 };
-    format!("M{x1} {y1}{}H{}{}H{x2}", bend(x1, y1, gap), x2 - COLUMN_GAP, bend(x2 - COLUMN_GAP, gap, y2))
+    format!(
+        "M{x1} {y1}{}H{}{}H{x2}",
+        bend(x1, y1, gap),
+        x2 - COLUMN_GAP,
+        bend(x2 - COLUMN_GAP, gap, y2)
+    )
 }
 
 fn node(run: &Run, members: &[usize], (x, y): (usize, usize)) -> Node {
@@ -188,7 +206,8 @@ fn node(run: &Run, members: &[usize], (x, y): (usize, usize)) -> Node {
         ([_], label) if label.namespace.is_empty() => (label.name.clone(), label.kind.clone()),
         ([_], label) => (label.name.clone(), format!("{} · {}", label.kind, label.namespace)),
         _ => {
-            let kinds: BTreeSet<_> = members.iter().map(|&ix| run.components[ix].label.kind.as_str()).collect();
+            let kinds: BTreeSet<_> =
+                members.iter().map(|&ix| run.components[ix].label.kind.as_str()).collect();
             (format!("{} components", members.len()), Vec::from_iter(kinds).join(", "))
         }
     };
@@ -209,7 +228,11 @@ fn shortened(text: &str, length: usize) -> String {
     if chars.len() <= length {
         return text.into();
     }
-    chars[..length / 2].iter().chain(&['…']).chain(&chars[chars.len() - (length - 1) / 2..]).collect()
+    chars[..length / 2]
+        .iter()
+        .chain(&['…'])
+        .chain(&chars[chars.len() - (length - 1) / 2..])
+        .collect()
 }
 
 #[cfg(test)]
@@ -225,15 +248,21 @@ mod tests {
             count in 1..40usize,
             pairs in prop::collection::vec((0..40usize, 0..40usize, any::<bool>()), 0..60),
         ) {
-            let mut steps: Vec<_> = (0..count).map(|ix| PlanStep { id: ix.to_string(), ..Default::default() }).collect();
-            for (from, to, is_declared) in pairs.into_iter().filter(|(from, to, _)| from < to && *to < count) {
+            let mut steps: Vec<_> = (0..count).map(
+                |ix| PlanStep { id: ix.to_string(), ..Default::default() }
+            ).collect();
+            for (from, to, is_declared) in pairs.into_iter().filter(
+                |(from, to, _)| from < to && *to < count
+            ) {
                 let step = &mut steps[to];
                 if is_declared { &mut step.depends_on } else { &mut step.runs_after }.push(from.to_string());
             }
             let graph = of(&Run::read(&steps, &[])).unwrap();
             let corners: BTreeSet<_> = graph.nodes.iter().map(|node| (node.x, node.y)).collect();
             prop_assert_eq!(corners.len(), graph.nodes.len());
-            let members = |ix: usize| graph.nodes[ix].components.split(' ').map(|position| position.parse::<usize>().unwrap());
+            let members = |ix: usize| graph.nodes[ix].components.split(' ').map(
+                |position| position.parse::<usize>().unwrap()
+            );
             prop_assert_eq!((0..graph.nodes.len()).flat_map(members).count(), count);
 
             let mut drawn = BTreeSet::new();
@@ -242,7 +271,9 @@ mod tests {
                     drawn.extend(members(edge.to).map(|to| (to, from, edge.is_declared)));
                 }
             }
-            let planned: BTreeSet<_> = picture::edges(&steps).iter().map(|edge| (edge.to, edge.from, edge.is_declared)).collect();
+            let planned: BTreeSet<_> = picture::edges(&steps).iter().map(
+                |edge| (edge.to, edge.from, edge.is_declared)
+            ).collect();
             prop_assert!(drawn.is_subset(&planned));
             let mut ancestors = vec![BTreeSet::new(); count];
             for &(to, from, _) in &drawn {

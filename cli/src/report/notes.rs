@@ -1,4 +1,5 @@
-//! The tables of the report: left-overs, kept objects, rollbacks, charts, warnings, and all components.
+//! The tables of the report: left-overs, kept objects, rollbacks, charts, warnings, and all
+//! components.
 
 use std::time::Duration;
 
@@ -57,17 +58,25 @@ pub(super) fn of(run: &Run) -> Vec<Table> {
         left_overs.push((Note { state, component: None, label, text }, left_over.cluster.as_str()));
     }
     for &text in &run.warnings {
-        warnings.push((Note { state: WARNING, component: None, label: Label::default(), text: text.clone() }, ""));
+        warnings.push((
+            Note { state: WARNING, component: None, label: Label::default(), text: text.clone() },
+            "",
+        ));
     }
     for (ix, component) in run.components.iter().enumerate() {
-        let note = |state, text| Note { state, component: Some(ix), label: component.label.clone(), text };
+        let note =
+            |state, text| Note { state, component: Some(ix), label: component.label.clone(), text };
         for (&target, unit) in &component.units {
             let result = unit.result;
-            warnings.extend(result.warnings.iter().map(|text| (note(WARNING, text.clone()), target)));
+            warnings
+                .extend(result.warnings.iter().map(|text| (note(WARNING, text.clone()), target)));
             if result.kept.is_some() {
                 kept.push((note(KEPT, why(None, result.kept.as_ref(), &[])), target));
             } else if !result.shared_with.is_empty() {
-                kept.push((note(KEPT, format!("belongs to the design {}", result.shared_with)), target));
+                kept.push((
+                    note(KEPT, format!("belongs to the design {}", result.shared_with)),
+                    target,
+                ));
             }
         }
         for reverted in component.result.iter().flat_map(|result| &result.rolled_back) {
@@ -77,22 +86,32 @@ pub(super) fn of(run: &Run) -> Vec<Table> {
                 (outcome, change) => ended(run, outcome, change),
             };
             rollback.push((
-                note(state, why(reverted.error.as_ref(), reverted.kept.as_ref(), &reverted.warnings)),
+                note(
+                    state,
+                    why(reverted.error.as_ref(), reverted.kept.as_ref(), &reverted.warnings),
+                ),
                 target_name(reverted),
             ));
         }
         for prerequisite in component.result.iter().flat_map(|result| &result.prerequisites) {
             let namespace = prerequisite.chart.as_ref().map_or("", |chart| &chart.namespace);
-            let url =
-                prerequisite.chart.as_ref().map(|chart| switchyard_proto::presentable(&chart.url)).unwrap_or_default();
+            let url = prerequisite
+                .chart
+                .as_ref()
+                .map(|chart| switchyard_proto::presentable(&chart.url))
+                .unwrap_or_default();
             let label = Label::new(
                 "Chart",
                 namespace,
                 if prerequisite.release.is_empty() { &url } else { &prerequisite.release },
             );
-            let text = why(prerequisite.error.as_ref(), None, std::slice::from_ref(&prerequisite.note));
+            let text =
+                why(prerequisite.error.as_ref(), None, std::slice::from_ref(&prerequisite.note));
             let state = ended(run, prerequisite.outcome(), prerequisite.change());
-            charts.push((Note { state, component: None, label, text }, prerequisite.cluster.as_str()));
+            charts.push((
+                Note { state, component: None, label, text },
+                prerequisite.cluster.as_str(),
+            ));
         }
     }
     let tables = [
@@ -113,8 +132,10 @@ pub(super) fn components(run: &Run) -> Vec<ComponentRow> {
             _ if run.started.comparison => (StateLabel::of_target(unit.result).text, target),
             outcome => (ended(run, outcome, unit.result.change()).text, target),
         });
-        let took =
-            component.result.and_then(|result| Duration::try_from(result.elapsed?).ok()).filter(|took| !took.is_zero());
+        let took = component
+            .result
+            .and_then(|result| Duration::try_from(result.elapsed?).ok())
+            .filter(|took| !took.is_zero());
         let model = match component.result.and_then(|result| result.component.as_ref()) {
             Some(declared) if run.is_of_design => {
                 format!("{} {}", declared.model, declared.model_version).trim().to_owned()
@@ -141,7 +162,8 @@ fn ended(run: &Run, outcome: Outcome, what: Change) -> StateLabel {
 
 fn why(error: Option<&Failure>, kept: Option<&KeptObject>, more: &[String]) -> String {
     let kept = kept.map(|kept| format!("{}: {}", kept.reason, kept.message)).unwrap_or_default();
-    let error = error.map(|error| format!("{}: {}", error.reason, error.message)).unwrap_or_default();
+    let error =
+        error.map(|error| format!("{}: {}", error.reason, error.message)).unwrap_or_default();
     let texts = [error, kept].into_iter().chain(more.iter().cloned());
     texts.filter(|text| !text.is_empty()).collect::<Vec<_>>().join("; ")
 }

@@ -1,7 +1,8 @@
-//! One check of a stage as a plot: a line for each cluster, over the time since its deployment began.
+//! One check of a stage as a plot: a line for each cluster, over the time since its deployment
+//! began.
 //!
-//! A dry run can be days before the change, and a recheck days after it. Their values stand in columns at the sides, since they would
-//! squeeze the soak into a point.
+//! A dry run can be days before the change, and a recheck days after it. Their values stand in
+//! columns at the sides, since they would squeeze the soak into a point.
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
@@ -68,13 +69,20 @@ struct Axes {
 
 /// `clusters` has the name and the past of each. Returns `None` if the check has no result yet.
 pub(super) fn of(check: &PlannedCheck, clusters: &[(&str, &ClusterHistory)]) -> Option<Plot> {
-    let mut by_cluster: Vec<_> = clusters.iter().map(|(name, history)| (*name, points(check, history))).collect();
+    let mut by_cluster: Vec<_> =
+        clusters.iter().map(|(name, history)| (*name, points(check, history))).collect();
     by_cluster.retain(|(_, points)| !points.is_empty());
     let all = || by_cluster.iter().flat_map(|(_, points)| points);
     let length = all().map(|point| point.since_change).max()?;
     let bounds = || [check.min, check.max].into_iter().flatten();
-    let finite = || all().filter_map(|point| point.result.value).chain(bounds()).filter(|value| value.is_finite());
-    let axes = Axes { length, lowest: finite().reduce(f64::min)?, highest: finite().reduce(f64::max)? };
+    let finite = || {
+        all()
+            .filter_map(|point| point.result.value)
+            .chain(bounds())
+            .filter(|value| value.is_finite())
+    };
+    let axes =
+        Axes { length, lowest: finite().reduce(f64::min)?, highest: finite().reduce(f64::max)? };
 
     let mut labels = Vec::<(f64, String)>::new();
     for value in bounds().chain([axes.lowest, axes.highest]) {
@@ -84,7 +92,8 @@ pub(super) fn of(check: &PlannedCheck, clusters: &[(&str, &ClusterHistory)]) -> 
     }
     let above = check.max.map(|max| TOP..axes.y(max));
     let below = check.min.map(|min| axes.y(min)..BOTTOM);
-    let mut series: Vec<_> = by_cluster.iter().map(|(name, points)| series(name, points, &axes)).collect();
+    let mut series: Vec<_> =
+        by_cluster.iter().map(|(name, points)| series(name, points, &axes)).collect();
     series.sort_by_key(|series| std::cmp::Reverse(series.tone));
     Some(Plot {
         // The first tick is the change, which has its own mark.
@@ -100,9 +109,9 @@ pub(super) fn of(check: &PlannedCheck, clusters: &[(&str, &ClusterHistory)]) -> 
 fn points<'a>(check: &PlannedCheck, history: &'a ClusterHistory) -> Vec<Point<'a>> {
     let point = |(trigger, result): &'a (CheckTrigger, CheckResult)| {
         let since_change = match trigger {
-            CheckTrigger::Soak(deployment) => {
-                since_1970(result.time).unwrap_or_default().saturating_sub(history.phases[*deployment].began)
-            }
+            CheckTrigger::Soak(deployment) => since_1970(result.time)
+                .unwrap_or_default()
+                .saturating_sub(history.phases[*deployment].began),
             CheckTrigger::DryRun | CheckTrigger::Recheck => Duration::ZERO,
         };
         Point { trigger: *trigger, since_change, result }
@@ -131,7 +140,8 @@ fn series(name: &str, points: &[Point<'_>], axes: &Axes) -> Series {
             drawn = None;
         }
     }
-    let values: Vec<_> = points.iter().map(|point| point.result.value.map_or("no value".into(), number)).collect();
+    let values: Vec<_> =
+        points.iter().map(|point| point.result.value.map_or("no value".into(), number)).collect();
     let with_new_version = points.iter().filter(|point| point.trigger != CheckTrigger::DryRun);
     let tone = with_new_version.map(|point| tone(point.result.state())).min().unwrap_or(Tone::Idle);
     Series { title: format!("{name}: {}", values.join(", ")), tone, line, dots }
@@ -139,7 +149,8 @@ fn series(name: &str, points: &[Point<'_>], axes: &Axes) -> Series {
 
 impl Axes {
     fn x(&self, since_change: Duration) -> f64 {
-        let share = if self.length.is_zero() { 0.0 } else { since_change.div_duration_f64(self.length) };
+        let share =
+            if self.length.is_zero() { 0.0 } else { since_change.div_duration_f64(self.length) };
         (CHANGE + share * (END_OF_SOAK - CHANGE)).round()
     }
 
@@ -165,10 +176,15 @@ mod tests {
         PlannedCheck { name: "errors".into(), max: Some(1.0), ..Default::default() }
     }
 
-    /// Returns a cluster whose deployment begins at this second, and which has one value every ten seconds after it.
+    /// Returns a cluster whose deployment begins at this second, and which has one value every ten
+    /// seconds after it.
     fn soaked(change: u64, values: &[Option<f64>]) -> Story {
         let mut story = Story::default();
-        story.enters(0, State::Checking).measures(1, Some(0.0)).lists("dry").enters(change, State::Deploying);
+        story
+            .enters(0, State::Checking)
+            .measures(1, Some(0.0))
+            .lists("dry")
+            .enters(change, State::Deploying);
         story.lists("deploy").enters(change + 1, State::Soaking);
         for (value, number) in values.iter().zip(1..) {
             story.measures(change + 10 * number, *value);
@@ -187,7 +203,10 @@ mod tests {
         let [late, early] = &plot.series[..] else { panic!("each cluster has a series") };
         assert_eq!((early.title.as_str(), early.tone), ("early: 0, 0, 1, no value, 2", Tone::Bad));
         assert_eq!([&early.line, &late.line], ["M206 130L304 80M500 30", "M206 130L304 80"]);
-        assert_eq!([&early.dots[&Tone::Bad], &early.dots[&Tone::Warn]], ["M500 30h0", "M402 152h0"]);
+        assert_eq!(
+            [&early.dots[&Tone::Bad], &early.dots[&Tone::Warn]],
+            ["M500 30h0", "M402 152h0"]
+        );
         assert_eq!(late.dots[&Tone::Good], "M84 130h0M206 130h0M304 80h0M532 80h0");
         assert_eq!(plot.labels, [(80.0, "1".into()), (130.0, "0".into()), (30.0, "2".into())]);
         assert_eq!(plot.out_of_bounds.first(), Some(&(TOP..80.0)));
@@ -198,7 +217,10 @@ mod tests {
     proptest! {
         #[test]
         fn any_value_is_drawn_inside_the_picture_and_on_its_side_of_the_bound(
-            values in prop::collection::vec(prop::num::f64::ANY.prop_filter("results have no NaN", |value| !value.is_nan()), 1..4),
+            values in prop::collection::vec(
+                prop::num::f64::ANY.prop_filter("results have no NaN", |value| !value.is_nan()),
+                1..4,
+            ),
         ) {
             let story = soaked(10, &Vec::from_iter(values.iter().copied().map(Some)));
             let plot = of(&check(), &[("cluster", &story.history)]).unwrap();

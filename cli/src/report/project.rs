@@ -60,26 +60,41 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
         // A run that followed a preview has no diffs of its own.
         let with_diffs = row.shown().map(|shown| row.preview.as_ref().unwrap_or(shown));
         let needs: Vec<_> = row.needs.iter().map(|&need| &outcome.rows[need].name).collect();
-        let needs = if needs.is_empty() { String::new() } else { format!(", needs {}", some_of(&needs, NAMED)) };
+        let needs = if needs.is_empty() {
+            String::new()
+        } else {
+            format!(", needs {}", some_of(&needs, NAMED))
+        };
         deployments.push(DeploymentSection {
             position,
             name: &row.name,
             state,
             details: render::project::details(row),
-            place: format!("Namespace {} on {}{needs}", row.namespace, some_of(&row.clusters, NAMED)),
-            findings: anstream::adapter::strip_str(&render::project::findings(row).join("\n")).to_string(),
+            place: format!(
+                "Namespace {} on {}{needs}",
+                row.namespace,
+                some_of(&row.clusters, NAMED)
+            ),
+            findings: anstream::adapter::strip_str(&render::project::findings(row).join("\n"))
+                .to_string(),
             diff: DryRunDiff::of(&with_diffs.map(|recorded| recorded.run()).unwrap_or_default()),
             links,
             is_open: state.tone == Tone::Bad || (changed <= FEW && row.ending != Ending::Unchanged),
         });
     }
     // What needs attention comes first.
-    deployments.sort_by_key(|deployment| (deployment.state == Ending::Unchanged.state(), deployment.state.tone));
+    deployments.sort_by_key(|deployment| {
+        (deployment.state == Ending::Unchanged.state(), deployment.state.tone)
+    });
     let mut clusters: Vec<_> = outcome.rows.iter().flat_map(|row| &row.clusters).collect();
     clusters.sort();
     clusters.dedup();
-    let trace =
-        outcome.rows.iter().filter_map(DeploymentRow::shown).map(|recorded| recorded.run().started.trace_id).next();
+    let trace = outcome
+        .rows
+        .iter()
+        .filter_map(DeploymentRow::shown)
+        .map(|recorded| recorded.run().started.trace_id)
+        .next();
     let mut facts = vec![
         ("Clusters", some_of(&clusters, NAMED)),
         ("Took", super::timeline::time(outcome.elapsed)),

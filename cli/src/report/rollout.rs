@@ -1,4 +1,5 @@
-//! The report of a rollout: its diffs, and for each stage the plots of its checks and a grid of its clusters with their times.
+//! The report of a rollout: its diffs, and for each stage the plots of its checks and a grid of its
+//! clusters with their times.
 
 mod diff;
 mod times;
@@ -16,7 +17,8 @@ use crate::{
         names::{some_of, time},
         phases::ClusterHistories,
         rollout::{
-            Badge, View, cluster_badge, grouped, on_failure, rollout_badge, rules, stage_name, subject, warnings,
+            Badge, View, cluster_badge, grouped, on_failure, rollout_badge, rules, stage_name,
+            subject, warnings,
         },
         wording::with_flags,
     },
@@ -37,7 +39,8 @@ pub(crate) struct RolloutReport {
     pub(crate) histories: ClusterHistories,
     /// The relative URL of each run's report, by the run's id.
     pub(crate) links: HashMap<String, String>,
-    /// What each dry run of [`dry_runs_shown`](Self::dry_runs_shown) has found, by its id, unless it has expired.
+    /// What each dry run of [`dry_runs_shown`](Self::dry_runs_shown) has found, by its id, unless
+    /// it has expired.
     pub(crate) diffs: HashMap<String, DryRunDiff>,
 }
 
@@ -80,7 +83,12 @@ struct ClusterTile {
 impl RolloutReport {
     /// Returns the ids of the dry runs whose diffs the page shows.
     pub(crate) fn dry_runs_shown(&self) -> Vec<String> {
-        self.view.by_diff(|_| true).into_iter().take(DIFFS).map(|(run_id, _)| run_id.to_owned()).collect()
+        self.view
+            .by_diff(|_| true)
+            .into_iter()
+            .take(DIFFS)
+            .map(|(run_id, _)| run_id.to_owned())
+            .collect()
     }
 
     pub(crate) fn html(&self) -> Result<String, askama::Error> {
@@ -88,13 +96,19 @@ impl RolloutReport {
         let info = &view.info;
         let mut notices = vec![info.message.clone()];
         if !view.has_ended() {
-            notices.push(format!("the rollout has not ended. {}", on_failure(info.on_failure()).trim_end_matches('.')));
+            notices.push(format!(
+                "the rollout has not ended. {}",
+                on_failure(info.on_failure()).trim_end_matches('.')
+            ));
         }
         notices.extend(view.without_stage());
         let by_state = grouped(&view.clusters, |cluster| Some(cluster_badge(cluster)));
         let by_diff = view.by_diff(|_| true);
         let diffs = by_diff.iter().take(DIFFS).map(|(run_id, clusters)| {
-            (clusters.iter().map(|cluster| cluster.name.as_str()).collect(), self.diffs.get(*run_id))
+            (
+                clusters.iter().map(|cluster| cluster.name.as_str()).collect(),
+                self.diffs.get(*run_id),
+            )
         });
         let page = RolloutPage {
             nonce: uuid::Uuid::new_v4().simple().to_string(),
@@ -121,19 +135,26 @@ impl RolloutReport {
         let members = self.view.members(stage);
         let count = members.len();
         let settings = stage.settings.clone().unwrap_or_default();
-        let histories: Vec<_> =
-            members.iter().filter_map(|member| Some((member.name.as_str(), self.histories.of(member)?))).collect();
+        let histories: Vec<_> = members
+            .iter()
+            .filter_map(|member| Some((member.name.as_str(), self.histories.of(member)?)))
+            .collect();
         let mut facts = known([
             ("Settings", rules(&settings, count)),
             ("Approved", format!("{} {}", time(stage.approved), stage.approved_by).trim().into()),
             ("Trace", stage.trace_id.clone()),
         ]);
         facts.extend(times::spans(&histories));
-        let checks = settings.checks.iter().map(|check| (Summary::new(check, &members), plot::of(check, &histories)));
+        let checks = settings
+            .checks
+            .iter()
+            .map(|check| (Summary::new(check, &members), plot::of(check, &histories)));
         let checks = checks.collect();
         let mut clusters = Vec::new();
         let mut folded = Vec::new();
-        for (_, group) in grouped(members, |member| Some((cluster_badge(member), member.cause.is_empty()))) {
+        for (_, group) in
+            grouped(members, |member| Some((cluster_badge(member), member.cause.is_empty())))
+        {
             let group: Vec<_> = group.into_iter().map(|member| self.cluster(member)).collect();
             if group.len() > SHOWN {
                 folded.push(group);
@@ -142,14 +163,25 @@ impl RolloutReport {
             }
         }
         let state = self.view.stage_badge(stage);
-        StageSection { name: stage_name(stage).into(), state, facts, checks, count, clusters, folded }
+        StageSection {
+            name: stage_name(stage).into(),
+            state,
+            facts,
+            checks,
+            count,
+            clusters,
+            folded,
+        }
     }
 
     fn cluster(&self, cluster: &RolloutCluster) -> ClusterTile {
         let mut notes = vec![with_flags(&cluster.cause), with_flags(&cluster.waits_for)];
         notes.extend(warnings(cluster));
         notes.retain(|note| !note.is_empty());
-        let rows = self.histories.of(cluster).map(|history| times::rows(history, &self.view.info, &self.links));
+        let rows = self
+            .histories
+            .of(cluster)
+            .map(|history| times::rows(history, &self.view.info, &self.links));
         ClusterTile {
             name: cluster.name.clone(),
             state: cluster_badge(cluster),
@@ -178,15 +210,22 @@ mod tests {
 
     #[test]
     fn names_stay_text_and_diffs_that_are_not_shown_are_accounted_for() {
-        let check = v1::PlannedCheck { name: "\"<img>".into(), max: Some(1.0), ..Default::default() };
+        let check =
+            v1::PlannedCheck { name: "\"<img>".into(), max: Some(1.0), ..Default::default() };
         let settings = v1::PlannedStage { checks: vec![check.clone()], ..Default::default() };
         let stage = Event::Stage(RolloutStage { settings: Some(settings), ..Default::default() });
         let cluster = |number: usize| {
             Event::Cluster(RolloutCluster {
                 name: format!("<img>{number}"),
                 diff_id: number.to_string(),
-                runs: vec![v1::RolloutRun { run_id: format!("\"<img>{number}"), purpose: State::Checking.into() }],
-                checks_before: vec![v1::CheckResult { name: check.name.clone(), ..Default::default() }],
+                runs: vec![v1::RolloutRun {
+                    run_id: format!("\"<img>{number}"),
+                    purpose: State::Checking.into(),
+                }],
+                checks_before: vec![v1::CheckResult {
+                    name: check.name.clone(),
+                    ..Default::default()
+                }],
                 ..Default::default()
             })
         };
@@ -199,7 +238,10 @@ mod tests {
 
         let page = report.html().unwrap();
 
-        assert!(page.contains("<title>&#60;img&#62;0: no value</title>") && !page.contains("<img"), "{page}");
+        assert!(
+            page.contains("<title>&#60;img&#62;0: no value</title>") && !page.contains("<img"),
+            "{page}"
+        );
         assert_eq!(page.matches("The store no longer has this dry run").count(), DIFFS);
         assert!(page.contains("7 further diffs"), "{page}");
     }

@@ -72,7 +72,12 @@ pub(super) fn of(run: &Run) -> Timeline {
 fn target(run: &Run, name: &str, mut bars: Vec<Bar>) -> TimelineTarget {
     bars.sort_by(|a, b| a.left.total_cmp(&b.left));
     if bars.len() <= MAX_OPEN {
-        return TimelineTarget { name: name.into(), bars, folded: Vec::new(), overview: String::new() };
+        return TimelineTarget {
+            name: name.into(),
+            bars,
+            folded: Vec::new(),
+            overview: String::new(),
+        };
     }
     let line = |(ix, bar): (usize, &Bar)| {
         format!("M{:.2} {:.1}h{}", bar.left, 100.0 * ix as f64 / bars.len() as f64, bar.width)
@@ -90,7 +95,9 @@ fn target(run: &Run, name: &str, mut bars: Vec<Bar>) -> TimelineTarget {
 
 /// Returns at most eight round times from zero to below `length`, each with its text.
 pub(super) fn ticks(length: Duration) -> Vec<(Duration, String)> {
-    let decimal = |powers: Range<u32>| powers.flat_map(|power| [1, 2, 5].map(|factor| factor * 10u64.pow(power)));
+    let decimal = |powers: Range<u32>| {
+        powers.flat_map(|power| [1, 2, 5].map(|factor| factor * 10u64.pow(power)))
+    };
     let steps = decimal(0..4).map(Duration::from_millis);
     let steps = steps.chain([10, 15, 30, 60, 120, 300, 600, 900, 1800].map(Duration::from_secs));
     let mut steps = steps.chain(decimal(0..8).map(Duration::from_hours));

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use super::{CIPHERTEXT, DecryptedFile, in_output::carries_ciphertext, is_ciphertext, is_comment};
 use crate::yaml;
 
-/// The fields that name an object. They are shown wherever the object is, so masking them elsewhere would hide nothing.
+/// The fields that name an object. They are shown wherever the object is, so masking them elsewhere
+/// would hide nothing.
 const IDENTITY: [&str; 4] = ["/apiVersion", "/kind", "/metadata/name", "/metadata/namespace"];
 
 /// The formats of SOPS.
@@ -32,12 +33,14 @@ impl SopsFormat {
         if text.lines().any(|line| line.trim_end() == "[sops]") {
             return Some(Self::Ini);
         }
-        let is_encrypted = |document: &Value| document["sops"]["mac"].is_string() && !carries_ciphertext(document);
+        let is_encrypted =
+            |document: &Value| document["sops"]["mac"].is_string() && !carries_ciphertext(document);
         let document = yaml::documents(content).into_iter().find(is_encrypted)?;
         if !text.trim_start().starts_with('{') {
             return Some(Self::Yaml);
         }
-        let is_one_value = document["data"].is_string() && document.as_object().is_some_and(|fields| fields.len() == 2);
+        let is_one_value = document["data"].is_string()
+            && document.as_object().is_some_and(|fields| fields.len() == 2);
         Some(if is_one_value && !name.ends_with(".json") { Self::Binary } else { Self::Json })
     }
 
@@ -56,7 +59,9 @@ impl SopsFormat {
         let [before, after] = match self {
             Self::Yaml | Self::Json => [encrypted, &plain].map(yaml::documents),
             Self::Dotenv | Self::Ini => [encrypted, &plain].map(settings),
-            Self::Binary => [yaml::documents(encrypted), vec![json!({"data": String::from_utf8_lossy(&plain)})]],
+            Self::Binary => {
+                [yaml::documents(encrypted), vec![json!({"data": String::from_utf8_lossy(&plain)})]]
+            }
         };
         let mut values = Vec::new();
         let mut secret_values = Vec::new();
@@ -77,7 +82,8 @@ impl SopsFormat {
         DecryptedFile { content: plain, values, secret_values }
     }
 
-    /// Returns a file of the same shape, in which each encrypted value is replaced by a harmless one of its type.
+    /// Returns a file of the same shape, in which each encrypted value is replaced by a harmless
+    /// one of its type.
     pub(super) fn with_placeholders(self, encrypted: &[u8]) -> Bytes {
         let mut count = 0;
         let text = match self {
@@ -110,7 +116,9 @@ impl SopsFormat {
 
 fn pair(encrypted: &Value, plain: &Value, pairs: &mut Vec<(String, Value)>) {
     match (encrypted, plain) {
-        (Value::String(text), _) if is_ciphertext(text) => pairs.push((text.clone(), plain.clone())),
+        (Value::String(text), _) if is_ciphertext(text) => {
+            pairs.push((text.clone(), plain.clone()))
+        }
         (Value::Object(encrypted), Value::Object(plain)) => {
             for (key, plain) in plain {
                 pair(encrypted.get(key).unwrap_or(&Value::Null), plain, pairs);
@@ -127,7 +135,9 @@ fn pair(encrypted: &Value, plain: &Value, pairs: &mut Vec<(String, Value)>) {
 
 /// Returns the lines of a dotenv or INI file without those that SOPS has added.
 fn own_lines(text: &str) -> impl Iterator<Item = &str> {
-    text.lines().take_while(|line| line.trim_end() != "[sops]").filter(|line| !line.starts_with("sops_"))
+    text.lines()
+        .take_while(|line| line.trim_end() != "[sops]")
+        .filter(|line| !line.starts_with("sops_"))
 }
 
 /// Returns the values of a dotenv or INI file, in their order.

@@ -27,10 +27,13 @@ pub(crate) fn has_ciphertext(text: &[u8]) -> bool {
     SPELLINGS.iter().any(|spelling| memmem::find(text, spelling.as_bytes()).is_some())
 }
 
-/// Reports whether an object is meant to reach its cluster encrypted. The schema in a CRD may have an example.
+/// Reports whether an object is meant to reach its cluster encrypted. The schema in a CRD may have
+/// an example.
 pub(crate) fn carries_ciphertext(object: &Value) -> bool {
     let is_plain_crd = object["kind"] == "CustomResourceDefinition" && object["sops"].is_null();
-    is_plain_crd || object["kind"] == "SopsSecret" || object["metadata"]["annotations"][ALLOWED] == "true"
+    is_plain_crd
+        || object["kind"] == "SopsSecret"
+        || object["metadata"]["annotations"][ALLOWED] == "true"
 }
 
 /// What stands for ciphertext in the output of kustomize.
@@ -42,9 +45,13 @@ struct Plain {
 }
 
 impl Sops<'_> {
-    /// Returns what kustomize has built with the plain text of `files` in place of their ciphertext. kustomize reads only from a disk,
-    /// so it has had to work with that.
-    pub(crate) async fn in_built(&mut self, built: &str, files: &[(&Path, Bytes)]) -> Result<String, Error> {
+    /// Returns what kustomize has built with the plain text of `files` in place of their
+    /// ciphertext. kustomize reads only from a disk, so it has had to work with that.
+    pub(crate) async fn in_built(
+        &mut self,
+        built: &str,
+        files: &[(&Path, Bytes)],
+    ) -> Result<String, Error> {
         let mut plain = Plain::default();
         for (path, content) in files {
             if let Some(decrypted) = self.decrypt(&path.display().to_string(), content).await? {
@@ -55,7 +62,9 @@ impl Sops<'_> {
         let replace = |part: &str| {
             let object = if has_ciphertext(part.as_bytes()) { yaml::read(part) } else { None };
             match object {
-                Some(object) if !carries_ciphertext(&object) => format!("---\n{}\n", plain.object(object)),
+                Some(object) if !carries_ciphertext(&object) => {
+                    format!("---\n{}\n", plain.object(object))
+                }
                 _ => part.to_owned(),
             }
         };
@@ -75,7 +84,9 @@ impl Plain {
                 data.retain(|key, _| !key.starts_with("sops_"));
             }
             for value in data.values_mut() {
-                if let Some(plain) = value.as_str().and_then(|text| self.generated(text, is_encoded)) {
+                if let Some(plain) =
+                    value.as_str().and_then(|text| self.generated(text, is_encoded))
+                {
                     *value = plain.into();
                 }
             }
@@ -84,12 +95,18 @@ impl Plain {
         object
     }
 
-    /// Returns the plain text of a value that a generator has made of an encrypted file, or of one of its lines.
+    /// Returns the plain text of a value that a generator has made of an encrypted file, or of one
+    /// of its lines.
     fn generated(&self, text: &str, is_encoded: bool) -> Option<String> {
-        let given = if is_encoded { STANDARD.decode(text.replace('\n', "")).ok()? } else { text.into() };
+        let given =
+            if is_encoded { STANDARD.decode(text.replace('\n', "")).ok()? } else { text.into() };
         let of_line = || Some(self.values.get(str::from_utf8(&given).ok()?)?.as_str()?.as_bytes());
         let plain = self.files.get(&given[..]).map(|file| &file[..]).or_else(of_line)?;
-        if is_encoded { Some(STANDARD.encode(plain)) } else { String::from_utf8(plain.to_vec()).ok() }
+        if is_encoded {
+            Some(STANDARD.encode(plain))
+        } else {
+            String::from_utf8(plain.to_vec()).ok()
+        }
     }
 
     fn replace(&self, value: &mut Value) {

@@ -1,9 +1,10 @@
-//! The adapter path: checks the clusters, calls the adapter, and checks the clusters again (S15, S20, D26).
+//! The adapter path: checks the clusters, calls the adapter, and checks the clusters again (S15,
+//! S20, D26).
 //!
-//! The first check keeps the adapter away from objects that are not the design's, and from clusters where there is
-//! nothing to remove. The second one shows the result of the call. Both read one object on each cluster, and write
-//! only the record of who shares it. The adapter's answer and the second check together make the verdict. The table for that is in `judge`, which
-//! is pure.
+//! The first check keeps the adapter away from objects that are not the design's, and from clusters
+//! where there is nothing to remove. The second one shows the result of the call. Both read one
+//! object on each cluster, and write only the record of who shares it. The adapter's answer and the
+//! second check together make the verdict. The table for that is in `judge`, which is pure.
 
 mod before;
 mod judge;
@@ -19,8 +20,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::{before::StateBeforeCall, judge::Judged};
 use super::{
-    AttemptRequest, AttemptResult, ClusterCheckResult, ObjectId, Ready, UnitSuccess, context::Context,
-    ready_observations::ReadyObservation,
+    AttemptRequest, AttemptResult, ClusterCheckResult, ObjectId, Ready, UnitSuccess,
+    context::Context, ready_observations::ReadyObservation,
 };
 use crate::{
     clients::adapter::{AdapterCall, Adapters, Error, oam},
@@ -40,7 +41,8 @@ use crate::{
     wire::Metadata,
 };
 
-/// 1/`LOOK_SHARE` of a step's time is reserved for the checks of the clusters, but at most `LONGEST_LOOK`.
+/// 1/`LOOK_SHARE` of a step's time is reserved for the checks of the clusters, but at most
+/// `LONGEST_LOOK`.
 const LOOK_SHARE: u32 = 10;
 const LONGEST_LOOK: Duration = Duration::from_secs(10);
 
@@ -68,9 +70,12 @@ impl ByAdapter<'_> {
         let removes = self.cx.plan.operation == Operation::Undeploy;
         let task = AdapterTask { work, order, address: adapter.address(), removes };
         let is_of_variant = |call: &&Vec<checkpoint::BeforeCall>| {
-            call.iter().any(|before| work.clusters.iter().any(|at| u32::from(at.0) == before.cluster))
+            call.iter()
+                .any(|before| work.clusters.iter().any(|at| u32::from(at.0) == before.cluster))
         };
-        if let Some(recorded) = self.cx.earlier.calls.get(&order.step).into_iter().flatten().rfind(is_of_variant) {
+        if let Some(recorded) =
+            self.cx.earlier.calls.get(&order.step).into_iter().flatten().rfind(is_of_variant)
+        {
             return self.check_earlier_call(task, recorded).await;
         }
         let left = order.deadline.saturating_duration_since(Instant::now());
@@ -81,17 +86,22 @@ impl ByAdapter<'_> {
         };
         let note = turn.note.take();
         // During our turn no other call of this executor comes between the check and the call.
-        let before = self.look_before(task, &work.clusters, deadline.min(Instant::now() + LONGEST_LOOK)).await;
+        let before = self
+            .look_before(task, &work.clusters, deadline.min(Instant::now() + LONGEST_LOOK))
+            .await;
         if let Some(judged) = judge::without_call(task, &before) {
             let checked = before.iter().map(|(at, before)| before.account(*at, removes)).collect();
             let mut attempt = self.attempt(task, judged, 0, checked);
             if let Ok(done) = &mut attempt.result {
-                done.shared_with = before.iter().find_map(|(_, before)| before.shared_with()).map(Into::into);
+                done.shared_with =
+                    before.iter().find_map(|(_, before)| before.shared_with()).map(Into::into);
             }
             return attempt;
         }
-        let (idle, called): (Vec<_>, Vec<_>) = before.iter().partition(|(_, before)| before.is_idle(removes));
-        let kubeconfigs = join_all(called.iter().map(|(at, _)| self.cx.sites[*at].for_adapter_call())).await;
+        let (idle, called): (Vec<_>, Vec<_>) =
+            before.iter().partition(|(_, before)| before.is_idle(removes));
+        let kubeconfigs =
+            join_all(called.iter().map(|(at, _)| self.cx.sites[*at].for_adapter_call())).await;
         let declaration = self.declaration(work, deadline).await;
         let call = AdapterCall {
             protocol: work.protocol,
@@ -120,11 +130,16 @@ impl ByAdapter<'_> {
         self.conclude(task, &response, &called, &idle, note).await
     }
 
-    /// Finds out from the clusters what became of a call that an earlier owner of the run has made. The adapter may still be at
-    /// work, so it is not called again.
-    async fn check_earlier_call(&self, task: AdapterTask<'_>, recorded: &[checkpoint::BeforeCall]) -> AttemptResult {
+    /// Finds out from the clusters what became of a call that an earlier owner of the run has made.
+    /// The adapter may still be at work, so it is not called again.
+    async fn check_earlier_call(
+        &self,
+        task: AdapterTask<'_>,
+        recorded: &[checkpoint::BeforeCall],
+    ) -> AttemptResult {
         let restored = |&at: &ClusterIx| {
-            let recorded = recorded.iter().find(|before_call| before_call.cluster == u32::from(at.0));
+            let recorded =
+                recorded.iter().find(|before_call| before_call.cluster == u32::from(at.0));
             recorded.map(|before_call| (at, StateBeforeCall::restored(before_call))).ok_or(at)
         };
         let mut called = Vec::new();
@@ -135,7 +150,9 @@ impl ByAdapter<'_> {
                 Err(at) => others.push(at),
             }
         }
-        let idle = self.look_before(task, &others, task.order.deadline.min(Instant::now() + LONGEST_LOOK)).await;
+        let idle = self
+            .look_before(task, &others, task.order.deadline.min(Instant::now() + LONGEST_LOOK))
+            .await;
         let why = "the executor that called it recorded no answer".into();
         let response = Err(Error::Lost { address: task.address.into(), why });
         self.conclude(task, &response, &Vec::from_iter(&called), &Vec::from_iter(&idle), None).await
@@ -159,7 +176,8 @@ impl ByAdapter<'_> {
         } else {
             UnitOutcome::Indeterminate
         };
-        let mut checked: Vec<_> = looks.iter().map(|look| look.account(removes, otherwise)).collect();
+        let mut checked: Vec<_> =
+            looks.iter().map(|look| look.account(removes, otherwise)).collect();
         checked.extend(idle.iter().map(|(at, before)| before.account(*at, removes)));
         let mut attempt = self.attempt(task, judged, 1, checked);
         if removes
@@ -168,8 +186,13 @@ impl ByAdapter<'_> {
         {
             for (at, before) in called {
                 let StateBeforeCall::There { uid, .. } = before else { continue };
-                let metadata = &Metadata { uid: uid.clone(), name: head.metadata.name.clone(), ..Metadata::default() };
-                let object = Live { api_version: &head.api_version, kind: &head.kind, plural: "", metadata };
+                let metadata = &Metadata {
+                    uid: uid.clone(),
+                    name: head.metadata.name.clone(),
+                    ..Metadata::default()
+                };
+                let object =
+                    Live { api_version: &head.api_version, kind: &head.kind, plural: "", metadata };
                 self.cx.judge(*at, Some(order.step)).removed(object);
             }
         }
@@ -189,24 +212,36 @@ impl ByAdapter<'_> {
         checked: Vec<ClusterCheckResult>,
     ) -> AttemptResult {
         let Judged { result, warnings } = judged;
-        AttemptResult { checked, ..AttemptResult::new(result.map(|change| done(task.work, change)), sent, warnings) }
+        AttemptResult {
+            checked,
+            ..AttemptResult::new(result.map(|change| done(task.work, change)), sent, warnings)
+        }
     }
 
-    /// Returns the reason why the adapter must not be called any more: the run was stopped, or another run may hold one
-    /// of the clusters by now (case 261).
+    /// Returns the reason why the adapter must not be called any more: the run was stopped, or
+    /// another run may hold one of the clusters by now (case 261).
     fn hindrance(&self, work: &plan::AdapterWork, stop: &CancellationToken) -> Option<String> {
         if stop.is_cancelled() {
             return Some("the run was stopped".into());
         }
         let mut clusters = work.clusters.iter().map(|at| self.cx.cluster(*at));
-        clusters.find(|cluster| !cluster.may_be_written()).map(|cluster| classify::lock_lost(&cluster.name))
+        clusters
+            .find(|cluster| !cluster.may_be_written())
+            .map(|cluster| classify::lock_lost(&cluster.name))
     }
 
-    /// Returns the component as it is sent to the adapter: without a namespace if its kind is cluster-scoped, as on the
-    /// direct path (D10). The check before the call has already discovered the kind.
-    async fn declaration<'a>(&self, work: &'a plan::AdapterWork, deadline: Instant) -> Cow<'a, str> {
+    /// Returns the component as it is sent to the adapter: without a namespace if its kind is
+    /// cluster-scoped, as on the direct path (D10). The check before the call has already
+    /// discovered the kind.
+    async fn declaration<'a>(
+        &self,
+        work: &'a plan::AdapterWork,
+        deadline: Instant,
+    ) -> Cow<'a, str> {
         let declaration = Cow::Borrowed(work.declaration.as_str());
-        let Some(object) = work.object.as_ref().filter(|object| object.head.metadata.namespace.is_some()) else {
+        let Some(object) =
+            work.object.as_ref().filter(|object| object.head.metadata.namespace.is_some())
+        else {
             return declaration;
         };
         for &at in &work.clusters {
@@ -219,9 +254,14 @@ impl ByAdapter<'_> {
         declaration
     }
 
-    /// Waits until a definition is served, because objects of its kind cannot be written earlier (D16). The check after
-    /// the call finds out whether it is.
-    async fn await_crd(&self, work: &plan::AdapterWork, stop: &CancellationToken, deadline: Instant) {
+    /// Waits until a definition is served, because objects of its kind cannot be written earlier
+    /// (D16). The check after the call finds out whether it is.
+    async fn await_crd(
+        &self,
+        work: &plan::AdapterWork,
+        stop: &CancellationToken,
+        deadline: Instant,
+    ) {
         let Some(plan::DirectObject { head, manifest, .. }) =
             work.object.as_ref().filter(|object| object.head.is_crd())
         else {
@@ -235,12 +275,16 @@ impl ByAdapter<'_> {
         join_all(waits).await;
     }
 
-    /// Waits until the object is ready on a cluster where it was found, as the direct path does (D16).
+    /// Waits until the object is ready on a cluster where it was found, as the direct path does
+    /// (D16).
     async fn until_ready(&self, checked: &mut ClusterCheckResult, order: &AttemptRequest) {
         let cluster = self.cx.cluster(checked.cluster);
         let planned = self.cx.plan.steps[order.step].object_on(checked.cluster);
         let (Some(object), UnitOutcome::Succeeded) = (planned, checked.outcome) else { return };
-        let Ok(place) = cluster.locate(&self.cx.subject(object, cluster), order.deadline).await else { return };
+        let Ok(place) = cluster.locate(&self.cx.subject(object, cluster), order.deadline).await
+        else {
+            return;
+        };
         let ObjectLocation { subject, resource } = &place;
         let design_id = &self.cx.plan.design.id;
         let secrets = || Secrets::around(&object.manifest, &self.cx.secrets);

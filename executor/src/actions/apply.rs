@@ -1,9 +1,11 @@
-//! What applying an object does. A deployment and its dry run take this one path, and differ only in their [`ApplyWriter`]. A comparison
-//! asks the same functions, but stops at the object's state and gets past no refusal.
+//! What applying an object does. A deployment and its dry run take this one path, and differ only
+//! in their [`ApplyWriter`]. A comparison asks the same functions, but stops at the object's state
+//! and gets past no refusal.
 //!
-//! Before the apply, [`hold`] finds the objects that are not written at all. The common case is then one PATCH. Only if the API
-//! server refuses it is the object read, to see whether the run may get past the refusal. Nothing in this module writes: it sends
-//! reads and dry runs, and leaves writes to the [`ApplyWriter`].
+//! Before the apply, [`hold`] finds the objects that are not written at all. The common case is
+//! then one PATCH. Only if the API server refuses it is the object read, to see whether the run may
+//! get past the refusal. Nothing in this module writes: it sends reads and dry runs, and leaves
+//! writes to the [`ApplyWriter`].
 
 pub(super) mod adjust;
 pub(super) mod conflict;
@@ -37,14 +39,25 @@ pub(super) trait ApplyWriter {
     /// Applies the object.
     async fn send(&mut self, task: &ObjectTask<'_>, force: bool) -> PatchOutcome<Self::Applied>;
 
-    /// Moves the fields of former managers to the design's own, if they may be why an apply was `refused`. Reports whether it has.
+    /// Moves the fields of former managers to the design's own, if they may be why an apply was
+    /// `refused`. Reports whether it has.
     async fn migrate(&mut self, task: &ObjectTask<'_>, refused: &Verdict) -> Result<bool, Verdict>;
 
     /// Records that the design uses an object of another design.
-    async fn share(&mut self, task: &ObjectTask<'_>, shared: SharedObject) -> Result<Self::Applied, Verdict>;
+    async fn share(
+        &mut self,
+        task: &ObjectTask<'_>,
+        shared: SharedObject,
+    ) -> Result<Self::Applied, Verdict>;
 
-    /// Takes over the fields of `live` that make the object invalid, and applies it, which removes them.
-    async fn clear(&mut self, task: &ObjectTask<'_>, force: bool, live: Value) -> PatchOutcome<Self::Applied>;
+    /// Takes over the fields of `live` that make the object invalid, and applies it, which removes
+    /// them.
+    async fn clear(
+        &mut self,
+        task: &ObjectTask<'_>,
+        force: bool,
+        live: Value,
+    ) -> PatchOutcome<Self::Applied>;
 
     /// Empties fields of `live` with the operations of a JSON patch, and applies the object.
     async fn empty(
@@ -56,7 +69,8 @@ pub(super) trait ApplyWriter {
     ) -> PatchOutcome<Self::Applied>;
 
     /// Deletes `live`, and creates the object again.
-    async fn recreate(&mut self, task: &ObjectTask<'_>, live: Value) -> PatchOutcome<Self::Applied>;
+    async fn recreate(&mut self, task: &ObjectTask<'_>, live: Value)
+    -> PatchOutcome<Self::Applied>;
 }
 
 /// The end of an apply that was not held back.
@@ -72,7 +86,8 @@ pub(super) struct ApplyOutcome<T> {
 pub(super) enum NoRemedyReason {
     /// The object has turned out to be paused.
     Paused(Box<UntouchedObject>),
-    /// Its fields could not be migrated. That refusal is not about the manifest, so it is no reason to remove or recreate anything.
+    /// Its fields could not be migrated. That refusal is not about the manifest, so it is no reason
+    /// to remove or recreate anything.
     NotMigrated(Box<Verdict>),
 }
 
@@ -81,22 +96,29 @@ pub(super) async fn apply<W: ApplyWriter>(
     task: &ObjectTask<'_>,
     writer: &mut W,
 ) -> Result<ApplyOutcome<W::Applied>, NoRemedyReason> {
-    let sent = ApplyOutcome { outcome: writer.send(task, false).await, shared_with: None, has_conflicted: false };
+    let sent = ApplyOutcome {
+        outcome: writer.send(task, false).await,
+        shared_with: None,
+        has_conflicted: false,
+    };
     match sent.outcome.result {
         Err(Verdict::Refused(_)) => Box::pin(resolve_refusals(task, writer, sent)).await,
         Ok(_) | Err(_) => Ok(sent),
     }
 }
 
-/// Tries a migration, and then the remedy for each kind of refusal in the order in which an API server checks: conflicts, validity,
-/// immutable fields.
+/// Tries a migration, and then the remedy for each kind of refusal in the order in which an API
+/// server checks: conflicts, validity, immutable fields.
 async fn resolve_refusals<W: ApplyWriter>(
     task: &ObjectTask<'_>,
     writer: &mut W,
     ApplyOutcome { mut outcome, mut shared_with, mut has_conflicted }: ApplyOutcome<W::Applied>,
 ) -> Result<ApplyOutcome<W::Applied>, NoRemedyReason> {
     if let Err(refused) = &outcome.result
-        && writer.migrate(task, refused).await.map_err(|verdict| NoRemedyReason::NotMigrated(verdict.into()))?
+        && writer
+            .migrate(task, refused)
+            .await
+            .map_err(|verdict| NoRemedyReason::NotMigrated(verdict.into()))?
     {
         outcome = writer.send(task, false).await;
     }
@@ -111,9 +133,10 @@ async fn resolve_refusals<W: ApplyWriter>(
                 force = true;
                 outcome = writer.send(task, force).await;
                 if let Some(design) = from {
-                    outcome
-                        .warnings
-                        .push(format!("it belonged to {} and was taken over", task.describe(&design).await));
+                    outcome.warnings.push(format!(
+                        "it belonged to {} and was taken over",
+                        task.describe(&design).await
+                    ));
                 }
             }
             Ok(Settled::Share(shared)) => {

@@ -1,8 +1,9 @@
 //! Helm charts that components need, installed once per namespace and cluster (S19, D17).
 //!
-//! A chart never decides the outcome of a component: a failed installation is reported, and the component is applied
-//! anyway. A release that Switchyard installed carries the chart's mark. By that mark it is found again without
-//! fetching the chart, and releases that somebody else installed are never changed or removed.
+//! A chart never decides the outcome of a component: a failed installation is reported, and the
+//! component is applied anyway. A release that Switchyard installed carries the chart's mark. By
+//! that mark it is found again without fetching the chart, and releases that somebody else
+//! installed are never changed or removed.
 
 mod fetch;
 mod foreign;
@@ -31,8 +32,8 @@ use tracing::{Instrument as _, Span, field::Empty};
 
 use self::{fetch::Fetched, identity::ChartIdentity, values::ReleaseValues};
 use super::{
-    ClusterHandle, NeedDone, NeedFailed, Needs, PrerequisiteOutcome, ProgressReporter, context::Context,
-    direct::DirectActions,
+    ClusterHandle, NeedDone, NeedFailed, Needs, PrerequisiteOutcome, ProgressReporter,
+    context::Context, direct::DirectActions,
 };
 use crate::{
     clients::helm::{Bounds, Helm, Places},
@@ -57,8 +58,8 @@ use crate::{
     telemetry::{attributes, errors},
 };
 
-/// Time limit for the work on one chart on one cluster, unless the plan limits the time of a step. It is helm's own
-/// default for hooks.
+/// Time limit for the work on one chart on one cluster, unless the plan limits the time of a step.
+/// It is helm's own default for hooks.
 const BUDGET: Duration = Duration::from_secs(300);
 /// Shortest wait that a message mentions.
 const LONG_WAIT: Duration = Duration::from_secs(1);
@@ -85,7 +86,8 @@ pub(crate) struct ChartInstaller {
     places: Places,
     /// Namespaces that components want a chart in, by cluster and chart.
     namespaces: BTreeMap<(ClusterIx, ChartIdentity), BTreeSet<String>>,
-    /// One step for each distinct text of values that components want a release with, by cluster, chart and namespace.
+    /// One step for each distinct text of values that components want a release with, by cluster,
+    /// chart and namespace.
     values: BTreeMap<(ClusterIx, ChartIdentity, String), Vec<StepIx>>,
     /// Steps that need a chart and have not been undeployed yet, by cluster and chart.
     left: Mutex<BTreeMap<(ClusterIx, ChartIdentity), BTreeSet<StepIx>>>,
@@ -135,8 +137,14 @@ struct Manner {
     removed: &'static str,
 }
 
-const CARRY_OUT: Manner =
-    Manner { work: ChartWorkMode::Change, flags: &[], was: "was", was_not: "was not", caveat: "", removed: "" };
+const CARRY_OUT: Manner = Manner {
+    work: ChartWorkMode::Change,
+    flags: &[],
+    was: "was",
+    was_not: "was not",
+    caveat: "",
+    removed: "",
+};
 const DRY_RUN: Manner = Manner {
     work: ChartWorkMode::Look,
     flags: &["--dry-run=server", "--hide-secret"],
@@ -183,19 +191,29 @@ impl ChartKey {
             "its URL must start with https:// or oci://".to_owned()
         } else if !identity::names_a_file(&self.url) {
             "its URL names no file".to_owned()
-        } else if self.namespace.len() > 63 || !self.namespace.chars().all(is_plain) || self.namespace.starts_with('-')
+        } else if self.namespace.len() > 63
+            || !self.namespace.chars().all(is_plain)
+            || self.namespace.starts_with('-')
         {
             format!("`{}` is not the name of a namespace", self.namespace)
         } else {
             return Ok(());
         };
-        Err(Failure::new(Reason::ChartRefused, format!("chart {} is refused: {what}", self.shown())))
+        Err(Failure::new(
+            Reason::ChartRefused,
+            format!("chart {} is refused: {what}", self.shown()),
+        ))
     }
 }
 
 impl ChartInstaller {
-    /// Returns the charts of a run, with the results that its earlier owners have recorded. Does no work yet.
-    pub(crate) fn new(direct: &DirectActions, (helm, caller): (Arc<Helm>, &str), locking: Option<Locking>) -> Self {
+    /// Returns the charts of a run, with the results that its earlier owners have recorded. Does no
+    /// work yet.
+    pub(crate) fn new(
+        direct: &DirectActions,
+        (helm, caller): (Arc<Helm>, &str),
+        locking: Option<Locking>,
+    ) -> Self {
         let Context { plan, sites, secrets, default_objects, state, earlier, .. } = &direct.cx;
         let mut left = BTreeMap::<_, BTreeSet<_>>::new();
         let mut namespaces = BTreeMap::<_, BTreeSet<_>>::new();
@@ -205,7 +223,9 @@ impl ChartInstaller {
             for target in plan.targets(step) {
                 for key in keys(plan, ix, target) {
                     let chart = (key.cluster, key.identity());
-                    let known = values.entry((key.cluster, key.identity(), key.namespace.clone())).or_default();
+                    let known = values
+                        .entry((key.cluster, key.identity(), key.namespace.clone()))
+                        .or_default();
                     if known.iter().all(|&other| values_of(other) != values_of(ix)) {
                         known.push(ix);
                     }
@@ -237,10 +257,13 @@ impl ChartInstaller {
         charts
     }
 
-    /// Takes over the results that earlier owners of the run have recorded, so that their work is not repeated.
+    /// Takes over the results that earlier owners of the run have recorded, so that their work is
+    /// not repeated.
     fn resume(&self, earlier: &ResumeState) {
         for (&(step, target), results) in &earlier.charts {
-            let needs = results.iter().filter_map(|result| PrerequisiteOutcome::recorded(&self.plan, result));
+            let needs = results
+                .iter()
+                .filter_map(|result| PrerequisiteOutcome::recorded(&self.plan, result));
             for (key, need) in keys(&self.plan, step, target).iter().zip(needs) {
                 if self.plan.undeploys() {
                     self.without(key, step);
@@ -251,12 +274,21 @@ impl ChartInstaller {
     }
 
     /// Installs what a unit needs, on each cluster that it acts on.
-    pub(crate) async fn prepare(&self, step: StepIx, target: Target, stop: &CancellationToken) -> Needs {
+    pub(crate) async fn prepare(
+        &self,
+        step: StepIx,
+        target: Target,
+        stop: &CancellationToken,
+    ) -> Needs {
         let keys = keys(&self.plan, step, target);
         join_all(keys.iter().map(|key| async {
             let cell = once(&self.results, key);
             let work = self.manner.work;
-            cell.get_or_init(|| self.work_on(key, stop, work, async |task| self.install(task).await)).await.clone()
+            cell.get_or_init(|| {
+                self.work_on(key, stop, work, async |task| self.install(task).await)
+            })
+            .await
+            .clone()
         }))
         .await
     }
@@ -266,8 +298,8 @@ impl ChartInstaller {
         if self.plan.operation != v1::Operation::Undeploy {
             return Vec::new();
         }
-        // The removal of the component itself is already proven. What follows ignores a cancellation, because nobody
-        // would notice a release that is half removed.
+        // The removal of the component itself is already proven. What follows ignores a
+        // cancellation, because nobody would notice a release that is half removed.
         let stop = CancellationToken::new();
         let keys = keys(&self.plan, progress.step, progress.target);
         if !keys.is_empty() {
@@ -277,8 +309,11 @@ impl ChartInstaller {
             let others = self.without(key, progress.step);
             let removes = self.plan.options.remove_dependencies && others.is_empty();
             let work = if removes { self.manner.work } else { ChartWorkMode::Look };
-            let leave_or_remove =
-                || self.work_on(key, &stop, work, async |task| self.leave_or_remove(task, &others).await);
+            let leave_or_remove = || {
+                self.work_on(key, &stop, work, async |task| {
+                    self.leave_or_remove(task, &others).await
+                })
+            };
             match self.plan.options.remove_dependencies {
                 true => leave_or_remove().await,
                 // The result is the same for all units.
@@ -288,7 +323,8 @@ impl ChartInstaller {
         .await
     }
 
-    /// Records that a step no longer needs the chart, unless its object is kept. Returns the components that still do, in any namespace.
+    /// Records that a step no longer needs the chart, unless its object is kept. Returns the
+    /// components that still do, in any namespace.
     fn without(&self, key: &ChartKey, step: StepIx) -> Vec<&str> {
         let mut left = self.left.lock().expect("nothing panics while it holds the lock");
         let left = left.entry((key.cluster, key.identity())).or_default();
@@ -308,7 +344,9 @@ impl ChartInstaller {
     ) -> PrerequisiteOutcome {
         let cluster = &self.sites[key.cluster].cluster;
         let span = span(key, cluster);
-        let (result, call) = errors::with_last_call(self.in_turn(key, stop, kind, work).instrument(span.clone())).await;
+        let (result, call) =
+            errors::with_last_call(self.in_turn(key, stop, kind, work).instrument(span.clone()))
+                .await;
         let (release, result) = match result {
             Ok(ChartResult { change, release, note }) => {
                 span.record(attributes::RELEASE, &release).record(attributes::CHART_NOTE, &note);
@@ -322,13 +360,19 @@ impl ChartInstaller {
                     message = failure.message,
                     "the work on a component's chart failed"
                 );
-                span.record(attributes::RELEASE, &release).record(attributes::CHART_NOTE, &failure.message);
+                span.record(attributes::RELEASE, &release)
+                    .record(attributes::CHART_NOTE, &failure.message);
                 span.record(common::ERROR_TYPE, failure.reason.as_str());
                 call.iter().chain([&span]).for_each(|span| errors::mark(span, &failure.message));
                 (release, Err(NeedFailed { outcome, failure }))
             }
         };
-        PrerequisiteOutcome { cluster: key.cluster, namespace: key.namespace.clone(), release, result }
+        PrerequisiteOutcome {
+            cluster: key.cluster,
+            namespace: key.namespace.clone(),
+            release,
+            result,
+        }
     }
 
     /// Waits in line and then does the work. The time limit only begins then (case 346).
@@ -355,12 +399,16 @@ impl ChartInstaller {
                 .kubeconfig(crate::kubernetes::client::access::KubeconfigRecipient::Helm)
                 .await
                 .map_err(|why| {
-                    Failure::new(Reason::ChartFailed, format!("helm cannot access cluster {}: {why}", cluster.name))
+                    Failure::new(
+                        Reason::ChartFailed,
+                        format!("helm cannot access cluster {}: {why}", cluster.name),
+                    )
                 })?;
             Ok(((alone, place), kubeconfig))
         };
         let stopped = || {
-            let text = format!("the run was stopped before the work on chart {} began", key.shown());
+            let text =
+                format!("the run was stopped before the work on chart {} began", key.shown());
             Err(Failure::new(Reason::Cancelled, text))
         };
         let (_turn, kubeconfig) = stop.run_until_cancelled(turn).await.unwrap_or_else(stopped)?;
@@ -369,10 +417,20 @@ impl ChartInstaller {
         }
         let waited = asked.elapsed();
         let bounds = Bounds { deadline: Instant::now() + budget, stop };
-        let task = ChartTask { key, cluster, kubeconfig: &kubeconfig, bounds, values: None, recorded: None };
+        let task = ChartTask {
+            key,
+            cluster,
+            kubeconfig: &kubeconfig,
+            bounds,
+            values: None,
+            recorded: None,
+        };
         work(&task).await.map_err(|mut failed| {
             if waited >= LONG_WAIT {
-                failed.failure.message.push_str(&format!("; it had waited in line for {waited:.1?}"));
+                failed
+                    .failure
+                    .message
+                    .push_str(&format!("; it had waited in line for {waited:.1?}"));
             }
             failed
         })
@@ -381,7 +439,8 @@ impl ChartInstaller {
     /// Fetches and checks the chart, once per run.
     async fn fetch(&self, key: &ChartKey, bounds: Bounds<'_>) -> Result<Arc<Fetched>, Failed> {
         let cell = once(&self.fetched, &(key.url.clone(), key.version.clone()));
-        let fetched = cell.get_or_init(|| async { fetch::fetch(&self.helm, key, bounds).await.map(Arc::new) });
+        let fetched = cell
+            .get_or_init(|| async { fetch::fetch(&self.helm, key, bounds).await.map(Arc::new) });
         Ok(fetched.await.clone()?)
     }
 }
@@ -408,13 +467,25 @@ fn keys(plan: &Plan, ix: StepIx, target: Target) -> Vec<ChartKey> {
     let Some(v1::Chart { url, version, namespace, .. }) = &step.chart else { return Vec::new() };
     let key = |&cluster| {
         let of_component = step.object_on(cluster).map(|object| plan.namespace_of(object));
-        let namespace =
-            if namespace.is_empty() { of_component.unwrap_or(&plan.options.default_namespace) } else { namespace };
-        ChartKey { cluster, url: url.clone(), version: version.clone(), namespace: namespace.to_owned() }
+        let namespace = if namespace.is_empty() {
+            of_component.unwrap_or(&plan.options.default_namespace)
+        } else {
+            namespace
+        };
+        ChartKey {
+            cluster,
+            url: url.clone(),
+            version: version.clone(),
+            namespace: namespace.to_owned(),
+        }
     };
     plan.clusters_of(ix, &target).iter().map(key).collect()
 }
 
 fn once<K: Clone + Ord, V>(map: &OnceMap<K, V>, key: &K) -> Arc<OnceCell<V>> {
-    map.lock().expect("nothing panics while it holds the lock").entry(key.clone()).or_default().clone()
+    map.lock()
+        .expect("nothing panics while it holds the lock")
+        .entry(key.clone())
+        .or_default()
+        .clone()
 }

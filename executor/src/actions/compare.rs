@@ -1,8 +1,10 @@
-//! The actions of a comparison: they compare each step's object with what a cluster has, and change nothing.
+//! The actions of a comparison: they compare each step's object with what a cluster has, and change
+//! nothing.
 //!
-//! What the lists prove to be as planned needs no request. For the others the API server computes the differences itself, in a dry
-//! run of the apply. Where it refuses that, as without permission to patch, the object is compared field by field.
-//! Whether it would accept an object that is absent, or that it has refused, is asked as in a dry run.
+//! What the lists prove to be as planned needs no request. For the others the API server computes
+//! the differences itself, in a dry run of the apply. Where it refuses that, as without permission
+//! to patch, the object is compared field by field. Whether it would accept an object that is
+//! absent, or that it has refused, is asked as in a dry run.
 
 use std::sync::Arc;
 
@@ -11,7 +13,8 @@ use switchyard_proto::v1::{self, Evidence, Standing};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Actions, AttemptRequest, AttemptResult, LeftOverResults, Needs, Observed, ProgressReporter, UnitSuccess,
+    Actions, AttemptRequest, AttemptResult, LeftOverResults, Needs, Observed, ProgressReporter,
+    UnitSuccess,
     apply::{
         conflict::{self, SharedObject},
         foreign,
@@ -72,14 +75,17 @@ impl Actions for Compare {
     }
 
     async fn attempt(self: Arc<Self>, order: AttemptRequest) -> AttemptResult {
-        let Target::Cluster(at) = order.target else { unreachable!("steps are compared on clusters") };
+        let Target::Cluster(at) = order.target else {
+            unreachable!("steps are compared on clusters")
+        };
         match self.direct.cx.work(&order) {
             Work::Direct(object) | Work::Adapter(AdapterWork { object: Some(object), .. }) => {
                 self.object(object, at, &order).await
             }
             Work::Hook(hook) => Box::pin(self.direct.hooks_on(at).step(hook, &order)).await,
             Work::Adapter(AdapterWork { object: None, .. }) => {
-                let text = "cannot be compared: the component is not a Kubernetes object, and only its adapter knows its state";
+                let text = "cannot be compared: the component is not a Kubernetes object, and \
+                            only its adapter knows its state";
                 unknown(Failure::new(Reason::KindUnknown, text))
             }
         }
@@ -89,7 +95,11 @@ impl Actions for Compare {
         Needs::new()
     }
 
-    async fn left_overs(self: Arc<Self>, verdict: v1::Verdict, stop: CancellationToken) -> LeftOverResults {
+    async fn left_overs(
+        self: Arc<Self>,
+        verdict: v1::Verdict,
+        stop: CancellationToken,
+    ) -> LeftOverResults {
         Pruner::new(&self.direct, &stop).after_steps(verdict).await
     }
 }
@@ -99,20 +109,34 @@ impl Compare {
         Self { direct, schemas: CrdSchemas::default() }
     }
 
-    async fn object(&self, object: &plan::DirectObject, at: ClusterIx, order: &AttemptRequest) -> AttemptResult {
+    async fn object(
+        &self,
+        object: &plan::DirectObject,
+        at: ClusterIx,
+        order: &AttemptRequest,
+    ) -> AttemptResult {
         let cx = &self.direct.cx;
         let mut attempt = self.compared(object, at, order).await;
-        let Some(observed) = attempt.observed.as_mut().filter(|_| !cx.is_of_an_adapter(order)) else { return attempt };
+        let Some(observed) = attempt.observed.as_mut().filter(|_| !cx.is_of_an_adapter(order))
+        else {
+            return attempt;
+        };
         let is_refused = attempt.warnings.iter().any(|warning| warning.starts_with(REFUSED));
         if observed.standing == Standing::Differs {
             self.schemas.note_change((order.step, at));
-            observed.would_fail = observed.would_fail.take().or_else(|| conflict(cx, &object.head, &observed.diff));
+            observed.would_fail =
+                observed.would_fail.take().or_else(|| conflict(cx, &object.head, &observed.diff));
         }
-        if observed.standing == Standing::Absent || (observed.standing == Standing::Differs && is_refused) {
+        if observed.standing == Standing::Absent
+            || (observed.standing == Standing::Differs && is_refused)
+        {
             let tried = try_object(&self.direct, &self.schemas, (object, at), order).await;
-            let lacks_rights = tried.result.as_ref().is_err_and(|verdict| lacks_rights(verdict.failure()));
+            let lacks_rights =
+                tried.result.as_ref().is_err_and(|verdict| lacks_rights(verdict.failure()));
             match tried.result {
-                Err(Verdict::Refused(failure)) if !lacks_rights => observed.would_fail = Some(failure),
+                Err(Verdict::Refused(failure)) if !lacks_rights => {
+                    observed.would_fail = Some(failure)
+                }
                 Ok(done) if done.recreated => attempt.warnings.extend(tried.warnings),
                 Ok(_) | Err(_) => {
                     // Those who deploy may have more rights than those who compare.
@@ -125,11 +149,20 @@ impl Compare {
         attempt
     }
 
-    async fn compared(&self, object: &plan::DirectObject, at: ClusterIx, order: &AttemptRequest) -> AttemptResult {
+    async fn compared(
+        &self,
+        object: &plan::DirectObject,
+        at: ClusterIx,
+        order: &AttemptRequest,
+    ) -> AttemptResult {
         let cx = &self.direct.cx;
         let head = &object.head;
-        let attempt =
-            Box::pin(self.direct.attempt((object, at), order, async |task: ObjectTask<'_>| compare(task).await)).await;
+        let attempt = Box::pin(self.direct.attempt(
+            (object, at),
+            order,
+            async |task: ObjectTask<'_>| compare(task).await,
+        ))
+        .await;
         self.direct.predict(
             (order.step, at),
             attempt.observed.as_ref().is_some_and(|observed| would_fail(cx, head, observed)),
@@ -142,13 +175,19 @@ impl Compare {
                 cx.cluster(at).absence(&head.api_version, &head.kind, order.response_deadline).await
         {
             let record = cx.cluster(at).record.get();
-            if let Some(is_as_planned) = record.and_then(|record| record.acknowledged.is_as_planned(cx.work(order))) {
+            if let Some(is_as_planned) =
+                record.and_then(|record| record.acknowledged.is_as_planned(cx.work(order)))
+            {
                 self.direct.predict((order.step, at), false);
                 return acknowledged(cx, object, is_as_planned);
             }
             let unserved = classify::kind_unknown(&cx.subject(object, cx.cluster(at)), None, None);
             let is_provided = matches!(verdict, Verdict::Unknown(_));
-            return absent(cx, object, &if is_provided { unserved.failure() } else { &failure }.message);
+            return absent(
+                cx,
+                object,
+                &if is_provided { unserved.failure() } else { &failure }.message,
+            );
         }
         if matches!(verdict, Verdict::Again { .. }) {
             attempt
@@ -159,44 +198,61 @@ impl Compare {
 }
 
 /// Reports whether deploying an object in this state would fail, so that nothing would be pruned.
-fn would_fail(cx: &Context, head: &plan::ManifestHead, Observed { standing, diff, would_fail, .. }: &Observed) -> bool {
+fn would_fail(
+    cx: &Context,
+    head: &plan::ManifestHead,
+    Observed { standing, diff, would_fail, .. }: &Observed,
+) -> bool {
     match standing {
         // One that could be shared would be as planned.
         Standing::OfAnotherDesign => {
-            write::treatment(Owner::Design(""), cx.plan.options.existing, head) != WriteTreatment::TakeOver("")
+            write::treatment(Owner::Design(""), cx.plan.options.existing, head)
+                != WriteTreatment::TakeOver("")
         }
         Standing::BeingDeleted => true,
         _ => would_fail.is_some() || conflict(cx, head, diff).is_some(),
     }
 }
 
-/// Returns the failure of an apply that changes a field of another manager and may not take it over.
+/// Returns the failure of an apply that changes a field of another manager and may not take it
+/// over.
 fn conflict(cx: &Context, head: &plan::ManifestHead, diff: &[FieldDiff]) -> Option<Failure> {
     let options = &cx.plan.options;
-    let changed = diff.iter().filter(|field| !field.before.text.is_empty() && !field.after.text.is_empty());
+    let changed =
+        diff.iter().filter(|field| !field.before.text.is_empty() && !field.after.text.is_empty());
     let mut managers = changed.filter_map(|field| Some(&field.changed_by.as_ref()?.manager));
-    let manager = managers.find(|manager| !is_of_a_design(manager) && !cx.taken(head).has(manager))?;
-    let conflict =
-        write::ApplyConflictFacts { with_others: true, may_force: options.force_conflicts, ..Default::default() };
-    let text = format!("it conflicts with the field manager {manager}; {}", classify::RESOLVE_CONFLICT);
+    let manager =
+        managers.find(|manager| !is_of_a_design(manager) && !cx.taken(head).has(manager))?;
+    let conflict = write::ApplyConflictFacts {
+        with_others: true,
+        may_force: options.force_conflicts,
+        ..Default::default()
+    };
+    let text =
+        format!("it conflicts with the field manager {manager}; {}", classify::RESOLVE_CONFLICT);
     (write::resolve(conflict, options.existing, head) != Resolution::Force)
         .then(|| Failure::new(Reason::Conflict, capped(&text)))
 }
 
-/// Reports whether a refusal is about the credentials, and not about the object as that of a quota or of pod security is. Our
-/// sentence and that of an admission plugin both say "is forbidden", and an authorizer goes on to name the user.
+/// Reports whether a refusal is about the credentials, and not about the object as that of a quota
+/// or of pod security is. Our sentence and that of an admission plugin both say "is forbidden", and
+/// an authorizer goes on to name the user.
 fn lacks_rights(Failure { reason, message, .. }: &Failure) -> bool {
-    let is_of_admission = message.matches("is forbidden: ").count() > 1 && !message.contains("is forbidden: User ");
+    let is_of_admission =
+        message.matches("is forbidden: ").count() > 1 && !message.contains("is forbidden: User ");
     *reason == Reason::Forbidden && !is_of_admission
 }
 
-/// Compares the object. This asks what a deployment asks, in the same order: whether the object is proven to be as planned,
-/// whether it is held back, whether it is another design's, and what the apply would change.
+/// Compares the object. This asks what a deployment asks, in the same order: whether the object is
+/// proven to be as planned, whether it is held back, whether it is another design's, and what the
+/// apply would change.
 pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, Verdict> {
     let seen = task.listed().await;
     if let Some(seen) = seen.filter(|seen| seen.is_proven && !seen.signs.is_paused) {
         let warnings = wait::not_ready(&task, || seen.object()).await.into_iter().collect();
-        return Ok(UntouchedObject { warnings, ..UntouchedObject::listed(seen) }.into_attempt(&task));
+        return Ok(
+            UntouchedObject { warnings, ..UntouchedObject::listed(seen) }.into_attempt(&task)
+        );
     }
     let cx = task.cx;
     let name = classify::name(&task.subject);
@@ -204,31 +260,52 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
         Some(listed) => Some(listed),
         None => task.read().await?,
     };
-    let Some(live) = live else { return Ok(absent(cx, task.object, &format!("{name} does not exist"))) };
-    task.signs = (!task.is_of_an_adapter()).then(|| Signs::of(&task.object.manifest, &live, &cx.manager, false));
+    let Some(live) = live else {
+        return Ok(absent(cx, task.object, &format!("{name} does not exist")));
+    };
+    task.signs = (!task.is_of_an_adapter())
+        .then(|| Signs::of(&task.object.manifest, &live, &cx.manager, false));
     task.tracking = task.tracking.take().or_else(|| seen.and_then(|seen| seen.tracking.clone()));
     let task = &task;
     let metadata = serde_json::from_value::<Metadata>(live["metadata"].clone());
-    let metadata = metadata.map_err(|_| classify::unexpected_response(&task.subject, "it is not an object"))?;
-    let differs = |standing, text: String, Differences { fields: diff, left_out: diff_left_out, warnings }| {
-        let object = done(&task.subject, unchanged(metadata.clone()), Evidence::Read).object;
-        let token = cx.token(task.object, Some(&live));
-        let observed = Observed { token, standing, object, diff, diff_left_out, would_fail: None };
-        Ok(AttemptResult { warnings, ..not_as_planned(&text, observed) })
-    };
+    let metadata = metadata
+        .map_err(|_| classify::unexpected_response(&task.subject, "it is not an object"))?;
+    let differs =
+        |standing,
+         text: String,
+         Differences { fields: diff, left_out: diff_left_out, warnings }| {
+            let object = done(&task.subject, unchanged(metadata.clone()), Evidence::Read).object;
+            let token = cx.token(task.object, Some(&live));
+            let observed =
+                Observed { token, standing, object, diff, diff_left_out, would_fail: None };
+            Ok(AttemptResult { warnings, ..not_as_planned(&text, observed) })
+        };
     if metadata.deletion_timestamp.is_some() {
-        return differs(Standing::BeingDeleted, format!("{name} is being deleted"), Differences::default());
+        return differs(
+            Standing::BeingDeleted,
+            format!("{name} is being deleted"),
+            Differences::default(),
+        );
     }
     if !task.is_of_an_adapter()
         && let Ok(Some(left)) = hold::decide(task, &live)
     {
         return Ok(left.into_attempt(task));
     }
-    match Box::pin(foreign::refuse_of_copy(task)).await.and(Box::pin(foreign::of_release(task, &live)).await) {
+    match Box::pin(foreign::refuse_of_copy(task))
+        .await
+        .and(Box::pin(foreign::of_release(task, &live)).await)
+    {
         Ok(Some(left)) => return Ok(left.into_attempt(task)),
-        Err(Verdict::Refused(failure)) if matches!(failure.reason, Reason::NotOurs | Reason::OwnedByDesign) => {
-            let mut attempt = differs(Standing::Differs, failure.message.clone(), Differences::default())?;
-            attempt.observed.iter_mut().for_each(|observed| observed.would_fail = Some(failure.clone()));
+        Err(Verdict::Refused(failure))
+            if matches!(failure.reason, Reason::NotOurs | Reason::OwnedByDesign) =>
+        {
+            let mut attempt =
+                differs(Standing::Differs, failure.message.clone(), Differences::default())?;
+            attempt
+                .observed
+                .iter_mut()
+                .for_each(|observed| observed.would_fail = Some(failure.clone()));
             return Ok(attempt);
         }
         Ok(None) | Err(_) => {}
@@ -241,7 +318,8 @@ pub(super) async fn compare(mut task: ObjectTask<'_>) -> Result<AttemptResult, V
                 conflict::share(task, other, Failure::new(Reason::OwnedByDesign, "")).await
         {
             let attempt =
-                UntouchedObject { applied, ..UntouchedObject::read(task, &live, Vec::new()) }.into_attempt(task);
+                UntouchedObject { applied, ..UntouchedObject::read(task, &live, Vec::new()) }
+                    .into_attempt(task);
             return Ok(AttemptResult {
                 result: attempt.result.map(|done| UnitSuccess { shared_with: Some(with), ..done }),
                 ..attempt
@@ -284,7 +362,9 @@ async fn differences(task: &ObjectTask<'_>, live: &Value) -> Result<Differences,
         }
         Err(Verdict::Refused(failure)) => {
             outcome.warnings.push(match lacks_rights(&failure) {
-                true => "compared field by field, because the credentials may not patch it".to_owned(),
+                true => {
+                    "compared field by field, because the credentials may not patch it".to_owned()
+                }
                 false => format!("{REFUSED}: {}", failure.message),
             });
             Ok(by_field(outcome.warnings))
@@ -294,19 +374,36 @@ async fn differences(task: &ObjectTask<'_>, live: &Value) -> Result<Differences,
 }
 
 fn absent(cx: &Context, object: &plan::DirectObject, text: &str) -> AttemptResult {
-    not_as_planned(text, Observed { token: cx.token(object, None), standing: Standing::Absent, ..Observed::default() })
+    not_as_planned(
+        text,
+        Observed {
+            token: cx.token(object, None),
+            standing: Standing::Absent,
+            ..Observed::default()
+        },
+    )
 }
 
-/// Returns the result for a component that only its adapter knows, by what that has last acknowledged.
+/// Returns the result for a component that only its adapter knows, by what that has last
+/// acknowledged.
 fn acknowledged(cx: &Context, object: &plan::DirectObject, is_as_planned: bool) -> AttemptResult {
     let token = cx.token(object, None);
     if !is_as_planned {
-        let text = "it differs from what its adapter has last acknowledged; the cluster does not serve its kind";
-        return not_as_planned(text, Observed { token, standing: Standing::Differs, ..Observed::default() });
+        let text = "it differs from what its adapter has last acknowledged; the cluster does not \
+                    serve its kind";
+        return not_as_planned(
+            text,
+            Observed { token, standing: Standing::Differs, ..Observed::default() },
+        );
     }
     let observed = Observed { token, standing: Standing::AsAsked, ..Observed::default() };
-    let warning = "compared with what its adapter has last acknowledged, because the cluster does not serve its kind";
-    let attempt = AttemptResult::new(Ok(UnitSuccess::new(v1::Change::Unchanged, None)), 0, vec![warning.into()]);
+    let warning = "compared with what its adapter has last acknowledged, because the cluster does \
+                   not serve its kind";
+    let attempt = AttemptResult::new(
+        Ok(UnitSuccess::new(v1::Change::Unchanged, None)),
+        0,
+        vec![warning.into()],
+    );
     AttemptResult { observed: Some(Box::new(observed)), ..attempt }
 }
 
@@ -317,14 +414,23 @@ fn not_as_planned(text: &str, observed: Observed) -> AttemptResult {
 
 fn unknown(failure: Failure) -> AttemptResult {
     let observed = Observed { standing: Standing::Unknown, ..Observed::default() };
-    AttemptResult { observed: Some(Box::new(observed)), ..AttemptResult::ended(Verdict::Unknown(failure)) }
+    AttemptResult {
+        observed: Some(Box::new(observed)),
+        ..AttemptResult::ended(Verdict::Unknown(failure))
+    }
 }
 
-/// Describes the first differences, such as `spec.replicas is 5, planned: 3`, each with who wrote it.
+/// Describes the first differences, such as `spec.replicas is 5, planned: 3`, each with who wrote
+/// it.
 fn describe(Differences { fields, left_out, .. }: &Differences) -> String {
     let named = fields.iter().take(NAMED).map(|field| {
         let by = field.changed_by.as_deref().map(describe_owner).unwrap_or_default();
-        format!("{} is {}, planned: {}{by}", field.path, field.before.in_sentence(), field.after.in_sentence())
+        format!(
+            "{} is {}, planned: {}{by}",
+            field.path,
+            field.before.in_sentence(),
+            field.after.in_sentence()
+        )
     });
     let mut text = named.collect::<Vec<_>>().join("; ");
     let more = fields.len().saturating_sub(NAMED) + *left_out as usize;

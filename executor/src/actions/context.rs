@@ -1,4 +1,5 @@
-//! What all actions of a run share: the plan, its clusters, and what the run and its earlier owners have found.
+//! What all actions of a run share: the plan, its clusters, and what the run and its earlier owners
+//! have found.
 
 use std::{
     collections::HashMap,
@@ -11,7 +12,9 @@ use std::{
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{AttemptRequest, ClusterHandle, manifests::Manifests, ready_observations::ReadyObservations};
+use super::{
+    AttemptRequest, ClusterHandle, manifests::Manifests, ready_observations::ReadyObservations,
+};
 use crate::{
     kubernetes::objects::{Cluster, contents::DefaultObjects},
     mask::{OfDesign, Secrets},
@@ -49,7 +52,8 @@ pub(crate) struct Context {
     /// The record of the run's earlier owners.
     pub(super) earlier: Arc<ResumeState>,
     pub(super) recorder: Recorder,
-    /// When each object was changed, in a run that waits for readiness; `None` for one that was as planned.
+    /// When each object was changed, in a run that waits for readiness; `None` for one that was as
+    /// planned.
     pub(super) changed: Mutex<HashMap<(StepIx, ClusterIx), Option<Instant>>>,
     pub(super) ready_observations: ReadyObservations,
     /// The output of hooks and Jobs.
@@ -91,13 +95,18 @@ impl Context {
         order.target.cluster().and_then(|at| step.work_on(at)).unwrap_or(step.first())
     }
 
-    /// Reports whether a hook has run on a cluster. It may have changed or deleted anything since the objects were listed.
+    /// Reports whether a hook has run on a cluster. It may have changed or deleted anything since
+    /// the objects were listed.
     pub(super) fn is_after_a_hook(&self, at: ClusterIx) -> bool {
         self.has_run_hooks[at].load(Ordering::Relaxed)
     }
 
     /// Returns the identity of an object as the design declares it.
-    pub(super) fn subject<'a>(&'a self, object: &'a plan::DirectObject, cluster: &'a Cluster) -> Subject<'a> {
+    pub(super) fn subject<'a>(
+        &'a self,
+        object: &'a plan::DirectObject,
+        cluster: &'a Cluster,
+    ) -> Subject<'a> {
         Subject {
             cluster: &cluster.name,
             api_version: &object.head.api_version,
@@ -113,7 +122,8 @@ impl Context {
         DeletionJudge { state: &self.state, at, step }
     }
 
-    /// Names the deployment for which an object is kept. The decision knows only the id of its design.
+    /// Names the deployment for which an object is kept. The decision knows only the id of its
+    /// design.
     pub(super) async fn name_other(&self, at: ClusterIx, kept: &mut KeepDecision, namespace: &str) {
         if let Some(design) = &kept.shared_with {
             let named = self.cluster(at).describe(design, namespace).await;
@@ -128,20 +138,25 @@ impl Context {
         TakeoverManagers { has_kubectl, ..TakeoverManagers::by(&self.plan.options) }
     }
 
-    /// Reports whether an adapter carries out the step, so that this is a dry run or a comparison of its object. Unlike a PATCH,
-    /// an adapter writes the whole object whoever owns its fields, and may create the namespace and the kind.
+    /// Reports whether an adapter carries out the step, so that this is a dry run or a comparison
+    /// of its object. Unlike a PATCH, an adapter writes the whole object whoever owns its fields,
+    /// and may create the namespace and the kind.
     pub(super) fn is_of_an_adapter(&self, order: &AttemptRequest) -> bool {
         matches!(self.plan.steps[order.step].first(), Work::Adapter(_))
     }
 
-    /// Returns the token for the state of an object, with which a caller can demand that a later run finds it the same.
+    /// Returns the token for the state of an object, with which a caller can demand that a later
+    /// run finds it the same.
     pub(super) fn token(&self, object: &plan::DirectObject, found: Option<&Value>) -> String {
         let mut declared: Value = serde_json::from_slice(&object.manifest).unwrap_or_default();
         let secrets = |found: &Value| Secrets::as_planned(&object.manifest, found, &self.secrets);
-        let Some(found) = found else { return observed::token(&declared, None, &self.manager, secrets) };
+        let Some(found) = found else {
+            return observed::token(&declared, None, &self.manager, secrets);
+        };
         let Policy { mut ignored, is_create_only, .. } = Policy::of(&object.manifest);
         if is_create_only || fields::is_held(found) {
-            // It is not written, whatever its values are. No manager is named, so the token differs once the pause ends.
+            // It is not written, whatever its values are. No manager is named, so the token differs
+            // once the pause ends.
             return observed::token(&serde_json::json!({}), Some(found), "", secrets);
         }
         if fields::drops_replicas(&declared, found, |_| true) {
@@ -155,7 +170,8 @@ impl Context {
         observed::token(&declared, Some(&without_owners), &self.manager, secrets)
     }
 
-    /// Reports whether a write has failed because a webhook does not answer yet that this run deploys.
+    /// Reports whether a write has failed because a webhook does not answer yet that this run
+    /// deploys.
     fn awaits_own_webhook(&self, failure: &Failure, object: &plan::DirectObject) -> bool {
         !self.plan.dry_run
             && match failure.reason {
@@ -176,8 +192,11 @@ impl Context {
         order: &AttemptRequest,
     ) -> Verdict {
         let verdict = match verdict {
-            Verdict::Again { failure, after, lost, .. } if self.awaits_own_webhook(&failure, object) => {
-                let retry_policy = RetryPolicy { budget: self.plan.time_on_cluster(), tries: u32::MAX };
+            Verdict::Again { failure, after, lost, .. }
+                if self.awaits_own_webhook(&failure, object) =>
+            {
+                let retry_policy =
+                    RetryPolicy { budget: self.plan.time_on_cluster(), tries: u32::MAX };
                 Verdict::Again { failure, after, retry_policy, lost }
             }
             verdict => verdict,
@@ -185,7 +204,11 @@ impl Context {
         let provider = |step: StepIx| Provider {
             component: self.plan.steps[step].component.name.as_str(),
             // In a comparison, a step also fails if its object is only yet to be created.
-            state: match order.without.iter().find(|(without, _)| *without == step && !self.plan.compares) {
+            state: match order
+                .without
+                .iter()
+                .find(|(without, _)| *without == step && !self.plan.compares)
+            {
                 None | Some((_, PredecessorState::Sound)) => ProviderState::Sound,
                 Some((_, PredecessorState::Failed)) => ProviderState::Failed,
                 Some((_, PredecessorState::Missing)) => ProviderState::Missing,
@@ -193,15 +216,24 @@ impl Context {
         };
         let reference = |used: &plan::Reference| {
             let step = &self.plan.steps[used.by];
-            let work = order.target.cluster().map_or(Some(step.first()), |at| self.plan.work_for(step, at));
+            let work = order
+                .target
+                .cluster()
+                .map_or(Some(step.first()), |at| self.plan.work_for(step, at));
             let head = &work?.object()?.head;
-            Some(Referred { kind: head.kind.clone(), name: head.metadata.name.clone(), by: provider(used.by) })
+            Some(Referred {
+                kind: head.kind.clone(),
+                name: head.metadata.name.clone(),
+                by: provider(used.by),
+            })
         };
         let referred: Vec<_> = object.refers_to.iter().filter_map(reference).collect();
         let sources = &self.plan.sources;
         let at = order.target.cluster();
-        let crd_of_another = at.and_then(|at| sources.provided_crd(at, subject.api_version, subject.kind));
-        let of_another = crd_of_another.map(|crd| Provider { component: &crd.deployment, state: ProviderState::Sound });
+        let crd_of_another =
+            at.and_then(|at| sources.provided_crd(at, subject.api_version, subject.kind));
+        let of_another = crd_of_another
+            .map(|crd| Provider { component: &crd.deployment, state: ProviderState::Sound });
         let provided = Provided {
             kind: object.kind_by.map(provider).or(of_another),
             namespace: object.namespace_by.map(provider),
@@ -211,7 +243,8 @@ impl Context {
             creates_namespaces: self.plan.options.create_namespaces
                 || at.is_some_and(|at| sources.provide_namespace(at, subject.namespace)),
         };
-        let refine = if self.plan.dry_run { classify::in_light_of_dry_run } else { classify::in_light_of };
+        let refine =
+            if self.plan.dry_run { classify::in_light_of_dry_run } else { classify::in_light_of };
         refine(provided, verdict, subject)
     }
 }

@@ -20,7 +20,8 @@ use crate::{
     },
 };
 
-/// The uid of an object as the first attempt saw it. A later attempt leaves a new object of that name in place.
+/// The uid of an object as the first attempt saw it. A later attempt leaves a new object of that
+/// name in place.
 type FirstSeen = Arc<OnceLock<String>>;
 
 /// The deletions of an undeploy.
@@ -31,24 +32,42 @@ impl UndeployDeletions {
     /// Deletes the object, and waits for the proof that it is gone.
     pub(super) async fn delete(&self, task: &ObjectTask<'_>) -> AttemptResult {
         let ObjectTask { cluster, subject, order, .. } = task;
-        let first_seen =
-            self.0.lock().expect("nothing panics while it holds the lock").entry(task.unit()).or_default().clone();
+        let first_seen = self
+            .0
+            .lock()
+            .expect("nothing panics while it holds the lock")
+            .entry(task.unit())
+            .or_default()
+            .clone();
         if let Some(uid) = uid_before(&task.cx.earlier, task.unit()) {
             first_seen.get_or_init(|| uid.clone());
         }
         // Later attempts read the object, since an earlier one may have changed it.
         let listed = task.inventory.seen_before(task.unit()).filter(|_| order.attempt == 1);
-        let listed = listed.and_then(|seen| seen.labelled.as_ref()).map(|labelled| &labelled.metadata);
-        let listed = listed.filter(|metadata| first_seen.get().is_none_or(|uid| *uid == metadata.uid));
+        let listed =
+            listed.and_then(|seen| seen.labelled.as_ref()).map(|labelled| &labelled.metadata);
+        let listed =
+            listed.filter(|metadata| first_seen.get().is_none_or(|uid| *uid == metadata.uid));
         let removal = task.removal(&first_seen);
         let accepted = || order.progress.written();
-        let outcome =
-            remove::remove(cluster, &removal, listed, order.response_deadline, order.deadline, accepted).await;
+        let outcome = remove::remove(
+            cluster,
+            &removal,
+            listed,
+            order.response_deadline,
+            order.deadline,
+            accepted,
+        )
+        .await;
         match outcome.result {
             Err(Verdict::Refused(failure)) if order.lost_since.is_some() => {
                 let seen = look_back::removed(cluster, subject, &task.resource).await;
                 let result = after_lost_response(seen, failure).map(|applied| {
-                    done(subject, AppliedObject { namespace: subject.namespace.to_owned(), ..applied }, Evidence::Read)
+                    done(
+                        subject,
+                        AppliedObject { namespace: subject.namespace.to_owned(), ..applied },
+                        Evidence::Read,
+                    )
                 });
                 AttemptResult::new(result, outcome.sent, outcome.warnings)
             }
@@ -60,15 +79,23 @@ impl UndeployDeletions {
 /// Deletes the object in a dry run.
 pub(super) async fn dry_run(task: &ObjectTask<'_>) -> AttemptResult {
     let first_seen = OnceLock::new();
-    into_attempt(task, remove::dry_run(task.cluster, &task.removal(&first_seen), task.order.response_deadline).await)
+    into_attempt(
+        task,
+        remove::dry_run(task.cluster, &task.removal(&first_seen), task.order.response_deadline)
+            .await,
+    )
 }
 
 /// Returns the uid that a step's object had before an earlier owner of the run began to undeploy.
-pub(super) fn uid_before(earlier: &ResumeState, (step, at): (StepIx, ClusterIx)) -> Option<&String> {
+pub(super) fn uid_before(
+    earlier: &ResumeState,
+    (step, at): (StepIx, ClusterIx),
+) -> Option<&String> {
     earlier.listed.get(&at)?.uids.get(&step.0)
 }
 
-/// Returns the result of a deletion. Its evidence is the response to the DELETE, or what was read or watched after it.
+/// Returns the result of a deletion. Its evidence is the response to the DELETE, or what was read
+/// or watched after it.
 pub(super) fn into_attempt(
     task: &ObjectTask<'_>,
     remove::RemovalOutcome { result, mut warnings, sent }: remove::RemovalOutcome,
@@ -77,8 +104,12 @@ pub(super) fn into_attempt(
         Ok(removed) => removed,
         Err(verdict) => return AttemptResult::new(Err(verdict), sent, warnings),
     };
-    let applied =
-        AppliedObject { change, namespace: task.subject.namespace.to_owned(), uid, ..AppliedObject::default() };
+    let applied = AppliedObject {
+        change,
+        namespace: task.subject.namespace.to_owned(),
+        uid,
+        ..AppliedObject::default()
+    };
     let evidence = if proven_by_response { Evidence::Written } else { Evidence::Read };
     let shared_with = kept.as_ref().and_then(|kept| kept.shared_with.clone());
     let mut result = Ok(UnitSuccess { shared_with, ..done(&task.subject, applied, evidence) });

@@ -1,5 +1,5 @@
-//! Differences between a manifest and an object that are found without a dry run, and what a write has changed. Secret values are
-//! masked.
+//! Differences between a manifest and an object that are found without a dry run, and what a write
+//! has changed. Secret values are masked.
 
 use serde_json::Value;
 
@@ -24,8 +24,8 @@ use crate::{
 const MOST_ALTERED: usize = 20;
 const NAMED: usize = 5;
 
-/// Returns the declared fields that have another value, and the fields that the design has applied and no longer declares; then the
-/// number of those left out.
+/// Returns the declared fields that have another value, and the fields that the design has applied
+/// and no longer declares; then the number of those left out.
 pub(super) fn by_field(task: &ObjectTask<'_>, live: &Value) -> (Vec<FieldDiff>, u32) {
     let declared = task.declared_beside(live);
     let applied = revert::manifest(live, live, &task.cx.manager);
@@ -41,12 +41,20 @@ pub(super) fn dropped(task: &ObjectTask<'_>, live: &Value, manager: &str) -> Vec
     changes::show(no_longer(&applied, &declared).collect(), &task.secrets(live)).0
 }
 
-fn no_longer<'a>(applied: &'a Value, declared: &'a Value) -> impl Iterator<Item = changes::FieldChange<'a>> {
-    let dropped = all_differences(applied, declared).into_iter().filter(|difference| difference.found.is_none());
-    dropped.map(|difference| changes::FieldChange::at(&difference.path, Some(difference.declared), None))
+fn no_longer<'a>(
+    applied: &'a Value,
+    declared: &'a Value,
+) -> impl Iterator<Item = changes::FieldChange<'a>> {
+    let dropped = all_differences(applied, declared)
+        .into_iter()
+        .filter(|difference| difference.found.is_none());
+    dropped.map(|difference| {
+        changes::FieldChange::at(&difference.path, Some(difference.declared), None)
+    })
 }
 
-/// Returns the fields that a write has changed, if the plan asks for them, and the number of those left out.
+/// Returns the fields that a write has changed, if the plan asks for them, and the number of those
+/// left out.
 pub(super) async fn written(
     task: &ObjectTask<'_>,
     applied: &AppliedObject,
@@ -59,13 +67,24 @@ pub(super) async fn written(
         Some(listed) => Some(listed),
         None => {
             Box::pin(async {
-                whole_before(task.cluster, &task.patch(false).await, applied, task.order.response_deadline).await
+                whole_before(
+                    task.cluster,
+                    &task.patch(false).await,
+                    applied,
+                    task.order.response_deadline,
+                )
+                .await
             })
             .await
         }
     };
-    let (Some(mut before), Ok(after)) = (before, serde_json::from_slice::<Value>(&applied.body)) else {
-        warnings.push("its diff is not known, because the object could not be read as it was before the write".into());
+    let (Some(mut before), Ok(after)) = (before, serde_json::from_slice::<Value>(&applied.body))
+    else {
+        warnings.push(
+            "its diff is not known, because the object could not be read as it was before the \
+             write"
+                .into(),
+        );
         return (Vec::new(), 0);
     };
     // Items of a list do not always name their kind.
@@ -73,13 +92,24 @@ pub(super) async fn written(
     before["kind"] = after["kind"].clone();
     // Others, such as an autoscaler, may have written the object since it was listed.
     let is_ours = |change: &changes::FieldChange<'_>| {
-        change.after.is_none() || owners::owner(&after, &change.path).is_none_or(|by| by.manager == task.cx.manager)
+        change.after.is_none()
+            || owners::owner(&after, &change.path).is_none_or(|by| by.manager == task.cx.manager)
     };
-    changes::diff_of(Some(&before), &after, || task.cluster.secrets_around(task.declared()), is_ours)
+    changes::diff_of(
+        Some(&before),
+        &after,
+        || task.cluster.secrets_around(task.declared()),
+        is_ours,
+    )
 }
 
-/// Returns the declared fields that the API server accepted and stored with another value, and adds a warning that names them.
-pub(super) fn altered(task: &ObjectTask<'_>, after: &Value, warnings: &mut Vec<String>) -> Vec<FieldDiff> {
+/// Returns the declared fields that the API server accepted and stored with another value, and adds
+/// a warning that names them.
+pub(super) fn altered(
+    task: &ObjectTask<'_>,
+    after: &Value,
+    warnings: &mut Vec<String>,
+) -> Vec<FieldDiff> {
     let declared = task.declared_beside(after);
     let differences = all_differences(&declared, after);
     if differences.is_empty() {
@@ -88,10 +118,14 @@ pub(super) fn altered(task: &ObjectTask<'_>, after: &Value, warnings: &mut Vec<S
     let secrets = Secrets::between(task.declared(), after, &task.cx.secrets);
     let fields = to_diffs(&differences[..differences.len().min(MOST_ALTERED)], &secrets);
     let paths: Vec<_> = fields.iter().take(NAMED).map(|field| field.path.as_str()).collect();
-    let more =
-        if differences.len() > NAMED { format!(" and {} more", differences.len() - NAMED) } else { String::new() };
+    let more = if differences.len() > NAMED {
+        format!(" and {} more", differences.len() - NAMED)
+    } else {
+        String::new()
+    };
     warnings.push(format!(
-        "the cluster stored other values than were sent in {}{more}; a mutating webhook or policy may have changed them",
+        "the cluster stored other values than were sent in {}{more}; a mutating webhook or policy \
+         may have changed them",
         paths.join(", ")
     ));
     // `before` becomes the value sent, `after` the value stored.
@@ -104,9 +138,14 @@ pub(super) fn altered(task: &ObjectTask<'_>, after: &Value, warnings: &mut Vec<S
     fields.into_iter().map(turned).collect()
 }
 
-/// Describes who last wrote a field, such as ` (last written by kubectl through scale at 2026-12-21T03:14:00Z)`.
+/// Describes who last wrote a field, such as ` (last written by kubectl through scale at
+/// 2026-12-21T03:14:00Z)`.
 pub(super) fn describe_owner(owner: &FieldOwner) -> String {
-    let through = if owner.subresource.is_empty() { String::new() } else { format!(" through {}", owner.subresource) };
+    let through = if owner.subresource.is_empty() {
+        String::new()
+    } else {
+        format!(" through {}", owner.subresource)
+    };
     let at = if owner.time.is_empty() { String::new() } else { format!(" at {}", owner.time) };
     format!(" (last written by {}{through}{at})", owner.manager)
 }

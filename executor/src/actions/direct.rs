@@ -1,5 +1,5 @@
-//! The direct path, on which the executor itself sends a step's object to a cluster: its state during a run, and the start and end
-//! that all its attempts have in common.
+//! The direct path, on which the executor itself sends a step's object to a cluster: its state
+//! during a run, and the start and end that all its attempts have in common.
 
 use std::sync::Arc;
 
@@ -54,8 +54,8 @@ pub(crate) struct DirectActions {
 }
 
 impl DirectActions {
-    /// `past` is what the Lease on each cluster records of the design, and lists count against `budget`. A run that
-    /// `has_expectations` goes on with [`Direct::hold_to`].
+    /// `past` is what the Lease on each cluster records of the design, and lists count against
+    /// `budget`. A run that `has_expectations` goes on with [`Direct::hold_to`].
     pub(crate) fn new(
         cx: Context,
         design_history: Clusters<DesignHistory>,
@@ -72,7 +72,8 @@ impl DirectActions {
         }
     }
 
-    /// Holds the run to the states that the caller observed, and returns the objects that are in another state already.
+    /// Holds the run to the states that the caller observed, and returns the objects that are in
+    /// another state already.
     ///
     /// # Errors
     ///
@@ -85,7 +86,8 @@ impl DirectActions {
         self.expected.check(&self.cx, &self.inventory, expected, deadline).await
     }
 
-    /// Continues from what earlier owners of the run have recorded, and records what a successor needs.
+    /// Continues from what earlier owners of the run have recorded, and records what a successor
+    /// needs.
     pub(crate) fn resume(&mut self, earlier: Arc<ResumeState>, recorder: Recorder) {
         self.cx.state.resume(&earlier, recorder.clone());
         self.expected.resume(&earlier, &recorder);
@@ -100,7 +102,8 @@ impl DirectActions {
         self.left_overs.on(&self.cx, &self.inventory, at, deadline).await
     }
 
-    /// Looks once more at the objects on a cluster that were ready, and reports those that are not any more. Returns the first of them.
+    /// Looks once more at the objects on a cluster that were ready, and reports those that are not
+    /// any more. Returns the first of them.
     pub(super) async fn last_look(
         &self,
         at: ClusterIx,
@@ -110,7 +113,8 @@ impl DirectActions {
         let cx = &self.cx;
         let waiting = &|lost_readiness| drop(updates.send(Update::Recovering(lost_readiness)));
         let look = LastLook { cx, budget: &self.inventory.budget, at, stop, waiting };
-        let readiness_losses = look.at_all(&cx.ready_observations.on(at, cx.state.is_rolling_back())).await;
+        let readiness_losses =
+            look.at_all(&cx.ready_observations.on(at, cx.state.is_rolling_back())).await;
         let first = readiness_losses.first().map(|lost_readiness| lost_readiness.step);
         for lost_readiness in readiness_losses {
             cx.ready_observations.reported((lost_readiness.step, at));
@@ -119,29 +123,36 @@ impl DirectActions {
         first
     }
 
-    /// Searches for left-overs and pods before a step removes its object, which one of them may need.
+    /// Searches for left-overs and pods before a step removes its object, which one of them may
+    /// need.
     pub(super) async fn search_before(&self, at: ClusterIx, order: &AttemptRequest) {
         self.dropped(at, deadline_of(order)).await;
         Box::pin(pods::before_step(&self.cx, at, order)).await;
     }
 
-    /// Records whether a unit of a dry run or a comparison would fail, since nothing is pruned after a failure. So would an object
-    /// that has to be ready, has stalled, and would be neither changed nor repaired by another change.
+    /// Records whether a unit of a dry run or a comparison would fail, since nothing is pruned
+    /// after a failure. So would an object that has to be ready, has stalled, and would be neither
+    /// changed nor repaired by another change.
     pub(super) fn predict(&self, (step, at): (StepIx, ClusterIx), fails: bool) {
         let Self { cx, inventory, .. } = self;
-        let unchanged =
-            inventory.seen_before((step, at)).filter(|seen| cx.plan.options.require_ready && seen.is_proven);
-        let others_change = || wait::last_other_change(cx, inventory, (step, at), Instant::now()).is_some();
+        let unchanged = inventory
+            .seen_before((step, at))
+            .filter(|seen| cx.plan.options.require_ready && seen.is_proven);
+        let others_change =
+            || wait::last_other_change(cx, inventory, (step, at), Instant::now()).is_some();
         let has_stalled = |live| readiness::has_stalled(cx.cluster(at), &live, others_change);
-        let is_withheld =
-            cx.state.predict(step, at, fails || unchanged.and_then(InventoryObject::object).is_some_and(has_stalled));
+        let is_withheld = cx.state.predict(
+            step,
+            at,
+            fails || unchanged.and_then(InventoryObject::object).is_some_and(has_stalled),
+        );
         if is_withheld && cx.plan.undeploys() {
             cx.state.not_removed(at, step, None);
         }
     }
 
-    /// Makes an attempt at an object on a cluster: discovers the object's resource, and lets `act` do the rest. An error of `act`
-    /// means that it has sent no write.
+    /// Makes an attempt at an object on a cluster: discovers the object's resource, and lets `act`
+    /// do the rest. An error of `act` means that it has sent no write.
     pub(super) async fn attempt(
         &self,
         (object, at): (&plan::DirectObject, ClusterIx),
@@ -149,25 +160,34 @@ impl DirectActions {
         act: impl AsyncFnOnce(ObjectTask<'_>) -> Result<AttemptResult, Verdict>,
     ) -> AttemptResult {
         let cx = &self.cx;
-        if cx.plan.options.is_repair && object.expires() && matches!(cx.work(order), Work::Direct(_)) {
+        if cx.plan.options.is_repair
+            && object.expires()
+            && matches!(cx.work(order), Work::Direct(_))
+        {
             return as_deployed(&cx.plan);
         }
         let cluster = self.cx.cluster(at);
         let mut subject = cx.subject(object, cluster);
         let other_version = OnceCell::new();
         // Cached discovery is enough if it has the kind. Otherwise the cluster is asked again.
-        let found = match cluster.find(subject.api_version, subject.kind, Instant::now(), order.response_deadline).await
+        let found = match cluster
+            .find(subject.api_version, subject.kind, Instant::now(), order.response_deadline)
+            .await
         {
             Ok(resource) => Ok(Some(resource)),
-            Err(error) => Box::pin(self.without_resource(error, (object, at), order)).await.map(|served| {
-                let (version, resource) = served?;
-                other_version.set(version).ok();
-                Some(resource)
-            }),
+            Err(error) => {
+                Box::pin(self.without_resource(error, (object, at), order)).await.map(|served| {
+                    let (version, resource) = served?;
+                    other_version.set(version).ok();
+                    Some(resource)
+                })
+            }
         };
         subject.api_version = other_version.get().map_or(subject.api_version, String::as_str);
         let mut attempt = match found {
-            Ok(Some(resource)) => self.act(self.task((object, at), order, subject, resource), act).await,
+            Ok(Some(resource)) => {
+                self.act(self.task((object, at), order, subject, resource), act).await
+            }
             Ok(None) => AttemptResult::done(absent(&subject), 0),
             Err(verdict) => AttemptResult::ended(verdict),
         };
@@ -176,7 +196,8 @@ impl DirectActions {
             Box::pin(cx.name_other(at, kept, cx.plan.namespace_of(object))).await;
         }
         match attempt.result {
-            // An attempt that sent nothing proves nothing about an earlier one whose response was lost.
+            // An attempt that sent nothing proves nothing about an earlier one whose response was
+            // lost.
             Err(Verdict::Refused(failure)) if order.lost_since.is_some() && attempt.sent == 0 => {
                 AttemptResult { result: Err(classify::indeterminate(failure)), ..attempt }
             }
@@ -200,9 +221,16 @@ impl DirectActions {
             at,
             object,
             order,
-            subject: Subject { namespace: if resource.namespaced { subject.namespace } else { "" }, ..subject },
+            subject: Subject {
+                namespace: if resource.namespaced { subject.namespace } else { "" },
+                ..subject
+            },
             resource,
-            policy: if cx.is_of_an_adapter(order) { Policy::default() } else { Policy::of(&object.manifest) },
+            policy: if cx.is_of_an_adapter(order) {
+                Policy::default()
+            } else {
+                Policy::of(&object.manifest)
+            },
             manifest: OnceCell::new(),
             seen: None,
             tracking: None,
@@ -217,12 +245,14 @@ impl DirectActions {
     ) -> AttemptResult {
         let plan = &self.cx.plan;
         let object = task.object;
-        let omits_namespace = !task.resource.namespaced && plan.namespace_of(object) != plan.options.default_namespace;
-        let applies = !plan.undeploys() && !task.is_of_an_adapter() && !self.cx.state.is_rolling_back();
+        let omits_namespace = !task.resource.namespaced
+            && plan.namespace_of(object) != plan.options.default_namespace;
+        let applies =
+            !plan.undeploys() && !task.is_of_an_adapter() && !self.cx.state.is_rolling_back();
         let prepared = match applies {
-            true if task.is_protected() => {
-                Box::pin(protected::prepare(&mut task)).await.map_or(Ok(None), |attempt| Err(attempt.into()))
-            }
+            true if task.is_protected() => Box::pin(protected::prepare(&mut task))
+                .await
+                .map_or(Ok(None), |attempt| Err(attempt.into())),
             true if object.head.is_crd() => Box::pin(crd::before_apply(&task)).await,
             _ => Ok(None),
         };
@@ -235,13 +265,17 @@ impl DirectActions {
             Err(ended) => *ended,
         };
         if omits_namespace {
-            attempt.warnings.insert(0, format!("{} is cluster-scoped, so its namespace was omitted", object.head.kind));
+            attempt.warnings.insert(
+                0,
+                format!("{} is cluster-scoped, so its namespace was omitted", object.head.kind),
+            );
         }
         attempt
     }
 
-    /// Handles an object whose kind discovery has not found. An undeploy goes on in another version that is served, since all
-    /// versions have the same objects; `None` means that there is none, and so no object.
+    /// Handles an object whose kind discovery has not found. An undeploy goes on in another version
+    /// that is served, since all versions have the same objects; `None` means that there is none,
+    /// and so no object.
     async fn without_resource(
         &self,
         error: discovery::Error,
@@ -254,12 +288,18 @@ impl DirectActions {
         let subject = cx.subject(object, cluster);
         let unknown = match error {
             discovery::Error::NoVersion => return Err(classify::no_version(&subject)),
-            discovery::Error::Failed(why) => return Err(classify::discovery_failed(&subject, &why)),
+            discovery::Error::Failed(why) => {
+                return Err(classify::discovery_failed(&subject, &why));
+            }
             discovery::Error::Unknown { .. } if cx.plan.undeploys() => {
                 match cluster.absence(subject.api_version, subject.kind, deadline).await {
-                    Ok(Absence::Elsewhere(version, resource)) => return Ok(Some((version, resource))),
+                    Ok(Absence::Elsewhere(version, resource)) => {
+                        return Ok(Some((version, resource)));
+                    }
                     // The adapter may be the only one that knows the kind.
-                    Ok(Absence::Proven) if cx.is_of_an_adapter(order) && !subject.kind_in_design => {
+                    Ok(Absence::Proven)
+                        if cx.is_of_an_adapter(order) && !subject.kind_in_design =>
+                    {
                         classify::kind_unknown(&subject, None, None)
                     }
                     Ok(Absence::Proven) => return Ok(None),
@@ -267,10 +307,12 @@ impl DirectActions {
                 }
             }
             discovery::Error::Unknown { near } => {
-                // Only asked in the first attempt. A kind that another version serves is unlikely to appear in this
-                // one; a kind that the design defines may still appear.
+                // Only asked in the first attempt. A kind that another version serves is unlikely
+                // to appear in this one; a kind that the design defines may still appear.
                 let elsewhere = match order.attempt == 1 && !subject.kind_in_design {
-                    true => cluster.other_version(subject.api_version, subject.kind, deadline).await,
+                    true => {
+                        cluster.other_version(subject.api_version, subject.kind, deadline).await
+                    }
                     false => None,
                 };
                 classify::kind_unknown(&subject, near.as_deref(), elsewhere.as_deref())

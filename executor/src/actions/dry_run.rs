@@ -12,8 +12,9 @@ use tokio_util::sync::CancellationToken;
 
 use self::schema::CrdSchemas;
 use super::{
-    Actions, AttemptRequest, AttemptResult, HookReport, LeftOverResults, Moment, Needs, ProgressReporter,
-    chart::ChartInstaller, delete, direct::DirectActions, handover::NotAllowed, ports, prune::Pruner, task::ObjectTask,
+    Actions, AttemptRequest, AttemptResult, HookReport, LeftOverResults, Moment, Needs,
+    ProgressReporter, chart::ChartInstaller, delete, direct::DirectActions, handover::NotAllowed,
+    ports, prune::Pruner, task::ObjectTask,
 };
 use crate::{
     plan::{
@@ -42,15 +43,25 @@ pub(crate) struct DryRun {
 }
 
 impl DryRun {
-    pub(crate) fn new(direct: DirectActions, charts: ChartInstaller, not_allowed: Vec<NotAllowed>) -> Self {
+    pub(crate) fn new(
+        direct: DirectActions,
+        charts: ChartInstaller,
+        not_allowed: Vec<NotAllowed>,
+    ) -> Self {
         Self { direct, schemas: CrdSchemas::default(), charts, not_allowed }
     }
 
     /// Tries the object that the adapter would be asked to create or remove.
-    async fn for_adapter(&self, adapter: &AdapterWork, at: ClusterIx, order: &AttemptRequest) -> AttemptResult {
+    async fn for_adapter(
+        &self,
+        adapter: &AdapterWork,
+        at: ClusterIx,
+        order: &AttemptRequest,
+    ) -> AttemptResult {
         let Some(object) = &adapter.object else {
             let text = format!(
-                "cannot be determined in a dry run: the component is not a Kubernetes object, and {NOT_CALLED}"
+                "cannot be determined in a dry run: the component is not a Kubernetes object, and \
+                 {NOT_CALLED}"
             );
             return AttemptResult::ended(Verdict::Unknown(Failure::new(Reason::KindUnknown, text)));
         };
@@ -76,7 +87,9 @@ pub(super) async fn try_object(
     };
     let attempt = Box::pin(direct.attempt(what, order, act)).await;
     let attempt = match attempt.result {
-        Err(missing @ Verdict::Unknown(_)) if attempt.sent == 0 && missing.failure().reason == Reason::KindUnknown => {
+        Err(missing @ Verdict::Unknown(_))
+            if attempt.sent == 0 && missing.failure().reason == Reason::KindUnknown =>
+        {
             Box::pin(schemas.check(&direct.cx, missing, what, order)).await
         }
         Err(_) if !direct.cx.plan.undeploys() && !direct.cx.is_of_an_adapter(order) => {
@@ -88,19 +101,31 @@ pub(super) async fn try_object(
         schemas.note_change((order.step, what.1));
     }
     // What a dry run cannot determine may succeed, so the deletions that would follow are shown.
-    direct.predict((order.step, what.1), matches!(attempt.result, Err(Verdict::Refused(_) | Verdict::Again { .. })));
+    direct.predict(
+        (order.step, what.1),
+        matches!(attempt.result, Err(Verdict::Refused(_) | Verdict::Again { .. })),
+    );
     attempt
 }
 
 impl Actions for DryRun {
-    async fn prepare(self: Arc<Self>, step: StepIx, target: Target, stop: CancellationToken) -> Needs {
+    async fn prepare(
+        self: Arc<Self>,
+        step: StepIx,
+        target: Target,
+        stop: CancellationToken,
+    ) -> Needs {
         self.charts.prepare(step, target, &stop).await
     }
 
     async fn attempt(self: Arc<Self>, order: AttemptRequest) -> AttemptResult {
-        let Target::Cluster(at) = order.target else { unreachable!("a dry run has clusters as targets") };
+        let Target::Cluster(at) = order.target else {
+            unreachable!("a dry run has clusters as targets")
+        };
         match self.direct.cx.work(&order) {
-            Work::Direct(object) => try_object(&self.direct, &self.schemas, (object, at), &order).await,
+            Work::Direct(object) => {
+                try_object(&self.direct, &self.schemas, (object, at), &order).await
+            }
             Work::Hook(hook) => {
                 let attempt = Box::pin(self.direct.hooks_on(at).step(hook, &order)).await;
                 self.direct.predict((order.step, at), attempt.result.is_err());
@@ -109,8 +134,11 @@ impl Actions for DryRun {
             Work::Adapter(adapter) => {
                 let mut attempt = self.for_adapter(adapter, at, &order).await;
                 let address = crate::clients::adapter::address(&adapter.host, adapter.port.into());
-                let not_allowed = self.not_allowed.iter().find(|not_allowed| not_allowed.address == address);
-                attempt.warnings.extend(not_allowed.map(|refusal| format!("the run would be refused: {refusal}")));
+                let not_allowed =
+                    self.not_allowed.iter().find(|not_allowed| not_allowed.address == address);
+                attempt.warnings.extend(
+                    not_allowed.map(|refusal| format!("the run would be refused: {refusal}")),
+                );
                 attempt
             }
         }
@@ -141,7 +169,11 @@ impl Actions for DryRun {
         Pruner::new(&self.direct, &stop).before_steps().await
     }
 
-    async fn left_overs(self: Arc<Self>, verdict: v1::Verdict, stop: CancellationToken) -> LeftOverResults {
+    async fn left_overs(
+        self: Arc<Self>,
+        verdict: v1::Verdict,
+        stop: CancellationToken,
+    ) -> LeftOverResults {
         Pruner::new(&self.direct, &stop).after_steps(verdict).await
     }
 }

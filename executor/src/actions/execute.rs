@@ -8,9 +8,10 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Actions, AttemptRequest, AttemptResult, HookReport, LeftOverResults, Moment, Needs, ProgressReporter, Reversal,
-    Update, adapter::ByAdapter, chart::ChartInstaller, delete::UndeployDeletions, deploy::Deploy,
-    direct::DirectActions, ports, prune::Pruner, resumed, rights, task::ObjectTask,
+    Actions, AttemptRequest, AttemptResult, HookReport, LeftOverResults, Moment, Needs,
+    ProgressReporter, Reversal, Update, adapter::ByAdapter, chart::ChartInstaller,
+    delete::UndeployDeletions, deploy::Deploy, direct::DirectActions, ports, prune::Pruner,
+    resumed, rights, task::ObjectTask,
 };
 use crate::{
     clients::adapter::Adapters,
@@ -30,8 +31,9 @@ use crate::{
 
 /// Deploys or undeploys a plan.
 ///
-/// An attempt's future is copied a few times on its way to where it runs. Rarely needed parts are boxed, here and in the functions
-/// that are called, so that the common case, one PATCH, stays small.
+/// An attempt's future is copied a few times on its way to where it runs. Rarely needed parts are
+/// boxed, here and in the functions that are called, so that the common case, one PATCH, stays
+/// small.
 pub(crate) struct Execute {
     direct: DirectActions,
     deploy: Deploy,
@@ -64,13 +66,21 @@ impl Execute {
     }
 
     /// Does the same for a rollback. The error is why that leaves the object alone.
-    fn revertible(&self, order: &AttemptRequest) -> Result<(&plan::DirectObject, ClusterIx), Failure> {
+    fn revertible(
+        &self,
+        order: &AttemptRequest,
+    ) -> Result<(&plan::DirectObject, ClusterIx), Failure> {
         let text = "not rolled back: what an adapter has done cannot be reverted";
-        let (object, at) = self.object(order).ok_or_else(|| Failure::new(Reason::Cancelled, text))?;
+        let (object, at) =
+            self.object(order).ok_or_else(|| Failure::new(Reason::Cancelled, text))?;
         self.direct.hooks.not_to_revert(at).map_or(Ok((object, at)), |failure| Err(failure.clone()))
     }
 
-    async fn directly(&self, what: (&plan::DirectObject, ClusterIx), order: &AttemptRequest) -> AttemptResult {
+    async fn directly(
+        &self,
+        what: (&plan::DirectObject, ClusterIx),
+        order: &AttemptRequest,
+    ) -> AttemptResult {
         let Self { direct, deploy, .. } = self;
         if direct.hooks.clusters[what.1].has_steps
             && let Err(verdict) = Box::pin(direct.hooks_on(what.1).decision(order)).await
@@ -86,7 +96,8 @@ impl Execute {
             attempt = Box::pin(ports::free(direct, what, order, attempt)).await;
         }
         if direct.cx.earlier.indeterminate.contains(&(order.step, order.target)) {
-            Box::pin(resumed::correct(&direct.cx, &deploy.formers, what, order, &mut attempt)).await;
+            Box::pin(resumed::correct(&direct.cx, &deploy.formers, what, order, &mut attempt))
+                .await;
         }
         attempt
     }
@@ -107,15 +118,24 @@ impl Execute {
 }
 
 impl Actions for Execute {
-    async fn prepare(self: Arc<Self>, step: StepIx, target: Target, stop: CancellationToken) -> Needs {
+    async fn prepare(
+        self: Arc<Self>,
+        step: StepIx,
+        target: Target,
+        stop: CancellationToken,
+    ) -> Needs {
         self.charts.prepare(step, target, &stop).await
     }
 
     async fn attempt(self: Arc<Self>, order: AttemptRequest) -> AttemptResult {
         match (self.direct.cx.work(&order), order.target) {
-            (Work::Direct(object), Target::Cluster(at)) => self.directly((object, at), &order).await,
+            (Work::Direct(object), Target::Cluster(at)) => {
+                self.directly((object, at), &order).await
+            }
             (Work::Adapter(_), _) => Box::pin(self.through_adapter(&order)).await,
-            (Work::Hook(hook), Target::Cluster(at)) => Box::pin(self.direct.hooks_on(at).step(hook, &order)).await,
+            (Work::Hook(hook), Target::Cluster(at)) => {
+                Box::pin(self.direct.hooks_on(at).step(hook, &order)).await
+            }
             (Work::Direct(_) | Work::Hook(_), Target::Adapter(_)) => {
                 unreachable!("direct steps have clusters as targets")
             }
@@ -138,7 +158,9 @@ impl Actions for Execute {
 
     fn reversal(&self, step: StepIx, target: Target) -> Reversal {
         let Some(at) = target.cluster() else { return Reversal::Last };
-        let Some(object) = self.direct.cx.plan.steps[step].object_on(at) else { return Reversal::Last };
+        let Some(object) = self.direct.cx.plan.steps[step].object_on(at) else {
+            return Reversal::Last;
+        };
         if kind::is_admission(&object.head.api_version, &object.head.kind) {
             Reversal::First
         } else if object.head.is_crd() || self.deploy.formers.was_absent((step, at)) {
@@ -149,7 +171,10 @@ impl Actions for Execute {
     }
 
     fn has_created(&self, step: StepIx) -> bool {
-        self.direct.cx.plan.steps[step].clusters().iter().any(|&at| self.deploy.formers.was_absent((step, at)))
+        self.direct.cx.plan.steps[step]
+            .clusters()
+            .iter()
+            .any(|&at| self.deploy.formers.was_absent((step, at)))
     }
 
     async fn own_rights(self: Arc<Self>) -> Arc<OwnRights> {
@@ -171,7 +196,11 @@ impl Actions for Execute {
         Box::pin(self.deploy.formers.await_restored(&self.direct, what, &order)).await
     }
 
-    async fn last_look(self: Arc<Self>, stop: CancellationToken, updates: mpsc::UnboundedSender<Update>) {
+    async fn last_look(
+        self: Arc<Self>,
+        stop: CancellationToken,
+        updates: mpsc::UnboundedSender<Update>,
+    ) {
         let cx = &self.direct.cx;
         let reachable = cx.plan.clusters.keys().filter(|at| cx.cluster(*at).may_be_written());
         join_all(reachable.map(|at| Box::pin(self.direct.last_look(at, &stop, &updates)))).await;
@@ -194,7 +223,11 @@ impl Actions for Execute {
         self.direct.recorded_hooks(moment, stop, reports).await;
     }
 
-    async fn end_hooks(self: Arc<Self>, states: Clusters<v1::DeploymentState>, none_left: bool) -> Vec<String> {
+    async fn end_hooks(
+        self: Arc<Self>,
+        states: Clusters<v1::DeploymentState>,
+        none_left: bool,
+    ) -> Vec<String> {
         self.direct.end_hooks(&states, none_left).await
     }
 
@@ -202,7 +235,11 @@ impl Actions for Execute {
         Pruner::new(&self.direct, &stop).before_steps().await
     }
 
-    async fn left_overs(self: Arc<Self>, verdict: v1::Verdict, stop: CancellationToken) -> LeftOverResults {
+    async fn left_overs(
+        self: Arc<Self>,
+        verdict: v1::Verdict,
+        stop: CancellationToken,
+    ) -> LeftOverResults {
         Pruner::new(&self.direct, &stop).after_steps(verdict).await
     }
 }

@@ -1,4 +1,5 @@
-//! Checks that objects are still as the caller observed them, before a run writes anything and with each write.
+//! Checks that objects are still as the caller observed them, before a run writes anything and with
+//! each write.
 
 use std::collections::BTreeMap;
 
@@ -46,8 +47,8 @@ pub(crate) struct Changed {
 }
 
 impl Expectations {
-    /// Remembers the objects that are as the caller observed them, and returns the others. The error is a message about the first
-    /// object that cannot be read.
+    /// Remembers the objects that are as the caller observed them, and returns the others. The
+    /// error is a message about the first object that cannot be read.
     pub(super) async fn check(
         &mut self,
         cx: &Context,
@@ -55,8 +56,10 @@ impl Expectations {
         expected: &ExpectedTokens,
         deadline: Instant,
     ) -> Result<Vec<Changed>, String> {
-        let checks: Vec<_> =
-            expected.iter().map(|(&unit, token)| Box::pin(check(cx, inventory, unit, token, deadline))).collect();
+        let checks: Vec<_> = expected
+            .iter()
+            .map(|(&unit, token)| Box::pin(check(cx, inventory, unit, token, deadline)))
+            .collect();
         let checked: Vec<_> = stream::iter(checks).buffered(AT_ONCE).collect().await;
         let mut changed = Vec::new();
         for (unit, checked) in expected.keys().zip(checked) {
@@ -68,19 +71,27 @@ impl Expectations {
         Ok(changed)
     }
 
-    /// Records the expectations for a successor, and adds those that an earlier owner of the run has recorded.
+    /// Records the expectations for a successor, and adds those that an earlier owner of the run
+    /// has recorded.
     pub(super) fn resume(&mut self, earlier: &ResumeState, recorder: &Recorder) {
         for (&(step, cluster), uid) in &self.0 {
-            let expected =
-                || checkpoint::ExpectationCheckpoint { step: step.0, cluster: cluster.0.into(), uid: uid.clone() };
+            let expected = || checkpoint::ExpectationCheckpoint {
+                step: step.0,
+                cluster: cluster.0.into(),
+                uid: uid.clone(),
+            };
             recorder.note(|| Checkpoint::Expected(expected()));
         }
         self.0.extend(earlier.expected.clone());
     }
 
-    /// Binds a write to the object that the caller observed: another object of that name is refused as STALE. `has_written` states
-    /// whether an earlier attempt may have created it.
-    pub(super) async fn bind(&self, task: &mut ObjectTask<'_>, has_written: bool) -> Result<(), Verdict> {
+    /// Binds a write to the object that the caller observed: another object of that name is refused
+    /// as STALE. `has_written` states whether an earlier attempt may have created it.
+    pub(super) async fn bind(
+        &self,
+        task: &mut ObjectTask<'_>,
+        has_written: bool,
+    ) -> Result<(), Verdict> {
         match self.0.get(&task.unit()) {
             Some(uid) => Box::pin(bind(task, uid.as_deref(), has_written)).await,
             None => Ok(()),
@@ -88,16 +99,23 @@ impl Expectations {
     }
 }
 
-async fn bind(task: &mut ObjectTask<'_>, uid: Option<&str>, has_written: bool) -> Result<(), Verdict> {
+async fn bind(
+    task: &mut ObjectTask<'_>,
+    uid: Option<&str>,
+    has_written: bool,
+) -> Result<(), Verdict> {
     // An earlier owner of the run may have created the object, or deleted it to recreate it.
     if task.cx.earlier.indeterminate.contains(&(task.order.step, Target::Cluster(task.at))) {
         let found = task.read_metadata().await?;
-        if found.is_none_or(|metadata| Some(&*metadata.uid) != uid && task.cx.state.instance.has_applied(&metadata)) {
+        if found.is_none_or(|metadata| {
+            Some(&*metadata.uid) != uid && task.cx.state.instance.has_applied(&metadata)
+        }) {
             return Ok(());
         }
     }
     if let Some(uid) = uid {
-        let mut manifest: Value = serde_json::from_slice(&task.manifest().await).unwrap_or_default();
+        let mut manifest: Value =
+            serde_json::from_slice(&task.manifest().await).unwrap_or_default();
         manifest["metadata"]["uid"] = uid.into();
         task.send_instead(&manifest);
     } else if !has_written && task.read_metadata().await?.is_some() {
@@ -126,34 +144,43 @@ async fn check(
     // It is not listed, or changed: the object itself shows how.
     let cluster = cx.cluster(at);
     let subject = cx.subject(direct, cluster);
-    let found = match cluster.find(subject.api_version, subject.kind, Instant::now(), deadline).await {
-        Ok(resource) => {
-            let namespace = if resource.namespaced { subject.namespace } else { "" };
-            let subject = classify::Subject { namespace, ..subject.clone() };
-            object::read::<Value>(cluster, &subject, &resource, "application/json", deadline).await?
-        }
-        Err(discovery::Error::Unknown { .. }) => {
-            match cluster.absence(subject.api_version, subject.kind, deadline).await {
-                Ok(Absence::Proven) => ReadResult::NotThere,
-                Ok(Absence::Elsewhere(version, _)) => {
-                    return Err(classify::kind_unknown(&subject, None, Some(&version)));
-                }
-                Err(why) => return Err(classify::discovery_failed(&subject, &why)),
+    let found =
+        match cluster.find(subject.api_version, subject.kind, Instant::now(), deadline).await {
+            Ok(resource) => {
+                let namespace = if resource.namespaced { subject.namespace } else { "" };
+                let subject = classify::Subject { namespace, ..subject.clone() };
+                object::read::<Value>(cluster, &subject, &resource, "application/json", deadline)
+                    .await?
             }
-        }
-        Err(discovery::Error::NoVersion) => return Err(classify::no_version(&subject)),
-        Err(discovery::Error::Failed(why)) => return Err(classify::discovery_failed(&subject, &why)),
-    };
+            Err(discovery::Error::Unknown { .. }) => {
+                match cluster.absence(subject.api_version, subject.kind, deadline).await {
+                    Ok(Absence::Proven) => ReadResult::NotThere,
+                    Ok(Absence::Elsewhere(version, _)) => {
+                        return Err(classify::kind_unknown(&subject, None, Some(&version)));
+                    }
+                    Err(why) => return Err(classify::discovery_failed(&subject, &why)),
+                }
+            }
+            Err(discovery::Error::NoVersion) => return Err(classify::no_version(&subject)),
+            Err(discovery::Error::Failed(why)) => {
+                return Err(classify::discovery_failed(&subject, &why));
+            }
+        };
     let found = match found {
         ReadResult::There(object) => Some(object),
         ReadResult::NotThere => None,
     };
     if cx.token(direct, found.as_ref()) == token {
-        return Ok(Ok(found.as_ref().and_then(|live| live["metadata"]["uid"].as_str()).map(str::to_owned)));
+        return Ok(Ok(found
+            .as_ref()
+            .and_then(|live| live["metadata"]["uid"].as_str())
+            .map(str::to_owned)));
     }
     let what = match &found {
         None => format!("{} does not exist any more", classify::name(&subject)),
-        Some(object) => format!("{} {}", classify::name(&subject), describe_state(cx, direct, object)),
+        Some(object) => {
+            format!("{} {}", classify::name(&subject), describe_state(cx, direct, object))
+        }
     };
     let component = cx.plan.steps[step].component.name.clone();
     Ok(Err(Changed { component, cluster: at, what }))
@@ -166,7 +193,9 @@ fn describe_state(cx: &Context, direct: &plan::DirectObject, object: &Value) -> 
     let secrets = Secrets::between(&direct.manifest, object, &cx.secrets);
     let fields = compare::to_diffs(&differences[..differences.len().min(NAMED)], &secrets);
     let named = fields.iter().map(|field| {
-        let by = owners::owner(object, &field.path).map(|owner| describe_owner(&owner)).unwrap_or_default();
+        let by = owners::owner(object, &field.path)
+            .map(|owner| describe_owner(&owner))
+            .unwrap_or_default();
         format!("{} is {}{by}", field.path, field.before.in_sentence())
     });
     let named: Vec<_> = named.collect();

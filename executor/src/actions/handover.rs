@@ -1,5 +1,5 @@
-//! Finds the adapters of a plan that must not be handed the executor's credentials, before any cluster is touched.
-//! Pure.
+//! Finds the adapters of a plan that must not be handed the executor's credentials, before any
+//! cluster is touched. Pure.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,7 +12,8 @@ use crate::{
     plan::{Plan, Work, target::Clusters},
 };
 
-/// Adapter that would be handed the executor's own credentials, although the installation does not allow it.
+/// Adapter that would be handed the executor's own credentials, although the installation does not
+/// allow it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NotAllowed {
     /// `host:port`.
@@ -27,17 +28,28 @@ impl fmt::Display for NotAllowed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { address, clusters, impersonates } = self;
         let clusters = clusters.join(", ");
-        write!(f, "the adapter at {address} would be handed the executor's own credentials for {clusters}")?;
+        write!(
+            f,
+            "the adapter at {address} would be handed the executor's own credentials for \
+             {clusters}"
+        )?;
         if *impersonates {
-            f.write_str(", which no adapter gets with --impersonate; send a kubeconfig with the request")
+            f.write_str(
+                ", which no adapter gets with --impersonate; send a kubeconfig with the request",
+            )
         } else {
-            write!(f, "; start the executor with --adapter-allow {address}, or send a kubeconfig with the request")
+            write!(
+                f,
+                "; start the executor with --adapter-allow {address}, or send a kubeconfig with \
+                 the request"
+            )
         }
     }
 }
 
-/// Returns the adapters of a plan that must not be called. `sources` gives the source of the credentials for each
-/// cluster. `allowed` does not count if the executor `impersonates`: an adapter could use the credentials without doing so.
+/// Returns the adapters of a plan that must not be called. `sources` gives the source of the
+/// credentials for each cluster. `allowed` does not count if the executor `impersonates`: an
+/// adapter could use the credentials without doing so.
 pub(crate) fn not_allowed(
     plan: &Plan,
     sources: &Clusters<AccessSource>,
@@ -51,7 +63,10 @@ pub(crate) fn not_allowed(
         if work.port == 0 || allowed.iter().any(|pattern| pattern.matches(&work.host, work.port)) {
             continue;
         }
-        let own = work.clusters.iter().filter(|&&cluster| !matches!(sources[cluster], AccessSource::Kubeconfig(_)));
+        let own = work
+            .clusters
+            .iter()
+            .filter(|&&cluster| !matches!(sources[cluster], AccessSource::Kubeconfig(_)));
         let own: BTreeSet<_> = own.map(|&cluster| plan.clusters[cluster].as_str()).collect();
         if !own.is_empty() {
             found.entry(adapter::address(&work.host, work.port.into())).or_default().extend(own);

@@ -44,7 +44,8 @@ pub(super) struct ClusterHookState {
     pub(super) not_to_revert: OnceLock<Failure>,
 }
 
-/// When the object of a hook is deleted. Helm does it after the other hooks of the event, Argo CD after those of all events.
+/// When the object of a hook is deleted. Helm does it after the other hooks of the event, Argo CD
+/// after those of all events.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum EndOf {
     Event,
@@ -90,14 +91,20 @@ impl HookState {
             self.clusters[at].decision = OnceCell::new_with(decision);
         }
         // By now the cluster has the record of the version that is rolled back.
-        if let Some((former, only)) =
-            earlier.former_hooks.clone().filter(|_| earlier.reverts.is_some()).zip(self.clusters.first_mut())
+        if let Some((former, only)) = earlier
+            .former_hooks
+            .clone()
+            .filter(|_| earlier.reverts.is_some())
+            .zip(self.clusters.first_mut())
         {
             only.stored = former.map_or(StoredHookRecord::Absent, StoredHookRecord::There).into();
             only.announced = ().into();
         }
         for (at, done) in earlier.hooks_done.iter().filter(|(_, done)| done.is_temporary) {
-            let temporary = self.clusters[*at].temporary.get_mut().expect("nothing panics while it holds the lock");
+            let temporary = self.clusters[*at]
+                .temporary
+                .get_mut()
+                .expect("nothing panics while it holds the lock");
             temporary.push((done.object.clone().into(), EndOf::of(done)));
         }
     }

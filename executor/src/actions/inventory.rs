@@ -1,7 +1,8 @@
 //! What a design has on a cluster when a run begins, from one list per kind.
 //!
-//! Objects that the lists prove to be as planned are not written ([`prove`]), those that an undeploy deletes need no read, and
-//! those that the plan does not have are [`left_overs`]. The requests are in [`list`].
+//! Objects that the lists prove to be as planned are not written ([`prove`]), those that an
+//! undeploy deletes need no read, and those that the plan does not have are [`left_overs`]. The
+//! requests are in [`list`].
 
 mod generated;
 mod helm;
@@ -114,17 +115,18 @@ impl Inventory {
         }
     }
 
-    /// Returns what the Lease on a cluster records of the design; `None` if the executor keeps no Leases.
+    /// Returns what the Lease on a cluster records of the design; `None` if the executor keeps no
+    /// Leases.
     pub(super) fn design_history(&self, at: ClusterIx) -> Option<&DesignHistory> {
         self.design_history.get(at)
     }
 
-    /// Reports whether a cluster is listed before anything is written there: the design was there before, or it matters whether it
-    /// was and the lack of a Lease does not prove the opposite.
+    /// Reports whether a cluster is listed before anything is written there: the design was there
+    /// before, or it matters whether it was and the lack of a Lease does not prove the opposite.
     pub(super) fn may_be_there(&self, cx: &Context, at: ClusterIx) -> bool {
-        let was_there = self
-            .design_history(at)
-            .is_some_and(|design_history| *design_history != DesignHistory::Nothing || cx.plan.undeploys());
+        let was_there = self.design_history(at).is_some_and(|design_history| {
+            *design_history != DesignHistory::Nothing || cx.plan.undeploys()
+        });
         was_there || cx.plan.prunes() || cx.state.instance.is_derived
     }
 
@@ -135,7 +137,11 @@ impl Inventory {
         (step, at): (StepIx, ClusterIx),
         deadline: Instant,
     ) -> Option<&InventoryObject> {
-        if self.may_be_there(cx, at) { self.lists(cx, at, deadline).await.seen.get(&step) } else { None }
+        if self.may_be_there(cx, at) {
+            self.lists(cx, at, deadline).await.seen.get(&step)
+        } else {
+            None
+        }
     }
 
     /// Returns a step's object as listed, if the lists of its cluster have been taken.
@@ -143,19 +149,28 @@ impl Inventory {
         self.by_cluster[at].get()?.seen.get(&step)
     }
 
-    /// Returns the objects of the design that the plan does not have, as far as the lists of a cluster have shown them.
+    /// Returns the objects of the design that the plan does not have, as far as the lists of a
+    /// cluster have shown them.
     pub(super) fn others(&self, at: ClusterIx) -> &[Labelled] {
         self.by_cluster[at].get().map_or(&[], |lists| &lists.others)
     }
 
     /// Reports whether the list of a kind has failed.
     pub(super) fn has_failed(&self, at: ClusterIx, api_version: &str, kind: &str) -> bool {
-        let result = self.by_cluster[at].get().and_then(|lists| lists.kinds.get(&(api_version.into(), kind.into())));
+        let result = self.by_cluster[at]
+            .get()
+            .and_then(|lists| lists.kinds.get(&(api_version.into(), kind.into())));
         result.is_some_and(Result::is_err)
     }
 
-    /// Returns the origin for tracking annotations on a cluster. `unlisted` is the annotation of an object whose list has failed.
-    pub(super) fn origin<'a>(&'a self, cx: &Context, at: ClusterIx, unlisted: Option<&'a Tracking>) -> &'a str {
+    /// Returns the origin for tracking annotations on a cluster. `unlisted` is the annotation of an
+    /// object whose list has failed.
+    pub(super) fn origin<'a>(
+        &'a self,
+        cx: &Context,
+        at: ClusterIx,
+        unlisted: Option<&'a Tracking>,
+    ) -> &'a str {
         let inherited = self.by_cluster[at].get().and_then(|lists| lists.origins.last());
         let new = || {
             let heads = cx.plan.objects().map(|object| &object.head);
@@ -169,7 +184,9 @@ impl Inventory {
             });
             hex::encode(&names.fold(Sha256::new(), Sha256::chain_update).finalize()[..6])
         };
-        inherited.or(unlisted.map(|tracking| &tracking.origin)).unwrap_or_else(|| self.new_origin.get_or_init(new))
+        inherited
+            .or(unlisted.map(|tracking| &tracking.origin))
+            .unwrap_or_else(|| self.new_origin.get_or_init(new))
     }
 
     /// Returns the result of a cluster's lists, which are taken once.
@@ -181,10 +198,13 @@ impl Inventory {
         let plan = &cx.plan;
         let namespaces = &namespaces(cx, at);
         let label = (DESIGN_LABEL, plan.design.id.as_str());
-        let query = &Query { cluster: cx.cluster(at), label, namespaces, budget: &self.budget, deadline };
+        let query =
+            &Query { cluster: cx.cluster(at), label, namespaces, budget: &self.budget, deadline };
         let mut requests = Vec::new();
         for (kind, steps) in self.kinds(plan, at) {
-            requests.push(async move { (self.list_kind(cx, at, query, &kind, steps).await, kind) }.boxed());
+            requests.push(
+                async move { (self.list_kind(cx, at, query, &kind, steps).await, kind) }.boxed(),
+            );
         }
         let mut results = stream::iter(requests).buffer_unordered(AT_ONCE);
         let mut lists = ClusterListings::default();
@@ -198,14 +218,23 @@ impl Inventory {
         // The writes give all objects one origin, and a prune has to know the others.
         if lists.origins.len() > 1 && plan.prunes() && !plan.undeploys() && !plan.dry_run {
             let origins = lists.origins.iter().cloned().collect();
-            let before = checkpoint::InventoryCheckpoint { cluster: at.0.into(), origins, ..Default::default() };
+            let before = checkpoint::InventoryCheckpoint {
+                cluster: at.0.into(),
+                origins,
+                ..Default::default()
+            };
             cx.recorder.commit(|| Checkpoint::Listed(before)).boxed().await.ok();
         }
         lists
     }
 
-    /// Returns the kinds to list, by apiVersion and kind: those of the plan's direct steps, and those that the design had before.
-    fn kinds<'a>(&self, plan: &'a Plan, at: ClusterIx) -> BTreeMap<(String, String), DirectSteps<'a>> {
+    /// Returns the kinds to list, by apiVersion and kind: those of the plan's direct steps, and
+    /// those that the design had before.
+    fn kinds<'a>(
+        &self,
+        plan: &'a Plan,
+        at: ClusterIx,
+    ) -> BTreeMap<(String, String), DirectSteps<'a>> {
         let mut kinds = BTreeMap::<_, DirectSteps<'_>>::new();
         for (ix, step) in plan.steps.iter_enumerated() {
             if let Some(Work::Direct(object)) = step.work_on(at) {
@@ -222,7 +251,10 @@ impl Inventory {
             };
             for (api_version, kind) in known.iter() {
                 // The objects of a kind are the same in every version.
-                if !kinds.keys().any(|(version, listed)| listed == kind && group(version) == group(api_version)) {
+                if !kinds
+                    .keys()
+                    .any(|(version, listed)| listed == kind && group(version) == group(api_version))
+                {
                     kinds.insert((api_version.into(), kind.into()), Vec::new());
                 }
             }
@@ -230,7 +262,8 @@ impl Inventory {
         kinds
     }
 
-    /// Lists the objects of one kind. Returns what is kept of them, and the origins of those that the plan has.
+    /// Lists the objects of one kind. Returns what is kept of them, and the origins of those that
+    /// the plan has.
     async fn list_kind(
         &self,
         cx: &Context,
@@ -239,26 +272,40 @@ impl Inventory {
         kind: &(String, String),
         steps: DirectSteps<'_>,
     ) -> Result<(KindListing<InventoryItem>, BTreeSet<String>), ListError> {
-        let Some(kind) = query.served(kind).await? else { return Ok((list::whole(Vec::new()), BTreeSet::new())) };
+        let Some(kind) = query.served(kind).await? else {
+            return Ok((list::whole(Vec::new()), BTreeSet::new()));
+        };
         let to_prove = if cx.plan.undeploys() { &[] } else { &steps[..] };
         let schema = match to_prove.first() {
-            Some((_, object)) => cx.manifests.schema((object, at), query.cluster, query.deadline).await,
+            Some((_, object)) => {
+                cx.manifests.schema((object, at), query.cluster, query.deadline).await
+            }
             None => None,
         };
         // Tokens are made of the whole object.
         let may_hash = kind::is_crd(&kind.api_version, &kind.kind) && !self.observes;
-        let hashed = to_prove.iter().filter(|_| may_hash).map(|(step, _)| (*step, OnceLock::new())).collect();
+        let hashed = to_prove
+            .iter()
+            .filter(|_| may_hash)
+            .map(|(step, _)| (*step, OnceLock::new()))
+            .collect();
         let prover = Prover { cx, at, kind: &kind, schema, observes: self.observes, hashed };
         let mut items = InventoryItemReader::new(&prover, &kind, at, &steps, &self.memory);
-        let is_metadata_enough = to_prove.is_empty() && Relations::are_in_metadata(&kind.api_version, &kind.kind);
+        let is_metadata_enough =
+            to_prove.is_empty() && Relations::are_in_metadata(&kind.api_version, &kind.kind);
         let listing = async {
             match query.cluster.ahead.take(&cx.plan.design.id, &kind, query.deadline).await {
-                Some(early) => Ok(list::whole(early.items.iter().filter_map(|text| items.read(text)).collect())),
-                None => query.objects(&kind, is_metadata_enough, |text: &str| items.read(text)).await,
+                Some(early) => Ok(list::whole(
+                    early.items.iter().filter_map(|text| items.read(text)).collect(),
+                )),
+                None => {
+                    query.objects(&kind, is_metadata_enough, |text: &str| items.read(text)).await
+                }
             }
         };
         // The manifests are prepared for the comparison while the first page is under way.
-        let preparing = async { to_prove.iter().for_each(|step| _ = prover.stamp(*step, may_hash)) };
+        let preparing =
+            async { to_prove.iter().for_each(|step| _ = prover.stamp(*step, may_hash)) };
         let listed = tokio::join!(biased; listing, preparing).0?;
         Ok((listed, items.origins))
     }
@@ -272,7 +319,11 @@ impl ClusterListings {
             match item {
                 // One name is one object. A list that shows it twice proves nothing.
                 InventoryItem::Planned(step, seen) => {
-                    _ = self.seen.entry(step).and_modify(|earlier| earlier.is_proven = false).or_insert(*seen)
+                    _ = self
+                        .seen
+                        .entry(step)
+                        .and_modify(|earlier| earlier.is_proven = false)
+                        .or_insert(*seen)
                 }
                 InventoryItem::Other(other) => self.others.push(*other),
             }
@@ -281,13 +332,15 @@ impl ClusterListings {
     }
 }
 
-/// Returns the deadline for lists that an attempt waits for. It leaves at least half of the time for the write.
+/// Returns the deadline for lists that an attempt waits for. It leaves at least half of the time
+/// for the write.
 pub(super) fn deadline_of(order: &AttemptRequest) -> Instant {
     let now = Instant::now();
     now + (order.response_deadline.saturating_duration_since(now) / 2).min(TIMEOUT)
 }
 
-/// Reports whether the run needs the objects that the plan does not have: to report them, or to keep what they need.
+/// Reports whether the run needs the objects that the plan does not have: to report them, or to
+/// keep what they need.
 fn wants_others(plan: &Plan) -> bool {
     plan.options.prune != Prune::Never || plan.undeploys()
 }
@@ -302,6 +355,7 @@ fn namespaces(cx: &Context, at: ClusterIx) -> BTreeSet<String> {
         namespaces.insert(&plan.options.default_namespace);
     }
     namespaces.extend(cx.cluster(at).scope.get().into_iter().flatten());
-    namespaces.extend(cx.cluster(at).record.get().into_iter().flat_map(|record| &record.namespaces));
+    namespaces
+        .extend(cx.cluster(at).record.get().into_iter().flat_map(|record| &record.namespaces));
     namespaces.into_iter().cloned().collect()
 }

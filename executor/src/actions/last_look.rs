@@ -1,5 +1,5 @@
-//! Looks once more at the objects that a run has found ready. A workload may have died while the run waited for another, and a run
-//! has succeeded only if all are ready at one moment.
+//! Looks once more at the objects that a run has found ready. A workload may have died while the
+//! run waited for another, and a run has succeeded only if all are ready at one moment.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -10,7 +10,10 @@ use switchyard_service::budget::Budget;
 use tokio::time::{Duration, Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::{LostReadiness, Ready, context::Context, inventory::list::Query, ready_observations::ReadyObservation};
+use super::{
+    LostReadiness, Ready, context::Context, inventory::list::Query,
+    ready_observations::ReadyObservation,
+};
 use crate::{
     kubernetes::objects::{
         listing::Kind,
@@ -51,25 +54,36 @@ struct UnreadyObject {
 }
 
 impl LastLook<'_> {
-    /// Waits until the objects of these steps are all ready in one look, and returns those that are not if that does not happen.
-    /// They get time because an autoscaler or a drain makes a healthy workload unready for a while.
-    pub(super) async fn at_all(&self, observations: &BTreeMap<StepIx, ReadyObservation>) -> Vec<LostReadiness> {
+    /// Waits until the objects of these steps are all ready in one look, and returns those that are
+    /// not if that does not happen. They get time because an autoscaler or a drain makes a healthy
+    /// workload unready for a while.
+    pub(super) async fn at_all(
+        &self,
+        observations: &BTreeMap<StepIx, ReadyObservation>,
+    ) -> Vec<LostReadiness> {
         let plan = &self.cx.plan;
-        let Some(mut next_look) = observations.values().map(ReadyObservation::due).max() else { return Vec::new() };
+        let Some(mut next_look) = observations.values().map(ReadyObservation::due).max() else {
+            return Vec::new();
+        };
         if observations.values().all(ReadyObservation::is_current) {
             return Vec::new();
         }
         let first_deadline = Instant::now() + plan.time_on_cluster();
         let mut deadline = first_deadline;
         let mut findings = Vec::new();
-        while let Some(found) = self.stop.run_until_cancelled(self.look(observations, next_look)).await {
+        while let Some(found) =
+            self.stop.run_until_cancelled(self.look(observations, next_look)).await
+        {
             findings = found;
             let now = Instant::now();
             let are_on_their_way = findings.iter().all(|finding| finding.report.is_on_its_way);
             if are_on_their_way && let Some(extension) = plan.extension() {
                 deadline = extension.of(first_deadline, now);
             }
-            if findings.is_empty() || findings.iter().any(|finding| finding.is_final) || now >= deadline {
+            if findings.is_empty()
+                || findings.iter().any(|finding| finding.is_final)
+                || now >= deadline
+            {
                 break;
             }
             for UnreadyObject { step, report, .. } in &findings {
@@ -83,22 +97,35 @@ impl LastLook<'_> {
         stream::iter(readiness_losses).buffered(AT_ONCE).collect().await
     }
 
-    async fn lost_readiness(&self, UnreadyObject { step, report, .. }: UnreadyObject) -> LostReadiness {
-        let ready = Ready::with_log(self.cx.cluster(self.at), report, || self.secrets(step), self.stop).await;
+    async fn lost_readiness(
+        &self,
+        UnreadyObject { step, report, .. }: UnreadyObject,
+    ) -> LostReadiness {
+        let ready =
+            Ready::with_log(self.cx.cluster(self.at), report, || self.secrets(step), self.stop)
+                .await;
         LostReadiness { step, cluster: self.at, ready }
     }
 
     fn secrets(&self, step: StepIx) -> Secrets {
-        let manifest = self.cx.plan.steps[step].object_on(self.at).map(|object| &object.manifest[..]);
+        let manifest =
+            self.cx.plan.steps[step].object_on(self.at).map(|object| &object.manifest[..]);
         Secrets::around(manifest.unwrap_or_default(), &self.cx.secrets)
     }
 
-    async fn look(&self, observations: &BTreeMap<StepIx, ReadyObservation>, due: Instant) -> Vec<UnreadyObject> {
+    async fn look(
+        &self,
+        observations: &BTreeMap<StepIx, ReadyObservation>,
+        due: Instant,
+    ) -> Vec<UnreadyObject> {
         sleep_until(due).await;
         let mut by_kind = BTreeMap::<_, Vec<_>>::new();
         for (&step, observation) in observations {
             if let Some(object) = self.cx.plan.steps[step].object_on(self.at) {
-                by_kind.entry((&object.head.api_version, &object.head.kind)).or_default().push((step, observation));
+                by_kind
+                    .entry((&object.head.api_version, &object.head.kind))
+                    .or_default()
+                    .push((step, observation));
             }
         }
         let looks: Vec<_> = by_kind.values().map(|of_kind| self.at_kind(of_kind).boxed()).collect();
@@ -113,48 +140,78 @@ impl LastLook<'_> {
         for &(step, observation) in observations {
             let Some(object) = self.cx.plan.steps[step].object_on(self.at) else { continue };
             match cluster.locate(&self.cx.subject(object, cluster), deadline).await {
-                Ok(place) if readiness::may_lose_readiness(cluster, &place.subject, &place.resource) => {
+                Ok(place)
+                    if readiness::may_lose_readiness(cluster, &place.subject, &place.resource) =>
+                {
                     places.push((step, observation, place));
                 }
                 Ok(_) => {}
-                Err(Unseen::NotServed) => {
-                    findings.push(UnreadyObject::unknown(step, "its kind is no longer served", true))
-                }
+                Err(Unseen::NotServed) => findings.push(UnreadyObject::unknown(
+                    step,
+                    "its kind is no longer served",
+                    true,
+                )),
                 Err(Unseen::Unreadable(why)) => {
                     findings.push(UnreadyObject::unknown(step, &why.failure().message, false))
                 }
             }
         }
-        let mut listed = self.list(&places.iter().map(|(.., place)| place).collect::<Vec<_>>(), deadline).await;
+        let mut listed =
+            self.list(&places.iter().map(|(.., place)| place).collect::<Vec<_>>(), deadline).await;
         let mut looks = Vec::new();
         for (step, observation, place) in &places {
-            let object = listed.remove(&[place.subject.namespace, place.subject.name].map(String::from));
+            let object =
+                listed.remove(&[place.subject.namespace, place.subject.name].map(String::from));
             looks.push(self.at_object((*step, observation), place, object, deadline).boxed());
         }
-        findings.extend(stream::iter(looks).buffered(AT_ONCE).collect::<Vec<_>>().await.into_iter().flatten());
+        findings.extend(
+            stream::iter(looks).buffered(AT_ONCE).collect::<Vec<_>>().await.into_iter().flatten(),
+        );
         findings
     }
 
-    /// Returns objects of one kind by namespace and name. Those that it lacks have to be read: they may only lack the label.
-    async fn list(&self, places: &[&ObjectLocation<'_>], deadline: Instant) -> HashMap<[String; 2], Value> {
+    /// Returns objects of one kind by namespace and name. Those that it lacks have to be read: they
+    /// may only lack the label.
+    async fn list(
+        &self,
+        places: &[&ObjectLocation<'_>],
+        deadline: Instant,
+    ) -> HashMap<[String; 2], Value> {
         if places.len() < WORTH_A_LIST {
             return HashMap::new();
         }
         let ObjectLocation { subject, resource } = places[0];
-        let namespaces: BTreeSet<_> = places.iter().map(|place| place.subject.namespace.to_owned()).collect();
+        let namespaces: BTreeSet<_> =
+            places.iter().map(|place| place.subject.namespace.to_owned()).collect();
         let label = (DESIGN_LABEL, self.cx.plan.design.id.as_str());
-        let query =
-            Query { cluster: self.cx.cluster(self.at), label, namespaces: &namespaces, budget: self.budget, deadline };
-        let kind =
-            Kind { api_version: subject.api_version.into(), kind: subject.kind.into(), resource: resource.clone() };
+        let query = Query {
+            cluster: self.cx.cluster(self.at),
+            label,
+            namespaces: &namespaces,
+            budget: self.budget,
+            deadline,
+        };
+        let kind = Kind {
+            api_version: subject.api_version.into(),
+            kind: subject.kind.into(),
+            resource: resource.clone(),
+        };
         let named = |text: &str| {
             let mut object: Value = serde_json::from_str(text).ok().filter(Value::is_object)?;
             // Items of a list do not always name their kind.
             object["apiVersion"] = subject.api_version.into();
             object["kind"] = subject.kind.into();
-            Some((["namespace", "name"].map(|key| object["metadata"][key].as_str().unwrap_or_default().into()), object))
+            Some((
+                ["namespace", "name"]
+                    .map(|key| object["metadata"][key].as_str().unwrap_or_default().into()),
+                object,
+            ))
         };
-        query.objects(&kind, false, named).await.map(|listed| listed.kept.into_iter().collect()).unwrap_or_default()
+        query
+            .objects(&kind, false, named)
+            .await
+            .map(|listed| listed.kept.into_iter().collect())
+            .unwrap_or_default()
     }
 
     async fn at_object(
@@ -172,7 +229,9 @@ impl LastLook<'_> {
         let object = match found {
             Ok(ReadResult::There(object)) => object,
             // Its controller may have removed it because it has completed.
-            Ok(ReadResult::NotThere) if self.cx.plan.steps[step].object_on(self.at)?.head.runs_to_an_end() => {
+            Ok(ReadResult::NotThere)
+                if self.cx.plan.steps[step].object_on(self.at)?.head.runs_to_an_end() =>
+            {
                 return None;
             }
             Ok(ReadResult::NotThere) => {
@@ -180,14 +239,18 @@ impl LastLook<'_> {
             }
             // Credentials that may only watch it have seen all that they can.
             Err(verdict) if verdict.failure().reason == Reason::Forbidden => return None,
-            Err(verdict) => return Some(UnreadyObject::unknown(step, &verdict.failure().message, false)),
+            Err(verdict) => {
+                return Some(UnreadyObject::unknown(step, &verdict.failure().message, false));
+            }
         };
-        let report = readiness::of_status(cluster, (subject, resource), &object, WHEN, deadline).await;
+        let report =
+            readiness::of_status(cluster, (subject, resource), &object, WHEN, deadline).await;
         let restarts = match observation.waited(cluster) {
             Some(waited) => readiness::of_restarts(cluster, &object, Some(waited), WHEN).await,
             None => None,
         };
-        let is_final = report.readiness == Readiness::Stalled || matches!(restarts, Some((Stability::Crashed, _)));
+        let is_final = report.readiness == Readiness::Stalled
+            || matches!(restarts, Some((Stability::Crashed, _)));
         let report = if report.readiness == Readiness::Ready { restarts?.1 } else { report };
         Some(UnreadyObject { step, report, is_final })
     }
@@ -195,6 +258,10 @@ impl LastLook<'_> {
 
 impl UnreadyObject {
     fn unknown(step: StepIx, why: &str, is_final: bool) -> Self {
-        Self { step, report: ReadinessReport::unknown(format!("not known to be ready {WHEN}: {why}")), is_final }
+        Self {
+            step,
+            report: ReadinessReport::unknown(format!("not known to be ready {WHEN}: {why}")),
+            is_final,
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! The manifests of a plan as they are sent: with the annotation that records what an object was applied from.
+//! The manifests of a plan as they are sent: with the annotation that records what an object was
+//! applied from.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -27,9 +28,11 @@ pub(super) struct Manifests {
     plan: Arc<Plan>,
     /// The manifest of each variant, prepared for the annotation; none if an object cannot have it.
     stamps: Steps<Box<[OnceLock<Option<Stamp>>]>>,
-    /// A digest of each CRD whose kind the plan has objects of, by step and variant. The API server's own documents show a changed CRD only later.
+    /// A digest of each CRD whose kind the plan has objects of, by step and variant. The API
+    /// server's own documents show a changed CRD only later.
     crds: BTreeMap<(StepIx, u16), String>,
-    /// Namespace, kind and name of the workloads that the plan has an autoscaler for, with the clusters on which it has.
+    /// Namespace, kind and name of the workloads that the plan has an autoscaler for, with the
+    /// clusters on which it has.
     scaled: HashMap<(String, String, String), HashSet<ClusterIx>>,
     /// What an API server would say about a webhook of the plan that it cannot call.
     webhooks: OnceLock<Vec<String>>,
@@ -45,7 +48,8 @@ impl Manifests {
         let mut crds = BTreeMap::new();
         for step in BTreeSet::from_iter(plan.objects().filter_map(|object| object.kind_by)) {
             for crd in plan.steps[step].objects() {
-                let digest = Stamp::new(&crd.manifest).map(|stamp| format!("definition {}", stamp.put("").digest));
+                let digest = Stamp::new(&crd.manifest)
+                    .map(|stamp| format!("definition {}", stamp.put("").digest));
                 crds.extend(digest.map(|digest| ((step, crd.variant), digest)));
             }
         }
@@ -56,7 +60,11 @@ impl Manifests {
             }
         }
         Self {
-            stamps: plan.steps.iter().map(|step| step.works().iter().map(|_| OnceLock::new()).collect()).collect(),
+            stamps: plan
+                .steps
+                .iter()
+                .map(|step| step.works().iter().map(|_| OnceLock::new()).collect())
+                .collect(),
             crds,
             scaled,
             webhooks: OnceLock::new(),
@@ -64,26 +72,37 @@ impl Manifests {
         }
     }
 
-    /// Reports whether the message of an API server names a webhook of the plan, or a Service of the plan as that of a webhook.
-    /// Some operators register their webhooks themselves. No field of the response has either name.
+    /// Reports whether the message of an API server names a webhook of the plan, or a Service of
+    /// the plan as that of a webhook. Some operators register their webhooks themselves. No field
+    /// of the response has either name.
     pub(super) fn has_webhook_in(&self, message: &str) -> bool {
-        let of_object = |object: &plan::DirectObject| match (object.head.group(), object.head.kind.as_str()) {
-            ("", "Service") => vec![format!("//{}.{}.svc:", object.head.metadata.name, self.plan.namespace_of(object))],
-            ("admissionregistration.k8s.io", _) => {
-                let manifest: Value = serde_json::from_slice(&object.manifest).unwrap_or_default();
-                let webhooks = manifest["webhooks"].as_array().into_iter().flatten();
-                webhooks.map(|webhook| format!("webhook {}", webhook["name"])).collect()
-            }
-            _ => Vec::new(),
-        };
+        let of_object =
+            |object: &plan::DirectObject| match (object.head.group(), object.head.kind.as_str()) {
+                ("", "Service") => vec![format!(
+                    "//{}.{}.svc:",
+                    object.head.metadata.name,
+                    self.plan.namespace_of(object)
+                )],
+                ("admissionregistration.k8s.io", _) => {
+                    let manifest: Value =
+                        serde_json::from_slice(&object.manifest).unwrap_or_default();
+                    let webhooks = manifest["webhooks"].as_array().into_iter().flatten();
+                    webhooks.map(|webhook| format!("webhook {}", webhook["name"])).collect()
+                }
+                _ => Vec::new(),
+            };
         let signs = self.webhooks.get_or_init(|| self.plan.objects().flat_map(of_object).collect());
         signs.iter().any(|sign| message.contains(sign))
     }
 
     /// Returns the object of a step, prepared for the annotation.
     pub(super) fn stamp(&self, step: StepIx, object: &plan::DirectObject) -> Option<&Stamp> {
-        let prepare =
-            || Some(Stamp::new(&without_records(&object.manifest))?.after(&depends_on(&self.plan, step, object)));
+        let prepare = || {
+            Some(
+                Stamp::new(&without_records(&object.manifest))?
+                    .after(&depends_on(&self.plan, step, object)),
+            )
+        };
         self.stamps[step][usize::from(object.variant)].get_or_init(prepare).as_ref()
     }
 
@@ -96,35 +115,53 @@ impl Manifests {
     ) -> Option<&'a str> {
         // The cluster may have another version of a CRD that is a hook.
         match object.kind_by.filter(|crd| !self.plan.steps[*crd].is_hook()) {
-            Some(crd) => self.crds.get(&(crd, self.plan.steps[crd].variant_on(at)?)).map(String::as_str),
+            Some(crd) => {
+                self.crds.get(&(crd, self.plan.steps[crd].variant_on(at)?)).map(String::as_str)
+            }
             None => cluster.schema(&object.head.api_version, deadline).await,
         }
     }
 
     pub(super) fn has_autoscaler(&self, object: &plan::DirectObject, at: ClusterIx) -> bool {
-        let key =
-            || (self.plan.namespace_of(object).to_owned(), object.head.kind.clone(), object.head.metadata.name.clone());
-        !self.scaled.is_empty() && self.scaled.get(&key()).is_some_and(|clusters| clusters.contains(&at))
+        let key = || {
+            (
+                self.plan.namespace_of(object).to_owned(),
+                object.head.kind.clone(),
+                object.head.metadata.name.clone(),
+            )
+        };
+        !self.scaled.is_empty()
+            && self.scaled.get(&key()).is_some_and(|clusters| clusters.contains(&at))
     }
 }
 
-/// Returns the ids of the components that the object of a step depends on. They are the same for a part of the design as for all of
-/// it, and for one cluster as for all, so that neither changes the object. Hooks are not among them for the same reason.
+/// Returns the ids of the components that the object of a step depends on. They are the same for a
+/// part of the design as for all of it, and for one cluster as for all, so that neither changes the
+/// object. Hooks are not among them for the same reason.
 pub(super) fn depends_on<'a>(
     Plan { steps, .. }: &'a Plan,
     step: StepIx,
     object: &'a plan::DirectObject,
 ) -> Vec<&'a str> {
-    let planned = steps[step].depends_on.iter().map(|before| &steps[*before]).filter(|before| !before.is_hook());
+    let planned = steps[step]
+        .depends_on
+        .iter()
+        .map(|before| &steps[*before])
+        .filter(|before| !before.is_hook());
     let mut depends_on: Vec<_> = match &object.own_dependencies {
         Some(own) => own.iter().map(String::as_str).collect(),
-        None => planned.map(|before| &before.id).chain(&steps[step].left_out).map(String::as_str).collect(),
+        None => planned
+            .map(|before| &before.id)
+            .chain(&steps[step].left_out)
+            .map(String::as_str)
+            .collect(),
     };
     depends_on.sort_unstable();
     depends_on
 }
 
-/// Reports whether a manifest has the ownership label. In a plan that no planner made it may not, and then nobody owns the object.
+/// Reports whether a manifest has the ownership label. In a plan that no planner made it may not,
+/// and then nobody owns the object.
 pub(super) fn is_labelled(object: &plan::DirectObject) -> bool {
     mentions(&object.manifest, DESIGN_LABEL)
 }
@@ -132,7 +169,8 @@ pub(super) fn is_labelled(object: &plan::DirectObject) -> bool {
 /// Removes the records that a manifest has because it was exported from a cluster.
 pub(super) fn without_records(manifest: &Bytes) -> Bytes {
     let suspect = Some(manifest).filter(|json| mentions(json, TRACKING) || mentions(json, USERS));
-    let Some(mut object) = suspect.and_then(|json| serde_json::from_slice::<Value>(json).ok()) else {
+    let Some(mut object) = suspect.and_then(|json| serde_json::from_slice::<Value>(json).ok())
+    else {
         return manifest.clone();
     };
     for map in ["/metadata/labels", "/metadata/annotations"] {

@@ -27,7 +27,8 @@ type Creation = Arc<OnceCell<()>>;
 pub(super) struct Namespaces(Mutex<BTreeMap<(ClusterIx, String), Creation>>);
 
 impl Namespaces {
-    /// Creates the object's namespace, once for all objects that miss it, and asks for another attempt.
+    /// Creates the object's namespace, once for all objects that miss it, and asks for another
+    /// attempt.
     pub(super) async fn create(
         &self,
         cx: &Context,
@@ -46,7 +47,11 @@ impl Namespaces {
             .or_default()
             .clone();
         let create = || async {
-            let manifest = serde_json::json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
+            let manifest = serde_json::json!({
+                "apiVersion": "v1",
+                "kind": "Namespace",
+                "metadata": {"name": name},
+            });
             let (subject, resource) = namespace_of(subject);
             let patch = Patch {
                 subject,

@@ -64,14 +64,22 @@ impl Output<'_> {
             return wait.await;
         }
         let reader = OutputReader::new(self.cx.cluster(self.at), self.object);
-        let mut follower = OutputFollower { output: self, reader, shown: OutputByteCount::default(), is_closed: false };
+        let mut follower = OutputFollower {
+            output: self,
+            reader,
+            shown: OutputByteCount::default(),
+            is_closed: false,
+        };
         let report = tokio::select! {
             biased;
             report = wait => report,
             never = follower.follow(), if logs == Logs::Follow => never,
         };
-        let is_asked_for =
-            if report.readiness == Readiness::Ready { asked_for.on_success } else { asked_for.on_failure };
+        let is_asked_for = if report.readiness == Readiness::Ready {
+            asked_for.on_success
+        } else {
+            asked_for.on_failure
+        };
         if logs == Logs::Follow || is_asked_for {
             follower.read(ReadRound::Last).await;
         }
@@ -92,12 +100,22 @@ impl OutputFollower<'_> {
 
     /// Shows what is new, and reports whether anything was.
     async fn read(&mut self, turn: ReadRound) -> bool {
-        let Self { output: Output { cx, at, step_id, secrets, show, .. }, reader, shown, is_closed } = self;
+        let Self {
+            output: Output { cx, at, step_id, secrets, show, .. },
+            reader,
+            shown,
+            is_closed,
+        } = self;
         if *is_closed {
             return false;
         }
-        let show =
-            |part| show(ContainerOutput { step_id: (*step_id).into(), cluster: cx.cluster(*at).name.clone(), ..part });
+        let show = |part| {
+            show(ContainerOutput {
+                step_id: (*step_id).into(),
+                cluster: cx.cluster(*at).name.clone(),
+                ..part
+            })
+        };
         let mut has_news = false;
         let within_limits = |mut part: ContainerOutput| {
             if *is_closed {
@@ -107,8 +125,12 @@ impl OutputFollower<'_> {
             let admitted = cx.shown.admit(&part.lines[..of_object], MOST_OF_RUN);
             if admitted < part.lines.len() {
                 part.lines.truncate(admitted);
-                part.not_shown =
-                    if admitted < of_object { "the run has shown too much" } else { "it is too long" }.into();
+                part.not_shown = if admitted < of_object {
+                    "the run has shown too much"
+                } else {
+                    "it is too long"
+                }
+                .into();
                 *is_closed = true;
             }
             has_news = true;

@@ -1,5 +1,6 @@
-//! Handles a Service that is refused because its node port or address is taken. After a rename, a left-over of its design has them:
-//! the prune waits for the new Service, which would wait for the prune.
+//! Handles a Service that is refused because its node port or address is taken. After a rename, a
+//! left-over of its design has them: the prune waits for the new Service, which would wait for the
+//! prune.
 
 use serde_json::Value;
 use switchyard_proto::v1::{self, Evidence};
@@ -34,7 +35,8 @@ pub(super) async fn free(
     let head = &what.0.head;
     let refused = match &attempt.result {
         Err(Verdict::Refused(failure))
-            if failure.reason == Reason::Invalid && (&*head.api_version, &*head.kind) == ("v1", "Service") =>
+            if failure.reason == Reason::Invalid
+                && (&*head.api_version, &*head.kind) == ("v1", "Service") =>
         {
             failure.clone()
         }
@@ -45,8 +47,13 @@ pub(super) async fn free(
     AttemptResult { result, warnings: [attempt.warnings, warnings].concat(), ..attempt }
 }
 
-/// Prunes the left-overs that are in the way, if the run may. Fails with the verdict on the Service unless this is a dry run.
-async fn make_room(direct: &DirectActions, task: &ObjectTask<'_>, refused: Failure) -> Result<AttemptResult, Verdict> {
+/// Prunes the left-overs that are in the way, if the run may. Fails with the verdict on the Service
+/// unless this is a dry run.
+async fn make_room(
+    direct: &DirectActions,
+    task: &ObjectTask<'_>,
+    refused: Failure,
+) -> Result<AttemptResult, Verdict> {
     let plan = &task.cx.plan;
     let conflicting = conflicting_services(direct, task).await;
     if conflicting.is_empty() && plan.dry_run {
@@ -63,7 +70,8 @@ async fn make_room(direct: &DirectActions, task: &ObjectTask<'_>, refused: Failu
         .join(", ");
     let blocked = |way_out: &str| {
         let text = format!(
-            "{} needs the node port or address of Service {names}, which an earlier version of the design left; {way_out}",
+            "{} needs the node port or address of Service {names}, which an earlier version of \
+             the design left; {way_out}",
             classify::name(&task.subject)
         );
         Verdict::Refused(Failure { message: capped(&text), ..refused.clone() })
@@ -71,35 +79,52 @@ async fn make_room(direct: &DirectActions, task: &ObjectTask<'_>, refused: Failu
     // A rollback could not bring it back.
     if !plan.prunes() || plan.options.on_failure == v1::OnFailure::RollBack {
         return Err(blocked(
-            "delete that Service, or deploy with a prune and without a rollback, which deletes it first",
+            "delete that Service, or deploy with a prune and without a rollback, which deletes it \
+             first",
         ));
     }
     // The API server has refused the port before it looked at the rest.
     refusal::validate_as_new(task, &live).await?;
     let fates = Pruner::new(direct, &task.order.stop).ahead(task.at, &found).await;
-    if fates.iter().filter(|left_over| matches!(left_over.fate, LeftOverResult::Gone(_))).count() < found.len() {
+    if fates.iter().filter(|left_over| matches!(left_over.fate, LeftOverResult::Gone(_))).count()
+        < found.len()
+    {
         let kept = fates.iter().find_map(|left_over| left_over.kept.as_ref());
-        return Err(blocked(&kept.map_or_else(|| "it could not be deleted".into(), |kept| kept.about("it"))));
+        return Err(blocked(
+            &kept.map_or_else(|| "it could not be deleted".into(), |kept| kept.about("it")),
+        ));
     }
     if !plan.dry_run {
         return Err(classify::room_made(&task.subject, &names, plan.time_on_cluster()));
     }
     let change = if task.listed().await.is_some() { Change::Configured } else { Change::Created };
-    let applied = AppliedObject { change, namespace: task.subject.namespace.to_owned(), ..AppliedObject::default() };
-    let warning = format!("Service {names} would be pruned first, because it has the node port or address");
+    let applied = AppliedObject {
+        change,
+        namespace: task.subject.namespace.to_owned(),
+        ..AppliedObject::default()
+    };
+    let warning =
+        format!("Service {names} would be pruned first, because it has the node port or address");
     Ok(AttemptResult::new(Ok(done(&task.subject, applied, Evidence::Read)), 0, vec![warning]))
 }
 
 /// Returns the left-over Services that have what the task's Service asks for.
-async fn conflicting_services<'a>(direct: &'a DirectActions, task: &ObjectTask<'_>) -> Vec<(&'a Labelled, Value)> {
-    let wanted = fields::allocated(&serde_json::from_slice(&task.object.manifest).unwrap_or_default());
+async fn conflicting_services<'a>(
+    direct: &'a DirectActions,
+    task: &ObjectTask<'_>,
+) -> Vec<(&'a Labelled, Value)> {
+    let wanted =
+        fields::allocated(&serde_json::from_slice(&task.object.manifest).unwrap_or_default());
     let mut conflicting = Vec::new();
     for other in direct.inventory.others(task.at) {
         if wanted.is_empty() || (&*other.kind.api_version, &*other.kind.kind) != ("v1", "Service") {
             continue;
         }
-        let subject =
-            &Subject { namespace: &other.metadata.namespace, name: &other.metadata.name, ..task.subject.clone() };
+        let subject = &Subject {
+            namespace: &other.metadata.namespace,
+            name: &other.metadata.name,
+            ..task.subject.clone()
+        };
         if let Ok(Some(live)) = (MetadataPatcher { subject, ..task.records() }).read().await
             && fields::allocated(&live).iter().any(|allocation| wanted.contains(allocation))
         {

@@ -1,5 +1,5 @@
-//! Reports or prunes the objects that the search has found, dependents first. A run and its dry run differ only in how they
-//! remove one object.
+//! Reports or prunes the objects that the search has found, dependents first. A run and its dry run
+//! differ only in how they remove one object.
 
 use std::{
     collections::HashSet,
@@ -62,8 +62,12 @@ impl<'a> Pruner<'a> {
     /// Searches all clusters; `None` if the run is stopped meanwhile.
     async fn search_all(&self) -> Option<Vec<(ClusterIx, &Dropped)>> {
         let deadline = Instant::now() + self.cx.plan.time_on_cluster().max(SEARCH);
-        let searches =
-            self.cx.plan.clusters.keys().map(|at| async move { (at, self.direct.dropped(at, deadline).await) });
+        let searches = self
+            .cx
+            .plan
+            .clusters
+            .keys()
+            .map(|at| async move { (at, self.direct.dropped(at, deadline).await) });
         tokio::select! {
             // A result that needs no request is reported in any case.
             biased;
@@ -72,9 +76,10 @@ impl<'a> Pruner<'a> {
         }
     }
 
-    /// Prunes the left-overs that have to go before the steps of an undeploy: those that depend on objects of the plan or mount its
-    /// claims, and those whose backend or operator may be in the plan. If recorded hooks run after the deletions, these are all
-    /// but the Namespaces of those hooks.
+    /// Prunes the left-overs that have to go before the steps of an undeploy: those that depend on
+    /// objects of the plan or mount its claims, and those whose backend or operator may be in the
+    /// plan. If recorded hooks run after the deletions, these are all but the Namespaces of those
+    /// hooks.
     pub(super) async fn before_steps(&self) -> LeftOverResults {
         let plan = &self.cx.plan;
         let all = self.search_all().await.unwrap_or_default();
@@ -83,16 +88,23 @@ impl<'a> Pruner<'a> {
         let claims: HashSet<_> = claims.filter_map(|claim| plan.name_of(claim)).collect();
         let each = all.iter().map(|&(at, dropped)| {
             if let Some(later) = self.direct.hooks_on(at).namespaces_for_later() {
-                let is_for_later =
-                    |object: &Labelled| object.kind.kind == "Namespace" && later.contains(&object.metadata.name);
+                let is_for_later = |object: &Labelled| {
+                    object.kind.kind == "Namespace" && later.contains(&object.metadata.name)
+                };
                 return self
-                    .prune(at, dropped, dropped.objects.iter().filter(|object| !is_for_later(object)).collect())
+                    .prune(
+                        at,
+                        dropped,
+                        dropped.objects.iter().filter(|object| !is_for_later(object)).collect(),
+                    )
                     .boxed();
             }
             let mut needed: HashSet<_> = plan.steps.iter().map(|step| step.id.clone()).collect();
             let mut first = Vec::new();
             for Wave { phase, objects } in
-                waves(&plan.design.id, dropped.objects.iter(), &OwnRights::default()).into_iter().rev()
+                waves(&plan.design.id, dropped.objects.iter(), &OwnRights::default())
+                    .into_iter()
+                    .rev()
             {
                 for found in objects.into_iter().filter(|object| !object.live().has_contents()) {
                     let (component, depends_on) = found.live().component(&plan.design.id);
@@ -109,12 +121,14 @@ impl<'a> Pruner<'a> {
         });
         let each: Vec<_> = each.collect();
         let found = join_all(each).await.concat();
-        let has_failed = found.iter().any(|left_over| matches!(left_over.fate, LeftOverResult::Failed(..)));
+        let has_failed =
+            found.iter().any(|left_over| matches!(left_over.fate, LeftOverResult::Failed(..)));
         self.direct.left_overs.has_failed_before_steps.store(has_failed, Ordering::Relaxed);
         LeftOverResults { found, ..LeftOverResults::default() }
     }
 
-    /// Prunes left-overs that are in the way of a step, and returns their fates. They are reported with the others.
+    /// Prunes left-overs that are in the way of a step, and returns their fates. They are reported
+    /// with the others.
     pub(super) async fn ahead(&self, at: ClusterIx, objects: &[&Labelled]) -> Vec<LeftOver> {
         let all = self.search_all().await.unwrap_or_default();
         self.check_limit(&all);
@@ -122,19 +136,42 @@ impl<'a> Pruner<'a> {
         let mut found = Vec::new();
         if let Some((_, dropped)) = all.iter().find(|(cluster, _)| *cluster == at) {
             found = self
-                .prune(at, dropped, dropped.objects.iter().filter(|object| is_meant(&object.metadata.uid)).collect())
+                .prune(
+                    at,
+                    dropped,
+                    dropped
+                        .objects
+                        .iter()
+                        .filter(|object| is_meant(&object.metadata.uid))
+                        .collect(),
+                )
                 .boxed()
                 .await;
         }
-        let mut ahead = self.direct.left_overs.pruned_ahead.lock().expect("nothing panics while it holds the lock");
+        let mut ahead = self
+            .direct
+            .left_overs
+            .pruned_ahead
+            .lock()
+            .expect("nothing panics while it holds the lock");
         ahead.extend(found);
-        ahead.iter().filter(|left_over| left_over.cluster == at && is_meant(&left_over.object.uid)).cloned().collect()
+        ahead
+            .iter()
+            .filter(|left_over| left_over.cluster == at && is_meant(&left_over.object.uid))
+            .cloned()
+            .collect()
     }
 
-    /// Reports the left-overs, and prunes them if the plan asks for that. The steps have ended with `verdict`.
+    /// Reports the left-overs, and prunes them if the plan asks for that. The steps have ended with
+    /// `verdict`.
     pub(super) async fn after_steps(&self, verdict: RunVerdict) -> LeftOverResults {
         let mut search = self.rest(verdict).await;
-        let mut ahead = self.direct.left_overs.pruned_ahead.lock().expect("nothing panics while it holds the lock");
+        let mut ahead = self
+            .direct
+            .left_overs
+            .pruned_ahead
+            .lock()
+            .expect("nothing panics while it holds the lock");
         search.found.splice(..0, ahead.drain(..));
         search
     }
@@ -150,11 +187,16 @@ impl<'a> Pruner<'a> {
             return LeftOverResults::default();
         }
         let Some(all) = self.search_all().await else { return LeftOverResults::default() };
-        let has_failed = if plan.dry_run { self.cx.state.would_fail() } else { verdict != RunVerdict::Succeeded };
+        let has_failed = if plan.dry_run {
+            self.cx.state.would_fail()
+        } else {
+            verdict != RunVerdict::Succeeded
+        };
         if self.direct.left_overs.has_failed_before_steps.load(Ordering::Relaxed) {
             self.hold_all(KeepReason::RunIncomplete, "another left-over could not be removed");
         } else if plan.prunes() && has_failed {
-            let why = if plan.options.require_ready { "succeeded and is ready" } else { "succeeded" };
+            let why =
+                if plan.options.require_ready { "succeeded and is ready" } else { "succeeded" };
             self.hold_all(KeepReason::RunIncomplete, &format!("not every component {why}"));
         } else if plan.prunes() {
             self.prepare(&all).await;
@@ -177,36 +219,55 @@ impl<'a> Pruner<'a> {
 
     /// Finds out which left-overs are still used by pods, and then whether the others are too many.
     async fn prepare(&self, all: &[(ClusterIx, &Dropped)]) {
-        let each: Vec<_> = all.iter().map(|&(at, dropped)| self.check_pods(at, dropped).boxed()).collect();
+        let each: Vec<_> =
+            all.iter().map(|&(at, dropped)| self.check_pods(at, dropped).boxed()).collect();
         join_all(each).await;
         self.check_limit(all);
     }
 
     async fn check_pods(&self, at: ClusterIx, dropped: &Dropped) {
         let Self { cx, stop, .. } = *self;
-        let goes = |object: &Live<'_>| matches!(cx.judge(at, None).decide(*object, None), DeletionDecision::Delete(_));
-        let names: Vec<_> =
-            dropped.objects.iter().map(Labelled::live).filter(goes).filter_map(|object| object.name()).collect();
+        let goes = |object: &Live<'_>| {
+            matches!(cx.judge(at, None).decide(*object, None), DeletionDecision::Delete(_))
+        };
+        let names: Vec<_> = dropped
+            .objects
+            .iter()
+            .map(Labelled::live)
+            .filter(goes)
+            .filter_map(|object| object.name())
+            .collect();
         let until = Instant::now() + cx.plan.time_on_cluster();
-        // A run that has waited has seen its rollouts end, so only pods that are shutting down will go. A dry run has seen none.
-        let wait = pods::PodShutdownWait { until, stop, replaces: &|_| cx.plan.dry_run, begins: &|| {} };
+        // A run that has waited has seen its rollouts end, so only pods that are shutting down will
+        // go. A dry run has seen none.
+        let wait =
+            pods::PodShutdownWait { until, stop, replaces: &|_| cx.plan.dry_run, begins: &|| {} };
         let wait = (cx.plan.options.wait_until_ready && !cx.plan.undeploys()).then_some(wait);
         pods::PodCheck { cx, at, deadline: until + SEARCH, wait }.record(names).await;
         note_needs(cx, at, &dropped.objects);
     }
 
     fn hold_all(&self, reason: KeepReason, why: &str) {
-        self.cx.plan.clusters.keys().for_each(|at| self.cx.state.hold(at, KeepDecision::not_attempted(reason, why)));
+        self.cx
+            .plan
+            .clusters
+            .keys()
+            .for_each(|at| self.cx.state.hold(at, KeepDecision::not_attempted(reason, why)));
     }
 
     /// Prevents the prune if it would delete more than the plan allows.
     fn check_limit(&self, all: &[(ClusterIx, &Dropped)]) {
         let Some(most) = self.cx.plan.options.prune_at_most else { return };
         let decisions = all.iter().flat_map(|(at, dropped)| {
-            dropped.objects.iter().map(|object| self.cx.judge(*at, None).decide(object.live(), None))
+            dropped
+                .objects
+                .iter()
+                .map(|object| self.cx.judge(*at, None).decide(object.live(), None))
         });
         let number = decisions
-            .filter(|decision| matches!(decision, DeletionDecision::Delete(_) | DeletionDecision::ListContents))
+            .filter(|decision| {
+                matches!(decision, DeletionDecision::Delete(_) | DeletionDecision::ListContents)
+            })
             .count();
         if number > most {
             self.hold_all(
@@ -217,15 +278,27 @@ impl<'a> Pruner<'a> {
     }
 
     /// Handles those of the objects that have not been reported yet.
-    async fn prune(&self, at: ClusterIx, dropped: &Dropped, mut objects: Vec<&Labelled>) -> Vec<LeftOver> {
+    async fn prune(
+        &self,
+        at: ClusterIx,
+        dropped: &Dropped,
+        mut objects: Vec<&Labelled>,
+    ) -> Vec<LeftOver> {
         objects.retain(|object| {
-            dropped.reported.lock().expect("nothing panics while it holds the lock").insert(object.metadata.uid.clone())
+            dropped
+                .reported
+                .lock()
+                .expect("nothing panics while it holds the lock")
+                .insert(object.metadata.uid.clone())
         });
         // The result of their Namespace or CRD has named them.
-        objects.retain(|object| self.cx.plan.prunes() || !self.cx.state.went_with_another(at, object.live()));
+        objects.retain(|object| {
+            self.cx.plan.prunes() || !self.cx.state.went_with_another(at, object.live())
+        });
         let mut all = Vec::new();
         let own = rights::of_left_overs(self.cx, at, &objects).await;
-        for Wave { objects: wave, .. } in waves(&self.cx.plan.design.id, objects.into_iter(), &own) {
+        for Wave { objects: wave, .. } in waves(&self.cx.plan.design.id, objects.into_iter(), &own)
+        {
             if self.cx.plan.prunes() && !self.cx.plan.dry_run {
                 self.announce(at, &wave).boxed().await;
             }
@@ -239,7 +312,9 @@ impl<'a> Pruner<'a> {
                     self.cx.judge(at, None).not_removed(found.live());
                     // Not every dependency is declared, so all later waves wait for it.
                     let why = format!("{kind} {} could not be removed", metadata.name);
-                    self.cx.state.hold(at, KeepDecision::not_attempted(KeepReason::RunIncomplete, why));
+                    self.cx
+                        .state
+                        .hold(at, KeepDecision::not_attempted(KeepReason::RunIncomplete, why));
                 }
                 let Metadata { namespace, name, uid, resource_version, .. } = metadata.clone();
                 let object = ObjectId {
@@ -261,16 +336,21 @@ impl<'a> Pruner<'a> {
         }
         // Without any removal, the order of removal means nothing.
         if all.iter().all(|left_over| {
-            matches!(left_over.fate, LeftOverResult::Left | LeftOverResult::Failed(v1::Outcome::Cancelled, _))
+            matches!(
+                left_over.fate,
+                LeftOverResult::Left | LeftOverResult::Failed(v1::Outcome::Cancelled, _)
+            )
         }) {
             all.sort_by_cached_key(|LeftOver { object, .. }| {
-                [&object.api_version, &object.kind, &object.namespace, &object.name].map(String::clone)
+                [&object.api_version, &object.kind, &object.namespace, &object.name]
+                    .map(String::clone)
             });
         }
         all
     }
 
-    /// Records which objects are about to be deleted, since a successor would not find them any more.
+    /// Records which objects are about to be deleted, since a successor would not find them any
+    /// more.
     async fn announce(&self, at: ClusterIx, wave: &[&Labelled]) {
         let goes = |object: &Live<'_>| {
             matches!(
@@ -283,28 +363,49 @@ impl<'a> Pruner<'a> {
             let api_version = live.api_version.into();
             let kind = live.kind.into();
             v1::LeftOver {
-                object: Some(v1::ObjectRef { api_version, kind, namespace, name, uid, resource_version }),
+                object: Some(v1::ObjectRef {
+                    api_version,
+                    kind,
+                    namespace,
+                    name,
+                    uid,
+                    resource_version,
+                }),
                 component_id: live.component(&self.cx.plan.design.id).0,
                 cluster: self.cx.plan.clusters[at].clone(),
                 ..Default::default()
             }
         };
-        let objects: Vec<_> = wave.iter().map(|object| object.live()).filter(goes).map(left_over).collect();
-        if !objects.is_empty() && self.cx.recorder.commit(|| Checkpoint::Pruning(Pruning { objects })).await.is_err() {
-            self.cx
-                .state
-                .hold(at, KeepDecision::not_attempted(KeepReason::RunIncomplete, "the run can no longer be recorded"));
+        let objects: Vec<_> =
+            wave.iter().map(|object| object.live()).filter(goes).map(left_over).collect();
+        if !objects.is_empty()
+            && self.cx.recorder.commit(|| Checkpoint::Pruning(Pruning { objects })).await.is_err()
+        {
+            self.cx.state.hold(
+                at,
+                KeepDecision::not_attempted(
+                    KeepReason::RunIncomplete,
+                    "the run can no longer be recorded",
+                ),
+            );
         }
     }
 
-    async fn fate(&self, at: ClusterIx, found: &Labelled) -> (LeftOverResult, Option<KeepDecision>) {
+    async fn fate(
+        &self,
+        at: ClusterIx,
+        found: &Labelled,
+    ) -> (LeftOverResult, Option<KeepDecision>) {
         let judge = self.cx.judge(at, None);
         let object = found.live();
         if self.cx.state.went_with_another(at, object) {
             return (LeftOverResult::Gone(v1::Change::Removed), None);
         }
         if self.stop.is_cancelled() {
-            self.cx.state.hold(at, KeepDecision::not_attempted(KeepReason::RunIncomplete, "the run was stopped"));
+            self.cx.state.hold(
+                at,
+                KeepDecision::not_attempted(KeepReason::RunIncomplete, "the run was stopped"),
+            );
         }
         let decision = judge.decide(object, None);
         judge.record(object, &decision);
@@ -317,7 +418,12 @@ impl<'a> Pruner<'a> {
                 Err(Verdict::Unknown(failure) | Verdict::Again { failure, lost: true, .. }) => {
                     return (LeftOverResult::Failed(v1::Outcome::Indeterminate, failure), None);
                 }
-                Err(verdict) => return (LeftOverResult::Failed(v1::Outcome::Failed, verdict.failure().clone()), None),
+                Err(verdict) => {
+                    return (
+                        LeftOverResult::Failed(v1::Outcome::Failed, verdict.failure().clone()),
+                        None,
+                    );
+                }
             },
         };
         Box::pin(self.cx.name_other(at, &mut kept, &found.metadata.namespace)).await;
@@ -360,7 +466,12 @@ impl<'a> Pruner<'a> {
             let listed = Some(metadata).filter(|_| removal.attempt == 1);
             let result = match self.cx.plan.dry_run {
                 true => remove::dry_run(cluster, &removal, deadline).boxed().await.result,
-                false => remove::remove(cluster, &removal, listed, deadline, deadline, || {}).boxed().await.result,
+                false => {
+                    remove::remove(cluster, &removal, listed, deadline, deadline, || {})
+                        .boxed()
+                        .await
+                        .result
+                }
             };
             let Err(Verdict::Again { after, .. }) = &result else { return result };
             let pause = after.unwrap_or(Duration::from_secs(1)).saturating_mul(removal.attempt);

@@ -15,7 +15,8 @@ use crate::{
     policy::{readiness::restarts::Waited, resume::ResumeState},
 };
 
-/// Looks that are this close together count as one moment: the lists of several kinds are no closer.
+/// Looks that are this close together count as one moment: the lists of several kinds are no
+/// closer.
 const ONE_MOMENT: Duration = Duration::from_secs(1);
 /// Time that a kubelet needs to report that a container has ended right after its start.
 const TO_REPORT_A_CRASH: Duration = Duration::from_secs(2);
@@ -31,7 +32,8 @@ pub(super) struct ReadyObservation {
     pub(super) changed: Option<Instant>,
     /// Whether it has a container that is ready as soon as it runs.
     pub(super) lacks_probe: bool,
-    /// Whether it has been reported as not ready. If the run has not changed it, a rollback of other objects may still repair it.
+    /// Whether it has been reported as not ready. If the run has not changed it, a rollback of
+    /// other objects may still repair it.
     pub(super) is_reported: bool,
 }
 
@@ -43,9 +45,12 @@ impl ReadyObservations {
         let began = began.unwrap_or_else(Instant::now);
         for unit in &earlier.units {
             let step = unit.at.0;
-            for (cluster, result) in unit.results.iter().filter(|(_, result)| result.readiness() == Readiness::Ready) {
+            for (cluster, result) in
+                unit.results.iter().filter(|(_, result)| result.readiness() == Readiness::Ready)
+            {
                 let Some(cluster) = *cluster else { continue };
-                // The record does not say when it was ready, so only restarts from now on count as crashes.
+                // The record does not say when it was ready, so only restarts from now on count as
+                // crashes.
                 let is_changed = result.change() != Change::Unchanged;
                 let ready = if is_changed { Instant::now() } else { began };
                 observations.note(
@@ -69,7 +74,11 @@ impl ReadyObservations {
 
     /// Notes that an object has been reported as no longer ready.
     pub(super) fn reported(&self, (step, cluster): (StepIx, ClusterIx)) {
-        self.all().entry(cluster).or_default().entry(step).and_modify(|observation| observation.is_reported = true);
+        self.all()
+            .entry(cluster)
+            .or_default()
+            .entry(step)
+            .and_modify(|observation| observation.is_reported = true);
     }
 
     /// Forgets an object that is being reverted.
@@ -78,10 +87,15 @@ impl ReadyObservations {
     }
 
     /// Returns the objects to look at on a cluster.
-    pub(super) fn on(&self, cluster: ClusterIx, is_rolled_back: bool) -> BTreeMap<StepIx, ReadyObservation> {
+    pub(super) fn on(
+        &self,
+        cluster: ClusterIx,
+        is_rolled_back: bool,
+    ) -> BTreeMap<StepIx, ReadyObservation> {
         let mut observations = self.all().get(&cluster).cloned().unwrap_or_default();
-        observations
-            .retain(|_, observation| !observation.is_reported || (is_rolled_back && observation.changed.is_none()));
+        observations.retain(|_, observation| {
+            !observation.is_reported || (is_rolled_back && observation.changed.is_none())
+        });
         observations
     }
 
@@ -93,10 +107,15 @@ impl ReadyObservations {
 impl ReadyObservation {
     /// Returns the earliest time at which a look tells more than the wait did.
     pub(super) fn due(&self) -> Instant {
-        if self.changed.is_some() && self.lacks_probe { self.ready + TO_REPORT_A_CRASH } else { self.ready }
+        if self.changed.is_some() && self.lacks_probe {
+            self.ready + TO_REPORT_A_CRASH
+        } else {
+            self.ready
+        }
     }
 
-    /// Reports whether another look would add nothing. The wait for a changed object has not looked at its pods.
+    /// Reports whether another look would add nothing. The wait for a changed object has not looked
+    /// at its pods.
     pub(super) fn is_current(&self) -> bool {
         self.changed.is_none() && !self.is_reported && self.ready.elapsed() < ONE_MOMENT
     }

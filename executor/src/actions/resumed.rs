@@ -1,11 +1,14 @@
-//! Finds out what an earlier owner of the run has done to an object, so that repeating its write does not report that the run
-//! changed nothing.
+//! Finds out what an earlier owner of the run has done to an object, so that repeating its write
+//! does not report that the run changed nothing.
 
 use std::time::SystemTime;
 
 use switchyard_proto::v1::Change;
 
-use super::{AttemptRequest, AttemptResult, UnitSuccess, context::Context, delete::uid_before, rollback::Formers};
+use super::{
+    AttemptRequest, AttemptResult, UnitSuccess, context::Context, delete::uid_before,
+    rollback::Formers,
+};
 use crate::{
     kubernetes::objects::look_back::{self, Dated},
     plan::{
@@ -18,7 +21,8 @@ use crate::{
 
 const MAY_HAVE_APPLIED: &str =
     "it was found as planned after a takeover; the run's earlier executor may have changed it";
-const MAY_HAVE_REMOVED: &str = "it was found absent after a takeover; the run's earlier executor may have removed it";
+const MAY_HAVE_REMOVED: &str =
+    "it was found absent after a takeover; the run's earlier executor may have removed it";
 
 /// Corrects the result of a unit that an earlier owner may have written.
 pub(super) async fn correct(
@@ -30,7 +34,8 @@ pub(super) async fn correct(
 ) {
     let Ok(done) = result else { return };
     if cx.plan.undeploys() {
-        return warnings.extend(correct_removal(cx, (object, at), order.step, done).map(String::from));
+        return warnings
+            .extend(correct_removal(cx, (object, at), order.step, done).map(String::from));
     }
     if done.shared_with.is_some() {
         return;
@@ -43,7 +48,8 @@ pub(super) async fn correct(
         _ if done.recorded_use => true,
         Ok(place) if done.change == Change::Unchanged => {
             let age = cx.earlier.age(SystemTime::now());
-            match look_back::dated(cluster, &place.subject, &place.resource, &cx.manager, age).await {
+            match look_back::dated(cluster, &place.subject, &place.resource, &cx.manager, age).await
+            {
                 Dated::Before => true,
                 Dated::Since { is_new } => {
                     done.change = if is_new { Change::Created } else { Change::Configured };
@@ -81,7 +87,12 @@ fn correct_removal(
     done.change = Change::Removed;
     let plan::ManifestHead { api_version, kind, metadata } = &object.head;
     let namespace = cx.plan.namespace_of(object).to_owned();
-    let metadata = &Metadata { uid: uid.clone(), name: metadata.name.clone(), namespace, ..Metadata::default() };
+    let metadata = &Metadata {
+        uid: uid.clone(),
+        name: metadata.name.clone(),
+        namespace,
+        ..Metadata::default()
+    };
     cx.judge(at, Some(step)).removed(Live { api_version, kind, plural: "", metadata });
     None
 }

@@ -13,18 +13,24 @@ use crate::plan::{
 };
 
 /// Returns those among the objects of the steps that `is_deleted` accepts, on whichever cluster.
-pub(super) async fn of_steps(cx: &Context, is_deleted: impl Fn(&(StepIx, &Step)) -> bool) -> Arc<OwnRights> {
-    let objects = cx.plan.steps.iter_enumerated().filter(is_deleted).flat_map(|(_, step)| step.objects());
-    let objects = objects.filter(|object| may_give_rights(&object.head.api_version, &object.head.kind));
-    let objects: Vec<_> = objects.map(|object| (cx.plan.to_remove(object), cx.plan.relations(object))).collect();
+pub(super) async fn of_steps(
+    cx: &Context,
+    is_deleted: impl Fn(&(StepIx, &Step)) -> bool,
+) -> Arc<OwnRights> {
+    let objects =
+        cx.plan.steps.iter_enumerated().filter(is_deleted).flat_map(|(_, step)| step.objects());
+    let objects =
+        objects.filter(|object| may_give_rights(&object.head.api_version, &object.head.kind));
+    let objects: Vec<_> =
+        objects.map(|object| (cx.plan.to_remove(object), cx.plan.relations(object))).collect();
     let mut own = OwnRights::default();
     if !objects.is_empty() && !cx.plan.dry_run {
         let users: Vec<_> = cx.sites.iter().map(|site| site.cluster.user()).collect();
         let mut users: Vec<_> = join_all(users).await.into_iter().flatten().collect();
         users.dedup_by(|one, other| one == other);
-        users
-            .into_iter()
-            .for_each(|user| own.add(user, objects.iter().map(|(object, relations)| (*object, relations))));
+        users.into_iter().for_each(|user| {
+            own.add(user, objects.iter().map(|(object, relations)| (*object, relations)))
+        });
     }
     cx.state.own_rights.get_or_init(|| own.into()).clone()
 }
@@ -32,15 +38,16 @@ pub(super) async fn of_steps(cx: &Context, is_deleted: impl Fn(&(StepIx, &Step))
 /// Returns those among the left-overs on a cluster, if they are pruned.
 pub(super) async fn of_left_overs(cx: &Context, at: ClusterIx, objects: &[&Labelled]) -> OwnRights {
     let mut own = OwnRights::default();
-    let has_some = objects.iter().any(|object| may_give_rights(&object.kind.api_version, &object.kind.kind));
+    let has_some =
+        objects.iter().any(|object| may_give_rights(&object.kind.api_version, &object.kind.kind));
     if has_some
         && cx.plan.prunes()
         && !cx.plan.dry_run
         && let Some(user) = cx.cluster(at).user().await
     {
-        let objects = objects
-            .iter()
-            .map(|object| -> (removal::RemovalTarget<'_>, _) { (object.live().to_remove(), &object.relations) });
+        let objects = objects.iter().map(|object| -> (removal::RemovalTarget<'_>, _) {
+            (object.live().to_remove(), &object.relations)
+        });
         own.add(user, objects);
     }
     own

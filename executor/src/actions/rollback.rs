@@ -1,9 +1,11 @@
-//! Remembers objects as they were before the run's first write to them, and restores them if the run is rolled back.
+//! Remembers objects as they were before the run's first write to them, and restores them if the
+//! run is rolled back.
 //!
-//! An object that the run created is deleted, by the rules of an undeploy and with its uid as precondition. An object that
-//! the run changed gets back the values of the fields that the design had applied before, and those of fields that the run
-//! took from others ([`revert`]). That is an apply without force, so a field that both the run and somebody else have changed
-//! is a conflict, and the object stays. What then still differs is repaired or reported.
+//! An object that the run created is deleted, by the rules of an undeploy and with its uid as
+//! precondition. An object that the run changed gets back the values of the fields that the design
+//! had applied before, and those of fields that the run took from others ([`revert`]). That is an
+//! apply without force, so a field that both the run and somebody else have changed is a conflict,
+//! and the object stays. What then still differs is repaired or reported.
 
 mod absent;
 mod claims;
@@ -91,10 +93,16 @@ struct WriteResult {
 }
 
 impl RollbackSnapshot {
-    /// Notes the result of a write. After a lost response, an earlier attempt may have created what this one has found.
-    pub(super) fn note_write(&self, order: &AttemptRequest, UnitSuccess { change, object, .. }: &UnitSuccess) {
+    /// Notes the result of a write. After a lost response, an earlier attempt may have created what
+    /// this one has found.
+    pub(super) fn note_write(
+        &self,
+        order: &AttemptRequest,
+        UnitSuccess { change, object, .. }: &UnitSuccess,
+    ) {
         if let Some(object) = object
-            && (*change == v1::Change::Created || (order.lost_since.is_none() && !self.is_inherited))
+            && (*change == v1::Change::Created
+                || (order.lost_since.is_none() && !self.is_inherited))
         {
             self.written.get_or_init(|| WriteResult { change: *change, uid: object.uid.clone() });
         }
@@ -102,31 +110,46 @@ impl RollbackSnapshot {
 }
 
 impl Formers {
-    /// Returns the states that earlier owners of the run have recorded. It has the former values of Secrets masked from now on, since
-    /// the cluster no longer shows them.
+    /// Returns the states that earlier owners of the run have recorded. It has the former values of
+    /// Secrets masked from now on, since the cluster no longer shows them.
     pub(super) fn recorded(Context { earlier, state, plan, secrets, .. }: &Context) -> Self {
-        let results: HashMap<_, _> = earlier.units.iter().map(|unit| (unit.at, unit.own())).collect();
+        let results: HashMap<_, _> =
+            earlier.units.iter().map(|unit| (unit.at, unit.own())).collect();
         let mut all = HashMap::new();
-        for (&(step, target), checkpoint::SnapshotCheckpoint { object, in_planned_version, .. }) in &earlier.formers {
+        for (&(step, target), checkpoint::SnapshotCheckpoint { object, in_planned_version, .. }) in
+            &earlier.formers
+        {
             let Target::Cluster(at) = target else { continue };
             if let Some(json) = object
                 && plan.steps[step].is_secret()
             {
-                secrets.add_former(&plan.clusters[at], &serde_json::from_slice(json).unwrap_or_default());
+                secrets.add_former(
+                    &plan.clusters[at],
+                    &serde_json::from_slice(json).unwrap_or_default(),
+                );
             }
-            let result = results.get(&(step, target)).filter(|result| result.outcome() == v1::Outcome::Succeeded);
+            let result = results
+                .get(&(step, target))
+                .filter(|result| result.outcome() == v1::Outcome::Succeeded);
             // After several attempts, an earlier one may have created what the last one found.
-            let known = result
-                .filter(|result| object.is_some() || result.change() == v1::Change::Created || result.attempts == 1);
+            let known = result.filter(|result| {
+                object.is_some() || result.change() == v1::Change::Created || result.attempts == 1
+            });
             let written = known.and_then(|result| {
-                Some(WriteResult { change: result.change(), uid: result.object.as_ref()?.uid.clone() })
+                Some(WriteResult {
+                    change: result.change(),
+                    uid: result.object.as_ref()?.uid.clone(),
+                })
             });
             let is_of_another = || {
-                let former = object.as_ref().and_then(|json| serde_json::from_slice::<Bare>(json).ok());
-                let owner = former.as_ref().map(|former| state.instance.owner_of_planned(&former.metadata));
-                let treatment = owner
-                    .zip(plan.steps[step].object_on(at))
-                    .map(|(owner, planned)| write::treatment(owner, plan.options.existing, &planned.head));
+                let former =
+                    object.as_ref().and_then(|json| serde_json::from_slice::<Bare>(json).ok());
+                let owner =
+                    former.as_ref().map(|former| state.instance.owner_of_planned(&former.metadata));
+                let treatment =
+                    owner.zip(plan.steps[step].object_on(at)).map(|(owner, planned)| {
+                        write::treatment(owner, plan.options.existing, &planned.head)
+                    });
                 matches!(treatment, Some(WriteTreatment::Share(_) | WriteTreatment::Refuse(_)))
             };
             let before = RollbackSnapshot {
@@ -134,7 +157,9 @@ impl Formers {
                 in_planned_version: in_planned_version.clone(),
                 restored: OnceLock::new(),
                 written: written.map(OnceLock::from).unwrap_or_default(),
-                is_shared: result.map_or_else(is_of_another, |result| !result.shared_with.is_empty()).into(),
+                is_shared: result
+                    .map_or_else(is_of_another, |result| !result.shared_with.is_empty())
+                    .into(),
                 is_inherited: true,
             };
             all.insert((step, at), Arc::new(before));
@@ -151,16 +176,20 @@ impl Formers {
         self.of(at).is_some_and(|before| before.object.is_none())
     }
 
-    /// Notes whether the object is only shared. A step's result cannot tell: it may be cancelled after the write, or lose the response.
+    /// Notes whether the object is only shared. A step's result cannot tell: it may be cancelled
+    /// after the write, or lose the response.
     pub(super) fn set_shared(&self, task: &ObjectTask<'_>, is_shared: bool) {
         if let Some(before) = self.of(task.unit()) {
             before.is_shared.store(is_shared, Ordering::Relaxed);
         }
     }
 
-    /// Remembers what the object is before the run's first write to it, if the run may be rolled back. If that cannot be read or
-    /// recorded, nothing may be written.
-    pub(super) async fn remember(&self, task: &ObjectTask<'_>) -> Result<Option<Arc<RollbackSnapshot>>, Verdict> {
+    /// Remembers what the object is before the run's first write to it, if the run may be rolled
+    /// back. If that cannot be read or recorded, nothing may be written.
+    pub(super) async fn remember(
+        &self,
+        task: &ObjectTask<'_>,
+    ) -> Result<Option<Arc<RollbackSnapshot>>, Verdict> {
         match self.of(task.unit()) {
             None if task.cx.plan.rolls_back() => Box::pin(self.record(task)).await.map(Some),
             before => Ok(before),
@@ -168,8 +197,10 @@ impl Formers {
     }
 
     async fn record(&self, task: &ObjectTask<'_>) -> Result<Arc<RollbackSnapshot>, Verdict> {
-        let is_absent = task.inventory.seen_before(task.unit()).is_none() && self.lists.lack(task).await;
-        let [object, in_planned_version] = if is_absent { [None, None] } else { read_before(task).await? };
+        let is_absent =
+            task.inventory.seen_before(task.unit()).is_none() && self.lists.lack(task).await;
+        let [object, in_planned_version] =
+            if is_absent { [None, None] } else { read_before(task).await? };
         let unit = checkpoint::CheckpointUnit::new(task.order.step, task.order.target);
         let former = checkpoint::SnapshotCheckpoint {
             unit,
@@ -194,7 +225,8 @@ impl Formers {
             .clone())
     }
 
-    /// Corrects a result by the state that an earlier owner of the run had found. Reports whether that was possible.
+    /// Corrects a result by the state that an earlier owner of the run had found. Reports whether
+    /// that was possible.
     pub(super) async fn compare(
         &self,
         cx: &Context,
@@ -206,7 +238,9 @@ impl Formers {
         let Some(before) = self.of((order.step, at)) else { return true };
         let cluster = cx.cluster(at);
         let manager = &cx.manager;
-        let found = object::read::<Value>(cluster, subject, resource, "application/json", order.deadline).await;
+        let found =
+            object::read::<Value>(cluster, subject, resource, "application/json", order.deadline)
+                .await;
         let Ok(ReadResult::There(now)) = found else { return false };
         let former = before.in_planned_version.as_ref().or(before.object.as_ref());
         match former.map(|json| serde_json::from_slice::<Value>(json).unwrap_or_default()) {
@@ -216,13 +250,18 @@ impl Formers {
                 done.change = v1::Change::Configured;
                 done.recreated = true;
             }
-            Some(former) if fields::applied_content(&former, manager) != fields::applied_content(&now, manager) => {
+            Some(former)
+                if fields::applied_content(&former, manager)
+                    != fields::applied_content(&now, manager) =>
+            {
                 done.change = v1::Change::Configured;
             }
             Some(_) => {}
         }
         if done.change != v1::Change::Unchanged {
-            before.written.get_or_init(|| WriteResult { change: done.change, uid: Metadata::of(&now).uid });
+            before
+                .written
+                .get_or_init(|| WriteResult { change: done.change, uid: Metadata::of(&now).uid });
         }
         true
     }
@@ -234,22 +273,31 @@ impl Formers {
         (object, cluster): (&plan::DirectObject, ClusterIx),
         order: &AttemptRequest,
     ) -> AttemptResult {
-        let Some(before) = self.of((order.step, cluster)) else { return AttemptResult::nothing_to_revert() };
+        let Some(before) = self.of((order.step, cluster)) else {
+            return AttemptResult::nothing_to_revert();
+        };
         let may_be_reverted = before.is_inherited && direct.cx.earlier.rolling_back.is_some();
         direct.cx.state.roll_back();
         direct.cx.ready_observations.forget((order.step, cluster));
-        if let Some(verdict) = without_lock(direct.cx.cluster(cluster), may_be_reverted || order.lost_since.is_some()) {
+        if let Some(verdict) =
+            without_lock(direct.cx.cluster(cluster), may_be_reverted || order.lost_since.is_some())
+        {
             return AttemptResult::ended(verdict);
         }
-        let was_written = before.written.get().is_some_and(|written| written.change != v1::Change::Unchanged);
+        let was_written =
+            before.written.get().is_some_and(|written| written.change != v1::Change::Unchanged);
         // An earlier owner may have gone on to delete the definition of the kind.
         if may_be_reverted && before.object.is_none() && object.kind_by.is_some() {
             let site = direct.cx.cluster(cluster);
             let subject = direct.cx.subject(object, site);
-            let absence = site.absence(subject.api_version, subject.kind, order.response_deadline).await;
+            let absence =
+                site.absence(subject.api_version, subject.kind, order.response_deadline).await;
             match absence {
                 Ok(Absence::Proven) if was_written => {
-                    return AttemptResult::done(UnitSuccess { change: v1::Change::Removed, ..absent(&subject) }, 0);
+                    return AttemptResult::done(
+                        UnitSuccess { change: v1::Change::Removed, ..absent(&subject) },
+                        0,
+                    );
                 }
                 Ok(Absence::Proven) => return AttemptResult::nothing_to_revert(),
                 _ => {}
@@ -267,15 +315,19 @@ impl Formers {
         attempt
     }
 
-    /// Fails if [`roll_back`](Self::roll_back) would leave an object as it is, as far as that can be known beforehand.
+    /// Fails if [`roll_back`](Self::roll_back) would leave an object as it is, as far as that can
+    /// be known beforehand.
     pub(super) async fn check(
         &self,
         direct: &DirectActions,
         (object, cluster): (&plan::DirectObject, ClusterIx),
         order: &AttemptRequest,
     ) -> AttemptResult {
-        let Some(before) = self.of((order.step, cluster)) else { return AttemptResult::nothing_to_revert() };
-        if before.is_shared.load(Ordering::Relaxed) || !direct.cx.cluster(cluster).may_be_written() {
+        let Some(before) = self.of((order.step, cluster)) else {
+            return AttemptResult::nothing_to_revert();
+        };
+        if before.is_shared.load(Ordering::Relaxed) || !direct.cx.cluster(cluster).may_be_written()
+        {
             return AttemptResult::nothing_to_revert();
         }
         direct.cx.state.roll_back();
@@ -310,7 +362,8 @@ impl Formers {
                 .map_or_else(AttemptResult::ended, |()| AttemptResult::nothing_to_revert()),
             Ok(object) => {
                 let attempt = restore::object(task, before, &object).await;
-                let is_unchanged = attempt.result.as_ref().is_ok_and(|done| done.change == v1::Change::Unchanged);
+                let is_unchanged =
+                    attempt.result.as_ref().is_ok_and(|done| done.change == v1::Change::Unchanged);
                 // The write was refused, and only others have written the object.
                 if is_unchanged && before.written.get().is_none() {
                     AttemptResult::nothing_to_revert()
@@ -318,17 +371,27 @@ impl Formers {
                     attempt
                 }
             }
-            Err(_) => AttemptResult::ended(classify::unexpected_response(&task.subject, "it is not an object")),
+            Err(_) => AttemptResult::ended(classify::unexpected_response(
+                &task.subject,
+                "it is not an object",
+            )),
         }
     }
 
-    /// Waits until the pods of the reverted version have stopped using an object that the run has created.
+    /// Waits until the pods of the reverted version have stopped using an object that the run has
+    /// created.
     async fn await_pods(&self, ObjectTask { cx, at, object, order, .. }: &ObjectTask<'_>) {
-        let replaces = &|step| self.of((step, *at)).is_some_and(|before| before.restored.get().is_some());
+        let replaces =
+            &|step| self.of((step, *at)).is_some_and(|before| before.restored.get().is_some());
         // The rest of the time is for the deletion.
-        let until = Instant::now() + order.deadline.saturating_duration_since(Instant::now()) * 3 / 4;
-        let wait =
-            Some(pods::PodShutdownWait { until, stop: &order.stop, replaces, begins: &|| order.progress.written() });
+        let until =
+            Instant::now() + order.deadline.saturating_duration_since(Instant::now()) * 3 / 4;
+        let wait = Some(pods::PodShutdownWait {
+            until,
+            stop: &order.stop,
+            replaces,
+            begins: &|| order.progress.written(),
+        });
         pods::PodCheck { cx, at: *at, deadline: order.deadline, wait }
             .record(cx.plan.name_of(object).into_iter().collect())
             .await;
@@ -341,25 +404,32 @@ impl Formers {
         (object, cluster): (&plan::DirectObject, ClusterIx),
         order: &AttemptRequest,
     ) -> AttemptResult {
-        let restored = self.of((order.step, cluster)).and_then(|before| before.restored.get().cloned());
-        let Some(restored) = restored.filter(|_| direct.cx.cluster(cluster).may_be_written()) else {
+        let restored =
+            self.of((order.step, cluster)).and_then(|before| before.restored.get().cloned());
+        let Some(restored) = restored.filter(|_| direct.cx.cluster(cluster).may_be_written())
+        else {
             return AttemptResult::nothing_to_revert();
         };
         let act = async |task: ObjectTask<'_>| {
-            Ok(AttemptResult::done(wait::conclude(&task, restored, Evidence::Written, None).await?, 0))
+            Ok(AttemptResult::done(
+                wait::conclude(&task, restored, Evidence::Written, None).await?,
+                0,
+            ))
         };
         direct.attempt((object, cluster), order, act).await
     }
 }
 
-/// Returns the object as it is before the run's first write to it: in the version in which it was applied and, if that is
-/// another one, in that of the plan. Costs a read unless a list has shown the object.
+/// Returns the object as it is before the run's first write to it: in the version in which it was
+/// applied and, if that is another one, in that of the plan. Costs a read unless a list has shown
+/// the object.
 async fn read_before(task: &ObjectTask<'_>) -> Result<[Option<Bytes>; 2], Verdict> {
     let ObjectTask { cluster, order, subject, resource, .. } = task;
     // A forced write may take fields that somebody has changed since the list.
     let options = &task.cx.plan.options;
     let may_take = options.force_conflicts || !options.take_over_managers.is_empty();
-    let listed = task.inventory.seen_before(task.unit()).filter(|_| !may_take).map(|seen| seen.body.clone());
+    let listed =
+        task.inventory.seen_before(task.unit()).filter(|_| !may_take).map(|seen| seen.body.clone());
     let body = match listed.filter(|body| !body.is_empty()) {
         Some(body) => body,
         None => match read(task, subject).await? {
@@ -367,14 +437,22 @@ async fn read_before(task: &ObjectTask<'_>) -> Result<[Option<Bytes>; 2], Verdic
             None => return Ok([None, None]),
         },
     };
-    let object: Value =
-        serde_json::from_slice(&body).map_err(|_| classify::unexpected_response(subject, "it is not an object"))?;
+    let object: Value = serde_json::from_slice(&body)
+        .map_err(|_| classify::unexpected_response(subject, "it is not an object"))?;
     // Managed fields refer to the version in which they were applied.
     match revert::applied_in(&object, &task.cx.manager) {
         Some(version) if version != subject.api_version => {
             let subject = Subject { api_version: version, ..subject.clone() };
             let accept = "application/json";
-            match object::read::<Box<RawValue>>(cluster, &subject, resource, accept, order.response_deadline).await? {
+            match object::read::<Box<RawValue>>(
+                cluster,
+                &subject,
+                resource,
+                accept,
+                order.response_deadline,
+            )
+            .await?
+            {
                 ReadResult::There(object) => Ok([Some(bytes(&object)), Some(body)]),
                 // That version is no longer served.
                 ReadResult::NotThere => Ok([Some(body), None]),
@@ -384,13 +462,16 @@ async fn read_before(task: &ObjectTask<'_>) -> Result<[Option<Bytes>; 2], Verdic
     }
 }
 
-/// Returns the verdict on reverting anything on a cluster whose lock the run has lost. It may be down, so nothing is sent. If the
-/// result `is_in_doubt`, an earlier attempt or owner may have reverted the object.
+/// Returns the verdict on reverting anything on a cluster whose lock the run has lost. It may be
+/// down, so nothing is sent. If the result `is_in_doubt`, an earlier attempt or owner may have
+/// reverted the object.
 fn without_lock(cluster: &Cluster, is_indeterminate: bool) -> Option<Verdict> {
     if cluster.may_be_written() {
         return None;
     }
-    let lost = || format!("the run can no longer prove that it holds its lock on cluster {}", cluster.name);
+    let lost = || {
+        format!("the run can no longer prove that it holds its lock on cluster {}", cluster.name)
+    };
     let why = cluster.given_up().unwrap_or_else(lost);
     Some(match is_indeterminate {
         true => Verdict::Unknown(Failure::new(
@@ -401,11 +482,12 @@ fn without_lock(cluster: &Cluster, is_indeterminate: bool) -> Option<Verdict> {
     })
 }
 
-/// Gives the record that the design uses an object of another design the value that it had before the run.
+/// Gives the record that the design uses an object of another design the value that it had before
+/// the run.
 async fn restore_use(task: &ObjectTask<'_>, before: &Value) -> Result<(), Verdict> {
     let records = task.records();
-    let user =
-        SharingDesign::all(&Metadata::of(before), &task.address()).find(|user| user.tracking.id == records.instance.id);
+    let user = SharingDesign::all(&Metadata::of(before), &task.address())
+        .find(|user| user.tracking.id == records.instance.id);
     let Some(now) = records.read().await? else { return Ok(()) };
     records.set_user(&Metadata::of(&now), user.as_ref()).await
 }
@@ -413,13 +495,18 @@ async fn restore_use(task: &ObjectTask<'_>, before: &Value) -> Result<(), Verdic
 /// Fails if an object that the run has created is marked to be kept.
 async fn check_deletion(task: &ObjectTask<'_>) -> Result<(), Verdict> {
     let Subject { api_version, kind, .. } = task.subject;
-    // A kept claim or CRD must not keep a rollout from restoring its namespace, or the cluster could never be tried again.
+    // A kept claim or CRD must not keep a rollout from restoring its namespace, or the cluster
+    // could never be tried again.
     if task.cx.earlier.is_of_rollout && !may_have_pods(api_version, kind) {
         return Ok(());
     }
     let Some(metadata) = &task.read_metadata().await? else { return Ok(()) };
     let live = Live { api_version, kind, plural: &task.resource.plural, metadata };
-    if live.is_kept() { Err(refused(Reason::Cancelled, "it is marked to be kept".into())) } else { Ok(()) }
+    if live.is_kept() {
+        Err(refused(Reason::Cancelled, "it is marked to be kept".into()))
+    } else {
+        Ok(())
+    }
 }
 
 /// Deletes an object that did not exist before the run.
@@ -428,7 +515,8 @@ async fn revert_creation(task: &ObjectTask<'_>, written: Option<&WriteResult>) -
     let uid = match written {
         Some(WriteResult { change: v1::Change::Created, uid, .. }) => uid.clone(),
         Some(_) => {
-            let text = format!("{} was created by somebody else during the run", classify::name(subject));
+            let text =
+                format!("{} was created by somebody else during the run", classify::name(subject));
             return AttemptResult::ended(refused(Reason::Stale, text));
         }
         // It is not known whether the write took effect.
@@ -446,8 +534,11 @@ async fn revert_creation(task: &ObjectTask<'_>, written: Option<&WriteResult>) -
     let removal = task.removal(&first_seen);
     // The wait for pods may have used up the time for a response.
     let now = Instant::now();
-    let response_deadline = order.response_deadline.max(now + order.deadline.saturating_duration_since(now) / 2);
-    let outcome = remove::remove(task.cluster, &removal, None, response_deadline, order.deadline, || {}).await;
+    let response_deadline =
+        order.response_deadline.max(now + order.deadline.saturating_duration_since(now) / 2);
+    let outcome =
+        remove::remove(task.cluster, &removal, None, response_deadline, order.deadline, || {})
+            .await;
     let mut attempt = delete::into_attempt(task, outcome);
     if let (Ok(_), Some(kept)) = (&attempt.result, &attempt.kept) {
         attempt.result = Err(not_deleted(subject, kept));
@@ -467,14 +558,24 @@ fn refused(reason: Reason, text: String) -> Verdict {
 
 async fn read(task: &ObjectTask<'_>, subject: &Subject<'_>) -> Result<Option<Bytes>, Verdict> {
     let ObjectTask { cluster, order, resource, .. } = task;
-    match object::read::<Box<RawValue>>(cluster, subject, resource, "application/json", order.response_deadline).await?
+    match object::read::<Box<RawValue>>(
+        cluster,
+        subject,
+        resource,
+        "application/json",
+        order.response_deadline,
+    )
+    .await?
     {
         ReadResult::There(object) => Ok(Some(bytes(&object))),
         ReadResult::NotThere => Ok(None),
     }
 }
 
-async fn read_value(task: &ObjectTask<'_>, subject: &Subject<'_>) -> Result<Option<Value>, Verdict> {
+async fn read_value(
+    task: &ObjectTask<'_>,
+    subject: &Subject<'_>,
+) -> Result<Option<Value>, Verdict> {
     MetadataPatcher { subject, ..task.records() }.read().await
 }
 

@@ -1,4 +1,5 @@
-//! Records on an object of another design that this design uses it, so that its owner's undeploy leaves it in place.
+//! Records on an object of another design that this design uses it, so that its owner's undeploy
+//! leaves it in place.
 
 use super::manifests::depends_on;
 use crate::{
@@ -11,7 +12,8 @@ use crate::{
     wire::Metadata,
 };
 
-/// Records that a step uses an object of another design, as it was `read`. Reports whether that took a write.
+/// Records that a step uses an object of another design, as it was `read`. Reports whether that
+/// took a write.
 pub(super) async fn record_use(
     records: &MetadataPatcher<'_>,
     read: &Metadata,
@@ -22,7 +24,8 @@ pub(super) async fn record_use(
     let instance = records.instance;
     let address = address(api_version, kind, namespace, name);
     let present = SharingDesign::all(read, &address).find(|user| user.tracking.id == instance.id);
-    let tracking = Tracking::new(instance, origin, address, present.as_ref().map(|user| &user.tracking));
+    let tracking =
+        Tracking::new(instance, origin, address, present.as_ref().map(|user| &user.tracking));
     let user = SharingDesign {
         tracking,
         component: plan.steps[step].id.clone(),

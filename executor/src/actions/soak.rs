@@ -1,4 +1,5 @@
-//! One look at a cluster during a soak: the health of a deployment's objects, whether they are as applied, and their pods.
+//! One look at a cluster during a soak: the health of a deployment's objects, whether they are as
+//! applied, and their pods.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -43,7 +44,8 @@ const AT_ONCE: usize = 16;
 pub(crate) struct SoakWatch {
     recorded: RecordedDeployment,
     version: PlanObjects,
-    /// The last comparison of each object by its uid, with the `resourceVersion` that it was made for.
+    /// The last comparison of each object by its uid, with the `resourceVersion` that it was made
+    /// for.
     compared: HashMap<String, (String, Comparison)>,
     /// The uids of the pods that the last look has found ready, by namespace.
     ready: HashMap<String, HashSet<String>>,
@@ -55,14 +57,19 @@ impl SoakWatch {
     }
 
     /// The error says what cannot be read now.
-    pub(crate) async fn look(&mut self, status: &StatusReader<'_>) -> Result<SoakObservation, String> {
+    pub(crate) async fn look(
+        &mut self,
+        status: &StatusReader<'_>,
+    ) -> Result<SoakObservation, String> {
         let mut objects = status.of(&self.recorded).await.objects;
         objects.retain(|object| object.counts);
         self.compare(status, &objects).await?;
         // Only an object with a spec can lead to pods.
-        let with_spec = objects.iter().filter(|found| found.generation > 0 || found.object.kind == "Pod");
+        let with_spec =
+            objects.iter().filter(|found| found.generation > 0 || found.object.kind == "Pod");
         let parents: Vec<_> = with_spec.map(|found| &found.object).collect();
-        let mut namespaces: BTreeSet<_> = parents.iter().map(|parent| parent.namespace.as_str()).collect();
+        let mut namespaces: BTreeSet<_> =
+            parents.iter().map(|parent| parent.namespace.as_str()).collect();
         namespaces.remove("");
         let mut seen = SoakObservation::default();
         for namespace in namespaces {
@@ -84,18 +91,33 @@ impl SoakWatch {
     }
 
     /// Compares the objects that have changed since the last look with what was applied.
-    async fn compare(&mut self, status: &StatusReader<'_>, objects: &[ObjectStatus]) -> Result<(), String> {
+    async fn compare(
+        &mut self,
+        status: &StatusReader<'_>,
+        objects: &[ObjectStatus],
+    ) -> Result<(), String> {
         let mut reads = Vec::new();
         let mut outdated = Vec::new();
-        for ObjectStatus { object, is_paused, .. } in objects.iter().filter(|found| !found.object.uid.is_empty()) {
-            if self.compared.get(&object.uid).is_some_and(|(version, _)| *version == object.resource_version) {
+        for ObjectStatus { object, is_paused, .. } in
+            objects.iter().filter(|found| !found.object.uid.is_empty())
+        {
+            if self
+                .compared
+                .get(&object.uid)
+                .is_some_and(|(version, _)| *version == object.resource_version)
+            {
                 continue;
             }
             outdated.push(&object.uid);
-            if let Some(applied) = self.applied(object).filter(|applied| applied.can_be_undone() || *is_paused) {
+            if let Some(applied) =
+                self.applied(object).filter(|applied| applied.can_be_undone() || *is_paused)
+            {
                 let comparing = async move {
                     let comparison = applied.compare(&read(status, object).await?);
-                    Ok::<_, String>((object.uid.clone(), (object.resource_version.clone(), comparison)))
+                    Ok::<_, String>((
+                        object.uid.clone(),
+                        (object.resource_version.clone(), comparison),
+                    ))
                 };
                 reads.push(comparing.boxed());
             }
@@ -108,10 +130,19 @@ impl SoakWatch {
         Ok(())
     }
 
-    /// Adds the pods that were ready at the last look, and have been evicted for their own limits since. A StatefulSet or DaemonSet
-    /// deletes such a pod at once, so only an event tells.
-    async fn add_evicted(&mut self, status: &StatusReader<'_>, namespace: &str, pods: &mut Vec<SoakPod>) {
-        let ready = pods.iter().filter(|pod| pod.health == PodHealth::Ready).map(|pod| pod.uid.clone()).collect();
+    /// Adds the pods that were ready at the last look, and have been evicted for their own limits
+    /// since. A StatefulSet or DaemonSet deletes such a pod at once, so only an event tells.
+    async fn add_evicted(
+        &mut self,
+        status: &StatusReader<'_>,
+        namespace: &str,
+        pods: &mut Vec<SoakPod>,
+    ) {
+        let ready = pods
+            .iter()
+            .filter(|pod| pod.health == PodHealth::Ready)
+            .map(|pod| pod.uid.clone())
+            .collect();
         let mut lost = self.ready.remove(namespace).unwrap_or_default();
         lost.retain(|uid| !HashSet::contains(&ready, uid));
         self.ready.insert(namespace.to_owned(), ready);
@@ -119,7 +150,8 @@ impl SoakWatch {
             return;
         }
         for event in diagnosis::evictions(status.cluster, namespace, status.deadline).await {
-            let [uid, name] = ["uid", "name"].map(|field| event["involvedObject"][field].as_str().unwrap_or_default());
+            let [uid, name] = ["uid", "name"]
+                .map(|field| event["involvedObject"][field].as_str().unwrap_or_default());
             if lost.contains(uid)
                 && let Some(message) = pod_health::eviction_for_own_limits(&event)
             {
@@ -136,8 +168,20 @@ impl SoakWatch {
     }
 
     fn object(&self, found: ObjectStatus) -> SoakObject {
-        let ObjectStatus { object, generation, health, readiness, cause, log, is_on_its_way, mut idle, .. } = found;
-        if idle == Some(Idle::ScaledToZero) && self.applied(&object).is_none_or(|applied| applied.asks_for_no_pods) {
+        let ObjectStatus {
+            object,
+            generation,
+            health,
+            readiness,
+            cause,
+            log,
+            is_on_its_way,
+            mut idle,
+            ..
+        } = found;
+        if idle == Some(Idle::ScaledToZero)
+            && self.applied(&object).is_none_or(|applied| applied.asks_for_no_pods)
+        {
             idle = None;
         }
         let log = log.filter(|log| log.reason == CONTAINER_LOG);
@@ -155,7 +199,10 @@ impl SoakWatch {
     }
 }
 
-async fn read(StatusReader { cluster, deadline, .. }: &StatusReader<'_>, id: &ObjectId) -> Result<Value, String> {
+async fn read(
+    StatusReader { cluster, deadline, .. }: &StatusReader<'_>,
+    id: &ObjectId,
+) -> Result<Value, String> {
     let resource = owners::resource_of(cluster, &id.api_version, &id.kind, *deadline).await?;
     let subject = Subject::new(&cluster.name, &id.api_version, &id.kind, &id.namespace, &id.name);
     match object::read(cluster, &subject, &resource, "application/json", *deadline).await {
@@ -165,13 +212,21 @@ async fn read(StatusReader { cluster, deadline, .. }: &StatusReader<'_>, id: &Ob
     }
 }
 
-/// Returns the pods of a namespace that belong to these objects. Of those that they own only through others, it returns the ones in
-/// trouble, since finding such an owner takes requests.
-async fn pods_of(status: &StatusReader<'_>, namespace: &str, parents: &[&ObjectId]) -> Result<Vec<SoakPod>, ListError> {
+/// Returns the pods of a namespace that belong to these objects. Of those that they own only
+/// through others, it returns the ones in trouble, since finding such an owner takes requests.
+async fn pods_of(
+    status: &StatusReader<'_>,
+    namespace: &str,
+    parents: &[&ObjectId],
+) -> Result<Vec<SoakPod>, ListError> {
     let uids: HashSet<_> = parents.iter().map(|parent| &parent.uid).collect();
     let judge = |owner: Live<'_>| {
         let uid = &owner.metadata.uid;
-        if uids.contains(uid) { ControlFlow::Break(Some(uid.clone())) } else { ControlFlow::Continue(()) }
+        if uids.contains(uid) {
+            ControlFlow::Break(Some(uid.clone()))
+        } else {
+            ControlFlow::Continue(())
+        }
     };
     let mut owners = OwnerReader::new(status.cluster, status.deadline);
     let mut pods = Vec::new();
@@ -190,7 +245,10 @@ async fn pods_of(status: &StatusReader<'_>, namespace: &str, parents: &[&ObjectI
             name: format!("{namespace}/{}", metadata.name),
             uid: metadata.uid.clone(),
             restarts: pod.restarts,
-            was_restarted_by_node: pod.restarted.as_ref().is_some_and(pod_health::was_restarted_by_node),
+            was_restarted_by_node: pod
+                .restarted
+                .as_ref()
+                .is_some_and(pod_health::was_restarted_by_node),
             health,
             owner_error: parent.clone().err(),
             parent: parent.ok().flatten().unwrap_or_default(),
@@ -209,7 +267,9 @@ fn evident_parent<'a>(pod: &Metadata, parents: &[&'a ObjectId]) -> Option<&'a Ob
         };
         let mut owners = pod.owner_references.iter();
         parent.uid == pod.uid
-            || owners.any(|owner| owner.uid == parent.uid || (owner.kind == "ReplicaSet" && names_it(&owner.name)))
+            || owners.any(|owner| {
+                owner.uid == parent.uid || (owner.kind == "ReplicaSet" && names_it(&owner.name))
+            })
     };
     parents.iter().copied().find(is_parent)
 }

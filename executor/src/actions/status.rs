@@ -1,4 +1,5 @@
-//! The health of a deployment's objects, from the cluster's record and one list per kind. It needs no plan.
+//! The health of a deployment's objects, from the cluster's record and one list per kind. It needs
+//! no plan.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -116,7 +117,8 @@ impl StatusReader<'_> {
         }
     }
 
-    /// Searches all kinds for a design with one of these ids that has no Lease: the first release kept none.
+    /// Searches all kinds for a design with one of these ids that has no Lease: the first release
+    /// kept none.
     pub(crate) async fn unrecorded(&self, ids: &[String]) -> Option<RecordedDeployment> {
         let (all, _) = listing::all_kinds(self.cluster, self.deadline).await;
         for id in ids {
@@ -125,22 +127,34 @@ impl StatusReader<'_> {
             for kind in &all {
                 let list = query.objects(kind, true, |_: &str| Some(()));
                 lists.push(
-                    async move { list.await.is_ok_and(|listed| !listed.kept.is_empty()).then_some(kind) }.boxed(),
+                    async move {
+                        list.await.is_ok_and(|listed| !listed.kept.is_empty()).then_some(kind)
+                    }
+                    .boxed(),
                 );
             }
             let found: Vec<_> = stream::iter(lists).buffer_unordered(AT_ONCE).collect().await;
-            let kinds: Kinds =
-                found.into_iter().flatten().map(|kind| (kind.api_version.as_str(), kind.kind.as_str())).collect();
+            let kinds: Kinds = found
+                .into_iter()
+                .flatten()
+                .map(|kind| (kind.api_version.as_str(), kind.kind.as_str()))
+                .collect();
             if kinds != Kinds::default() {
-                let deployment =
-                    Deployment { design: id.clone(), state: DeploymentState::Unknown, ..Deployment::default() };
+                let deployment = Deployment {
+                    design: id.clone(),
+                    state: DeploymentState::Unknown,
+                    ..Deployment::default()
+                };
                 return Some(RecordedDeployment { deployment, kinds, in_progress: false });
             }
         }
         None
     }
 
-    pub(crate) async fn of(&self, RecordedDeployment { deployment, kinds, .. }: &RecordedDeployment) -> StatusReport {
+    pub(crate) async fn of(
+        &self,
+        RecordedDeployment { deployment, kinds, .. }: &RecordedDeployment,
+    ) -> StatusReport {
         let planned = deployment.objects.as_ref().and_then(CompressedObjectList::unpack);
         // The objects of a kind are the same in every version.
         let mut by_kind = BTreeMap::<_, (&str, Vec<&RecordedObject>)>::new();
@@ -157,8 +171,12 @@ impl StatusReader<'_> {
         let mut reads = Vec::new();
         for ((_, kind), (api_version, objects)) in by_kind {
             reads.push(
-                self.of_kind(deployment, (api_version.into(), kind.into()), planned.is_some().then_some(objects))
-                    .boxed(),
+                self.of_kind(
+                    deployment,
+                    (api_version.into(), kind.into()),
+                    planned.is_some().then_some(objects),
+                )
+                .boxed(),
             );
         }
         let results: Vec<_> = stream::iter(reads).buffered(AT_ONCE).collect().await;
@@ -171,7 +189,8 @@ impl StatusReader<'_> {
             warnings.extend(unlisted);
         }
         if planned.is_none() {
-            let text = "the cluster's record does not name the objects of the last run, so missing ones and left-overs are not shown";
+            let text = "the cluster's record does not name the objects of the last run, so \
+                        missing ones and left-overs are not shown";
             warnings.push(text.into());
         }
         self.explain(deployment, &mut objects).await;
@@ -179,7 +198,8 @@ impl StatusReader<'_> {
         StatusReport { health: health::of_deployment(&all), objects, warnings }
     }
 
-    /// Returns the objects of a kind, and why there may be more. `planned` is `None` if it is not known what should be there.
+    /// Returns the objects of a kind, and why there may be more. `planned` is `None` if it is not
+    /// known what should be there.
     async fn of_kind(
         &self,
         deployment: &Deployment,
@@ -188,42 +208,62 @@ impl StatusReader<'_> {
     ) -> (Vec<ObjectStatus>, Option<String>) {
         let query = self.query(&deployment.design, &deployment.namespaces);
         let unlisted = |why: ListError| {
-            Some(capped(&format!("there may be more objects of kind {}: {}", name.1, String::from(why))))
+            Some(capped(&format!(
+                "there may be more objects of kind {}: {}",
+                name.1,
+                String::from(why)
+            )))
         };
         let kind = match query.served(&name).await {
             Ok(Some(kind)) => kind,
             unserved => {
                 let why = unserved.err();
                 let each = |object: &&RecordedObject| match &why {
-                    Some(why) => ObjectStatus::unread(id(object, &object.namespace), String::from(why.clone()), true),
+                    Some(why) => ObjectStatus::unread(
+                        id(object, &object.namespace),
+                        String::from(why.clone()),
+                        true,
+                    ),
                     None if deployment.acknowledged.has(object) => {
                         ObjectStatus::acknowledged(id(object, &object.namespace))
                     }
-                    None => ObjectStatus::missing(id(object, &object.namespace), "the cluster does not serve its kind"),
+                    None => ObjectStatus::missing(
+                        id(object, &object.namespace),
+                        "the cluster does not serve its kind",
+                    ),
                 };
                 return (planned.iter().flatten().map(each).collect(), why.and_then(unlisted));
             }
         };
         let is_configuration = readiness::is_configuration(self.cluster, &kind);
         let of_kind = OfKind { status: self, deployment, kind: kind.clone(), is_configuration };
-        let namespace = |object: &RecordedObject| match (kind.resource.namespaced, object.namespace.as_str()) {
-            (false, _) => String::new(),
-            (true, "") => deployment.default_namespace().to_owned(),
-            (true, named) => named.to_owned(),
-        };
-        let mut unseen: BTreeMap<_, _> =
-            planned.iter().flatten().map(|object| ((namespace(object), object.name.clone()), *object)).collect();
+        let namespace =
+            |object: &RecordedObject| match (kind.resource.namespaced, object.namespace.as_str()) {
+                (false, _) => String::new(),
+                (true, "") => deployment.default_namespace().to_owned(),
+                (true, named) => named.to_owned(),
+            };
+        let mut unseen: BTreeMap<_, _> = planned
+            .iter()
+            .flatten()
+            .map(|object| ((namespace(object), object.name.clone()), *object))
+            .collect();
         let listed = query.objects(&kind, is_configuration, |text: &str| of_kind.parse(text)).await;
-        let (listed, why) = listed.map_or_else(|why| (Vec::new(), Some(why)), |listed| (listed.kept, None));
+        let (listed, why) =
+            listed.map_or_else(|why| (Vec::new(), Some(why)), |listed| (listed.kept, None));
         let mut reads = Vec::new();
         for object in listed {
             let metadata = Metadata::of(&object);
-            let is_planned = unseen.remove(&(metadata.namespace.clone(), metadata.name.clone())).is_some();
+            let is_planned =
+                unseen.remove(&(metadata.namespace.clone(), metadata.name.clone())).is_some();
             if is_planned || of_kind.is_ours(&metadata) {
-                reads.push(of_kind.judge(object, !is_planned && planned.is_some()).map(Some).boxed());
+                reads.push(
+                    of_kind.judge(object, !is_planned && planned.is_some()).map(Some).boxed(),
+                );
             }
         }
-        // These lack the label if they are shared with another design, or are namespaces of Kubernetes.
+        // These lack the label if they are shared with another design, or are namespaces of
+        // Kubernetes.
         for ((namespace, _), object) in unseen {
             reads.push(of_kind.read(object, namespace).boxed());
         }
@@ -231,17 +271,22 @@ impl StatusReader<'_> {
         (found.into_iter().flatten().collect(), why.and_then(unlisted))
     }
 
-    /// Adds the causes and the logs. They are masked, since they may quote a value of any Secret of the design.
+    /// Adds the causes and the logs. They are masked, since they may quote a value of any Secret of
+    /// the design.
     async fn explain(&self, deployment: &Deployment, objects: &mut [ObjectStatus]) {
         if objects.iter().all(|object| object.note.is_none()) {
             return;
         }
         let design = OfDesign::default();
-        design.add_former_encrypted(revisions::secret_values(self.cluster, deployment, self.deadline).await);
+        design.add_former_encrypted(
+            revisions::secret_values(self.cluster, deployment, self.deadline).await,
+        );
         let query = self.query(&deployment.design, &deployment.namespaces);
         if let Ok(Some(kind)) = query.served(&("v1".into(), "Secret".into())).await {
             let learn = |text: &str| {
-                serde_json::from_str(text).ok().map(|secret| design.add_former(&self.cluster.name, &secret))
+                serde_json::from_str(text)
+                    .ok()
+                    .map(|secret| design.add_former(&self.cluster.name, &secret))
             };
             query.objects(&kind, false, learn).await.ok();
         }
@@ -253,7 +298,10 @@ impl StatusReader<'_> {
             if let Some(blamed) = object.blamed.take()
                 && logs.len() < MOST_LOGS
             {
-                logs.push(async move { object.log = logs::end(self.cluster, &blamed, || secrets).await }.boxed());
+                logs.push(
+                    async move { object.log = logs::end(self.cluster, &blamed, || secrets).await }
+                        .boxed(),
+                );
             }
         }
         stream::iter(logs).buffer_unordered(AT_ONCE).count().await;
@@ -264,7 +312,12 @@ impl OfKind<'_> {
     fn parse(&self, text: &str) -> Option<Value> {
         let mut object = match kind::is_crd(&self.kind.api_version, &self.kind.kind) {
             true => serde_json::from_str(text)
-                .map(|CrdStatusView { metadata, status }| json!({"metadata": metadata, "status": status}))
+                .map(|CrdStatusView { metadata, status }| {
+                    json!({
+                        "metadata": metadata,
+                        "status": status,
+                    })
+                })
                 .ok()?,
             false => serde_json::from_str(text).ok().filter(Value::is_object)?,
         };
@@ -278,8 +331,11 @@ impl OfKind<'_> {
         let Kind { api_version, kind, resource } = &*self.kind;
         let id = &self.deployment.design;
         let live = Live { api_version, kind, plural: &resource.plural, metadata };
-        let instance = Instance { id: id.clone(), manager: ownership::manager(id), ..Instance::default() };
-        live.is_labelled_by(&instance) && !live.is_hook() && self.deployment.has(metadata, &live.address())
+        let instance =
+            Instance { id: id.clone(), manager: ownership::manager(id), ..Instance::default() };
+        live.is_labelled_by(&instance)
+            && !live.is_hook()
+            && self.deployment.has(metadata, &live.address())
     }
 
     /// Reads an object that no list has shown; `None` if it is gone as planned.
@@ -289,26 +345,37 @@ impl OfKind<'_> {
         let subject = Subject::new(&cluster.name, api_version, kind, &namespace, &planned.name);
         let accept = if self.is_configuration { METADATA_ONLY } else { "application/json" };
         Some(match object::read::<Value>(cluster, &subject, resource, accept, *deadline).await {
-            Ok(ReadResult::There(object)) => self.judge(self.parse(&object.to_string())?, false).await,
+            Ok(ReadResult::There(object)) => {
+                self.judge(self.parse(&object.to_string())?, false).await
+            }
             Ok(ReadResult::NotThere) if planned.expires => return None,
-            Ok(ReadResult::NotThere) => ObjectStatus::missing(id(planned, &namespace), "it does not exist"),
+            Ok(ReadResult::NotThere) => {
+                ObjectStatus::missing(id(planned, &namespace), "it does not exist")
+            }
             Err(verdict) if verdict.failure().reason == Reason::Forbidden => ObjectStatus::unread(
                 id(planned, &namespace),
                 "the credentials may not read it".into(),
                 !self.is_configuration,
             ),
-            Err(verdict) => ObjectStatus::unread(id(planned, &namespace), verdict.failure().message.clone(), true),
+            Err(verdict) => ObjectStatus::unread(
+                id(planned, &namespace),
+                verdict.failure().message.clone(),
+                true,
+            ),
         })
     }
 
     async fn judge(&self, object: Value, left_over: bool) -> ObjectStatus {
         let StatusReader { cluster, deadline, .. } = self.status;
         let Kind { api_version, kind, resource } = &*self.kind;
-        let Metadata { name, namespace, uid, resource_version, deletion_timestamp, .. } = Metadata::of(&object);
+        let Metadata { name, namespace, uid, resource_version, deletion_timestamp, .. } =
+            Metadata::of(&object);
         let subject = Subject::new(&cluster.name, api_version, kind, &namespace, &name);
-        let mut report = readiness::of_status(cluster, (&subject, resource), &object, "now", *deadline).await;
+        let mut report =
+            readiness::of_status(cluster, (&subject, resource), &object, "now", *deadline).await;
         if report.readiness == Readiness::Ready
-            && let Some((_, of_restarts)) = readiness::of_restarts(cluster, &object, None, "now").await
+            && let Some((_, of_restarts)) =
+                readiness::of_restarts(cluster, &object, None, "now").await
         {
             report = of_restarts;
         }
@@ -321,7 +388,10 @@ impl OfKind<'_> {
         let mut changed_by = health::foreign_changes(&object);
         if !changed_by.is_empty() {
             let secrets = secrets();
-            changed_by.iter_mut().flat_map(|(_, paths)| paths).for_each(|path| *path = secrets.mask(path));
+            changed_by
+                .iter_mut()
+                .flat_map(|(_, paths)| paths)
+                .for_each(|path| *path = secrets.mask(path));
         }
         ObjectStatus {
             health: health::of_object(readiness),
@@ -375,12 +445,17 @@ impl ObjectStatus {
     }
 
     fn acknowledged(object: ObjectId) -> Self {
-        let cause = "its adapter has acknowledged it; the cluster does not serve its kind, and so cannot confirm that";
+        let cause = "its adapter has acknowledged it; the cluster does not serve its kind, and so \
+                     cannot confirm that";
         Self { health: Health::Healthy, ..Self::unread(object, cause.into(), true) }
     }
 
     fn missing(object: ObjectId, cause: &str) -> Self {
-        Self { health: Health::Unhealthy, missing: true, ..Self::unread(object, cause.into(), true) }
+        Self {
+            health: Health::Unhealthy,
+            missing: true,
+            ..Self::unread(object, cause.into(), true)
+        }
     }
 }
 

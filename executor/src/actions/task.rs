@@ -1,4 +1,5 @@
-//! One attempt at one object on one cluster: what is known of the object, and the requests that are built from that.
+//! One attempt at one object on one cluster: what is known of the object, and the requests that are
+//! built from that.
 
 use std::sync::{Mutex, OnceLock};
 
@@ -53,7 +54,8 @@ pub(super) struct ObjectTask<'a> {
     pub(super) subject: Subject<'a>,
     pub(super) resource: Resource,
     pub(super) policy: Policy,
-    /// The object as JSON, as it is sent. [`ObjectTask::manifest`] prepares it, which an object that is left as it is never needs.
+    /// The object as JSON, as it is sent. [`ObjectTask::manifest`] prepares it, which an object
+    /// that is left as it is never needs.
     pub(super) manifest: OnceCell<Bytes>,
     /// What is sent instead, once the API server has refused nulls in the manifest.
     pub(super) without_nulls: Mutex<Option<Bytes>>,
@@ -103,7 +105,11 @@ impl<'a> ObjectTask<'a> {
 
     /// Returns what a write does with the object, by who owns it.
     pub(super) fn treatment<'m>(&self, metadata: &'m Metadata) -> WriteTreatment<'m> {
-        write::treatment(self.cx.state.instance.owner_of_planned(metadata), self.options().existing, &self.object.head)
+        write::treatment(
+            self.cx.state.instance.owner_of_planned(metadata),
+            self.options().existing,
+            &self.object.head,
+        )
     }
 
     /// Returns the object as listed. The first task on a cluster takes the lists.
@@ -114,7 +120,8 @@ impl<'a> ObjectTask<'a> {
         self.inventory.seen(self.cx, self.unit(), deadline_of(self.order)).await
     }
 
-    /// Returns the object as listed, if that proves it to be as planned and the run does not write such objects.
+    /// Returns the object as listed, if that proves it to be as planned and the run does not write
+    /// such objects.
     pub(super) fn proven(&self) -> Option<&'a InventoryObject> {
         self.seen.filter(|seen| seen.is_proven && !self.options().write_always)
     }
@@ -124,12 +131,17 @@ impl<'a> ObjectTask<'a> {
         self.inventory.has_failed(self.at, self.subject.api_version, self.subject.kind)
     }
 
-    /// Returns the origin for the object's tracking annotation. Only a design whose id is derived from its name has one.
+    /// Returns the origin for the object's tracking annotation. Only a design whose id is derived
+    /// from its name has one.
     pub(super) fn origin(&self) -> &str {
         if !self.cx.state.instance.is_derived {
             return "";
         }
-        self.inventory.origin(self.cx, self.at, self.tracking.as_ref().filter(|_| self.is_unlisted()))
+        self.inventory.origin(
+            self.cx,
+            self.at,
+            self.tracking.as_ref().filter(|_| self.is_unlisted()),
+        )
     }
 
     /// Returns the tracking annotation that the object should have, if it has `present` now.
@@ -151,7 +163,9 @@ impl<'a> ObjectTask<'a> {
     pub(super) fn declared_beside(&self, live: &Value) -> Value {
         let mut declared: Value = serde_json::from_slice(self.declared()).unwrap_or_default();
         let mut ignored = self.policy.ignored.clone();
-        ignored.extend((self.has_autoscaler() && self.drops_replicas(&declared, live)).then(fields::replicas));
+        ignored.extend(
+            (self.has_autoscaler() && self.drops_replicas(&declared, live)).then(fields::replicas),
+        );
         ignore::overlay(&mut declared, live, &ignored);
         declared
     }
@@ -159,7 +173,9 @@ impl<'a> ObjectTask<'a> {
     /// Reports whether dropping a field would reset the number of replicas.
     pub(super) fn drops_replicas(&self, declared: &Value, live: &Value) -> bool {
         let taken = self.taken();
-        fields::drops_replicas(declared, live, |manager| is_of_a_design(manager) || taken.has(manager))
+        fields::drops_replicas(declared, live, |manager| {
+            is_of_a_design(manager) || taken.has(manager)
+        })
     }
 
     /// Makes sure that the values which the plan's Secrets have on the cluster are masked.
@@ -172,17 +188,22 @@ impl<'a> ObjectTask<'a> {
         Secrets::between(&self.object.manifest, live, &self.cx.secrets)
     }
 
-    /// Returns the object as it is sent. It has no digest annotation if the schema of its kind on the cluster is unknown.
+    /// Returns the object as it is sent. It has no digest annotation if the schema of its kind on
+    /// the cluster is unknown.
     pub(super) async fn manifest(&self) -> Bytes {
         let Self { cx, object, order, cluster, .. } = self;
-        if let Some(manifest) = self.without_nulls.lock().expect("nothing panics while it holds the lock").clone() {
+        if let Some(manifest) =
+            self.without_nulls.lock().expect("nothing panics while it holds the lock").clone()
+        {
             return manifest;
         }
         let prepare = async || {
-            let stamp = if self.is_of_an_adapter() { None } else { cx.manifests.stamp(order.step, object) };
+            let stamp =
+                if self.is_of_an_adapter() { None } else { cx.manifests.stamp(order.step, object) };
             let Some(stamp) = stamp else { return object.manifest.clone() };
             let tracking = is_labelled(object).then(|| self.wanted_tracking().to_string());
-            let schema = cx.manifests.schema((object, self.at), cluster, order.response_deadline).await;
+            let schema =
+                cx.manifests.schema((object, self.at), cluster, order.response_deadline).await;
             stamp.tracked(schema, tracking.as_deref()).manifest
         };
         self.manifest.get_or_init(prepare).await.clone()
@@ -208,7 +229,13 @@ impl<'a> ObjectTask<'a> {
 
     pub(super) fn records(&self) -> MetadataPatcher<'_> {
         let Self { cx, cluster, subject, resource, order, .. } = self;
-        MetadataPatcher { cluster, subject, resource, instance: &cx.state.instance, deadline: order.response_deadline }
+        MetadataPatcher {
+            cluster,
+            subject,
+            resource,
+            instance: &cx.state.instance,
+            deadline: order.response_deadline,
+        }
     }
 
     /// Reads the object; `None` if it does not exist.
@@ -219,13 +246,22 @@ impl<'a> ObjectTask<'a> {
     /// Reads only the object's metadata; `None` if it does not exist.
     pub(super) async fn read_metadata(&self) -> Result<Option<Metadata>, Verdict> {
         let Self { cluster, order, subject, resource, .. } = self;
-        match object::read::<Bare>(cluster, subject, resource, METADATA_ONLY, order.response_deadline).await? {
+        match object::read::<Bare>(
+            cluster,
+            subject,
+            resource,
+            METADATA_ONLY,
+            order.response_deadline,
+        )
+        .await?
+        {
             ReadResult::There(Bare { metadata }) => Ok(Some(metadata)),
             ReadResult::NotThere => Ok(None),
         }
     }
 
-    /// Returns the request to delete the object, if it has the uid `first_seen`. An empty cell gets the uid that is found.
+    /// Returns the request to delete the object, if it has the uid `first_seen`. An empty cell gets
+    /// the uid that is found.
     pub(super) fn removal<'r>(&'r self, first_seen: &'r OnceLock<String>) -> Removal<'r> {
         Removal {
             subject: self.subject.clone(),
@@ -247,7 +283,11 @@ impl<'a> ObjectTask<'a> {
 }
 
 /// Returns the success of a step whose object is now as `applied` says.
-pub(super) fn done(subject: &Subject<'_>, applied: AppliedObject, evidence: Evidence) -> UnitSuccess {
+pub(super) fn done(
+    subject: &Subject<'_>,
+    applied: AppliedObject,
+    evidence: Evidence,
+) -> UnitSuccess {
     let object = ObjectId {
         api_version: subject.api_version.to_owned(),
         kind: subject.kind.to_owned(),
@@ -261,16 +301,32 @@ pub(super) fn done(subject: &Subject<'_>, applied: AppliedObject, evidence: Evid
 
 /// Returns the success of a removal that found nothing.
 pub(super) fn absent(subject: &Subject<'_>) -> UnitSuccess {
-    done(subject, AppliedObject { change: Change::Absent, ..AppliedObject::default() }, Evidence::Read)
+    done(
+        subject,
+        AppliedObject { change: Change::Absent, ..AppliedObject::default() },
+        Evidence::Read,
+    )
 }
 
 /// Returns an object that was read and not written.
-pub(super) fn unchanged(Metadata { namespace, uid, resource_version, .. }: Metadata) -> AppliedObject {
-    AppliedObject { change: Change::Unchanged, namespace, uid, resource_version, ..AppliedObject::default() }
+pub(super) fn unchanged(
+    Metadata { namespace, uid, resource_version, .. }: Metadata,
+) -> AppliedObject {
+    AppliedObject {
+        change: Change::Unchanged,
+        namespace,
+        uid,
+        resource_version,
+        ..AppliedObject::default()
+    }
 }
 
-/// Decides what a refusal means after an attempt whose response was lost, given what a read showed of that attempt.
-pub(super) fn after_lost_response(seen: LookBack, refused: Failure) -> Result<AppliedObject, Verdict> {
+/// Decides what a refusal means after an attempt whose response was lost, given what a read showed
+/// of that attempt.
+pub(super) fn after_lost_response(
+    seen: LookBack,
+    refused: Failure,
+) -> Result<AppliedObject, Verdict> {
     match seen {
         LookBack::Done(applied) => Ok(applied),
         LookBack::NotDone => Err(Verdict::Refused(refused)),
@@ -280,7 +336,12 @@ pub(super) fn after_lost_response(seen: LookBack, refused: Failure) -> Result<Ap
 
 /// Returns the Namespace that an object is in.
 pub(super) fn namespace_of<'a>(object: &Subject<'a>) -> (Subject<'a>, Resource) {
-    let subject =
-        Subject { api_version: "v1", kind: "Namespace", namespace: "", name: object.namespace, ..object.clone() };
+    let subject = Subject {
+        api_version: "v1",
+        kind: "Namespace",
+        namespace: "",
+        name: object.namespace,
+        ..object.clone()
+    };
     (subject, Resource { plural: "namespaces".into(), namespaced: false, has_status: false })
 }

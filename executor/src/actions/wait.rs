@@ -37,8 +37,8 @@ use crate::{
 /// Time that a controller gets to observe a write, where the run does not wait for readiness.
 const TO_OBSERVE: Duration = Duration::from_secs(2);
 
-/// Waits until a CRD is served and, if the plan asks for that, until any other object is ready. Returns the step's success.
-/// `shared_with` is the other design that the object belongs to.
+/// Waits until a CRD is served and, if the plan asks for that, until any other object is ready.
+/// Returns the step's success. `shared_with` is the other design that the object belongs to.
 pub(super) async fn conclude(
     task: &ObjectTask<'_>,
     applied: AppliedObject,
@@ -48,13 +48,20 @@ pub(super) async fn conclude(
     let waits = task.options().wait_until_ready;
     if waits {
         let changed = (applied.change != Change::Unchanged).then(Instant::now);
-        task.cx.changed.lock().expect("nothing panics while it holds the lock").insert(task.unit(), changed);
+        task.cx
+            .changed
+            .lock()
+            .expect("nothing panics while it holds the lock")
+            .insert(task.unit(), changed);
     }
     let readiness = if task.object.head.is_crd() {
         Box::pin(until_served(task, evidence)).await?;
         waits.then(Ready::served)
     } else if waits {
-        Some(Box::pin(until_ready(task, &applied, shared_with.unwrap_or(&task.cx.plan.design.id))).await)
+        Some(
+            Box::pin(until_ready(task, &applied, shared_with.unwrap_or(&task.cx.plan.design.id)))
+                .await,
+        )
     } else {
         None
     };
@@ -63,16 +70,27 @@ pub(super) async fn conclude(
 
 async fn until_served(task: &ObjectTask<'_>, evidence: Evidence) -> Result<(), Verdict> {
     let ObjectTask { cluster, object, order, subject, .. } = task;
-    // The list has shown the conditions of an unchanged CRD, and reading it again would take as long as the list. One
-    // that is create-only is left without checking that the list is still current.
-    let listed = task.seen.filter(|seen| seen.is_proven && evidence == Evidence::Listed && !task.policy.is_create_only);
+    // The list has shown the conditions of an unchanged CRD, and reading it again would take as
+    // long as the list. One that is create-only is left without checking that the list is still
+    // current.
+    let listed = task.seen.filter(|seen| {
+        seen.is_proven && evidence == Evidence::Listed && !task.policy.is_create_only
+    });
     if let Some(crd) = listed.and_then(|seen| seen.crd.as_ref())
         && crd::is_served(cluster, crd, order.response_deadline).await
     {
         return Ok(());
     }
     order.progress.written();
-    crd::served(cluster, subject.api_version, subject.name, &object.manifest, &order.stop, order.deadline).await
+    crd::served(
+        cluster,
+        subject.api_version,
+        subject.name,
+        &object.manifest,
+        &order.stop,
+        order.deadline,
+    )
+    .await
 }
 
 /// Waits until the object, which is of the design `design_id` if of any, is ready.
@@ -93,7 +111,10 @@ async fn until_ready(task: &ObjectTask<'_>, applied: &AppliedObject, design_id: 
     let began = Instant::now();
     let keeps_spec = written.keeps_spec();
     let unit = (order.step, order.target);
-    if applied.change == Change::Unchanged && !applied.only_records && cx.earlier.indeterminate.contains(&unit) {
+    if applied.change == Change::Unchanged
+        && !applied.only_records
+        && cx.earlier.indeterminate.contains(&unit)
+    {
         Box::pin(include_earlier_owners(task, &mut written)).await;
     }
     let awaited = ReadinessTarget {
@@ -102,14 +123,17 @@ async fn until_ready(task: &ObjectTask<'_>, applied: &AppliedObject, design_id: 
         resource: &task.resource,
         design_id,
         written,
-        last_repair: &|| keeps_spec.then(|| last_other_change(cx, task.inventory, task.unit(), began)).flatten(),
+        last_repair: &|| {
+            keeps_spec.then(|| last_other_change(cx, task.inventory, task.unit(), began)).flatten()
+        },
         is_required: task.options().require_ready,
         is_hook: false,
         extension: cx.plan.extension(),
     };
     let lacks_probe = awaited.written.object.as_ref().is_some_and(restarts::lacks_probe);
     let AwaitedWrite { object, listed, .. } = &awaited.written;
-    let job = if subject.kind == "Job" { object.as_ref().or(listed.as_ref()).cloned() } else { None };
+    let job =
+        if subject.kind == "Job" { object.as_ref().or(listed.as_ref()).cloned() } else { None };
     let wait = readiness::until_ready(cluster, awaited, &order.stop, order.deadline);
     let report = match &job {
         Some(object) => {
@@ -122,17 +146,20 @@ async fn until_ready(task: &ObjectTask<'_>, applied: &AppliedObject, design_id: 
     };
     let is_reported = report.readiness != Readiness::Ready;
     // An object whose status never tells would only make the look after a rollback wait in vain.
-    let is_over = report.readiness == Readiness::Unknown || (is_reported && cx.state.is_rolling_back());
+    let is_over =
+        report.readiness == Readiness::Unknown || (is_reported && cx.state.is_rolling_back());
     if !is_over && readiness::may_lose_readiness(cluster, subject, &task.resource) {
         let changed = (!keeps_spec).then_some(began);
-        cx.ready_observations
-            .note(task.unit(), ReadyObservation { ready: Instant::now(), changed, lacks_probe, is_reported });
+        cx.ready_observations.note(
+            task.unit(),
+            ReadyObservation { ready: Instant::now(), changed, lacks_probe, is_reported },
+        );
     }
     Ready::with_log(cluster, report, secrets, &order.stop).await
 }
 
-/// Returns a warning if a StatefulSet was changed, and will never replace a pod of its former version. A run that does not wait would
-/// otherwise seem to have repaired it.
+/// Returns a warning if a StatefulSet was changed, and will never replace a pod of its former
+/// version. A run that does not wait would otherwise seem to have repaired it.
 pub(super) async fn stuck_pod(task: &ObjectTask<'_>, applied: &AppliedObject) -> Option<String> {
     if applied.change != Change::Configured
         || (task.subject.api_version, task.subject.kind) != ("apps/v1", "StatefulSet")
@@ -140,20 +167,31 @@ pub(super) async fn stuck_pod(task: &ObjectTask<'_>, applied: &AppliedObject) ->
         return None;
     }
     let mut set: Value = serde_json::from_slice(&applied.body).ok()?;
-    if set["status"]["readyReplicas"].as_i64().unwrap_or_default() >= set["status"]["replicas"].as_i64()? {
+    if set["status"]["readyReplicas"].as_i64().unwrap_or_default()
+        >= set["status"]["replicas"].as_i64()?
+    {
         return None;
     }
     let began = Instant::now();
-    while set["status"]["observedGeneration"] != set["metadata"]["generation"] && began.elapsed() < TO_OBSERVE {
+    while set["status"]["observedGeneration"] != set["metadata"]["generation"]
+        && began.elapsed() < TO_OBSERVE
+    {
         sleep(TO_OBSERVE / 20).await;
         set = task.read().await.ok()??;
     }
-    let cause = Box::pin(diagnosis::of(task.cluster, &set)).await.filter(|diagnosis| diagnosis.is_stuck)?.cause?;
+    let cause = Box::pin(diagnosis::of(task.cluster, &set))
+        .await
+        .filter(|diagnosis| diagnosis.is_stuck)?
+        .cause?;
     Some(task.secrets(&set).render(&cause.into()))
 }
 
-/// Returns why an object that a comparison has found as planned is not ready, if the plan would wait for it.
-pub(super) async fn not_ready(task: &ObjectTask<'_>, object: impl FnOnce() -> Option<Value>) -> Option<String> {
+/// Returns why an object that a comparison has found as planned is not ready, if the plan would
+/// wait for it.
+pub(super) async fn not_ready(
+    task: &ObjectTask<'_>,
+    object: impl FnOnce() -> Option<Value>,
+) -> Option<String> {
     let object = task.options().wait_until_ready.then(object)??;
     let now = readiness::of_status(
         task.cluster,
@@ -166,18 +204,29 @@ pub(super) async fn not_ready(task: &ObjectTask<'_>, object: impl FnOnce() -> Op
     note.filter(|_| readiness != Readiness::Ready).map(|note| task.secrets(&object).render(&note))
 }
 
-/// Corrects what is known of an object that was found as planned, if an earlier owner of the run may have written it. Its status
-/// may then be from before that write, and so may not count.
+/// Corrects what is known of an object that was found as planned, if an earlier owner of the run
+/// may have written it. Its status may then be from before that write, and so may not count.
 async fn include_earlier_owners(task: &ObjectTask<'_>, written: &mut AwaitedWrite) {
     let ObjectTask { cx, cluster, order, subject, resource, .. } = task;
     // Without a generation, or in its first, an object has no status about an earlier one.
-    if written.object.as_ref().is_some_and(|object| object["metadata"]["generation"].as_i64() <= Some(1)) {
+    if written
+        .object
+        .as_ref()
+        .is_some_and(|object| object["metadata"]["generation"].as_i64() <= Some(1))
+    {
         return;
     }
-    let former = cx.earlier.formers.get(&(order.step, order.target)).and_then(|former| former.object.as_ref());
+    let former = cx
+        .earlier
+        .formers
+        .get(&(order.step, order.target))
+        .and_then(|former| former.object.as_ref());
     let age = cx.earlier.age(SystemTime::now());
     if former.is_some()
-        || !matches!(look_back::dated(cluster, subject, resource, &cx.manager, age).await, Dated::Before)
+        || !matches!(
+            look_back::dated(cluster, subject, resource, &cx.manager, age).await,
+            Dated::Before
+        )
     {
         // This owner's list was taken after the write.
         written.is_unchanged = false;
@@ -185,8 +234,9 @@ async fn include_earlier_owners(task: &ObjectTask<'_>, written: &mut AwaitedWrit
     }
 }
 
-/// Returns when the run has last changed another object on a unit's cluster, which may be what the unit's own object lacks. A
-/// change that may still come, or that an earlier owner may have made, counts as made at `assumed`.
+/// Returns when the run has last changed another object on a unit's cluster, which may be what the
+/// unit's own object lacks. A change that may still come, or that an earlier owner may have made,
+/// counts as made at `assumed`.
 pub(super) fn last_other_change(
     cx: &Context,
     inventory: &Inventory,
@@ -201,12 +251,16 @@ pub(super) fn last_other_change(
         if ix == own || step.before().any(|before| later.contains(&before)) {
             later.insert(ix);
         } else if let Some(hook) = cx.plan.work_for(step, at).and_then(|work| work.hook()) {
-            last = last.max((hook.phase() <= Phase::Sync && cx.is_after_a_hook(at)).then_some(assumed));
+            last = last
+                .max((hook.phase() <= Phase::Sync && cx.is_after_a_hook(at)).then_some(assumed));
         } else if step.clusters().contains(&at) {
-            let is_create_only =
-                || step.object_on(at).is_some_and(|object| Policy::of(&object.manifest).is_create_only);
-            let stays = |seen: &InventoryObject| seen.is_proven || seen.signs.is_paused || is_create_only();
-            let expected = || (!inventory.seen_before((ix, at)).is_some_and(stays)).then_some(assumed);
+            let is_create_only = || {
+                step.object_on(at).is_some_and(|object| Policy::of(&object.manifest).is_create_only)
+            };
+            let stays =
+                |seen: &InventoryObject| seen.is_proven || seen.signs.is_paused || is_create_only();
+            let expected =
+                || (!inventory.seen_before((ix, at)).is_some_and(stays)).then_some(assumed);
             last = last.max(changed.get(&(ix, at)).copied().unwrap_or_else(expected));
         }
     }

@@ -27,11 +27,7 @@ pub(crate) const PLAN_TIMEOUT: &str = "10m";
 pub(crate) const RETENTION: &str = "30d";
 pub(crate) const LOCK_NAMESPACE: &str = "kube-system";
 pub(crate) const RUN_LOCK: RunLock = RunLock::Lease;
-pub(crate) const IN_EVERY_NAMESPACE: &str = "configmaps/kube-root-ca.crt,configmaps/istio-ca-root-cert,serviceaccounts/default,\
-    configmaps/openshift-service-ca.crt,serviceaccounts/builder,serviceaccounts/deployer,\
-    rolebindings.rbac.authorization.k8s.io/system:deployers,\
-    rolebindings.rbac.authorization.k8s.io/system:image-builders,\
-    rolebindings.rbac.authorization.k8s.io/system:image-pullers";
+pub(crate) const IN_EVERY_NAMESPACE: &str = "configmaps/kube-root-ca.crt,configmaps/istio-ca-root-cert,serviceaccounts/default,configmaps/openshift-service-ca.crt,serviceaccounts/builder,serviceaccounts/deployer,rolebindings.rbac.authorization.k8s.io/system:deployers,rolebindings.rbac.authorization.k8s.io/system:image-builders,rolebindings.rbac.authorization.k8s.io/system:image-pullers";
 
 /// Scope of the lock that prevents concurrent runs of a design on one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -67,20 +63,26 @@ pub(crate) fn namespace(text: &str) -> Result<String, &'static str> {
     let is_inside = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     let fits = (1..=63).contains(&text.len()) && text.chars().all(is_inside);
     let is_name = fits && !text.starts_with('-') && !text.ends_with('-');
-    is_name.then(|| text.to_owned()).ok_or("must be the name of a namespace: lower-case letters, digits and dashes")
+    is_name
+        .then(|| text.to_owned())
+        .ok_or("must be the name of a namespace: lower-case letters, digits and dashes")
 }
 
 /// Parses a time that has passed, by a clock that may be a minute ahead.
 pub(crate) fn past_time(text: &str) -> Result<SystemTime, &'static str> {
-    let time = humantime::parse_rfc3339(text).map_err(|_| "must be a time in UTC, as `date -u +%FT%TZ` prints it")?;
+    let time = humantime::parse_rfc3339(text)
+        .map_err(|_| "must be a time in UTC, as `date -u +%FT%TZ` prints it")?;
     let has_passed = time <= SystemTime::now() + Duration::from_secs(60);
-    has_passed.then_some(time).ok_or("lies in the future; `date -u +%FT%TZ` prints the current time")
+    has_passed
+        .then_some(time)
+        .ok_or("lies in the future; `date -u +%FT%TZ` prints the current time")
 }
 
 /// Returns the helm at `program`, or else the one on `PATH`.
 pub(crate) fn helm(program: Option<PathBuf>) -> Result<Helm, program::Error> {
-    let is_program =
-        |path: &Path| path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0);
+    let is_program = |path: &Path| {
+        path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
+    };
     match program {
         Some(path) if !is_program(&path) => {
             Err(program::Error::usage(format!("--helm {}: not an executable file", path.display())))
@@ -108,7 +110,10 @@ pub(crate) fn prometheus(
     unlisted: prometheus::UnlistedUrlPolicy,
 ) -> Result<prometheus::Servers, program::Error> {
     prometheus::Servers::read(file, unlisted).map_err(|why| {
-        program::Error::usage(format!("--prometheus-config {}: {why}", file.unwrap_or(Path::new("")).display()))
+        program::Error::usage(format!(
+            "--prometheus-config {}: {why}",
+            file.unwrap_or(Path::new("")).display()
+        ))
     })
 }
 
@@ -131,14 +136,16 @@ pub(crate) async fn history(
         if webhooks.is_empty() {
             return Ok(None);
         }
-        return Err(
-            program::Error::usage("--webhooks is for rollouts, which need a store; name one with --store").into()
-        );
+        return Err(program::Error::usage(
+            "--webhooks is for rollouts, which need a store; name one with --store",
+        )
+        .into());
     };
     if retention.is_zero() {
-        return Err(
-            program::Error::usage("--retention 0: runs would be deleted as they end; use a time such as 30d").into()
-        );
+        return Err(program::Error::usage(
+            "--retention 0: runs would be deleted as they end; use a time such as 30d",
+        )
+        .into());
     }
     match Store::open(url, key_file).await {
         Ok(store) => Ok(Some(History::new(store, retention, role, webhooks))),
@@ -155,13 +162,19 @@ pub(crate) fn adapter_tls(
     own: Option<(&Path, &Path)>,
 ) -> Result<Option<ClientTlsConfig>, program::Error> {
     let read = |flag: &str, path: &Path| {
-        let unreadable = |error| program::Error::usage(format!("{flag} {} cannot be read: {error}", path.display()));
+        let unreadable = |error| {
+            program::Error::usage(format!("{flag} {} cannot be read: {error}", path.display()))
+        };
         file::lossy_text(path).map_err(unreadable)
     };
     let Some(ca) = ca else { return Ok(None) };
-    let mut tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read("--adapter-ca", ca)?));
+    let mut tls =
+        ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read("--adapter-ca", ca)?));
     if let Some((certificate, key)) = own {
-        tls = tls.identity(Identity::from_pem(read("--adapter-cert", certificate)?, read("--adapter-key", key)?));
+        tls = tls.identity(Identity::from_pem(
+            read("--adapter-cert", certificate)?,
+            read("--adapter-key", key)?,
+        ));
     }
     Ok(Some(tls))
 }

@@ -1,7 +1,7 @@
 //! The executor inside another program, such as the `switchyard` command.
 //!
-//! It opens no listening socket, and installs neither a tracing subscriber nor a signal handler. A program that installs
-//! charts calls [`become_helm`](crate::become_helm) first in its `main`.
+//! It opens no listening socket, and installs neither a tracing subscriber nor a signal handler. A
+//! program that installs charts calls [`become_helm`](crate::become_helm) first in its `main`.
 
 use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
@@ -44,11 +44,13 @@ use crate::{
     },
 };
 
-/// Settings of an [`Embedded`] executor. The defaults are those of the flags in [`Flags`](crate::Flags).
+/// Settings of an [`Embedded`] executor. The defaults are those of the flags in
+/// [`Flags`](crate::Flags).
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Settings {
-    /// The kubeconfig, or several separated by colons, merged as kubectl does. Files that do not exist are skipped.
+    /// The kubeconfig, or several separated by colons, merged as kubectl does. Files that do not
+    /// exist are skipped.
     pub kubeconfig: Option<PathBuf>,
     /// Namespace of the Leases that prevent concurrent runs of a design on one cluster.
     pub lock_namespace: String,
@@ -62,15 +64,17 @@ pub struct Settings {
     pub adapter_ca: Option<PathBuf>,
     /// File with health rules, which add to the shipped ones.
     pub health_rules: Option<PathBuf>,
-    /// File with the credentials for URLs of Prometheus. Checks may name other URLs too, which get none.
+    /// File with the credentials for URLs of Prometheus. Checks may name other URLs too, which get
+    /// none.
     pub prometheus_config: Option<PathBuf>,
-    /// File with the webhooks that get the events of rollouts. It needs a store. See [`Embedded::send_events`].
+    /// File with the webhooks that get the events of rollouts. It needs a store. See
+    /// [`Embedded::send_events`].
     pub webhooks: Option<PathBuf>,
-    /// Whether exec plugins get this process's standard input and standard error, so that a person can log in. Set it only
-    /// if standard input is a terminal that nothing else reads.
+    /// Whether exec plugins get this process's standard input and standard error, so that a person
+    /// can log in. Set it only if standard input is a terminal that nothing else reads.
     pub interactive: bool,
-    /// URL of the store for runs that may change something; `None` keeps them in memory. Runs that another program has left there
-    /// are ended when runs are read, and never continued.
+    /// URL of the store for runs that may change something; `None` keeps them in memory. Runs that
+    /// another program has left there are ended when runs are read, and never continued.
     pub store: Option<String>,
     /// File with the keys of the store; `None` is the one beside an SQLite database.
     pub store_key_file: Option<PathBuf>,
@@ -113,7 +117,8 @@ impl Embedded {
     ///
     /// # Errors
     ///
-    /// Returns [`program::Error::Usage`] if a setting is invalid or names a file that cannot be used.
+    /// Returns [`program::Error::Usage`] if a setting is invalid or names a file that cannot be
+    /// used.
     pub async fn start(settings: Settings) -> Result<Self, program::Error> {
         Ok(Self::try_start(settings).await?)
     }
@@ -140,21 +145,27 @@ impl Embedded {
             retention,
         } = settings;
         program::install_crypto();
-        let lock_namespace = config::namespace(&lock_namespace)
-            .map_err(|why| program::Error::usage(format!("--lock-namespace {lock_namespace}: {why}")))?;
+        let lock_namespace = config::namespace(&lock_namespace).map_err(|why| {
+            program::Error::usage(format!("--lock-namespace {lock_namespace}: {why}"))
+        })?;
         let tls = config::adapter_tls(adapter_ca.as_deref(), None)?;
         let user = if interactive { PluginUser::AtTerminal } else { PluginUser::Local };
-        let access = Access::of_user(kubeconfig.as_deref(), user)
-            .map_err(|error| program::Error::usage(format!("{}: {error}", kubeconfig.unwrap_or_default().display())))?;
-        let default_objects =
-            config::IN_EVERY_NAMESPACE.split(',').map(|object| object.parse().expect("the default is valid"));
+        let access = Access::of_user(kubeconfig.as_deref(), user).map_err(|error| {
+            program::Error::usage(format!("{}: {error}", kubeconfig.unwrap_or_default().display()))
+        })?;
+        let default_objects = config::IN_EVERY_NAMESPACE
+            .split(',')
+            .map(|object| object.parse().expect("the default is valid"));
         let webhooks = config::webhooks(webhooks.as_deref())?;
         let engine = engine::open(engine::Config {
             access,
             adapters: Adapters::new(tls, adapter_allow.clone(), Reach::All),
             adapter_allow,
             helm: config::helm(helm)?,
-            prometheus: config::prometheus(prometheus_config.as_deref(), UnlistedUrlPolicy::Allowed)?,
+            prometheus: config::prometheus(
+                prometheus_config.as_deref(),
+                UnlistedUrlPolicy::Allowed,
+            )?,
             rules: config::health_rules(health_rules.as_deref())?,
             default_objects: default_objects.collect(),
             lock_namespace: (run_lock == RunLock::Lease).then_some(lock_namespace),
@@ -179,32 +190,42 @@ impl Embedded {
         let timeout = duration(config::PLAN_TIMEOUT).expect("the default is valid");
         let limits = (Arc::new(grpc::Incoming::new(engine.clone(), max_bytes, timeout)), max_bytes);
         let rollouts = Rollouts::open(&engine);
-        let rollout_service = grpc::RolloutsApi::server(engine.clone(), rollouts.clone(), limits.clone());
+        let rollout_service =
+            grpc::RolloutsApi::server(engine.clone(), rollouts.clone(), limits.clone());
         let ahead = Arc::<EarlyPreflight>::default();
         let deployments = grpc::Deployments::server(engine.clone(), max_bytes, max_bytes);
         // `finish` does not wait for streams: its caller may hold one that it no longer reads.
-        let routes = Routes::new(grpc::Executor::server(engine.clone(), ahead.clone(), limits, TaskTracker::new()))
-            .add_service(deployments)
-            .add_service(rollout_service)
-            .prepare();
+        let routes = Routes::new(grpc::Executor::server(
+            engine.clone(),
+            ahead.clone(),
+            limits,
+            TaskTracker::new(),
+        ))
+        .add_service(deployments)
+        .add_service(rollout_service)
+        .prepare();
         Ok(Self { engine, ahead, rollouts, routes })
     }
 
-    /// Returns `ExecutorService`, `DeploymentService` and `RolloutService` as a tower service, which a tonic client takes in place of a channel.
+    /// Returns `ExecutorService`, `DeploymentService` and `RolloutService` as a tower service,
+    /// which a tonic client takes in place of a channel.
     pub fn routes(&self) -> Routes {
         self.routes.clone()
     }
 
-    /// Begins to connect to these contexts for the next run, which saves time while its plan is made. Nothing is written, and
-    /// failures are reported by that run. Contexts with an exec plugin are left to it. Needs a Tokio runtime.
+    /// Begins to connect to these contexts for the next run, which saves time while its plan is
+    /// made. Nothing is written, and failures are reported by that run. Contexts with an exec
+    /// plugin are left to it. Needs a Tokio runtime.
     pub fn connect(&self, contexts: &[String]) {
-        // Among many runs at once, a late one could get what was read for another, and is out of date by then.
+        // Among many runs at once, a late one could get what was read for another, and is out of
+        // date by then.
         if !self.engine.kept_connections.have_begun() {
             self.ahead.begin(&self.engine, contexts);
         }
     }
 
-    /// After [`connect`](Self::connect), begins to list the CRDs that a design has on these contexts, for the next run.
+    /// After [`connect`](Self::connect), begins to list the CRDs that a design has on these
+    /// contexts, for the next run.
     #[doc(hidden)]
     pub fn list_crds(&self, design_id: &str, contexts: &[String]) {
         self.ahead.list_crds(design_id, contexts);
@@ -222,7 +243,8 @@ impl Embedded {
         self.engine.kept_connections.begin(ConnectionUse::MayWrite);
     }
 
-    /// Reports whether a context gets its credentials from an exec plugin, which may ask a person to log in.
+    /// Reports whether a context gets its credentials from an exec plugin, which may ask a person
+    /// to log in.
     #[doc(hidden)]
     pub fn has_plugin(&self, context: &str) -> bool {
         self.engine.access.has_plugin(context)
@@ -236,7 +258,8 @@ impl Embedded {
     #[doc(hidden)]
     pub async fn client(&self, context: &str) -> Result<kube::Client, String> {
         let id = uuid::Uuid::new_v4().to_string();
-        let connection = preflight::check(&self.engine, (context, &AccessSource::Name), &id, None, false).await;
+        let connection =
+            preflight::check(&self.engine, (context, &AccessSource::Name), &id, None, false).await;
         connection.map(|connection| connection.watching()).map_err(|error| error.to_string())
     }
 
@@ -255,28 +278,33 @@ impl Embedded {
         self.engine.access.namespace_of(context)
     }
 
-    /// Sends the events that the webhooks have not had yet, for up to 10 seconds, and returns warnings about those that it
-    /// could not send. Events are also sent in the background, but [`finish`](Self::finish) does not wait for that.
+    /// Sends the events that the webhooks have not had yet, for up to 10 seconds, and returns
+    /// warnings about those that it could not send. Events are also sent in the background, but
+    /// [`finish`](Self::finish) does not wait for that.
     pub async fn send_events(&self) -> Vec<String> {
         let Some(rollouts) = self.rollouts.clone() else { return Vec::new() };
         // In a task without a span, for the same reason as in `finish`.
-        tokio::spawn(async move { rollouts.send_events().await }).await.unwrap_or_else(|error| vec![error.to_string()])
+        tokio::spawn(async move { rollouts.send_events().await })
+            .await
+            .unwrap_or_else(|error| vec![error.to_string()])
     }
 
-    /// Cancels the runs in progress, and waits until their writes in flight have ended, their Leases are released and helm's
-    /// folders are removed. Later plans are refused.
+    /// Cancels the runs in progress, and waits until their writes in flight have ended, their
+    /// Leases are released and helm's folders are removed. Later plans are refused.
     pub async fn finish(self) {
         self.ahead.stop();
         self.engine.shutdown.drain();
         self.engine.tasks.close();
         self.engine.tasks.wait().await;
-        // In a task without a span: SQLite's threads would hold the caller's span beyond the export of its trace.
+        // In a task without a span: SQLite's threads would hold the caller's span beyond the export
+        // of its trace.
         let engine = self.engine.clone();
         tokio::spawn(async move { engine.close_store().await }).await.ok();
     }
 }
 
-/// Reads the output of `helm version --short`. Returns whether that is Helm 3; `None` if it is too old.
+/// Reads the output of `helm version --short`. Returns whether that is Helm 3; `None` if it is too
+/// old.
 #[doc(hidden)]
 pub fn is_helm_three(output: &str) -> Option<bool> {
     helm::Major::of(output).ok().map(|major| major == helm::Major::Three)
@@ -316,13 +344,23 @@ mod tests {
         let executor = start(&[
             None,
             Some(""),
-            Some("current-context: ''\nusers: null\ncontexts: [{name: a, context: {cluster: k, namespace: ''}}]"),
-            Some("current-context: b\ncontexts: [{name: a, context: {cluster: k, namespace: late}}]"),
-            Some("current-context: c\ncontexts: [{name: b, context: {cluster: k, namespace: shop}}]"),
+            Some(
+                "current-context: ''\nusers: null\n\
+                 contexts: [{name: a, context: {cluster: k, namespace: ''}}]",
+            ),
+            Some(
+                "current-context: b\ncontexts: [{name: a, context: {cluster: k, namespace: late}}]",
+            ),
+            Some(
+                "current-context: c\ncontexts: [{name: b, context: {cluster: k, namespace: shop}}]",
+            ),
         ]);
         let executor = executor.await.unwrap();
         assert_eq!(executor.current_context().as_deref(), Some("b"));
-        assert_eq!(["a", "b", "c"].map(|context| executor.namespace_of(context)), [None, Some("shop".into()), None]);
+        assert_eq!(
+            ["a", "b", "c"].map(|context| executor.namespace_of(context)),
+            [None, Some("shop".into()), None]
+        );
     }
 
     #[tokio::test]
@@ -335,14 +373,29 @@ mod tests {
     #[tokio::test]
     async fn settings_that_cannot_be_used_are_named() {
         let broken = start(&[Some("users: [{token: canary-7f1")]).await.unwrap_err().to_string();
-        assert!(broken.contains("/0: the kubeconfig cannot be read") && !broken.contains("canary"), "{broken}");
+        assert!(
+            broken.contains("/0: the kubeconfig cannot be read") && !broken.contains("canary"),
+            "{broken}"
+        );
         for (settings, named) in [
-            (Settings { lock_namespace: "Not_Valid".into(), ..Settings::default() }, "--lock-namespace Not_Valid"),
-            (Settings { helm: Some("/nonexistent".into()), ..Settings::default() }, "--helm /nonexistent"),
-            (Settings { adapter_ca: Some("/nonexistent".into()), ..Settings::default() }, "--adapter-ca /nonexistent"),
+            (
+                Settings { lock_namespace: "Not_Valid".into(), ..Settings::default() },
+                "--lock-namespace Not_Valid",
+            ),
+            (
+                Settings { helm: Some("/nonexistent".into()), ..Settings::default() },
+                "--helm /nonexistent",
+            ),
+            (
+                Settings { adapter_ca: Some("/nonexistent".into()), ..Settings::default() },
+                "--adapter-ca /nonexistent",
+            ),
         ] {
             let error = Embedded::start(settings).await.unwrap_err();
-            assert!(matches!(&error, program::Error::Usage(text) if text.starts_with(named)), "{error}");
+            assert!(
+                matches!(&error, program::Error::Usage(text) if text.starts_with(named)),
+                "{error}"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The gRPC front end: streams and messages in and out. No other module handles streams or returns a `tonic::Status`.
+//! The gRPC front end: streams and messages in and out. No other module handles streams or returns
+//! a `tonic::Status`.
 
 mod deployments;
 mod incoming;
@@ -8,4 +9,6 @@ mod rollouts;
 mod service;
 mod session;
 
-pub(crate) use self::{deployments::Deployments, incoming::Incoming, rollouts::RolloutsApi, service::Executor};
+pub(crate) use self::{
+    deployments::Deployments, incoming::Incoming, rollouts::RolloutsApi, service::Executor,
+};

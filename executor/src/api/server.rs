@@ -25,8 +25,8 @@ use crate::{
 /// Path of the method whose plan may carry the call's trace context.
 const EXECUTE: &str = "/switchyard.v1.ExecutorService/Execute";
 
-/// Paths of the methods that describe the executor, its runs and its rollouts, or stop one. They are served until the end of a drain,
-/// when they are needed most.
+/// Paths of the methods that describe the executor, its runs and its rollouts, or stop one. They
+/// are served until the end of a drain, when they are needed most.
 const ABOUT_RUNS: [&str; 9] = [
     "/switchyard.v1.ExecutorService/GetCapabilities",
     "/switchyard.v1.ExecutorService/GetRun",
@@ -39,7 +39,8 @@ const ABOUT_RUNS: [&str; 9] = [
     "/switchyard.v1.RolloutService/AbortRollout",
 ];
 
-/// Paths of the methods that check what their caller may do. With authentication, any other is denied.
+/// Paths of the methods that check what their caller may do. With authentication, any other is
+/// denied.
 const WITH_RULE: &[&str] = &[
     EXECUTE,
     "/switchyard.v1.DeploymentService/GetRevision",
@@ -66,7 +67,11 @@ const WITH_RULE: &[&str] = &[
 /// # Errors
 ///
 /// As [`run_with`].
-pub async fn run(args: Args, listener: TcpListener, shutdown: Shutdown) -> Result<Drained, program::Error> {
+pub async fn run(
+    args: Args,
+    listener: TcpListener,
+    shutdown: Shutdown,
+) -> Result<Drained, program::Error> {
     let retention = duration(config::RETENTION).map_err(program::Error::usage)?;
     let flags = Flags {
         args,
@@ -89,7 +94,11 @@ pub async fn run(args: Args, listener: TcpListener, shutdown: Shutdown) -> Resul
 /// # Errors
 ///
 /// Returns an error if a file named by a flag cannot be used, or if serving fails.
-pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -> Result<Drained, program::Error> {
+pub async fn run_with(
+    flags: Flags,
+    listener: TcpListener,
+    shutdown: Shutdown,
+) -> Result<Drained, program::Error> {
     let Flags {
         args,
         health_rules,
@@ -121,22 +130,30 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
         adapter_cert,
         adapter_key,
     } = args;
-    let tls = config::adapter_tls(adapter_ca.as_deref(), adapter_cert.as_deref().zip(adapter_key.as_deref()))?;
+    let tls = config::adapter_tls(
+        adapter_ca.as_deref(),
+        adapter_cert.as_deref().zip(adapter_key.as_deref()),
+    )?;
     let reach = if deny_private_addresses { Reach::Public } else { Reach::All };
-    let access = Access::new(kubeconfig.as_deref(), deny_request_kubeconfigs, reach).map_err(|error| {
-        let path = kubeconfig.as_deref().unwrap_or(Path::new(""));
-        program::Error::usage(format!("--kubeconfig {}: {error}", path.display()))
-    })?;
+    let access =
+        Access::new(kubeconfig.as_deref(), deny_request_kubeconfigs, reach).map_err(|error| {
+            let path = kubeconfig.as_deref().unwrap_or(Path::new(""));
+            program::Error::usage(format!("--kubeconfig {}: {error}", path.display()))
+        })?;
     let auth = Auth::new(&auth, kubeconfig.as_deref()).await?;
     if auth.is_none() && (impersonate || max_runs_per_caller.is_some()) {
-        return Err(program::Error::usage("--impersonate and --max-runs-per-caller require --auth-cluster"));
+        return Err(program::Error::usage(
+            "--impersonate and --max-runs-per-caller require --auth-cluster",
+        ));
     }
     let helm = config::helm(helm)?;
     let rules = config::health_rules(health_rules.as_deref())?;
     let prometheus = config::prometheus(prometheus_config.as_deref(), UnlistedUrlPolicy::Refused)?;
     let webhooks = config::webhooks(webhooks.as_deref())?;
     let url = store.as_ref().map(|url| url.0.as_str());
-    let mut history = config::history(url, store_key_file.as_deref(), retention, ProgramKind::Server, webhooks).await?;
+    let mut history =
+        config::history(url, store_key_file.as_deref(), retention, ProgramKind::Server, webhooks)
+            .await?;
     if let Some(history) = &mut history {
         history.restored_at = restored_at;
     }
@@ -169,12 +186,20 @@ pub async fn run_with(flags: Flags, listener: TcpListener, shutdown: Shutdown) -
     );
     // The drain waits for streams as it does for runs.
     let tasks = engine.tasks.clone();
-    let server =
-        server.add(grpc::Deployments::server(engine.clone(), serve.max_message_bytes(), max_plan_bytes.bytes()));
-    let server = server.add(grpc::RolloutsApi::server(engine.clone(), Rollouts::open(&engine), limits.clone()));
+    let server = server.add(grpc::Deployments::server(
+        engine.clone(),
+        serve.max_message_bytes(),
+        max_plan_bytes.bytes(),
+    ));
+    let server = server.add(grpc::RolloutsApi::server(
+        engine.clone(),
+        Rollouts::open(&engine),
+        limits.clone(),
+    ));
     let service = grpc::Executor::server(engine.clone(), Arc::default(), limits, tasks.clone());
     let server = ABOUT_RUNS.into_iter().fold(server, Server::to_the_end);
-    let drained = server.add(service).parent_in_first_message(EXECUTE).tasks(tasks).serve(listener).await?;
+    let drained =
+        server.add(service).parent_in_first_message(EXECUTE).tasks(tasks).serve(listener).await?;
     // A database that does not respond must not delay the exit.
     tokio::time::timeout(Duration::from_secs(1), engine.close_store()).await.ok();
     Ok(drained)

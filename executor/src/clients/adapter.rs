@@ -1,9 +1,9 @@
 //! Client for adapters: one channel per address, one call at a time (D27, `meshes` contract).
 //!
-//! This module knows nothing of plans and runs. Two adapters in the field crash on two concurrent calls, go on writing
-//! after their caller has left, answer OK for work not done, and fail without a message. So calls to one address wait
-//! in line, and the answer is only half of the verdict. The other half is a check of the clusters, in
-//! `actions::adapter`.
+//! This module knows nothing of plans and runs. Two adapters in the field crash on two concurrent
+//! calls, go on writing after their caller has left, answer OK for work not done, and fail without
+//! a message. So calls to one address wait in line, and the answer is only half of the verdict. The
+//! other half is a check of the clusters, in `actions::adapter`.
 
 mod dial;
 mod greeting;
@@ -40,11 +40,12 @@ use crate::{clients::addresses::Reach, mask::Unmasked};
 
 /// Time limit for connecting. An address whose packets are dropped never answers at all (case 124).
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause after a call that timed out, since adapters go on writing after their caller has left. It takes at most
-/// 1/`REST_SHARE` of the next call's time.
+/// Pause after a call that timed out, since adapters go on writing after their caller has left. It
+/// takes at most 1/`REST_SHARE` of the next call's time.
 const REST_AFTER_TIMEOUT: Duration = Duration::from_secs(30);
 const REST_SHARE: u32 = 3;
-/// Number of adapters above which unused ones are forgotten. Requests name adapters, so their number is unbounded.
+/// Number of adapters above which unused ones are forgotten. Requests name adapters, so their
+/// number is unbounded.
 const KNOWN: usize = 1024;
 /// Largest request that adapters accept, in bytes: gRPC's default (D27).
 const MAX_REQUEST: usize = 4 * 1024 * 1024;
@@ -62,8 +63,8 @@ pub(crate) struct AdapterCall<'a> {
     pub(crate) declaration: &'a str,
     /// One per cluster. There is at least one, and none is empty.
     pub(crate) kubeconfigs: &'a [String],
-    /// Run and step of the call. An adapter that is called again for the same step of the same run can recognize it
-    /// (case 127).
+    /// Run and step of the call. An adapter that is called again for the same step of the same run
+    /// can recognize it (case 127).
     pub(crate) run_id: &'a str,
     pub(crate) step_id: &'a str,
     pub(crate) deadline: Instant,
@@ -77,7 +78,10 @@ pub(crate) enum Error {
     /// Nothing was sent.
     #[error("no connection to the adapter at {address}: {why}")]
     Unreachable { address: String, why: String },
-    #[error("the request to the adapter at {address} has {size} bytes; adapters accept less than {MAX_REQUEST}")]
+    #[error(
+        "the request to the adapter at {address} has {size} bytes; adapters accept less than \
+         {MAX_REQUEST}"
+    )]
     TooLarge { address: String, size: usize },
     #[error("the component cannot be converted to the adapter's format")]
     Declaration(#[from] serde_json::Error),
@@ -88,7 +92,9 @@ pub(crate) enum Error {
     #[error("the server at {address} is not a gRPC service: {what}")]
     NotGrpc { address: String, what: String },
     /// The adapter implements none of the methods that were tried, so nothing was done.
-    #[error("the adapter at {address} does not support provisioning: it does not implement {methods}")]
+    #[error(
+        "the adapter at {address} does not support provisioning: it does not implement {methods}"
+    )]
     NotOffered { address: String, methods: &'static str },
     /// The adapter is busy, and did nothing.
     #[error("the adapter at {address} is busy: {why}")]
@@ -100,12 +106,16 @@ pub(crate) enum Error {
     #[error("the adapter at {address} did not answer: {why}; it may have acted, and may still act")]
     Lost { address: String, why: String },
     /// The call timed out before the adapter answered. The adapter may go on working.
-    #[error("the adapter at {address} did not answer in time: {why}; it may have acted, and may still act")]
+    #[error(
+        "the adapter at {address} did not answer in time: {why}; it may have acted, and may still \
+         act"
+    )]
     Late { address: String, why: String },
 }
 
 impl Error {
-    /// Reports whether the adapter may have acted, so that only a check of the clusters shows the result.
+    /// Reports whether the adapter may have acted, so that only a check of the clusters shows the
+    /// result.
     pub(crate) fn may_have_acted(&self) -> bool {
         match self {
             Self::Failed { .. } | Self::Lost { .. } | Self::Late { .. } => true,
@@ -145,7 +155,8 @@ impl AdapterCache {
     fn forget(&mut self) {
         let rests = |adapter: &Adapter| {
             let unfinished = adapter.turn.try_lock();
-            unfinished.is_ok_and(|since| since.is_some_and(|since| since.elapsed() < REST_AFTER_TIMEOUT))
+            unfinished
+                .is_ok_and(|since| since.is_some_and(|since| since.elapsed() < REST_AFTER_TIMEOUT))
         };
         self.adapters.retain(|_, adapter| Arc::strong_count(adapter) > 1 || rests(adapter));
         self.turns.retain(|_, turn| Arc::strong_count(turn) > 1);
@@ -184,18 +195,23 @@ pub(crate) fn address(host: &str, port: u32) -> String {
     if bare { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// Returns the place that an address leads to. All names of this machine's loopback interface are one place. Other
-/// names are not resolved.
+/// Returns the place that an address leads to. All names of this machine's loopback interface are
+/// one place. Other names are not resolved.
 fn place(host: &str, port: u16) -> String {
     let host = allow::normal(host);
-    let is_loopback = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.to_canonical().is_loopback());
+    let is_loopback =
+        host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.to_canonical().is_loopback());
     let host = if is_loopback { "localhost" } else { &host };
     format!("{host}:{port}")
 }
 
 impl Adapters {
     /// Returns a set without known adapters. All adapters are called with these settings.
-    pub(crate) fn new(tls: Option<ClientTlsConfig>, allowed: Vec<AddressPattern>, reach: Reach) -> Self {
+    pub(crate) fn new(
+        tls: Option<ClientTlsConfig>,
+        allowed: Vec<AddressPattern>,
+        reach: Reach,
+    ) -> Self {
         Self { tls, allowed, reach, known: Mutex::default() }
     }
 
@@ -230,13 +246,19 @@ impl Adapter {
         &self.address
     }
 
-    /// Waits until the earlier calls have ended. The holder of the turn may make a call, and nobody else can meanwhile.
-    /// `stop` ends the wait.
-    pub(crate) async fn turn(&self, deadline: Instant, stop: &CancellationToken) -> Result<AdapterGuard<'_>, Error> {
+    /// Waits until the earlier calls have ended. The holder of the turn may make a call, and nobody
+    /// else can meanwhile. `stop` ends the wait.
+    pub(crate) async fn turn(
+        &self,
+        deadline: Instant,
+        stop: &CancellationToken,
+    ) -> Result<AdapterGuard<'_>, Error> {
         let waited = tokio::select! {
             biased;
             waited = tokio::time::timeout_at(deadline, self.turn.clone().lock_owned()) => waited,
-            () = stop.cancelled() => return Err(self.stopped("the run was stopped while it waited for other calls")),
+            () = stop.cancelled() => {
+                return Err(self.stopped("the run was stopped while it waited for other calls"))
+            }
         };
         let mut turn = waited.map_err(|_| {
             let why = "other calls to it did not end in time; nothing was sent".to_owned();
@@ -246,7 +268,8 @@ impl Adapter {
         Ok(AdapterGuard { adapter: self, turn, note })
     }
 
-    /// Gives an adapter time to finish a call that timed out (case 268). Returns a warning about that call.
+    /// Gives an adapter time to finish a call that timed out (case 268). Returns a warning about
+    /// that call.
     async fn rest(
         &self,
         unfinished: &mut Unfinished,
@@ -255,17 +278,20 @@ impl Adapter {
     ) -> Result<Option<String>, Error> {
         let Some(since) = *unfinished else { return Ok(None) };
         let now = Instant::now();
-        let until = (since + REST_AFTER_TIMEOUT).min(now + deadline.saturating_duration_since(now) / REST_SHARE);
+        let until = (since + REST_AFTER_TIMEOUT)
+            .min(now + deadline.saturating_duration_since(now) / REST_SHARE);
         tokio::select! {
             biased;
             () = tokio::time::sleep_until(until) => {}
             () = stop.cancelled() => {
-                return Err(self.stopped("the run was stopped while it waited for the previous call"));
+                return Err(self.stopped("the run was stopped while it waited for the previous \
+                                         call"));
             }
         }
         *unfinished = None;
         Ok(Some(format!(
-            "the previous call to the adapter at {} timed out {:.0?} ago; the adapter may still be working on it",
+            "the previous call to the adapter at {} timed out {:.0?} ago; the adapter may still \
+             be working on it",
             self.address,
             since.elapsed()
         )))
@@ -280,7 +306,8 @@ impl Adapter {
         (call.hindrance)().map_or(Ok(()), |why| Err(self.stopped(why)))
     }
 
-    /// Connects if necessary, and makes the call. Connecting takes time, so `hindrance` is checked again after it.
+    /// Connects if necessary, and makes the call. Connecting takes time, so `hindrance` is checked
+    /// again after it.
     async fn attempt(&self, line: &mut Line, call: &AdapterCall<'_>) -> Result<Unmasked, Error> {
         self.unhindered(call)?;
         let channel = line.dial(self, call).await?;
@@ -292,7 +319,9 @@ impl Adapter {
         let provision = match call.protocol {
             AdapterProtocol::ProcessOam => false,
             AdapterProtocol::Provision => true,
-            AdapterProtocol::Auto | AdapterProtocol::Unspecified => !self.only_process_oam.load(Ordering::Relaxed),
+            AdapterProtocol::Auto | AdapterProtocol::Unspecified => {
+                !self.only_process_oam.load(Ordering::Relaxed)
+            }
         };
         if provision {
             let request = ProvisionRequest {
@@ -303,19 +332,23 @@ impl Adapter {
             };
             let mut client = MeshServiceClient::new(channel.clone());
             let request = self.small(request)?;
-            let sent = self.send("Provision", request, call, async |request| client.provision(request).await).await;
+            let sent = self
+                .send("Provision", request, call, async |request| client.provision(request).await)
+                .await;
             match sent {
                 Ok(response) => return Ok(response.into_inner().message.into()),
-                Err(status) => match response::judge(self, &status, call, call.deadline <= Instant::now()) {
-                    // Nothing was executed, so the other method may be tried.
-                    Error::NotOffered { .. } if call.protocol != AdapterProtocol::Provision => {
-                        self.only_process_oam.store(true, Ordering::Relaxed);
+                Err(status) => {
+                    match response::judge(self, &status, call, call.deadline <= Instant::now()) {
+                        // Nothing was executed, so the other method may be tried.
+                        Error::NotOffered { .. } if call.protocol != AdapterProtocol::Provision => {
+                            self.only_process_oam.store(true, Ordering::Relaxed);
+                        }
+                        Error::NotOffered { address, .. } => {
+                            return Err(Error::NotOffered { address, methods: "Provision" });
+                        }
+                        error => return Err(error),
                     }
-                    Error::NotOffered { address, .. } => {
-                        return Err(Error::NotOffered { address, methods: "Provision" });
-                    }
-                    error => return Err(error),
-                },
+                }
             }
         }
         let request = ProcessOamRequest {
@@ -327,10 +360,14 @@ impl Adapter {
         };
         let request = self.small(request)?;
         let mut client = MeshServiceClient::new(channel);
-        let sent = self.send("ProcessOAM", request, call, async |request| client.process_oam(request).await).await;
+        let sent = self
+            .send("ProcessOAM", request, call, async |request| client.process_oam(request).await)
+            .await;
         sent.map(|response| response.into_inner().message.into()).map_err(|status| {
             match response::judge(self, &status, call, call.deadline <= Instant::now()) {
-                Error::NotOffered { address, methods } if call.protocol == AdapterProtocol::ProcessOam => {
+                Error::NotOffered { address, methods }
+                    if call.protocol == AdapterProtocol::ProcessOam =>
+                {
                     Error::NotOffered { address, methods }
                 }
                 Error::NotOffered { address, .. } => {
@@ -346,7 +383,9 @@ impl Adapter {
     /// Returns the request, or an error if it is larger than adapters accept.
     fn small<Q: Message>(&self, request: Q) -> Result<Q, Error> {
         match request.encoded_len() {
-            size if size >= MAX_REQUEST => Err(Error::TooLarge { address: self.address.clone(), size }),
+            size if size >= MAX_REQUEST => {
+                Err(Error::TooLarge { address: self.address.clone(), size })
+            }
             _ => Ok(request),
         }
     }
@@ -383,16 +422,20 @@ impl Adapter {
         }
         let left = call.deadline.saturating_duration_since(Instant::now());
         request.set_timeout(left);
-        // The timeout of the request binds the peer; this one binds us, whatever the peer does (case 125).
+        // The timeout of the request binds the peer; this one binds us, whatever the peer does
+        // (case 125).
         let response = tokio::time::timeout(left, send(request)).instrument(span.clone()).await;
-        let response =
-            response.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer within the time of the step")));
+        let response = response.unwrap_or_else(|_| {
+            Err(Status::deadline_exceeded("no answer within the time of the step"))
+        });
         let late = call.deadline <= Instant::now();
-        let code = response.as_ref().map_or_else(|status| response::code(status, late), |_| Code::Ok);
+        let code =
+            response.as_ref().map_or_else(|status| response::code(status, late), |_| Code::Ok);
         span.record(common::RPC_GRPC_STATUS_CODE, code as i32);
         // Finding out that the adapter does not implement Provision is not an error (facts 5.2).
-        let is_expected =
-            code == Code::Unimplemented && method == "Provision" && call.protocol != AdapterProtocol::Provision;
+        let is_expected = code == Code::Unimplemented
+            && method == "Provision"
+            && call.protocol != AdapterProtocol::Provision;
         let error = (code != Code::Ok && !is_expected).then(|| (code as i32).to_string());
         crate::telemetry::errors::call_ended(&span, error.as_deref());
         response
@@ -408,18 +451,20 @@ impl AdapterGuard<'_> {
         let known = line.is_open();
         let mut result = adapter.attempt(&mut line, call).await;
         if known && matches!(result, Err(Error::Unreachable { .. })) {
-            // The adapter has closed the connection since the last call, and may be back. Nothing was sent, so try once
-            // more (case 120).
+            // The adapter has closed the connection since the last call, and may be back. Nothing
+            // was sent, so try once more (case 120).
             line.close();
             result = adapter.attempt(&mut line, call).await;
         }
         let has_no_response = matches!(result, Err(Error::Lost { .. } | Error::Late { .. }));
-        if has_no_response || matches!(result, Err(Error::Unreachable { .. } | Error::NotGrpc { .. })) {
+        if has_no_response
+            || matches!(result, Err(Error::Unreachable { .. } | Error::NotGrpc { .. }))
+        {
             // A broken channel is not used for the next call.
             line.close();
         }
-        // This holds whether our timeout fires first or the adapter's. An adapter that broke off earlier is no longer
-        // working.
+        // This holds whether our timeout fires first or the adapter's. An adapter that broke off
+        // earlier is no longer working.
         if has_no_response && began.elapsed() >= (call.deadline - began) * 9 / 10 {
             *turn = Some(Instant::now());
         }
@@ -442,7 +487,9 @@ mod tests {
     #[test]
     fn addresses_of_one_place_have_one_turn() {
         let adapters = Adapters::default();
-        let share = |a: &str, b: &str| Arc::ptr_eq(&adapters.at(a, 10000).turn, &adapters.at(b, 10000).turn);
+        let share = |a: &str, b: &str| {
+            Arc::ptr_eq(&adapters.at(a, 10000).turn, &adapters.at(b, 10000).turn)
+        };
         for other in ["127.0.0.1", "[::1]", "::1", "LocalHost.", "127.0.0.2", "::ffff:127.0.0.1"] {
             assert!(share("localhost", other), "{other}");
         }
@@ -458,7 +505,11 @@ mod tests {
         *adapters.at("resting", 1).turn.try_lock().unwrap() = Some(Instant::now());
         (0..4 * KNOWN).for_each(|ix| drop(adapters.at(&format!("mesh{ix}"), 1)));
         let known = adapters.known.lock().unwrap();
-        assert!(known.adapters.len() <= KNOWN + 2 && known.turns.len() <= KNOWN + 2, "{}", known.adapters.len());
+        assert!(
+            known.adapters.len() <= KNOWN + 2 && known.turns.len() <= KNOWN + 2,
+            "{}",
+            known.adapters.len()
+        );
         assert!(Arc::ptr_eq(&known.adapters["used:1"], &used));
         assert!(known.turns["resting:1"].try_lock().unwrap().is_some());
     }
@@ -481,7 +532,8 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let adapter = Adapters::default().at("127.0.0.1", listener.local_addr().unwrap().port());
         let looks = std::sync::atomic::AtomicUsize::new(0);
-        let after_the_dial = || (looks.fetch_add(1, Ordering::Relaxed) > 0).then(|| "stopped".to_owned());
+        let after_the_dial =
+            || (looks.fetch_add(1, Ordering::Relaxed) > 0).then(|| "stopped".to_owned());
         let call = call(&after_the_dial);
         let turn = adapter.turn(call.deadline, &CancellationToken::new()).await.unwrap();
         assert!(matches!(turn.call(&call).await, Err(Error::Stopped { .. })));
@@ -500,7 +552,9 @@ mod tests {
         };
         let adapters = Adapters::new(None, Vec::new(), Reach::Public);
         for host in ["127.0.0.1", "localhost", "::1", "[::1]", "127.1"] {
-            let Err(Error::Unreachable { why, .. }) = ask(adapters.at(host, port)).await else { panic!("{host}") };
+            let Err(Error::Unreachable { why, .. }) = ask(adapters.at(host, port)).await else {
+                panic!("{host}")
+            };
             assert_eq!(why, "this address is not allowed (--deny-private-addresses)", "{host}");
         }
         assert!(listener.accept().is_err());

@@ -1,8 +1,10 @@
 //! Keeps requests from reaching private addresses (`--deny-private-addresses`).
 //!
-//! Callers name API servers, adapters and chart hosts. Without this check, the executor would connect them to addresses that only
-//! it can reach: its own loopback, the cloud's metadata service, the network behind it. Names are resolved and checked when a
-//! connection is made, and only the checked addresses are dialled, so a name that changes its address in between gains nothing.
+//! Callers name API servers, adapters and chart hosts. Without this check, the executor would
+//! connect them to addresses that only it can reach: its own loopback, the cloud's metadata
+//! service, the network behind it. Names are resolved and checked when a connection is made, and
+//! only the checked addresses are dialled, so a name that changes its address in between gains
+//! nothing.
 
 use std::{
     io,
@@ -38,7 +40,8 @@ pub(crate) struct Denied;
 pub(crate) struct NotResolved(#[from] io::Error);
 
 impl Reach {
-    /// Returns an error if `host` is an address that is not permitted. Names are checked when they are resolved.
+    /// Returns an error if `host` is an address that is not permitted. Names are checked when they
+    /// are resolved.
     pub(crate) fn check(self, host: &str) -> Result<(), Denied> {
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         match bare.parse::<IpAddr>() {
@@ -51,8 +54,8 @@ impl Reach {
         self == Self::All || is_public(address)
     }
 
-    /// Returns a connector that dials only permitted addresses. It checks names only; use [`Self::check`] for hosts that are
-    /// addresses.
+    /// Returns a connector that dials only permitted addresses. It checks names only; use
+    /// [`Self::check`] for hosts that are addresses.
     pub(crate) fn connector(self) -> HttpConnector<Resolver> {
         HttpConnector::new_with_resolver(Resolver { reach: self, inner: GaiResolver::new() })
     }
@@ -84,18 +87,23 @@ impl Service<Name> for Resolver {
         let reach = self.reach;
         let found = self.inner.call(name);
         Box::pin(async move {
-            let found = found.await.map_err(|error| io::Error::new(error.kind(), NotResolved::from(error)))?;
+            let found = found
+                .await
+                .map_err(|error| io::Error::new(error.kind(), NotResolved::from(error)))?;
             Ok(reach.only_permitted(found.collect())?.into_iter())
         })
     }
 }
 
-/// Reports whether an address belongs to the public Internet, according to the registries of special-purpose addresses (RFC 6890).
-/// An IPv6 address that embeds an IPv4 address is judged by that one.
+/// Reports whether an address belongs to the public Internet, according to the registries of
+/// special-purpose addresses (RFC 6890). An IPv6 address that embeds an IPv4 address is judged by
+/// that one.
 fn is_public(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => is_public_v4(address),
-        IpAddr::V6(address) => embedded(address).map_or_else(|| is_public_v6(address), is_public_v4),
+        IpAddr::V6(address) => {
+            embedded(address).map_or_else(|| is_public_v6(address), is_public_v4)
+        }
     }
 }
 
@@ -119,15 +127,16 @@ fn is_public_v4(address: Ipv4Addr) -> bool {
 
 fn is_public_v6(address: Ipv6Addr) -> bool {
     let [first, second, ..] = address.segments();
-    // Only 2000::/3 is allocated for public use; loopback, unique-local, link-local and multicast lie outside it.
+    // Only 2000::/3 is allocated for public use; loopback, unique-local, link-local and multicast
+    // lie outside it.
     let is_documentation = first == 0x2001 && second == 0xdb8 || first == 0x3fff;
     // Teredo, ORCHID and the like.
     let is_protocol = first == 0x2001 && second < 0x200;
     first & 0xe000 == 0x2000 && !is_documentation && !is_protocol
 }
 
-/// Returns the IPv4 address that an IPv6 address embeds: mapped (`::ffff:0:0/96`), compatible (`::/96`), behind NAT64 (`64:ff9b::/96`,
-/// `64:ff9b:1::/48`), or 6to4 (`2002::/16`).
+/// Returns the IPv4 address that an IPv6 address embeds: mapped (`::ffff:0:0/96`), compatible
+/// (`::/96`), behind NAT64 (`64:ff9b::/96`, `64:ff9b:1::/48`), or 6to4 (`2002::/16`).
 fn embedded(address: Ipv6Addr) -> Option<Ipv4Addr> {
     let segments = address.segments();
     let of = |high: u16, low: u16| Some(Ipv4Addr::from(u32::from(high) << 16 | u32::from(low)));
@@ -187,9 +196,14 @@ mod tests {
             assert!(!Reach::Public.permits(denied.parse().unwrap()), "{denied}");
             assert!(Reach::All.permits(denied.parse().unwrap()), "{denied}");
         }
-        for permitted in
-            ["1.1.1.1", "172.32.0.1", "100.128.0.1", "2606:4700::1111", "::ffff:1.1.1.1", "64:ff9b::101:101"]
-        {
+        for permitted in [
+            "1.1.1.1",
+            "172.32.0.1",
+            "100.128.0.1",
+            "2606:4700::1111",
+            "::ffff:1.1.1.1",
+            "64:ff9b::101:101",
+        ] {
             assert!(Reach::Public.permits(permitted.parse().unwrap()), "{permitted}");
         }
     }
@@ -206,10 +220,17 @@ mod tests {
     async fn name_is_judged_by_what_it_resolves_to_however_an_address_is_spelled() {
         for host in ["localhost", "127.1", "2130706433", "0x7f000001"] {
             let resolve = async |reach| {
-                Resolver { reach, inner: GaiResolver::new() }.call(host.parse().unwrap()).await.map(Iterator::count)
+                Resolver { reach, inner: GaiResolver::new() }
+                    .call(host.parse().unwrap())
+                    .await
+                    .map(Iterator::count)
             };
             assert!(resolve(Reach::All).await.unwrap() > 0, "{host}");
-            assert_eq!(resolve(Reach::Public).await.unwrap_err().to_string(), Denied.to_string(), "{host}");
+            assert_eq!(
+                resolve(Reach::Public).await.unwrap_err().to_string(),
+                Denied.to_string(),
+                "{host}"
+            );
         }
     }
 }

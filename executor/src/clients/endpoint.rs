@@ -1,4 +1,5 @@
-//! An HTTP client for one server that a file of the operator names, with the credentials that the file has for it.
+//! An HTTP client for one server that a file of the operator names, with the credentials that the
+//! file has for it.
 
 use std::{
     collections::BTreeMap,
@@ -27,7 +28,8 @@ use switchyard_service::{
 use super::user_agent;
 use crate::mask::Secrets;
 
-/// Least length of a header's value that is masked. A shorter one, such as the name of a tenant, is often in labels too.
+/// Least length of a header's value that is masked. A shorter one, such as the name of a tenant, is
+/// often in labels too.
 const LEAST_SECRET: usize = 8;
 
 /// The keys `tokenFile`, `ca` and `headers` of an item of the file.
@@ -43,11 +45,14 @@ pub(super) struct Endpoint {
     bearer: Bearer,
 }
 
-/// Reads the items of a file. `keys` says which they have. The error quotes nothing of the file, which holds secrets.
+/// Reads the items of a file. `keys` says which they have. The error quotes nothing of the file,
+/// which holds secrets.
 pub(super) fn read_items<T: DeserializeOwned>(path: &Path, keys: &str) -> Result<Vec<T>, String> {
     let text = file::text(path).map_err(|error| format!("it cannot be read: {error}"))?;
-    let lists: Vec<Vec<T>> = file::documents(&text, serde_saphyr::Options::default())
-        .map_err(|error| format!("{}; it must be a list whose items have {keys}", file::unparsed(&error)))?;
+    let lists: Vec<Vec<T>> =
+        file::documents(&text, serde_saphyr::Options::default()).map_err(|error| {
+            format!("{}; it must be a list whose items have {keys}", file::unparsed(&error))
+        })?;
     Ok(lists.into_iter().flatten().collect())
 }
 
@@ -61,25 +66,32 @@ impl Endpoint {
         let folder = file.parent().unwrap_or(file);
         let mut config = kube::Config::new(url);
         if let Some(ca) = ca {
-            let authorities = tls::certificates(&folder.join(ca))
-                .map_err(|error| format!("`ca` cannot be used: {:#}", anyhow::Error::from(error)))?;
-            config.root_cert = Some(authorities.iter().map(|certificate| certificate.to_vec()).collect());
+            let authorities = tls::certificates(&folder.join(ca)).map_err(|error| {
+                format!("`ca` cannot be used: {:#}", anyhow::Error::from(error))
+            })?;
+            config.root_cert =
+                Some(authorities.iter().map(|certificate| certificate.to_vec()).collect());
         } else if config.cluster_url.scheme_str() == Some("http") {
             // A machine without any authorities can still use plaintext.
             config.root_cert = Some(Vec::new());
         }
-        config.auth_info.token_file = token_file.map(|file| folder.join(file).display().to_string());
-        let (bearer, _) =
-            token::credentials(&config).map_err(|error| format!("`tokenFile` cannot be used: {error}"))?;
+        config.auth_info.token_file =
+            token_file.map(|file| folder.join(file).display().to_string());
+        let (bearer, _) = token::credentials(&config)
+            .map_err(|error| format!("`tokenFile` cannot be used: {error}"))?;
         let proxy = Proxy::of(&config.cluster_url, None)?;
         let https = connector(&config, proxy.as_ref(), HttpConnector::new(), Version::Http1)
             .map_err(|error| format!("TLS cannot be set up for `url`: {error}"))?;
-        let client = Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(https);
+        let client =
+            Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(https);
         Ok(Self { client, headers: header_map(headers)?, bearer })
     }
 
     /// Sends a request with the credentials, in the current trace. Redirects are not followed.
-    pub(super) async fn send(&self, request: Request<Bytes>) -> Result<Response<Incoming>, legacy::Error> {
+    pub(super) async fn send(
+        &self,
+        request: Request<Bytes>,
+    ) -> Result<Response<Incoming>, legacy::Error> {
         let mut request = self.with_credentials(request.map(Full::new));
         telemetry::inject_current(request.headers_mut());
         self.client.request(request).await
@@ -102,11 +114,15 @@ impl Endpoint {
 
 fn header_map(headers: BTreeMap<String, String>) -> Result<HeaderMap, String> {
     let mut map = HeaderMap::new();
-    map.extend(HeaderValue::try_from(user_agent::program()).map(|agent| (header::USER_AGENT, agent)));
+    map.extend(
+        HeaderValue::try_from(user_agent::program()).map(|agent| (header::USER_AGENT, agent)),
+    );
     for (name, value) in headers {
-        let name = HeaderName::try_from(name).map_err(|_| "a key of `headers` is not the name of a header")?;
+        let name = HeaderName::try_from(name)
+            .map_err(|_| "a key of `headers` is not the name of a header")?;
         let value = HeaderValue::try_from(value.trim()).ok().filter(|value| !value.is_empty());
-        let mut value = value.ok_or_else(|| format!("the header {name} must have one line of text"))?;
+        let mut value =
+            value.ok_or_else(|| format!("the header {name} must have one line of text"))?;
         value.set_sensitive(true);
         map.insert(name, value);
     }

@@ -1,10 +1,11 @@
 //! Runs the helm program, which fetches and installs charts. No other module runs it.
 //!
-//! Each call is a child process with a private folder that holds everything it reads and writes: the kubeconfig,
-//! credentials for the chart's host, caches. The folder is removed after the call. Of the executor's environment helm
-//! only gets the trusted certificate authorities, and for a fetch the proxies. Its time, memory and output are limited.
-//! At its time limit helm is asked to end before it is killed, so that it can mark a release as failed: one that stays
-//! pending would block every later install (case 97). Helm ends with the executor. What it leaves behind then is
+//! Each call is a child process with a private folder that holds everything it reads and writes:
+//! the kubeconfig, credentials for the chart's host, caches. The folder is removed after the call.
+//! Of the executor's environment helm only gets the trusted certificate authorities, and for a
+//! fetch the proxies. Its time, memory and output are limited. At its time limit helm is asked to
+//! end before it is killed, so that it can mark a release as failed: one that stays pending would
+//! block every later install (case 97). Helm ends with the executor. What it leaves behind then is
 //! removed when the next executor starts.
 
 pub(crate) mod archive;
@@ -45,8 +46,8 @@ use crate::{
     telemetry::attributes,
 };
 
-/// Largest output of helm, in bytes. A release's manifest is the largest one, and its compressed form has to fit into
-/// an object of 1 MiB.
+/// Largest output of helm, in bytes. A release's manifest is the largest one, and its compressed
+/// form has to fit into an object of 1 MiB.
 const MAX_OUTPUT: usize = 32 * 1024 * 1024;
 /// Number of bytes that are kept of helm's standard error.
 const MAX_STDERR: usize = 1024 * 1024;
@@ -54,8 +55,8 @@ const MAX_STDERR: usize = 1024 * 1024;
 const MAX_FILE: u64 = 64 * 1024 * 1024;
 /// Memory limit for `helm version`, in bytes.
 const VERSION_MEMORY: u64 = 512 * 1024 * 1024;
-/// Files for helm's output. A pipe would break when the executor is gone, and end helm before it could mark a release
-/// as failed.
+/// Files for helm's output. A pipe would break when the executor is gone, and end helm before it
+/// could mark a release as failed.
 const STDOUT: &str = ".stdout";
 const STDERR: &str = ".stderr";
 /// Time for helm to end after it was asked to. It then writes one object.
@@ -64,14 +65,15 @@ const GRACE: Duration = Duration::from_secs(5);
 const GRACE_SHARE: u32 = 4;
 /// Time that helm needs besides its waits, on a busy machine.
 const BESIDE_WAITS: Duration = Duration::from_secs(3);
-/// Environment variables that helm inherits: the trusted certificate authorities, which Go programs read from there.
+/// Environment variables that helm inherits: the trusted certificate authorities, which Go programs
+/// read from there.
 const TRUST: [&str; 2] = ["SSL_CERT_FILE", "SSL_CERT_DIR"];
-/// Environment variables that helm inherits as well when it fetches a chart. For a cluster, the kubeconfig decides
-/// about proxies (case 95).
+/// Environment variables that helm inherits as well when it fetches a chart. For a cluster, the
+/// kubeconfig decides about proxies (case 95).
 const PROXIES: [&str; 4] = ["HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy"];
-/// Proxy for `http://` that does not exist. Charts come from `https://`, and a redirect to `http://` is not followed
-/// (case 349). Go uses no proxy for loopback addresses and for the hosts in the installation's `NO_PROXY`, so redirects
-/// to those are followed.
+/// Proxy for `http://` that does not exist. Charts come from `https://`, and a redirect to
+/// `http://` is not followed (case 349). Go uses no proxy for loopback addresses and for the hosts
+/// in the installation's `NO_PROXY`, so redirects to those are followed.
 const NO_PLAIN_HTTP: (&str, &str) = ("HTTP_PROXY", "http://127.0.0.1:1");
 
 /// The helm program.
@@ -99,7 +101,8 @@ type Busy = tokio::sync::Mutex<()>;
 pub(crate) struct HelmCall<'a> {
     /// The command, such as `install`.
     pub(crate) command: &'static str,
-    /// Arguments after the command. Anyone who may list processes can read them, so they hold no credentials.
+    /// Arguments after the command. Anyone who may list processes can read them, so they hold no
+    /// credentials.
     pub(crate) arguments: Vec<String>,
     /// Whether the command waits for something, and so takes a timeout.
     pub(crate) waits: bool,
@@ -149,7 +152,10 @@ pub(crate) enum Error {
     TooLong,
     #[error("it needed more than {} MiB of memory", .0 / (1024 * 1024))]
     Memory(u64),
-    #[error("it was killed by signal {0}, which the executor did not send; the machine may have run out of memory")]
+    #[error(
+        "it was killed by signal {0}, which the executor did not send; the machine may have run \
+         out of memory"
+    )]
     Killed(i32),
     #[error("it was stopped")]
     Stopped,
@@ -183,8 +189,8 @@ impl Bounds<'_> {
         self.deadline - (self.left() / GRACE_SHARE).min(GRACE)
     }
 
-    /// Returns the flag that limits each of helm's own waits. The limit is shorter than the call's, so that helm ends
-    /// by itself and reports the reason.
+    /// Returns the flag that limits each of helm's own waits. The limit is shorter than the call's,
+    /// so that helm ends by itself and reports the reason.
     fn flag(&self) -> String {
         let left = self.asked().saturating_duration_since(Instant::now());
         let waits = left.saturating_sub(BESIDE_WAITS).min(left * 4 / 5).max(left / 4);
@@ -193,8 +199,8 @@ impl Bounds<'_> {
 }
 
 impl HelmCall<'_> {
-    /// Returns the path by which an argument refers to one of the files. It is relative to the folder in which helm
-    /// runs.
+    /// Returns the path by which an argument refers to one of the files. It is relative to the
+    /// folder in which helm runs.
     pub(crate) fn file(name: &str) -> String {
         format!("./{name}")
     }
@@ -213,10 +219,12 @@ impl Helm {
         }
     }
 
-    /// Returns helm's major version, or an error if helm is too old. Helm is asked once, and again when its file is replaced.
+    /// Returns helm's major version, or an error if helm is too old. Helm is asked once, and again
+    /// when its file is replaced.
     pub(crate) async fn major(&self, bounds: Bounds<'_>) -> Result<Major, Error> {
         let given = bounds.left();
-        let known = bounds.stop.run_until_cancelled(timeout_at(bounds.deadline, self.version.lock())).await;
+        let known =
+            bounds.stop.run_until_cancelled(timeout_at(bounds.deadline, self.version.lock())).await;
         let mut known = known.ok_or(Error::Stopped)?.map_err(|_| Error::Late(given))?;
         let program = self.program()?;
         let file = std::fs::metadata(&program)?;
@@ -226,10 +234,17 @@ impl Helm {
         }
         let arguments = vec!["--short".into()];
         let about = HelmSpanFields::default();
-        let call =
-            HelmCall { command: "version", arguments, waits: false, files: vec![], memory: VERSION_MEMORY, about };
+        let call = HelmCall {
+            command: "version",
+            arguments,
+            waits: false,
+            files: vec![],
+            memory: VERSION_MEMORY,
+            about,
+        };
         let major = match self.run(&call, bounds).await {
-            Ok(output) => Major::of(&output).map_err(|(major, minor)| format!("it is version {major}.{minor}").into()),
+            Ok(output) => Major::of(&output)
+                .map_err(|(major, minor)| format!("it is version {major}.{minor}").into()),
             // Helm 2 asks a server for its version.
             Err(Error::Refused(why)) => Err(why.followed_by(" (from `helm version`)")),
             Err(error) => return Err(error),
@@ -239,23 +254,37 @@ impl Helm {
         Ok(major)
     }
 
-    /// Returns the places for a new run on this many clusters. `caller` is empty without authentication.
+    /// Returns the places for a new run on this many clusters. `caller` is empty without
+    /// authentication.
     pub(crate) fn places(&self, caller: &str, clusters: usize) -> Places {
         let new = || Semaphore::new(places::OF_RUN);
-        let share = if caller.is_empty() { Arc::new(new()) } else { self.of_callers.get(caller.to_owned(), new) };
+        let share = if caller.is_empty() {
+            Arc::new(new())
+        } else {
+            self.of_callers.get(caller.to_owned(), new)
+        };
         Places::new(self.places.clone(), share, clusters)
     }
 
-    /// Waits until nothing else in this process works on a chart on a cluster, in any namespace, and keeps others out
-    /// until the returned guard is dropped. Returns none at the deadline. Helm itself only locks single releases, and
-    /// two releases of one chart would race for its cluster-scoped objects (case 345).
-    pub(crate) async fn alone(&self, site: ClusterChartKey, deadline: Instant) -> Option<OwnedMutexGuard<()>> {
+    /// Waits until nothing else in this process works on a chart on a cluster, in any namespace,
+    /// and keeps others out until the returned guard is dropped. Returns none at the deadline. Helm
+    /// itself only locks single releases, and two releases of one chart would race for its
+    /// cluster-scoped objects (case 345).
+    pub(crate) async fn alone(
+        &self,
+        site: ClusterChartKey,
+        deadline: Instant,
+    ) -> Option<OwnedMutexGuard<()>> {
         let busy = self.busy.get(site, Busy::default);
         timeout_at(deadline, busy.lock_owned()).await.ok()
     }
 
     /// Runs helm to its end and returns its standard output.
-    pub(crate) async fn call(&self, call: &HelmCall<'_>, bounds: Bounds<'_>) -> Result<String, Error> {
+    pub(crate) async fn call(
+        &self,
+        call: &HelmCall<'_>,
+        bounds: Bounds<'_>,
+    ) -> Result<String, Error> {
         let HelmSpanFields { chart, release, namespace, cluster } = call.about;
         let span = tracing::info_span!(
             "helm",
@@ -310,12 +339,16 @@ impl Helm {
             ProcessExit::ByItself(_) if out.len() > MAX_OUTPUT => Err(Error::TooLong),
             ProcessExit::ByItself(status) if status.success() => Ok(out),
             ProcessExit::ByItself(_) if ran_out_of_memory(&err) => Err(Error::Memory(call.memory)),
-            ProcessExit::ByItself(status) if let Some(signal) = status.signal() => Err(Error::Killed(signal)),
+            ProcessExit::ByItself(status) if let Some(signal) = status.signal() => {
+                Err(Error::Killed(signal))
+            }
             // An old helm that reports no version.
             ProcessExit::ByItself(_) if error_message(&err).starts_with("unknown flag: ") => {
                 Err(Error::TooOld(program, error_message(&err).into()))
             }
-            ProcessExit::ByItself(_) if fetches && err.contains("proxyconnect tcp: dial tcp 127.0.0.1:1:") => {
+            ProcessExit::ByItself(_)
+                if fetches && err.contains("proxyconnect tcp: dial tcp 127.0.0.1:1:") =>
+            {
                 Err(Error::Refused("it redirects to http://, which is not followed".into()))
             }
             ProcessExit::ByItself(_) => Err(Error::Refused(error_message(&err).into())),
@@ -335,7 +368,8 @@ impl Helm {
                 .map_err(|error| Error::Missing(format!("{}: {error}", program.display())));
         }
         let path = env::var_os("PATH").unwrap_or_default();
-        let found = env::split_paths(&path).map(|folder| folder.join("helm")).find(|path| path.is_file());
+        let found =
+            env::split_paths(&path).map(|folder| folder.join("helm")).find(|path| path.is_file());
         found.ok_or_else(|| Error::Missing("it is not in PATH, and --helm is not set".into()))
     }
 }
@@ -383,7 +417,8 @@ fn error_message(err: &str) -> &str {
 }
 
 fn ran_out_of_memory(err: &str) -> bool {
-    err.starts_with("fatal error: ") && (err.contains("out of memory") || err.contains("cannot allocate memory"))
+    err.starts_with("fatal error: ")
+        && (err.contains("out of memory") || err.contains("cannot allocate memory"))
         || err.starts_with("runtime: out of memory")
 }
 
@@ -426,10 +461,18 @@ mod tests {
 
     #[tokio::test]
     async fn program_runs_in_a_private_folder_and_is_told_how_long_its_waits_may_take() {
-        let message = run("echo $1; echo $2; stat -c %a .; stat -c %a script; pwd", LONG, ROOM).await.unwrap();
+        let message = run("echo $1; echo $2; stat -c %a .; stat -c %a script; pwd", LONG, ROOM)
+            .await
+            .unwrap();
         let lines: Vec<_> = message.lines().collect();
         // Without the time that is reserved for its end, and only a part of the rest.
-        let limit: u64 = lines[1].strip_prefix("--timeout=").unwrap().strip_suffix("ms").unwrap().parse().unwrap();
+        let limit: u64 = lines[1]
+            .strip_prefix("--timeout=")
+            .unwrap()
+            .strip_suffix("ms")
+            .unwrap()
+            .parse()
+            .unwrap();
         assert!(limit < 44_001, "{limit}");
         assert_eq!((lines[0], lines[2], lines[3]), ("first", "700", "600"));
         assert!(!std::path::Path::new(lines[4]).exists(), "the folder is gone");
@@ -439,7 +482,10 @@ mod tests {
     async fn program_that_ends_when_asked_to_is_asked_before_its_bound() {
         let folder = tempfile::tempdir().unwrap();
         let marker_file = folder.path().join("asked");
-        let script = format!("trap 'touch {}; exit 1' TERM; while :; do sleep 0.01; done", marker_file.display());
+        let script = format!(
+            "trap 'touch {}; exit 1' TERM; while :; do sleep 0.01; done",
+            marker_file.display()
+        );
         assert!(matches!(run(&script, Duration::from_secs(10), ROOM).await, Err(Error::Late(_))));
         assert!(marker_file.exists());
     }
@@ -464,7 +510,9 @@ mod tests {
         let too_long = format!("head -c {} /dev/zero; exit 0", MAX_OUTPUT + 1);
         assert!(matches!(run(&too_long, LONG, ROOM).await, Err(Error::TooLong)));
         assert!(run("exec cat /dev/zero", LONG, ROOM).await.is_err());
-        let Err(Error::Refused(message)) = run("head -c 9000000 /dev/zero >&2; exit 1", LONG, ROOM).await else {
+        let Err(Error::Refused(message)) =
+            run("head -c 9000000 /dev/zero >&2; exit 1", LONG, ROOM).await
+        else {
             panic!("refused")
         };
         assert_eq!(format!("{message:?}"), format!("Unmasked({MAX_STDERR} bytes)"));
@@ -473,9 +521,10 @@ mod tests {
     #[tokio::test]
     async fn refusal_is_what_helm_said_of_it() {
         let secrets = Secrets::of_values(["canary-7f1"]);
-        let refused = async |script: &str| run(script, LONG, ROOM).await.unwrap_err().render(&secrets);
-        let script =
-            "echo 'level=ERROR msg=x' >&2; echo 'Error: INSTALLATION FAILED: canary-7f1 is no good' >&2; exit 1";
+        let refused =
+            async |script: &str| run(script, LONG, ROOM).await.unwrap_err().render(&secrets);
+        let script = "echo 'level=ERROR msg=x' >&2; echo 'Error: INSTALLATION FAILED: canary-7f1 \
+                      is no good' >&2; exit 1";
         assert_eq!(refused(script).await, "[redacted] is no good");
         assert_eq!(
             run(script, LONG, ROOM).await.unwrap_err().to_string(),
@@ -486,7 +535,8 @@ mod tests {
         let old = refused("echo 'Error: unknown flag: --server-side' >&2; exit 1").await;
         assert!(old.contains("is not helm 3.16 or newer"), "{old}");
         // A message of the chart itself (case 350).
-        let failing = "echo 'Error: INSTALLATION FAILED: execution error: unknown flag: --server-side' >&2; exit 1";
+        let failing = "echo 'Error: INSTALLATION FAILED: execution error: unknown flag: \
+                       --server-side' >&2; exit 1";
         assert_eq!(refused(failing).await, "execution error: unknown flag: --server-side");
         let killed = refused("kill -9 $$").await;
         assert!(killed.contains("killed by signal 9"), "{killed}");

@@ -1,4 +1,5 @@
-//! Clients for the Prometheus servers that checks name by their URL, with the credentials of `--prometheus-config`.
+//! Clients for the Prometheus servers that checks name by their URL, with the credentials of
+//! `--prometheus-config`.
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +19,8 @@ use tower::BoxError;
 use super::endpoint::{Credentials, Endpoint, read_items};
 use crate::mask::{Secrets, sources};
 
-/// Number of queries that one executor has in flight at one URL. By default, Prometheus works on 20 at once.
+/// Number of queries that one executor has in flight at one URL. By default, Prometheus works on 20
+/// at once.
 const AT_ONCE: usize = 16;
 /// Largest response that is read, in bytes.
 const MAX_RESPONSE: usize = 4 << 20;
@@ -63,9 +65,12 @@ impl Servers {
         let Some(file) = file else { return Ok(servers) };
         let items = read_items(file, "`url`, and may have `tokenFile`, `ca` and `headers`")?;
         for (settings, number) in items.into_iter().zip(1..) {
-            let server = PrometheusServer::new(settings, file).map_err(|why| format!("item {number}: {why}"))?;
+            let server = PrometheusServer::new(settings, file)
+                .map_err(|why| format!("item {number}: {why}"))?;
             if servers.listed.insert(server.url.clone(), Arc::new(server)).is_some() {
-                return Err(format!("item {number}: an earlier item has the same `url`; remove one"));
+                return Err(format!(
+                    "item {number}: an earlier item has the same `url`; remove one"
+                ));
             }
         }
         Ok(servers)
@@ -82,8 +87,8 @@ impl Servers {
         }
         if self.unlisted == UnlistedUrlPolicy::Refused {
             return Err(format!(
-                "the executor may not send queries to {url}; its operator can add that URL to --prometheus-config, or the fleet can \
-                 name a `service` instead"
+                "the executor may not send queries to {url}; its operator can add that URL to \
+                 --prometheus-config, or the fleet can name a `service` instead"
             ));
         }
         let mut others = self.others();
@@ -113,7 +118,8 @@ impl PrometheusServer {
         Ok(Self { url, endpoint, places: Semaphore::new(AT_ONCE) })
     }
 
-    /// Sends a GET request for a path below the URL, and returns the status and the body of its response. Redirects are not followed.
+    /// Sends a GET request for a path below the URL, and returns the status and the body of its
+    /// response. Redirects are not followed.
     pub(crate) async fn get(
         &self,
         path: &str,
@@ -122,18 +128,25 @@ impl PrometheusServer {
     ) -> Result<(StatusCode, Bytes), String> {
         let url = &self.url;
         let Ok(_place) = timeout(queue_limit, self.places.acquire()).await else {
-            return Err(format!("{url} is too slow for the queries of so many clusters; a lower `atOnce` sends fewer"));
+            return Err(format!(
+                "{url} is too slow for the queries of so many clusters; a lower `atOnce` sends \
+                 fewer"
+            ));
         };
         let exchange = async {
             let request = Request::get(format!("{url}{path}")).body(Bytes::new())?;
             let (head, body) = self.endpoint.send(request).await?.into_parts();
-            Ok::<_, BoxError>((head.status, Limited::new(body, MAX_RESPONSE).collect().await?.to_bytes()))
+            Ok::<_, BoxError>((
+                head.status,
+                Limited::new(body, MAX_RESPONSE).collect().await?.to_bytes(),
+            ))
         };
         match timeout(query_limit, exchange).await {
             Ok(Ok(response)) => Ok(response),
-            Ok(Err(error)) => {
-                Err(format!("no response from {url}: {}", self.secrets().render(&sources::innermost(&*error))))
-            }
+            Ok(Err(error)) => Err(format!(
+                "no response from {url}: {}",
+                self.secrets().render(&sources::innermost(&*error))
+            )),
             Err(_) => Err(format!("no response from {url} within {query_limit:?}")),
         }
     }
@@ -158,14 +171,26 @@ mod tests {
 
     #[tokio::test]
     async fn credentials_go_only_to_their_own_url() {
-        let file = "[{url: 'http://m.test/a/', tokenFile: token, headers: {X-Scope-OrgID: 7, X-Key: planted-key}}]";
+        let file = "[{url: 'http://m.test/a/', tokenFile: token, headers: {X-Scope-OrgID: 7, \
+                    X-Key: planted-key}}]";
         let of_command = read(file, UnlistedUrlPolicy::Allowed).unwrap();
-        let sent = |url| of_command.get(url).unwrap().endpoint.with_credentials(Request::new(())).headers().clone();
+        let sent = |url| {
+            of_command
+                .get(url)
+                .unwrap()
+                .endpoint
+                .with_credentials(Request::new(()))
+                .headers()
+                .clone()
+        };
         assert_eq!(sent("http://m.test/a")["authorization"], "Bearer planted-token");
         assert_eq!(sent("http://m.test/a")["x-scope-orgid"], "7");
         assert_eq!(Vec::from_iter(sent("http://m.test/a/b").keys()), ["user-agent"]);
         let secrets = of_command.get("http://m.test/a").unwrap().secrets();
-        assert_eq!(secrets.mask("planted-token or planted-key of 7"), "[redacted] or [redacted] of 7");
+        assert_eq!(
+            secrets.mask("planted-token or planted-key of 7"),
+            "[redacted] or [redacted] of 7"
+        );
         assert!(read(file, UnlistedUrlPolicy::Refused).unwrap().get("http://m.test/a/b").is_err());
     }
 

@@ -1,9 +1,10 @@
-//! The `User-Agent` of the executor's requests (RFC 9110 section 10.1.5). API servers use it in audit logs and for flow control
-//! (case 313).
+//! The `User-Agent` of the executor's requests (RFC 9110 section 10.1.5). API servers use it in
+//! audit logs and for flow control (case 313).
 
 use http::HeaderValue;
 
-/// Returns program and version in the format of client-go, with Go's names for the operating system and architecture.
+/// Returns program and version in the format of client-go, with Go's names for the operating system
+/// and architecture.
 pub(crate) fn program() -> String {
     let arch = match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -35,7 +36,10 @@ mod tests {
     fn a_run_is_told_behind_the_program() {
         let agent = of_run("0a1b");
         let text = agent.to_str().unwrap();
-        assert!(text.starts_with(&format!("switchyard-executor/{} (linux/", env!("CARGO_PKG_VERSION"))), "{text}");
+        assert!(
+            text.starts_with(&format!("switchyard-executor/{} (linux/", env!("CARGO_PKG_VERSION"))),
+            "{text}"
+        );
         assert!(text.ends_with(") run/0a1b"), "{text}");
     }
 }

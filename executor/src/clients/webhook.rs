@@ -1,4 +1,5 @@
-//! The webhooks of `--webhooks`: which events each wants, and the signed request for one. No text here quotes a URL, which is a secret.
+//! The webhooks of `--webhooks`: which events each wants, and the signed request for one. No text
+//! here quotes a URL, which is a secret.
 
 use std::{
     collections::BTreeMap,
@@ -24,8 +25,8 @@ pub(crate) const LIMIT: Duration = Duration::from_secs(10);
 /// Least size of a secret, in bytes, as Standard Webhooks has it.
 const LEAST_SECRET: usize = 24;
 const MAX_NAME: usize = 63;
-const KEYS: &str = "`name` and `url`, and may have `secret`, `events`, `deployments`, `callers`, `flags`, `textOnly`, `tokenFile`, \
-                    `ca` and `headers`";
+const KEYS: &str = "`name` and `url`, and may have `secret`, `events`, `deployments`, `callers`, \
+                    `flags`, `textOnly`, `tokenFile`, `ca` and `headers`";
 
 /// An item of the file.
 #[derive(Deserialize)]
@@ -51,9 +52,12 @@ struct WebhookSettings {
     headers: BTreeMap<String, String>,
 }
 
-/// Reads a key without a value as an empty one, which is refused. A template leaves that of a variable that is not set, and as a
-/// missing key it would turn off the signature, or send one team the events of all.
-fn present<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(value: D) -> Result<Option<T>, D::Error> {
+/// Reads a key without a value as an empty one, which is refused. A template leaves that of a
+/// variable that is not set, and as a missing key it would turn off the signature, or send one team
+/// the events of all.
+fn present<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    value: D,
+) -> Result<Option<T>, D::Error> {
     Ok(Some(Option::deserialize(value)?.unwrap_or_default()))
 }
 
@@ -71,13 +75,17 @@ pub(crate) struct Webhook {
     endpoint: Endpoint,
 }
 
-/// Reads the file. `types` are those that events can have. The error says what is wrong, and quotes none of the file's values.
+/// Reads the file. `types` are those that events can have. The error says what is wrong, and quotes
+/// none of the file's values.
 pub(crate) fn read(file: &Path, types: &[&str]) -> Result<Vec<Webhook>, String> {
     let mut webhooks = Vec::<Webhook>::new();
     for (settings, number) in read_items(file, KEYS)?.into_iter().zip(1..) {
-        let webhook = Webhook::new(settings, file, types).map_err(|why| format!("item {number}: {why}"))?;
+        let webhook =
+            Webhook::new(settings, file, types).map_err(|why| format!("item {number}: {why}"))?;
         if webhooks.iter().any(|earlier| earlier.name == webhook.name) {
-            return Err(format!("item {number}: an earlier item has the same `name`; choose another"));
+            return Err(format!(
+                "item {number}: an earlier item has the same `name`; choose another"
+            ));
         }
         webhooks.push(webhook);
     }
@@ -103,16 +111,24 @@ impl Webhook {
             headers,
         } = settings;
         // The name is logged, so it must not be able to hold a URL.
-        let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+        let is_plain =
+            name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         if !is_plain || !(1..=MAX_NAME).contains(&name.len()) {
-            return Err(format!("`name` must have 1 to {MAX_NAME} letters, digits, `-`, `_` and `.`"));
+            return Err(format!(
+                "`name` must have 1 to {MAX_NAME} letters, digits, `-`, `_` and `.`"
+            ));
         }
         let events = patterns("events", events)?;
         if !events.iter().all(|pattern| types.iter().any(|name| pattern.matches(name))) {
-            return Err(format!("an item of `events` matches no type; the types are {}", types.join(", ")));
+            return Err(format!(
+                "an item of `events` matches no type; the types are {}",
+                types.join(", ")
+            ));
         }
         if flags.contains(is_unsafe) {
-            return Err("`flags` must be one line, such as --executor https://switchyard.example".into());
+            return Err(
+                "`flags` must be one line, such as --executor https://switchyard.example".into()
+            );
         }
         let url = checked_url(url.trim())?;
         Ok(Self {
@@ -129,7 +145,9 @@ impl Webhook {
     }
 
     pub(crate) fn wants(&self, event_type: &str, rollout: &v1::RolloutInfo) -> bool {
-        let has = |patterns: &[WildMatch], text: &str| patterns.iter().any(|pattern| pattern.matches(text));
+        let has = |patterns: &[WildMatch], text: &str| {
+            patterns.iter().any(|pattern| pattern.matches(text))
+        };
         has(&self.events, event_type)
             && has(&self.deployments, design_name(rollout.design.as_ref()))
             && has(&self.callers, &rollout.caller)
@@ -150,7 +168,8 @@ impl Webhook {
         }
     }
 
-    /// The headers are those of Standard Webhooks. The time is that of the attempt, since receivers refuse an old one as a replay.
+    /// The headers are those of Standard Webhooks. The time is that of the attempt, since receivers
+    /// refuse an old one as a replay.
     fn request(&self, id: &str, body: String, now: SystemTime) -> Request<Bytes> {
         let seconds = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
         let mut request = Request::post(self.url.clone())
@@ -159,7 +178,8 @@ impl Webhook {
             .header("webhook-timestamp", seconds);
         if let Some(key) = &self.key {
             let signature = hmac::sign(key, format!("{id}.{seconds}.{body}").as_bytes());
-            request = request.header("webhook-signature", format!("v1,{}", BASE64_STANDARD.encode(signature)));
+            request = request
+                .header("webhook-signature", format!("v1,{}", BASE64_STANDARD.encode(signature)));
         }
         request.body(body.into()).expect("an id has only hexadecimal digits")
     }
@@ -169,7 +189,10 @@ fn judge(status: StatusCode) -> Result<(), String> {
     if status.is_success() {
         Ok(())
     } else if status.is_redirection() {
-        Err(format!("the response was {status}; redirects are not followed, so put the new address into `url`"))
+        Err(format!(
+            "the response was {status}; redirects are not followed, so put the new address into \
+             `url`"
+        ))
     } else {
         Err(format!("the response was {status}"))
     }
@@ -189,11 +212,15 @@ fn checked_url(url: &str) -> Result<Uri, &'static str> {
     let parsed: Uri = url.parse().map_err(|_| FORM)?;
     let authority = parsed.authority().ok_or(FORM)?;
     if authority.as_str().contains('@') {
-        return Err("`url` must have no user or password; send them in `headers`, as `Authorization: Basic …`");
+        return Err("`url` must have no user or password; send them in `headers`, as \
+                    `Authorization: Basic …`");
     }
     // The client would go to the default port if this one is no number.
     let has_bad_port = authority.port().is_none() && authority.as_str() != authority.host();
-    if !matches!(parsed.scheme_str(), Some("http" | "https")) || authority.host().is_empty() || has_bad_port {
+    if !matches!(parsed.scheme_str(), Some("http" | "https"))
+        || authority.host().is_empty()
+        || has_bad_port
+    {
         return Err(FORM);
     }
     Ok(parsed)
@@ -204,7 +231,8 @@ fn key(secret: &str) -> Result<hmac::Key, String> {
     match BASE64_STANDARD.decode(secret.strip_prefix("whsec_").unwrap_or(secret)) {
         Ok(bytes) if bytes.len() >= LEAST_SECRET => Ok(hmac::Key::new(hmac::HMAC_SHA256, &bytes)),
         _ => Err(format!(
-            "`secret` must be at least {LEAST_SECRET} bytes in base64, as `openssl rand -base64 32` prints"
+            "`secret` must be at least {LEAST_SECRET} bytes in base64, as `openssl rand -base64 \
+             32` prints"
         )),
     }
 }
@@ -221,7 +249,8 @@ mod tests {
     }
 
     fn with(keys: &str) -> Result<Webhook, String> {
-        Ok(read(&format!("[{{name: chat, url: 'http://h.test/planted?key=planted', {keys}}}]"))?.remove(0))
+        Ok(read(&format!("[{{name: chat, url: 'http://h.test/planted?key=planted', {keys}}}]"))?
+            .remove(0))
     }
 
     /// The signature was computed by the Python library of Standard Webhooks.
@@ -230,11 +259,24 @@ mod tests {
         let secret = BASE64_STANDARD.encode([7; 32]);
         let time = SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000);
         for secret in [format!("whsec_{secret}"), secret] {
-            let request = with(&format!("secret: '{secret}'")).unwrap().request("0a1b", r#"{"text":"é"}"#.into(), time);
-            assert_eq!(request.headers()["webhook-signature"], "v1,/HHaLaoCO+gFwTgJTwYZZW5I9mn9BTsCw6npeVLeFD0=");
+            let request = with(&format!("secret: '{secret}'")).unwrap().request(
+                "0a1b",
+                r#"{"text":"é"}"#.into(),
+                time,
+            );
+            assert_eq!(
+                request.headers()["webhook-signature"],
+                "v1,/HHaLaoCO+gFwTgJTwYZZW5I9mn9BTsCw6npeVLeFD0="
+            );
             assert_eq!(request.headers()["webhook-timestamp"], "1800000000");
         }
-        assert!(!with("").unwrap().request("0a1b", String::new(), time).headers().contains_key("webhook-signature"));
+        assert!(
+            !with("")
+                .unwrap()
+                .request("0a1b", String::new(), time)
+                .headers()
+                .contains_key("webhook-signature")
+        );
     }
 
     #[test]
@@ -244,7 +286,9 @@ mod tests {
             caller: caller.into(),
             ..Default::default()
         };
-        let of_team = with("events: [rollout.paused], deployments: [cart, 'shop-*'], callers: ['team-a:*']").unwrap();
+        let of_team =
+            with("events: [rollout.paused], deployments: [cart, 'shop-*'], callers: ['team-a:*']")
+                .unwrap();
         assert!(of_team.wants("rollout.paused", &rollout("shop-eu", "team-a:ci")));
         assert!(!of_team.wants("rollout.failed", &rollout("shop-eu", "team-a:ci")));
         assert!(!of_team.wants("rollout.paused", &rollout("shop", "team-a:ci")));
@@ -264,7 +308,8 @@ mod tests {
             (read("[{name: a, url: 'http://h.test:planted/'}]").map(drop), "http:// or https://"),
             (read("[{name: a, url: 'http://u:planted@h.test'}]").map(drop), "no user or password"),
             (
-                read("[{name: a, url: 'http://h.test'}, {name: a, url: 'http://i.test'}]").map(drop),
+                read("[{name: a, url: 'http://h.test'}, {name: a, url: 'http://i.test'}]")
+                    .map(drop),
                 "item 2: an earlier",
             ),
             (with("token: planted").map(drop), "line 1, column"),

@@ -1,4 +1,5 @@
-//! What a caller may do: asks the auth cluster for the [`permissions`] that a call needs, and counts each caller's runs.
+//! What a caller may do: asks the auth cluster for the [`permissions`] that a call needs, and
+//! counts each caller's runs.
 //!
 //! Without authentication there is no caller, and everything is allowed.
 
@@ -39,8 +40,9 @@ impl Callers {
         Self { auth, impersonates, most, slots: InUse::default() }
     }
 
-    /// Returns the caller whose permissions have to be checked, and where; `None` if callers are not authenticated. With
-    /// authentication, a call without a caller fails instead of getting every permission.
+    /// Returns the caller whose permissions have to be checked, and where; `None` if callers are
+    /// not authenticated. With authentication, a call without a caller fails instead of getting
+    /// every permission.
     pub(super) fn to_check<'a>(
         &'a self,
         caller: Option<&'a Identity>,
@@ -50,15 +52,24 @@ impl Callers {
     }
 
     /// Checks that the caller may run a plan.
-    pub(super) async fn permit_plan(&self, caller: Option<&Identity>, accepted: &Accepted) -> Result<(), Error> {
+    pub(super) async fn permit_plan(
+        &self,
+        caller: Option<&Identity>,
+        accepted: &Accepted,
+    ) -> Result<(), Error> {
         let Some((auth, caller)) = self.to_check(caller)? else { return Ok(()) };
         let Accepted { plan, access, .. } = accepted;
-        let needed = permissions::of_plan(plan.operation, plan.dry_run, plan.clusters.iter().zip(access));
+        let needed =
+            permissions::of_plan(plan.operation, plan.dry_run, plan.clusters.iter().zip(access));
         Ok(auth.require(caller, &needed).await?)
     }
 
     /// Checks that this executor may continue a run, and that its caller may still run it.
-    pub(super) async fn permit_takeover(&self, caller: Option<&StoredCaller>, run: &Accepted) -> Result<(), Error> {
+    pub(super) async fn permit_takeover(
+        &self,
+        caller: Option<&StoredCaller>,
+        run: &Accepted,
+    ) -> Result<(), Error> {
         self.may_continue(caller)?;
         match caller {
             Some(caller) => self.permit_plan(Some(&caller.identity), run).await,
@@ -83,13 +94,21 @@ impl Callers {
     }
 
     /// Checks that the caller has all these permissions.
-    pub(super) async fn require(&self, caller: Option<&Identity>, needed: &[Permission]) -> Result<(), Error> {
+    pub(super) async fn require(
+        &self,
+        caller: Option<&Identity>,
+        needed: &[Permission],
+    ) -> Result<(), Error> {
         let Some((auth, caller)) = self.to_check(caller)? else { return Ok(()) };
         Ok(auth.require(caller, needed).await?)
     }
 
     /// Returns those of the sorted `contexts` on which the caller has some permission.
-    pub(crate) async fn usable(&self, caller: Option<&Identity>, contexts: &[String]) -> Result<Vec<String>, Error> {
+    pub(crate) async fn usable(
+        &self,
+        caller: Option<&Identity>,
+        contexts: &[String],
+    ) -> Result<Vec<String>, Error> {
         let Some((auth, caller)) = self.to_check(caller)? else { return Ok(contexts.to_vec()) };
         let mut without: BTreeSet<_> = contexts.iter().cloned().collect();
         for verb in [Verb::Deploy, Verb::Get, Verb::Compare, Verb::Undeploy, Verb::Cancel] {
@@ -100,7 +119,10 @@ impl Callers {
     }
 
     /// Takes one of the caller's slots for a run, if they are limited.
-    pub(super) fn slot(&self, caller: Option<&Identity>) -> Result<Option<OwnedSemaphorePermit>, Error> {
+    pub(super) fn slot(
+        &self,
+        caller: Option<&Identity>,
+    ) -> Result<Option<OwnedSemaphorePermit>, Error> {
         let Some((most, caller)) = self.most.zip(caller) else { return Ok(None) };
         let slots = self.slots.get(caller.name.clone(), || Semaphore::new(most));
         slots.try_acquire_owned().map(Some).map_err(|_| Error::TooManyOfCaller(most))
@@ -146,7 +168,10 @@ contexts: [{name: auth, context: {cluster: auth, user: auth}}]
         let auth = Auth::new(&args, Some(kubeconfig.path())).await.unwrap();
         let needed = [permissions::on(Verb::Get, "east")];
 
-        assert!(matches!(Callers::new(auth, false, None).require(None, &needed).await, Err(Error::NoCaller)));
+        assert!(matches!(
+            Callers::new(auth, false, None).require(None, &needed).await,
+            Err(Error::NoCaller)
+        ));
         assert!(Callers::default().require(None, &needed).await.is_ok());
     }
 }

@@ -1,7 +1,9 @@
-//! This executor's claims on stored runs: takes one, renews it, and commits the run's journal under it.
+//! This executor's claims on stored runs: takes one, renews it, and commits the run's journal under
+//! it.
 //!
-//! The store knows the claim's term by its own clock. This executor relies on a shorter time, counted from when it sent the last
-//! renewal that succeeded. After that the fence is shut: nothing more is written to a cluster or to the store.
+//! The store knows the claim's term by its own clock. This executor relies on a shorter time,
+//! counted from when it sent the last renewal that succeeded. After that the fence is shut: nothing
+//! more is written to a cluster or to the store.
 
 use std::{sync::Arc, time::Duration};
 
@@ -31,7 +33,8 @@ const AGAIN: Duration = Duration::from_millis(250);
 const LATER: Duration = Duration::from_secs(1);
 /// Maximum number of claims that one statement renews.
 const TOGETHER: usize = 1024;
-/// Pause between commits unless the run waits for one, so that a fast run needs few of them. A busy store gets longer ones.
+/// Pause between commits unless the run waits for one, so that a fast run needs few of them. A busy
+/// store gets longer ones.
 const BETWEEN_COMMITS: Duration = Duration::from_millis(25);
 
 pub(super) fn term() -> Duration {
@@ -54,12 +57,18 @@ pub(super) struct HeldClaim {
 
 impl HeldClaim {
     /// Stores a new run, and returns the claim on it; `None` if its request id has another run.
-    pub(super) async fn of_new_run(history: &Arc<History>, run: &NewRun) -> Result<Option<Arc<Self>>, store::Error> {
+    pub(super) async fn of_new_run(
+        history: &Arc<History>,
+        run: &NewRun,
+    ) -> Result<Option<Arc<Self>>, store::Error> {
         let asked = fence::now();
-        let Some(stored) = history.written(history.store.create(run, &history.owner, term()).await)? else {
+        let Some(stored) =
+            history.written(history.store.create(run, &history.owner, term()).await)?
+        else {
             return Ok(None);
         };
-        // A wait for the database counts against the claim, which might then end before its first renewal.
+        // A wait for the database counts against the claim, which might then end before its first
+        // renewal.
         let again = fence::now();
         let is_renewed = again.saturating_sub(asked) > term() / 5
             && history.counted(history.store.renew(&stored, term()).await).is_ok();
@@ -69,7 +78,8 @@ impl HeldClaim {
     /// Claims one of the runs whose owner is gone, if there is one and the store responds.
     pub(super) async fn of_abandoned_run(history: &Arc<History>) -> Option<(Arc<Self>, Claimed)> {
         let asked = fence::now();
-        let claimed = history.counted(history.store.claim_expired(&history.owner, term()).await).ok()??;
+        let claimed =
+            history.counted(history.store.claim_expired(&history.owner, term()).await).ok()??;
         Some((Self::new(history.clone(), claimed.claim.clone(), asked), claimed))
     }
 
@@ -94,7 +104,8 @@ impl HeldClaim {
         Arc::new(Self { history, stored, fence, lost, renewing })
     }
 
-    /// Commits the journal up to its end. If that is not possible, the journal is lost and the fence shut.
+    /// Commits the journal up to its end. If that is not possible, the journal is lost and the
+    /// fence shut.
     pub(super) async fn commit(&self, journal: &Journal) {
         let committing = async {
             loop {
@@ -103,11 +114,15 @@ impl HeldClaim {
                 let end = ends.then(|| {
                     let summary = journal.summary();
                     RunResult {
-                        verdict: summary.as_ref().map(|summary| summary.verdict()).unwrap_or_default(),
+                        verdict: summary
+                            .as_ref()
+                            .map(|summary| summary.verdict())
+                            .unwrap_or_default(),
                         summary,
                     }
                 });
-                let batch = CommitBatch { first_sequence, events, first_checkpoint, checkpoints, end };
+                let batch =
+                    CommitBatch { first_sequence, events, first_checkpoint, checkpoints, end };
                 let began = Instant::now();
                 self.append(&batch).await?;
                 journal.committed(batch.events.len(), batch.checkpoints.len(), ends);
@@ -133,7 +148,8 @@ impl HeldClaim {
     async fn append(&self, batch: &CommitBatch) -> Result<(), Lost> {
         let first = Instant::now();
         loop {
-            // Behind a shut fence, writes to the clusters fail. Stored, these failures would count as results of the run.
+            // Behind a shut fence, writes to the clusters fail. Stored, these failures would count
+            // as results of the run.
             self.fence.left(fence::now()).ok_or_else(expired)?;
             let sent = Instant::now();
             match self.history.written(self.history.store.append(&self.stored, batch).await) {
@@ -141,10 +157,15 @@ impl HeldClaim {
                     self.history.metrics.committed(sent.elapsed());
                     return Ok(());
                 }
-                Err(store::Error::Fenced) => return Err(Lost("another executor has taken it over".into())),
+                Err(store::Error::Fenced) => {
+                    return Err(Lost("another executor has taken it over".into()));
+                }
                 Err(_) if first.elapsed() < held_for() - held_for() / 3 => sleep(AGAIN).await,
-                Err(error) if self.history.role == ProgramKind::Command => return Err(Lost(error.to_string())),
-                // Renewals go on succeeding, as on a full disk. No other executor could do better, and only this one has the results.
+                Err(error) if self.history.role == ProgramKind::Command => {
+                    return Err(Lost(error.to_string()));
+                }
+                // Renewals go on succeeding, as on a full disk. No other executor could do better,
+                // and only this one has the results.
                 Err(_) => sleep(LATER).await,
             }
         }
@@ -158,12 +179,17 @@ impl HeldClaim {
         }
     }
 
-    /// Lets the claim expire, and records whether that is because this executor `has_failed` to continue the run. A server waits
-    /// for a store that is away, until it drains. Reports whether it is recorded.
+    /// Lets the claim expire, and records whether that is because this executor `has_failed` to
+    /// continue the run. A server waits for a store that is away, until it drains. Reports whether
+    /// it is recorded.
     pub(super) async fn abandon(&self, has_failed: bool, shutdown: &Shutdown) -> bool {
         self.renewing.abort();
         self.fence.shut();
-        while self.history.counted(self.history.store.abandon(&self.stored, has_failed).await).is_err() {
+        while self
+            .history
+            .counted(self.history.store.abandon(&self.stored, has_failed).await)
+            .is_err()
+        {
             if self.history.role == ProgramKind::Command
                 || shutdown.token().run_until_cancelled(sleep(LATER)).await.is_none()
             {
@@ -178,9 +204,11 @@ fn expired() -> Lost {
     Lost("its claim in the store was not renewed in time".into())
 }
 
-/// Renews a claim until it is lost. The first claim that is due renews those of all other runs with it.
+/// Renews a claim until it is lost. The first claim that is due renews those of all other runs with
+/// it.
 async fn renew(history: &History, claim: &store::RunClaim, fence: &Fence) {
-    let until_due = || fence.left(fence::now()).unwrap_or_default().saturating_sub(held_for() - held_for() / 4);
+    let until_due =
+        || fence.left(fence::now()).unwrap_or_default().saturating_sub(held_for() - held_for() / 4);
     let mut has_failed = false;
     loop {
         sleep(until_due().max(AGAIN)).await;
@@ -203,7 +231,11 @@ async fn renew(history: &History, claim: &store::RunClaim, fence: &Fence) {
             Ok(Ok(())) => has_failed = false,
             Ok(Err(store::Error::Fenced)) => return,
             Ok(Err(error)) if !has_failed => {
-                tracing::warn!({ attributes::RUN_ID } = claim.run_id, %error, "cannot renew the claim on the run");
+                tracing::warn!(
+                    { attributes::RUN_ID } = claim.run_id,
+                    %error,
+                    "cannot renew the claim on the run",
+                );
                 has_failed = true;
             }
             Ok(Err(_)) | Err(_) => {}

@@ -63,16 +63,20 @@ impl Engine {
         filter: &v1::DeploymentFilter,
     ) -> Vec<v1::ListDeploymentsResponse> {
         let cluster = permit.context();
-        let response = v1::ListDeploymentsResponse { cluster: cluster.into(), ..Default::default() };
+        let response =
+            v1::ListDeploymentsResponse { cluster: cluster.into(), ..Default::default() };
         match self.records(caller, (cluster, &AccessSource::Name), None, &filter.namespace).await {
             Err(ListError::Forbidden(error)) => {
                 vec![v1::ListDeploymentsResponse { error, forbidden: true, ..response }]
             }
-            Err(ListError::Failed(error)) => vec![v1::ListDeploymentsResponse { error, ..response }],
+            Err(ListError::Failed(error)) => {
+                vec![v1::ListDeploymentsResponse { error, ..response }]
+            }
             Ok((_, records)) => {
                 let warning = limited(&records, filter)
                     .map(|warning| v1::ListDeploymentsResponse { warning, ..response.clone() });
-                let wanted = records.all.iter().filter(|recorded| recorded.deployment.matches(filter));
+                let wanted =
+                    records.all.iter().filter(|recorded| recorded.deployment.matches(filter));
                 let found = wanted.map(|recorded| v1::ListDeploymentsResponse {
                     deployment: Some(message(recorded)),
                     ..response.clone()
@@ -90,11 +94,13 @@ impl Engine {
     ) -> Vec<v1::GetStatusResponse> {
         let name = permit.context();
         let response = v1::GetStatusResponse { cluster: name.into(), ..Default::default() };
-        let (cluster, mut records) =
-            match self.records(caller, (name, &AccessSource::Name), None, &filter.namespace).await {
-                Ok(found) => found,
-                Err(why) => return vec![v1::GetStatusResponse { error: why.into(), ..response }],
-            };
+        let (cluster, mut records) = match self
+            .records(caller, (name, &AccessSource::Name), None, &filter.namespace)
+            .await
+        {
+            Ok(found) => found,
+            Err(why) => return vec![v1::GetStatusResponse { error: why.into(), ..response }],
+        };
         let fallback = BTreeSet::from([self.namespace_to_search(&cluster, &filter.namespace)]);
         let status = StatusReader {
             cluster: &cluster,
@@ -103,7 +109,8 @@ impl Engine {
             deadline: Instant::now() + TIMEOUT,
         };
         let has_record = records.all.iter().any(|recorded| {
-            recorded.deployment.name == filter.name || deployment::ids_of(filter).contains(&recorded.deployment.design)
+            recorded.deployment.name == filter.name
+                || deployment::ids_of(filter).contains(&recorded.deployment.design)
         });
         records.all.retain(|recorded| recorded.deployment.matches(filter));
         if !has_record && filter.labels.is_empty() {
@@ -112,7 +119,8 @@ impl Engine {
         let mut responses = Vec::new();
         for recorded in &records.all {
             let found = status.of(recorded).await;
-            let mut objects: Vec<_> = found.objects.into_iter().map(report::object_status).collect();
+            let mut objects: Vec<_> =
+                found.objects.into_iter().map(report::object_status).collect();
             let total = objects.len();
             objects.sort_by_key(|object| object.health() == v1::Health::Healthy);
             keep_within(&mut objects, MOST_OBJECTS);
@@ -126,13 +134,17 @@ impl Engine {
             });
         }
         if responses.is_empty() {
-            responses.push(v1::GetStatusResponse { warnings: Vec::from_iter(limited(&records, filter)), ..response });
+            responses.push(v1::GetStatusResponse {
+                warnings: Vec::from_iter(limited(&records, filter)),
+                ..response
+            });
         }
         responses
     }
 
-    /// Reads a revision from a cluster. It holds secrets, which a dry run would send to the other clusters of the request, so the
-    /// permission to compare is not enough. The inner error says why the request names no revision that can be read.
+    /// Reads a revision from a cluster. It holds secrets, which a dry run would send to the other
+    /// clusters of the request, so the permission to compare is not enough. The inner error says
+    /// why the request names no revision that can be read.
     pub(crate) async fn revision(
         &self,
         caller: Option<&Identity>,
@@ -140,34 +152,52 @@ impl Engine {
         v1::StoredRevision { design_id, namespace, number, .. }: &v1::StoredRevision,
         extent: Extent,
     ) -> Result<Result<Loaded, String>, Error> {
-        let needed = permissions::of_plan(v1::Operation::Deploy, false, [(name, source)].into_iter());
+        let needed =
+            permissions::of_plan(v1::Operation::Deploy, false, [(name, source)].into_iter());
         self.callers.require(caller, &needed).await?;
         let unusable = |why: String| Error::Unusable(vec![(name.clone(), why)]);
         let listed = self.records(caller, (name, source), Some(design_id), namespace).await;
         let (cluster, records) = listed.map_err(|why| unusable(why.into()))?;
         let mut all = records.all.iter().map(|recorded| &recorded.deployment);
-        let deployment = all.find(|deployment| deployment.design == *design_id && deployment.namespace == *namespace);
-        let Some(revision) =
-            deployment.and_then(|deployment| deployment.revisions.iter().find(|revision| revision.number == *number))
-        else {
+        let deployment = all.find(|deployment| {
+            deployment.design == *design_id && deployment.namespace == *namespace
+        });
+        let Some(revision) = deployment.and_then(|deployment| {
+            deployment.revisions.iter().find(|revision| revision.number == *number)
+        }) else {
             return Ok(Err(format!(
-                "cluster {name} has no revision {number} of design {design_id} in namespace {namespace}"
+                "cluster {name} has no revision {number} of design {design_id} in namespace \
+                 {namespace}"
             )));
         };
-        let revisions = RevisionStore { cluster: &cluster, design: design_id, deadline: Instant::now() + TIMEOUT };
-        let steps = OptionFuture::from((extent == Extent::All).then(|| revisions.read(revision.place())));
-        let source = OptionFuture::from(revision.source.as_ref().map(|source| revisions.read_source(source)));
+        let revisions = RevisionStore {
+            cluster: &cluster,
+            design: design_id,
+            deadline: Instant::now() + TIMEOUT,
+        };
+        let steps =
+            OptionFuture::from((extent == Extent::All).then(|| revisions.read(revision.place())));
+        let source = OptionFuture::from(
+            revision.source.as_ref().map(|source| revisions.read_source(source)),
+        );
         let (content, source) = tokio::join!(steps, source);
-        let unread = |failure: Failure| unusable(format!("revision {number} cannot be read: {}", failure.message));
+        let unread = |failure: Failure| {
+            unusable(format!("revision {number} cannot be read: {}", failure.message))
+        };
         let content = content.transpose().map_err(unread)?;
         let source = source.transpose().map_err(unread)?;
         if matches!(content, Some(None)) || matches!(source, Some(None)) {
             return Ok(Err(format!(
-                "the Secrets of revision {number} in namespace {} on cluster {name} are gone or damaged",
+                "the Secrets of revision {number} in namespace {} on cluster {name} are gone or \
+                 damaged",
                 revision.namespace
             )));
         }
-        Ok(Ok(Loaded { digest: revision.digest.clone(), content: content.flatten(), source: source.flatten() }))
+        Ok(Ok(Loaded {
+            digest: revision.digest.clone(),
+            content: content.flatten(),
+            source: source.flatten(),
+        }))
     }
 
     /// Connects to a cluster and lists its deployments, or only those of one `design`.
@@ -181,7 +211,10 @@ impl Engine {
         let failed = |error: client::Error| ListError::Failed(capped(&error.to_string()));
         let (mut cluster_config, known) =
             preflight::cluster_config(self, (name, source), caller).await.map_err(failed)?;
-        cluster_config.config.headers.extend(user_agent::program().parse().ok().map(|agent| (USER_AGENT, agent)));
+        cluster_config
+            .config
+            .headers
+            .extend(user_agent::program().parse().ok().map(|agent| (USER_AGENT, agent)));
         let connection = match self.kept_connections.of(name, source) {
             Some(kept) => kept.share(cluster_config, known, Instant::now() + CHECK_TIMEOUT).await,
             None => Connection::unproven(name, cluster_config, known),
@@ -190,13 +223,18 @@ impl Engine {
         let list = async |connection: &Connection| {
             let cluster = Arc::new(Cluster::new(connection.for_reads(), self.rules.clone()));
             let own = self.namespace_to_search(&cluster, namespace);
-            let mut namespaces: Vec<_> =
-                self.locking.iter().map(|locking| locking.namespace.as_str()).chain([own.as_str()]).collect();
+            let mut namespaces: Vec<_> = self
+                .locking
+                .iter()
+                .map(|locking| locking.namespace.as_str())
+                .chain([own.as_str()])
+                .collect();
             namespaces.dedup();
             match list::all(&cluster, design, &namespaces, Instant::now() + CHECK_TIMEOUT).await {
                 Ok(records) => Ok((cluster, records)),
                 Err(ListError::Forbidden(_)) => Err(ListError::Forbidden(format!(
-                    "the credentials may not list leases.coordination.k8s.io in namespace {}; grant that, or name the deployment's namespace",
+                    "the credentials may not list leases.coordination.k8s.io in namespace {}; \
+                     grant that, or name the deployment's namespace",
                     namespaces.join(" or ")
                 ))),
                 Err(failed) => Err(failed),
@@ -204,8 +242,9 @@ impl Engine {
         };
         let began = Instant::now();
         match list(&connection).await {
-            // Checking the connection costs requests, so it is only done after a failure. The check either explains the failure or
-            // repairs the connection, for example by falling back to HTTP/1.1.
+            // Checking the connection costs requests, so it is only done after a failure. The check
+            // either explains the failure or repairs the connection, for example by falling back to
+            // HTTP/1.1.
             Err(ListError::Failed(_)) if began.elapsed() < CHECK_TIMEOUT => {
                 connection.check(Instant::now() + CHECK_TIMEOUT).await.map_err(failed)?;
                 list(&connection).await
@@ -220,22 +259,30 @@ impl Engine {
             return named.to_owned();
         }
         let cluster_config = cluster.cluster_config();
-        let of_context = cluster_config.known_as.as_deref().and_then(|context| self.access.namespace_of(context));
+        let of_context = cluster_config
+            .known_as
+            .as_deref()
+            .and_then(|context| self.access.namespace_of(context));
         of_context.unwrap_or_else(|| cluster_config.config.default_namespace.clone())
     }
 }
 
-/// Says that deployments may be missing from a list, unless the request has asked only for the namespace that was searched.
+/// Says that deployments may be missing from a list, unless the request has asked only for the
+/// namespace that was searched.
 fn limited(records: &RecordedDeployments, filter: &v1::DeploymentFilter) -> Option<String> {
-    let searched = records.only_in.as_ref().filter(|searched| !searched.contains(&filter.namespace))?;
+    let searched =
+        records.only_in.as_ref().filter(|searched| !searched.contains(&filter.namespace))?;
     Some(format!(
         "only namespace {} was searched, because the credentials may not list Leases in all",
         searched.join(" and ")
     ))
 }
 
-fn message(RecordedDeployment { deployment, in_progress, .. }: &RecordedDeployment) -> v1::Deployment {
-    let timestamp = |time: &str| humantime::parse_rfc3339(time).ok().map(prost_types::Timestamp::from);
+fn message(
+    RecordedDeployment { deployment, in_progress, .. }: &RecordedDeployment,
+) -> v1::Deployment {
+    let timestamp =
+        |time: &str| humantime::parse_rfc3339(time).ok().map(prost_types::Timestamp::from);
     let revision = |revision: Revision| v1::Revision {
         number: revision.number,
         digest: revision.digest,

@@ -32,8 +32,8 @@ pub(crate) enum Error {
     #[error("{0} runs are in progress, the maximum of this executor; try again when one has ended")]
     TooManyRuns(usize),
     #[error(
-        "this caller has {0} runs in progress, the maximum for one caller (--max-runs-per-caller); try again when one has \
-         ended"
+        "this caller has {0} runs in progress, the maximum for one caller \
+         (--max-runs-per-caller); try again when one has ended"
     )]
     TooManyOfCaller(usize),
     #[error(transparent)]
@@ -42,7 +42,8 @@ pub(crate) enum Error {
     #[error("{0}")]
     OtherRights(&'static str),
     #[error(
-        "the request id was used for run {run_id}, which has another plan; use a separate request id for each plan"
+        "the request id was used for run {run_id}, which has another plan; use a separate request \
+         id for each plan"
     )]
     OtherPlan { run_id: String, plan_id: String },
     /// Other runs of the design work on its clusters.
@@ -69,22 +70,26 @@ pub(crate) enum Error {
     #[error("{0}")]
     Superseded(String),
     #[error(
-        "the rollout has had a run there that its store does not have for this cluster. If the store is an old copy, use the latest \
-         one; otherwise the fleet lists this API server under two names, and must list it once"
+        "the rollout has had a run there that its store does not have for this cluster. If the \
+         store is an old copy, use the latest one; otherwise the fleet lists this API server \
+         under two names, and must list it once"
     )]
     UnknownOwnRun,
     /// What shows that a run which the store has as open has got further than that.
     #[error("{0}")]
     AlreadyEnded(String),
-    #[error("rollout {id} of {named} is still open on cluster {cluster}; wait for its end, or abort it")]
+    #[error(
+        "rollout {id} of {named} is still open on cluster {cluster}; wait for its end, or abort it"
+    )]
     InRollout { id: String, named: String, cluster: String },
     #[error(
-        "rollout {id} of {named} is still open on cluster {cluster}, and was started with other input, options, stages or \
-         clusters; wait for its end, or abort it"
+        "rollout {id} of {named} is still open on cluster {cluster}, and was started with other \
+         input, options, stages or clusters; wait for its end, or abort it"
     )]
     NotJoined { id: String, named: String, cluster: String },
     #[error(
-        "the request id was used for rollout {0}, which has other plans or stages; use a separate request id for each"
+        "the request id was used for rollout {0}, which has other plans or stages; use a separate \
+         request id for each"
     )]
     OtherRollout(String),
     #[error("rollout not found; it may have ended too long ago to be still kept")]
@@ -114,50 +119,65 @@ impl Error {
         match self {
             Self::ShuttingDown => refusal(Reason::ShuttingDown, text).retry_after(RETRY_AFTER),
             Self::CallerGone => refusal(Reason::RunCancelled, text),
-            Self::TooManyRuns(_) => refusal(Reason::TooManyRuns, &text).quota("runs", &text).retry_after(RETRY_AFTER),
-            Self::TooManyOfCaller(_) => {
-                refusal(Reason::TooManyRuns, &text).quota("runs of the caller", &text).retry_after(RETRY_AFTER)
+            Self::TooManyRuns(_) => {
+                refusal(Reason::TooManyRuns, &text).quota("runs", &text).retry_after(RETRY_AFTER)
             }
+            Self::TooManyOfCaller(_) => refusal(Reason::TooManyRuns, &text)
+                .quota("runs of the caller", &text)
+                .retry_after(RETRY_AFTER),
             Self::Auth(error) => error.refusal(),
             Self::OtherRights(_) => extended_refusal(ExtendedReason::PermissionDenied, text),
-            Self::OtherPlan { run_id, plan_id } => {
-                refusal(Reason::RequestIdReused, text).metadata("run_id", run_id).metadata("plan_id", plan_id)
-            }
+            Self::OtherPlan { run_id, plan_id } => refusal(Reason::RequestIdReused, text)
+                .metadata("run_id", run_id)
+                .metadata("plan_id", plan_id),
             Self::Conflict(conflicts) => {
                 let mut refusal = refusal(Reason::RunConflict, text).retry_after(RETRY_AFTER);
                 if let Some(LockConflict { design, cluster, run_id, .. }) = conflicts.first() {
-                    refusal =
-                        refusal.metadata("run_id", run_id).metadata("cluster", cluster).metadata("design_id", design);
+                    refusal = refusal
+                        .metadata("run_id", run_id)
+                        .metadata("cluster", cluster)
+                        .metadata("design_id", design);
                 }
                 conflicts.iter().fold(refusal, |refusal, conflict| {
                     refusal.precondition("RUN", &conflict.cluster, conflict.to_string())
                 })
             }
-            Self::Unusable(clusters) => {
-                clusters.iter().fold(refusal(Reason::ClusterUnusable, text), |refusal, (name, why)| {
+            Self::Unusable(clusters) => clusters.iter().fold(
+                refusal(Reason::ClusterUnusable, text),
+                |refusal, (name, why)| {
                     refusal.precondition("CLUSTER", name, format!("cluster {name}: {why}"))
-                })
-            }
-            Self::AdaptersNotAllowed(adapters) => {
-                adapters.iter().fold(refusal(Reason::AdapterNotAllowed, text), |refusal, adapter| {
+                },
+            ),
+            Self::AdaptersNotAllowed(adapters) => adapters.iter().fold(
+                refusal(Reason::AdapterNotAllowed, text),
+                |refusal, adapter| {
                     refusal.precondition("ADAPTER", &adapter.address, adapter.to_string())
-                })
-            }
-            Self::Changed(objects) => {
-                objects.iter().fold(refusal(Reason::StateChanged, text), |refusal, (object, state)| {
+                },
+            ),
+            Self::Changed(objects) => objects
+                .iter()
+                .fold(refusal(Reason::StateChanged, text), |refusal, (object, state)| {
                     refusal.precondition("OBJECT", object, state)
-                })
-            }
+                }),
             Self::ExpectationUnchecked(_) => refusal(Reason::ClusterUnusable, text),
-            Self::Store(store::Error::Unreadable(_)) => extended_refusal(ExtendedReason::StoreUnreadable, text),
-            Self::Store(_) => extended_refusal(ExtendedReason::StoreUnavailable, text).retry_after(RETRY_AFTER),
-            Self::RequestTaken | Self::Superseded(_) | Self::UnknownOwnRun | Self::AlreadyEnded(_) => {
-                refusal(Reason::RunConflict, text).retry_after(RETRY_AFTER)
+            Self::Store(store::Error::Unreadable(_)) => {
+                extended_refusal(ExtendedReason::StoreUnreadable, text)
             }
+            Self::Store(_) => {
+                extended_refusal(ExtendedReason::StoreUnavailable, text).retry_after(RETRY_AFTER)
+            }
+            Self::RequestTaken
+            | Self::Superseded(_)
+            | Self::UnknownOwnRun
+            | Self::AlreadyEnded(_) => refusal(Reason::RunConflict, text).retry_after(RETRY_AFTER),
             Self::InRollout { id, cluster, .. } | Self::NotJoined { id, cluster, .. } => {
-                refusal(Reason::RunConflict, text).metadata("rollout_id", id).metadata("cluster", cluster)
+                refusal(Reason::RunConflict, text)
+                    .metadata("rollout_id", id)
+                    .metadata("cluster", cluster)
             }
-            Self::OtherRollout(id) => refusal(Reason::RequestIdReused, text).metadata("rollout_id", id),
+            Self::OtherRollout(id) => {
+                refusal(Reason::RequestIdReused, text).metadata("rollout_id", id)
+            }
             Self::UnknownRollout => extended_refusal(ExtendedReason::RolloutUnknown, text),
             Self::Rollout(_) => extended_refusal(ExtendedReason::RolloutRefused, text),
             Self::Internal | Self::NoCaller => status::internal(),
@@ -172,7 +192,8 @@ impl Error {
             return metrics::run_refused(refusal.name().to_owned());
         }
         let mut why = refusal.message().to_string();
-        // The message only names the clusters. Their causes are in the details of the response, which the log does not have.
+        // The message only names the clusters. Their causes are in the details of the response,
+        // which the log does not have.
         if let Self::Unusable(clusters) = self {
             for (name, cause) in clusters.iter().take(NAMED) {
                 why += &format!("; cluster {name}: {cause}");
@@ -182,14 +203,18 @@ impl Error {
     }
 }
 
-/// Logs and counts a refused plan, and records it in `span`. Logs a warning if the executor's operator can fix the cause.
+/// Logs and counts a refused plan, and records it in `span`. Logs a warning if the executor's
+/// operator can fix the cause.
 pub(crate) fn record_refusal(code: Code, reason: &str, why: &str, caller: &str, span: &Span) {
     let caller = attributes::non_empty(caller);
     span.record(common::OTEL_STATUS_CODE, "error");
     span.record(common::OTEL_STATUS_DESCRIPTION, why);
     span.record(common::ERROR_TYPE, reason);
     metrics::run_refused(reason.to_owned());
-    if matches!(code, Code::FailedPrecondition | Code::ResourceExhausted | Code::Internal | Code::DataLoss) {
+    if matches!(
+        code,
+        Code::FailedPrecondition | Code::ResourceExhausted | Code::Internal | Code::DataLoss
+    ) {
         tracing::warn!({ common::CALLER } = caller, ?code, reason, why, "run refused");
     } else {
         tracing::info!({ common::CALLER } = caller, ?code, reason, why, "run refused");

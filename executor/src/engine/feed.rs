@@ -1,10 +1,13 @@
-//! The events of a run for one reader: from its journal while this executor has the run, and else from the store.
+//! The events of a run for one reader: from its journal while this executor has the run, and else
+//! from the store.
 
 use std::sync::Arc;
 
 use switchyard_proto::{Kept, v1};
 
-use super::{history::ProgramKind, runs::Run, state::Engine, stored_run::StoredRun, tail::LogReadResult};
+use super::{
+    history::ProgramKind, runs::Run, state::Engine, stored_run::StoredRun, tail::LogReadResult,
+};
 use crate::{run::journal::JournalReader, store};
 
 /// Reads the events of a run from a position to its end.
@@ -39,11 +42,22 @@ pub(crate) enum FeedEnd {
 impl Feed {
     /// Reads a run from its first event. `run` is the run if it is in this executor.
     pub(super) fn of(engine: Arc<Engine>, run_id: String, run: Option<&Run>) -> Self {
-        Self { engine, run_id, here: run.map(|run| run.journal.read_all()), stored: None, after: 0, has_read: false }
+        Self {
+            engine,
+            run_id,
+            here: run.map(|run| run.journal.read_all()),
+            stored: None,
+            after: 0,
+            has_read: false,
+        }
     }
 
     /// Reads a run after the event with the sequence number `after`.
-    pub(super) async fn after(engine: Arc<Engine>, run_id: String, after: u64) -> Result<Self, FeedEnd> {
+    pub(super) async fn after(
+        engine: Arc<Engine>,
+        run_id: String,
+        after: u64,
+    ) -> Result<Self, FeedEnd> {
         let run = engine.runs.find(&run_id);
         let here = run.as_ref().and_then(|run| run.journal.read(after));
         if here.is_some() {
@@ -56,14 +70,19 @@ impl Feed {
         }
         let history = engine.history.as_ref().ok_or(FeedEnd::UnknownRun)?;
         let stored = stored_run(&engine, &run_id);
-        let last = stored.last_sequence(history, after).await.map_err(FeedEnd::Store)?.ok_or(FeedEnd::UnknownRun)?;
+        let last = stored
+            .last_sequence(history, after)
+            .await
+            .map_err(FeedEnd::Store)?
+            .ok_or(FeedEnd::UnknownRun)?;
         if after > last {
             return Err(FeedEnd::UnknownSequence { after, last });
         }
         Ok(Self { engine, run_id, here: None, stored: Some(stored), after, has_read: false })
     }
 
-    /// Returns the next events, at least one. A feed that starts at the end of a run returns its last event again.
+    /// Returns the next events, at least one. A feed that starts at the end of a run returns its
+    /// last event again.
     pub(crate) async fn next(&mut self) -> Result<Vec<Kept<v1::ExecuteResponse>>, FeedEnd> {
         if let Some(reader) = &mut self.here {
             if let Some(events) = reader.next().await {
@@ -75,8 +94,14 @@ impl Feed {
                 return Err(if reader.is_complete() { FeedEnd::Complete } else { FeedEnd::Broken });
             };
             // Nobody continues the run of a command.
-            if self.engine.history.as_ref().is_some_and(|history| history.role == ProgramKind::Command) {
-                let text = format!("run {} was stopped, because it cannot be stored: {why}", self.run_id);
+            if self
+                .engine
+                .history
+                .as_ref()
+                .is_some_and(|history| history.role == ProgramKind::Command)
+            {
+                let text =
+                    format!("run {} was stopped, because it cannot be stored: {why}", self.run_id);
                 return Err(FeedEnd::Store(store::Error::Unavailable(text)));
             }
             self.here = None;
@@ -102,11 +127,16 @@ impl Feed {
         let waiting = run.next(history, self.after);
         let found = match self.engine.shutdown.token().run_until_cancelled(waiting).await {
             Some(found) => found.map_err(FeedEnd::Store)?,
-            // This executor drains. The reader still gets what is stored, but waits for more in another executor.
+            // This executor drains. The reader still gets what is stored, but waits for more in
+            // another executor.
             None => match run.read(history, self.after).await {
                 Ok(LogReadResult::Found(found)) => found,
-                Ok(LogReadResult::UpToDate | LogReadResult::TooEarly) => return Err(FeedEnd::Elsewhere),
-                Err(store::Error::Unavailable(_)) if !run.tail.has_failed() => return Err(FeedEnd::Elsewhere),
+                Ok(LogReadResult::UpToDate | LogReadResult::TooEarly) => {
+                    return Err(FeedEnd::Elsewhere);
+                }
+                Err(store::Error::Unavailable(_)) if !run.tail.has_failed() => {
+                    return Err(FeedEnd::Elsewhere);
+                }
                 Err(error) => return Err(FeedEnd::Store(error)),
             },
         };

@@ -41,7 +41,8 @@ pub(crate) struct History {
     pub(super) claims: InUse<(String, u32), Renewed>,
     /// Held while the claims are renewed together.
     pub(super) renewing: Mutex<()>,
-    /// Whether the last write that needs space has failed. Reads and renewals may succeed all the same.
+    /// Whether the last write that needs space has failed. Reads and renewals may succeed all the
+    /// same.
     refuses_writes: AtomicBool,
 }
 
@@ -56,12 +57,18 @@ pub(super) struct Renewed {
 pub(crate) enum ProgramKind {
     /// It stores all runs, and continues those of other executors.
     Server,
-    /// It stores the runs that may change something, and ends those that an earlier command has left.
+    /// It stores the runs that may change something, and ends those that an earlier command has
+    /// left.
     Command,
 }
 
 impl History {
-    pub(crate) fn new(store: Store, retention: Duration, role: ProgramKind, webhooks: Vec<Webhook>) -> Self {
+    pub(crate) fn new(
+        store: Store,
+        retention: Duration,
+        role: ProgramKind,
+        webhooks: Vec<Webhook>,
+    ) -> Self {
         let prefix = if role == ProgramKind::Command { store::COMMAND } else { "" };
         let owner = format!("{prefix}{}", uuid::Uuid::new_v4());
         let metrics = metrics::OfStore::new();
@@ -97,7 +104,10 @@ impl History {
     /// Counts the result of a request to the store.
     pub(super) fn counted<T>(&self, result: Result<T, store::Error>) -> Result<T, store::Error> {
         let is_up = !matches!(result, Err(store::Error::Unavailable(_) | store::Error::Config(_)));
-        self.metrics.requested(is_up && !self.refuses_writes(), !matches!(result, Ok(_) | Err(store::Error::Fenced)));
+        self.metrics.requested(
+            is_up && !self.refuses_writes(),
+            !matches!(result, Ok(_) | Err(store::Error::Fenced)),
+        );
         result
     }
 
@@ -118,15 +128,16 @@ impl History {
         self.refuses_writes.load(Ordering::Relaxed)
     }
 
-    /// Returns what shows that a later run of the design has worked on one of `clusters`. Unlike a Lease, the store
-    /// knows only its own runs, and clusters only by their names.
+    /// Returns what shows that a later run of the design has worked on one of `clusters`. Unlike a
+    /// Lease, the store knows only its own runs, and clusters only by their names.
     pub(super) async fn superseded(
         &self,
         run_id: &str,
         plan: &Plan,
         clusters: &[&String],
     ) -> Result<Option<String>, store::Error> {
-        let of_design = v1::ListRunsRequest { design_id: plan.design.id.clone(), ..Default::default() };
+        let of_design =
+            v1::ListRunsRequest { design_id: plan.design.id.clone(), ..Default::default() };
         let mut before = u64::MAX;
         loop {
             let page = self.counted(self.store.list(&of_design, None, before, 100).await)?;
@@ -136,9 +147,15 @@ impl History {
                     return Ok(None);
                 }
                 let design = run.design.unwrap_or_default();
-                let competes = !run.dry_run && design_key(&design, &run.plan_id) == plan.design_key();
-                if competes && let Some(cluster) = clusters.iter().find(|name| run.clusters.contains(name)) {
-                    return Ok(Some(format!("run {} has worked on cluster {cluster} since", run.run_id)));
+                let competes =
+                    !run.dry_run && design_key(&design, &run.plan_id) == plan.design_key();
+                if competes
+                    && let Some(cluster) = clusters.iter().find(|name| run.clusters.contains(name))
+                {
+                    return Ok(Some(format!(
+                        "run {} has worked on cluster {cluster} since",
+                        run.run_id
+                    )));
                 }
             }
             before = oldest;
@@ -146,7 +163,10 @@ impl History {
     }
 
     /// Returns the clusters that a run started on, as far as its first event names them.
-    pub(super) async fn clusters_of(&self, run_id: &str) -> Result<Vec<v1::ClusterInfo>, store::Error> {
+    pub(super) async fn clusters_of(
+        &self,
+        run_id: &str,
+    ) -> Result<Vec<v1::ClusterInfo>, store::Error> {
         let events = self.counted(self.store.events(run_id, 0).await)?;
         Ok(events.map(|found| clusters_in(&found.events)).unwrap_or_default())
     }

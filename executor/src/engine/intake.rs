@@ -1,6 +1,8 @@
-//! Receives a plan message by message, and accepts it only if it is complete, unaltered and consistent (D22).
+//! Receives a plan message by message, and accepts it only if it is complete, unaltered and
+//! consistent (D22).
 //!
-//! Memory is reserved before a message is kept: its encoded size, and what the run will need for it ([`bounds`]).
+//! Memory is reserved before a message is kept: its encoded size, and what the run will need for it
+//! ([`bounds`]).
 //!
 //! Pure: its caller owns the stream.
 
@@ -36,7 +38,8 @@ use crate::{
     clients::adapter::oam,
     kubernetes::client::access::AccessSource,
     plan::{
-        AdapterWork, DirectObject, ExpectedTokens, ManifestHead, Options, Plan, Step, Variants, Work,
+        AdapterWork, DirectObject, ExpectedTokens, ManifestHead, Options, Plan, Step, Variants,
+        Work,
         target::{AdapterIx, ClusterIx, Clusters, MAX_TARGETS, PerAdapter, StepIx, Steps},
     },
     policy::ownership::helm,
@@ -55,8 +58,9 @@ pub(crate) enum Error {
     #[error("the plan is incomplete: {0}")]
     Incomplete(String),
     #[error(
-        "the plan has the id {stated}, but its parts have the digest {found}: it was altered, or passed on by a client whose \
-         protos are older than the planner's; in the latter case, request the plan with `encoded`"
+        "the plan has the id {stated}, but its parts have the digest {found}: it was altered, or \
+         passed on by a client whose protos are older than the planner's; in the latter case, \
+         request the plan with `encoded`"
     )]
     Digest { stated: String, found: String },
     /// Fields or values that were added to the contract after this executor was built (L0).
@@ -95,13 +99,15 @@ pub(crate) struct Accepted {
 impl Accepted {
     /// Makes the run a comparison, which is a dry run whatever the plan's header states.
     pub(crate) fn compare_only(&mut self) {
-        let plan = Arc::get_mut(&mut self.plan).expect("a plan is not shared before its run starts");
+        let plan =
+            Arc::get_mut(&mut self.plan).expect("a plan is not shared before its run starts");
         plan.compares = true;
         plan.dry_run = true;
     }
 }
 
-/// What is known of a plan once its first step has arrived. All parts that come before the steps are there.
+/// What is known of a plan once its first step has arrived. All parts that come before the steps
+/// are there.
 pub(crate) struct Outlook<'a> {
     pub(crate) start: &'a v1::Start,
     pub(crate) header: &'a v1::PlanHeader,
@@ -148,7 +154,8 @@ struct Addresses {
 }
 
 impl Addresses {
-    /// Returns the position of an address, and adds it if it is new. `clusters` is the plan's number of clusters.
+    /// Returns the position of an address, and adds it if it is new. `clusters` is the plan's
+    /// number of clusters.
     fn position(&mut self, address: String, clusters: usize) -> Result<AdapterIx, Error> {
         let Self { addresses, positions } = self;
         if let Some(&known) = positions.get(&address) {
@@ -219,7 +226,11 @@ impl Intake {
         Ok(self.share.take(self.encoder.as_mut().map_or(0, part))?)
     }
 
-    fn keep_header(&mut self, header: &v1::PlanHeader, encoded: impl FnOnce() -> Vec<u8>) -> Result<(), Error> {
+    fn keep_header(
+        &mut self,
+        header: &v1::PlanHeader,
+        encoded: impl FnOnce() -> Vec<u8>,
+    ) -> Result<(), Error> {
         if revision::is_wanted(header) {
             self.encoder.get_or_insert_default();
         }
@@ -233,17 +244,23 @@ impl Intake {
         }
         let is_first = !std::mem::replace(&mut self.has_begun, true);
         match part {
-            None => invalid("part", "the message is empty; send a header, step, trailer, cluster, expect or cancel")?,
+            None => invalid(
+                "part",
+                "the message is empty; send a header, step, trailer, cluster, expect or cancel",
+            )?,
             Some(Part::Header(header)) => {
                 let digest = PlanDigest::new(&header);
                 self.keep_header(&header, || header.encode_to_vec())?;
                 self.header(header, digest)?;
-                self.restored = self.header.as_ref().and_then(|(header, _)| restore::digest(header));
+                self.restored =
+                    self.header.as_ref().and_then(|(header, _)| restore::digest(header));
             }
             Some(Part::Step(step)) => self.step(step, None)?,
             Some(Part::Encoded(part)) => return self.encoded(&part),
             Some(Part::Cluster(access)) => self.cluster(access)?,
-            Some(Part::Start(_)) if !is_first => invalid("start", "start must be the first part, and sent once")?,
+            Some(Part::Start(_)) if !is_first => {
+                invalid("start", "start must be the first part, and sent once")?
+            }
             Some(Part::Start(start)) => {
                 start::check(&start)?;
                 self.start = start;
@@ -256,7 +273,9 @@ impl Intake {
                 source::check(&source)?;
                 self.sources.push(source);
             }
-            Some(Part::Stored(_)) => invalid("stored", "this executor has no store; start it with --store")?,
+            Some(Part::Stored(_)) => {
+                invalid("stored", "this executor has no store; start it with --store")?
+            }
             Some(Part::Cancel(_)) => return Err(Error::Cancelled),
             Some(Part::Trailer(trailer)) => return self.trailer(&trailer).map(Some),
         }
@@ -275,19 +294,29 @@ impl Intake {
         Error::Incomplete(match &self.header {
             None => "the stream ended before the header".into(),
             Some((header, _)) => {
-                format!("the stream ended after {} of {} steps, without a trailer", self.steps.len(), header.step_count)
+                format!(
+                    "the stream ended after {} of {} steps, without a trailer",
+                    self.steps.len(),
+                    header.step_count
+                )
             }
         })
     }
 
-    /// Takes a part that was sent as bytes. The digest is computed from the received bytes, so it does not matter which version
-    /// of the contract the clients in between know (L0).
-    fn encoded(&mut self, v1::EncodedPart { kind, bytes }: &v1::EncodedPart) -> Result<Option<Accepted>, Error> {
+    /// Takes a part that was sent as bytes. The digest is computed from the received bytes, so it
+    /// does not matter which version of the contract the clients in between know (L0).
+    fn encoded(
+        &mut self,
+        v1::EncodedPart { kind, bytes }: &v1::EncodedPart,
+    ) -> Result<Option<Accepted>, Error> {
         match known(*kind, "encoded.kind")? {
-            v1::PlanPartKind::Unspecified => invalid("encoded.kind", "must be header, step or trailer"),
+            v1::PlanPartKind::Unspecified => {
+                invalid("encoded.kind", "must be header, step or trailer")
+            }
             v1::PlanPartKind::Header => {
                 let header = decode("switchyard.v1.PlanHeader", "header", bytes)?;
-                let digest = PlanDigest::of_encoded_header(bytes).or_else(|_| not_encoded("header"))?;
+                let digest =
+                    PlanDigest::of_encoded_header(bytes).or_else(|_| not_encoded("header"))?;
                 self.keep_header(&header, || bytes.clone())?;
                 self.header(header, digest)?;
                 Ok(None)
@@ -313,11 +342,14 @@ impl Intake {
         }
         bounds::check_header(&header)?;
         let positions = header.clusters.iter().enumerate();
-        self.clusters = positions.map(|(position, name)| (name.clone(), ClusterIx::from(position))).collect();
+        self.clusters =
+            positions.map(|(position, name)| (name.clone(), ClusterIx::from(position))).collect();
         if self.clusters.len() != header.clusters.len() || self.clusters.contains_key("") {
             return invalid("header.clusters", "cluster names must be unique and not empty");
         }
-        if known::<v1::Operation>(header.operation, "header.operation")? == v1::Operation::Unspecified {
+        if known::<v1::Operation>(header.operation, "header.operation")?
+            == v1::Operation::Unspecified
+        {
             return invalid("header.operation", "must be deploy, undeploy or test");
         }
         if let Some(stray) = self.access.keys().find(|name| !self.clusters.contains_key(*name)) {
@@ -335,7 +367,10 @@ impl Intake {
         };
         let is_further_variant = self.further.continues(self.steps.last(), &step);
         if self.steps.len() == header.step_count as usize && !is_further_variant {
-            return invalid("step", format!("more steps than the {} that the header states", header.step_count));
+            return invalid(
+                "step",
+                format!("more steps than the {} that the header states", header.step_count),
+            );
         }
         let field = format!("steps[{}]", self.steps.len() - usize::from(is_further_variant));
         bounds::check_step(&step, &field)?;
@@ -376,7 +411,9 @@ impl Intake {
                 match self.positions.get(id) {
                     Some(&earlier) if earlier < position => edges.push(earlier),
                     _ => {
-                        let what = format!("`{id}` is not the id of an earlier step; send the steps in order");
+                        let what = format!(
+                            "`{id}` is not the id of an earlier step; send the steps in order"
+                        );
                         return invalid(format!("{field}.{name}"), what);
                     }
                 }
@@ -390,8 +427,14 @@ impl Intake {
         runs_after.retain(|ix| !declared.contains(ix));
         let work = self.work(&mut step, dry_run, &field)?;
         // Where clusters differ, a unit waits only for one on its own cluster.
-        let before = |ix: &StepIx| if clusters_differ { work.clusters() } else { self.steps[*ix].clusters() };
-        self.share.take(bounds::held_for_order(&work, depends_on.len(), runs_after.iter().map(before)))?;
+        let before = |ix: &StepIx| {
+            if clusters_differ { work.clusters() } else { self.steps[*ix].clusters() }
+        };
+        self.share.take(bounds::held_for_order(
+            &work,
+            depends_on.len(),
+            runs_after.iter().map(before),
+        ))?;
         if step.variant.is_some() {
             self.further = variants::Further::after(&work);
         }
@@ -410,11 +453,23 @@ impl Intake {
     /// Takes the route out of a step or a variant.
     fn work(&mut self, step: &mut v1::PlanStep, dry_run: bool, field: &str) -> Result<Work, Error> {
         let mut work = match step.route.take() {
-            None => return invalid(format!("{field}.route"), "the step has neither a direct nor an adapter route"),
-            Some(Route::Direct(route)) => Work::direct(&step.id, direct(&self.clusters, route, field)?),
-            Some(Route::Adapter(route)) => {
-                Work::Adapter(adapter(dry_run, &self.clusters, &mut self.adapters, route, step.object.take(), field)?)
+            None => {
+                return invalid(
+                    format!("{field}.route"),
+                    "the step has neither a direct nor an adapter route",
+                );
             }
+            Some(Route::Direct(route)) => {
+                Work::direct(&step.id, direct(&self.clusters, route, field)?)
+            }
+            Some(Route::Adapter(route)) => Work::Adapter(adapter(
+                dry_run,
+                &self.clusters,
+                &mut self.adapters,
+                route,
+                step.object.take(),
+                field,
+            )?),
         };
         if let Some((object, variant)) = work.object_mut().zip(step.variant.as_ref()) {
             object.own_dependencies =
@@ -432,12 +487,22 @@ impl Intake {
     ) -> Result<(), Error> {
         let step = self.steps.last().expect("a further variant follows the first");
         if !variant.depends_on.is_empty() || !variant.runs_after.is_empty() {
-            return invalid(field, "only the first variant of a step may have `depends_on` and `runs_after`");
+            return invalid(
+                field,
+                "only the first variant of a step may have `depends_on` and `runs_after`",
+            );
         }
         if chart != step.chart {
-            return invalid(format!("{field}.chart"), "all variants of a step must have the same chart");
+            return invalid(
+                format!("{field}.chart"),
+                "all variants of a step must have the same chart",
+            );
         }
-        self.share.take(bounds::held_for_order(&work, 0, step.runs_after.iter().map(|_| work.clusters())))?;
+        self.share.take(bounds::held_for_order(
+            &work,
+            0,
+            step.runs_after.iter().map(|_| work.clusters()),
+        ))?;
         self.further.add(step, work, field)
     }
 
@@ -453,7 +518,10 @@ impl Intake {
         }
         let source = match access.source {
             None => {
-                return invalid("cluster", format!("access to `{}` has neither kubeconfig nor context", access.name));
+                return invalid(
+                    "cluster",
+                    format!("access to `{}` has neither kubeconfig nor context", access.name),
+                );
             }
             Some(cluster_access::Source::Kubeconfig(text)) => AccessSource::Kubeconfig(text),
             Some(cluster_access::Source::Context(context)) => AccessSource::Context(context),
@@ -471,7 +539,8 @@ impl Intake {
         let Some((header, digest)) = self.header.take() else {
             return Err(Error::Incomplete("the trailer was sent before the header".into()));
         };
-        if self.steps.len() != header.step_count as usize || trailer.step_count != header.step_count {
+        if self.steps.len() != header.step_count as usize || trailer.step_count != header.step_count
+        {
             return Err(Error::Incomplete(format!(
                 "{} steps were received, but the header states {} and the trailer {}",
                 self.steps.len(),
@@ -479,7 +548,8 @@ impl Intake {
                 trailer.step_count
             )));
         }
-        let restored = self.restored.take().map(PlanDigest::plan_id).filter(|id| *id == header.plan_id);
+        let restored =
+            self.restored.take().map(PlanDigest::plan_id).filter(|id| *id == header.plan_id);
         let found = restored.unwrap_or_else(|| digest.plan_id());
         for stated in [&header.plan_id, &trailer.plan_id] {
             if *stated != found {
@@ -490,16 +560,19 @@ impl Intake {
         let versions = variants::versions(&header, &self.clusters)?;
         let kept = report::header(&header);
         self.share.take(kept.encoded_len())?;
-        let access =
-            header.clusters.iter().map(|name| self.access.remove(name).unwrap_or(AccessSource::Name)).collect();
+        let access = header
+            .clusters
+            .iter()
+            .map(|name| self.access.remove(name).unwrap_or(AccessSource::Name))
+            .collect();
         let operation = header.operation();
         let mut options = options(header.options.unwrap_or_default())?;
         options.is_repair &= operation == v1::Operation::Deploy;
         options.keep_objects &= operation == v1::Operation::Undeploy;
         if options.keep_objects {
             if !self.adapters.addresses.is_empty() || options.remove_dependencies {
-                let what = "adapters and helm would delete all the same; leave out `remove_dependencies` and the components \
-                            of adapters";
+                let what = "adapters and helm would delete all the same; leave out \
+                            `remove_dependencies` and the components of adapters";
                 return invalid("header.options.keep_objects", what);
             }
             // Delete hooks would remove the data of objects that stay.
@@ -553,19 +626,33 @@ impl Intake {
     /// Resolves the names of the expectations.
     fn expected(&mut self, plan: &Plan) -> Result<ExpectedTokens, Error> {
         let mut expected = ExpectedTokens::new();
-        for v1::Expectation { step_id, cluster, observed } in std::mem::take(&mut self.expectations) {
+        for v1::Expectation { step_id, cluster, observed } in std::mem::take(&mut self.expectations)
+        {
             let Some(&step) = self.positions.get(&step_id) else {
                 return invalid("expect.step_id", format!("`{step_id}` is not a step of the plan"));
             };
             if !matches!(plan.steps[step].first(), Work::Direct(_)) {
-                return invalid("expect.step_id", format!("`{step_id}` is a hook, or is carried out by an adapter"));
+                return invalid(
+                    "expect.step_id",
+                    format!("`{step_id}` is a hook, or is carried out by an adapter"),
+                );
             }
-            let on = self.clusters.get(&cluster).copied().filter(|&at| plan.steps[step].variant_on(at).is_some());
+            let on = self
+                .clusters
+                .get(&cluster)
+                .copied()
+                .filter(|&at| plan.steps[step].variant_on(at).is_some());
             let Some(on) = on else {
-                return invalid("expect.cluster", format!("`{step_id}` does not run on cluster `{cluster}`"));
+                return invalid(
+                    "expect.cluster",
+                    format!("`{step_id}` does not run on cluster `{cluster}`"),
+                );
             };
             if expected.insert((step, on), observed).is_some() {
-                return invalid("expect", format!("`{step_id}` on cluster `{cluster}` was sent twice"));
+                return invalid(
+                    "expect",
+                    format!("`{step_id}` on cluster `{cluster}` was sent twice"),
+                );
             }
         }
         Ok(expected)
@@ -575,11 +662,13 @@ impl Intake {
 /// Decodes a part that was sent as bytes. Unknown fields are an error that names them.
 fn decode<M: Message + Default>(message: &str, field: &str, bytes: &[u8]) -> Result<M, Error> {
     let decoded = M::decode(bytes).or_else(|_| not_encoded(field))?;
-    // Decoding drops unknown fields, so they can only exist if the message is shorter than the bytes.
+    // Decoding drops unknown fields, so they can only exist if the message is shorter than the
+    // bytes.
     if decoded.encoded_len() < bytes.len() {
         let unknown = unknown_fields(message, bytes).or_else(|_| not_encoded(field))?;
         if !unknown.is_empty() {
-            let named = unknown.into_iter().take(MAX_UNKNOWN_NAMED).map(|what| format!("{field}: {what}"));
+            let named =
+                unknown.into_iter().take(MAX_UNKNOWN_NAMED).map(|what| format!("{field}: {what}"));
             return Err(Error::TooNew(named.collect()));
         }
     }
@@ -590,7 +679,8 @@ fn not_encoded<T>(field: &str) -> Result<T, Error> {
     invalid("encoded.bytes", format!("the bytes of {field} cannot be decoded"))
 }
 
-/// Converts an enum value. A value that was added to the contract after this program was built is an error.
+/// Converts an enum value. A value that was added to the contract after this program was built is
+/// an error.
 fn known<E: TryFrom<i32>>(value: i32, field: &str) -> Result<E, Error> {
     E::try_from(value).map_err(|_| Error::TooNew(vec![format!("{field}: value {value}")]))
 }
@@ -599,12 +689,21 @@ fn stray_access<T>(name: &str) -> Result<T, Error> {
     invalid("cluster.name", format!("access to `{name}`, which is not one of the plan's clusters"))
 }
 
-fn named(clusters: &HashMap<String, ClusterIx>, names: &[String], field: &str) -> Result<Vec<ClusterIx>, Error> {
+fn named(
+    clusters: &HashMap<String, ClusterIx>,
+    names: &[String],
+    field: &str,
+) -> Result<Vec<ClusterIx>, Error> {
     let mut found = BTreeSet::new();
     for name in names {
         match clusters.get(name) {
             Some(cluster) => found.insert(*cluster),
-            None => return invalid(format!("{field}.clusters"), format!("`{name}` is not one of the plan's clusters")),
+            None => {
+                return invalid(
+                    format!("{field}.clusters"),
+                    format!("`{name}` is not one of the plan's clusters"),
+                );
+            }
         };
     }
     if found.is_empty() {
@@ -628,12 +727,18 @@ fn adapter(
         .or_else(|_| invalid(format!("{field}.declaration"), "the declaration is not JSON"))?;
     let address = crate::clients::adapter::address(&route.host, route.port);
     // An invalid address stops a real run only; a dry run calls no adapter (D21).
-    let usable = !route.host.is_empty() && !route.host.contains(|c: char| c.is_whitespace() || "/@?#\\%".contains(c));
+    let usable = !route.host.is_empty()
+        && !route.host.contains(|c: char| c.is_whitespace() || "/@?#\\%".contains(c));
     let port = u16::try_from(route.port).ok().filter(|port| *port > 0);
     let port = match port {
         Some(port) if usable => port,
         _ if dry_run => 0,
-        _ => return Err(Error::Address { component: oam::identity(&declared).0.to_owned(), address }),
+        _ => {
+            return Err(Error::Address {
+                component: oam::identity(&declared).0.to_owned(),
+                address,
+            });
+        }
     };
     Ok(AdapterWork {
         host: route.host,
@@ -646,7 +751,8 @@ fn adapter(
     })
 }
 
-/// Returns the Kubernetes object that a declaration describes, if it does. The planner decides which one that is (D10).
+/// Returns the Kubernetes object that a declaration describes, if it does. The planner decides
+/// which one that is (D10).
 fn object(
     mut declared: serde_json::Value,
     identity: Option<v1::ObjectIdentity>,
@@ -656,8 +762,15 @@ fn object(
     let declared_identity = |declared: &serde_json::Value| {
         let (name, kind, api_version) = oam::identity(declared);
         let [name, kind, api_version] = [name, kind, api_version].map(str::to_owned);
-        let namespace = declared.pointer("/configuration/metadata/namespace").and_then(serde_json::Value::as_str);
-        v1::ObjectIdentity { api_version, kind, namespace: namespace.unwrap_or_default().to_owned(), name }
+        let namespace = declared
+            .pointer("/configuration/metadata/namespace")
+            .and_then(serde_json::Value::as_str);
+        v1::ObjectIdentity {
+            api_version,
+            kind,
+            namespace: namespace.unwrap_or_default().to_owned(),
+            name,
+        }
     };
     let identity = match identity {
         Some(identity) if !declared.is_null() => identity,
@@ -669,7 +782,8 @@ fn object(
         return None;
     }
     // Moved, not copied: it can be large.
-    let configuration = declared.get_mut("configuration").and_then(serde_json::Value::as_object_mut);
+    let configuration =
+        declared.get_mut("configuration").and_then(serde_json::Value::as_object_mut);
     let mut object = configuration.map(std::mem::take).unwrap_or_default();
     object.remove("namespace");
     object.insert("apiVersion".into(), api_version.into());
@@ -686,7 +800,11 @@ fn object(
     Some(DirectObject::new(clusters.to_vec(), Bytes::from(manifest), head))
 }
 
-fn direct(clusters: &HashMap<String, ClusterIx>, route: v1::DirectRoute, field: &str) -> Result<DirectObject, Error> {
+fn direct(
+    clusters: &HashMap<String, ClusterIx>,
+    route: v1::DirectRoute,
+    field: &str,
+) -> Result<DirectObject, Error> {
     let field = format!("{field}.direct");
     let clusters = named(clusters, &route.clusters, &field)?;
     // serde's message can quote values, so only the position is passed on.
@@ -697,9 +815,11 @@ fn direct(clusters: &HashMap<String, ClusterIx>, route: v1::DirectRoute, field: 
             format!("not a Kubernetes object with apiVersion, kind and name ({place})"),
         )
     })?;
-    for (value, what) in
-        [(&head.api_version, "apiVersion"), (&head.kind, "kind"), (&head.metadata.name, "metadata.name")]
-    {
+    for (value, what) in [
+        (&head.api_version, "apiVersion"),
+        (&head.kind, "kind"),
+        (&head.metadata.name, "metadata.name"),
+    ] {
         if value.is_empty() {
             return invalid(format!("{field}.manifest"), format!("{what} is empty"));
         }
@@ -719,26 +839,38 @@ fn check_managers(managers: &[String], field: &str) -> Result<(), Error> {
 }
 
 fn options(options: v1::RunOptions) -> Result<Options, Error> {
-    let on_disconnect: v1::OnDisconnect = known(options.on_disconnect, "header.options.on_disconnect")?;
+    let on_disconnect: v1::OnDisconnect =
+        known(options.on_disconnect, "header.options.on_disconnect")?;
     let step_timeout = match options.step_timeout {
         None => None,
         Some(duration) => match Duration::try_from(duration) {
             // Bounded, so that adding it to an instant cannot overflow.
             Ok(duration) if !duration.is_zero() && duration <= LONGEST_STEP => Some(duration),
-            _ => return invalid("header.options.step_timeout", "must be positive and at most 7 days"),
+            _ => {
+                return invalid(
+                    "header.options.step_timeout",
+                    "must be positive and at most 7 days",
+                );
+            }
         },
     };
     let existing = match v1::Existing::try_from(options.existing) {
         Ok(v1::Existing::Unspecified) => v1::Existing::Refuse,
         Ok(existing) => existing,
         // An unknown value must not be replaced by another behaviour.
-        Err(_) => return invalid("header.options.existing", format!("unknown value {}", options.existing)),
+        Err(_) => {
+            return invalid(
+                "header.options.existing",
+                format!("unknown value {}", options.existing),
+            );
+        }
     };
     let prune = match known::<v1::Prune>(options.prune, "header.options.prune")? {
         v1::Prune::Unspecified => v1::Prune::Report,
         prune => prune,
     };
-    let on_failure = match known::<v1::OnFailure>(options.on_failure, "header.options.on_failure")? {
+    let on_failure = match known::<v1::OnFailure>(options.on_failure, "header.options.on_failure")?
+    {
         v1::OnFailure::Unspecified => v1::OnFailure::Continue,
         on_failure => on_failure,
     };
@@ -747,10 +879,16 @@ fn options(options: v1::RunOptions) -> Result<Options, Error> {
         return invalid("header.options.history_max", format!("must be at most {MAX_HISTORY}"));
     }
     if options.app_version.len() > MAX_APP_VERSION {
-        return invalid("header.options.app_version", format!("must have at most {MAX_APP_VERSION} bytes"));
+        return invalid(
+            "header.options.app_version",
+            format!("must have at most {MAX_APP_VERSION} bytes"),
+        );
     }
     if options.fleet_name.len() > MAX_FLEET_NAME {
-        return invalid("header.options.fleet_name", format!("must have at most {MAX_FLEET_NAME} bytes"));
+        return invalid(
+            "header.options.fleet_name",
+            format!("must have at most {MAX_FLEET_NAME} bytes"),
+        );
     }
     Ok(Options {
         history_max: options.history_max as usize,

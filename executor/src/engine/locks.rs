@@ -1,4 +1,5 @@
-//! The Leases of a run: locks its design on its clusters, and finds out whether another run has been there in the meantime.
+//! The Leases of a run: locks its design on its clusters, and finds out whether another run has
+//! been there in the meantime.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -33,23 +34,42 @@ pub(super) async fn lock(
     sites: &Clusters<ClusterHandle>,
     may_give_up: bool,
 ) -> Result<Locks, Error> {
-    let Some(locking) = &engine.locking else { return Ok(Locks::none(engine.tasks.clone(), Vec::new())) };
+    let Some(locking) = &engine.locking else {
+        return Ok(Locks::none(engine.tasks.clone(), Vec::new()));
+    };
     let clusters: Clusters<_> = sites.iter().map(|site| site.cluster.clone()).collect();
     let is_whole = plan.deploys() && !plan.partial;
     let kinds = |at| plan.kinds_on(at).collect();
     if plan.mode() == RunMode::DryRun {
         let design_history = locking
-            .design_history(&deployments.raw, is_whole, &clusters.raw, plan.clusters.keys().map(kinds).collect())
+            .design_history(
+                &deployments.raw,
+                is_whole,
+                &clusters.raw,
+                plan.clusters.keys().map(kinds).collect(),
+            )
             .await;
         return Ok(Locks::none(engine.tasks.clone(), design_history));
     }
     read_ahead(engine, plan, &clusters);
-    let homes =
-        plan.by_design(|at| plan.records_hooks(at).then(|| plan.home_of_hooks(at).unwrap_or_default().to_owned()));
+    let homes = plan.by_design(|at| {
+        plan.records_hooks(at).then(|| plan.home_of_hooks(at).unwrap_or_default().to_owned())
+    });
     let on_cluster = |(at, deployment): (ClusterIx, &Deployment)| {
         let version = &plan.versions[at].of_design;
-        let run = LastRun::begin(&deployment.run, &plan.id, version, plan.operation, user_agent::executor());
-        ForCluster { deployment: deployment.clone(), run, kinds: kinds(at), hooks: homes[at].clone() }
+        let run = LastRun::begin(
+            &deployment.run,
+            &plan.id,
+            version,
+            plan.operation,
+            user_agent::executor(),
+        );
+        ForCluster {
+            deployment: deployment.clone(),
+            run,
+            kinds: kinds(at),
+            hooks: homes[at].clone(),
+        }
     };
     let has_caller = deployments.iter().all(|deployment| !deployment.caller.is_empty());
     let for_run = ForRun {
@@ -72,7 +92,8 @@ async fn is_confined(plan: &Plan, clusters: &Clusters<Arc<Cluster>>) -> bool {
         return false;
     }
     for work in plan.works() {
-        let Some(object) = work.object_or_hook().filter(|object| plan.namespace_of(object) == home) else {
+        let Some(object) = work.object_or_hook().filter(|object| plan.namespace_of(object) == home)
+        else {
             return false;
         };
         let head = &object.head;
@@ -88,9 +109,9 @@ async fn is_confined(plan: &Plan, clusters: &Clusters<Arc<Cluster>>) -> bool {
     join_all(kinds).await.into_iter().all(|kind| kind.is_ok_and(|kind| kind.namespaced))
 }
 
-/// Fails if a run that has lost its owner has ended after all, or if a later run of the design has worked on one of its clusters.
-/// The Leases show that, and the store where there is none. A run that can be rolled back gives the clusters of a later run up
-/// instead, as long as one is left.
+/// Fails if a run that has lost its owner has ended after all, or if a later run of the design has
+/// worked on one of its clusters. The Leases show that, and the store where there is none. A run
+/// that can be rolled back gives the clusters of a later run up instead, as long as one is left.
 pub(super) async fn check_not_superseded(
     locks: &Locks,
     history: &History,
@@ -98,15 +119,16 @@ pub(super) async fn check_not_superseded(
     plan: &Plan,
     sites: &Clusters<ClusterHandle>,
 ) -> Result<(), Error> {
-    let usable = || sites.iter().map(|site| &site.cluster).filter(|cluster| cluster.given_up().is_none());
-    let has_namespace = plan
-        .clusters
-        .keys()
-        .any(|at| plan.kinds_on(at).any(|(version, kind_name)| kind::is_namespace(version, kind_name)));
+    let usable =
+        || sites.iter().map(|site| &site.cluster).filter(|cluster| cluster.given_up().is_none());
+    let has_namespace = plan.clusters.keys().any(|at| {
+        plan.kinds_on(at).any(|(version, kind_name)| kind::is_namespace(version, kind_name))
+    });
     let mut superseded = Vec::new();
     let by_name: HashMap<_, _> = plan.clusters.iter().map(String::as_str).zip(runs).collect();
-    for (cluster, closed) in
-        locks.closed(&by_name, plan.deploys() && (plan.options.create_namespaces || has_namespace)).await
+    for (cluster, closed) in locks
+        .closed(&by_name, plan.deploys() && (plan.options.create_namespaces || has_namespace))
+        .await
     {
         let name = &cluster.name;
         let quoted = |text: String| capped(&text, MAX_QUOTED);
@@ -114,9 +136,13 @@ pub(super) async fn check_not_superseded(
             Closed::Ended { verdict, at } => {
                 let verdict = quoted(verdict.to_lowercase());
                 let at = quoted(at);
-                return Err(Error::AlreadyEnded(format!("cluster {name} records that it ended at {at} as {verdict}")));
+                return Err(Error::AlreadyEnded(format!(
+                    "cluster {name} records that it ended at {at} as {verdict}"
+                )));
             }
-            Closed::Overtaken(other) => format!("run {} has worked on cluster {name} since", quoted(other)),
+            Closed::Overtaken(other) => {
+                format!("run {} has worked on cluster {name} since", quoted(other))
+            }
             Closed::Deleted => format!("the design's Lease on cluster {name} was deleted since"),
         };
         superseded.push((cluster, why));
@@ -127,7 +153,8 @@ pub(super) async fn check_not_superseded(
         }
     }
     let mut why = superseded.into_iter().next().map(|(_, why)| why);
-    let without_lease: Vec<_> = usable().filter(|cluster| !cluster.is_leased()).map(|cluster| &cluster.name).collect();
+    let without_lease: Vec<_> =
+        usable().filter(|cluster| !cluster.is_leased()).map(|cluster| &cluster.name).collect();
     if why.is_none() && !plan.dry_run && !without_lease.is_empty() {
         why = history.superseded(&runs.raw[0].run, plan, &without_lease).await?;
     }
@@ -137,15 +164,18 @@ pub(super) async fn check_not_superseded(
     }
 }
 
-/// Starts to read what the first writes need: the schemas, and the kinds that do not come with the design. Nobody waits for it here:
-/// the responses are cached, and whoever needs one that is still under way waits for it.
+/// Starts to read what the first writes need: the schemas, and the kinds that do not come with the
+/// design. Nobody waits for it here: the responses are cached, and whoever needs one that is still
+/// under way waits for it.
 fn read_ahead(engine: &Engine, plan: &Plan, clusters: &Clusters<Arc<Cluster>>) {
     let deadline = Instant::now() + CHECK_TIMEOUT;
     let deploys = !plan.undeploys();
     for (ix, cluster) in clusters.iter_enumerated() {
         // One kind of each version is enough, because the response has all of them.
-        let kinds: BTreeMap<_, _> =
-            plan.served_kinds_on(ix).map(|(version, kind)| (version.to_owned(), kind.to_owned())).collect();
+        let kinds: BTreeMap<_, _> = plan
+            .served_kinds_on(ix)
+            .map(|(version, kind)| (version.to_owned(), kind.to_owned()))
+            .collect();
         let cluster = cluster.clone();
         let reading = async move {
             let cluster = &cluster;
@@ -160,6 +190,8 @@ fn read_ahead(engine: &Engine, plan: &Plan, clusters: &Clusters<Arc<Cluster>>) {
             tokio::join!(join_all(kinds.into_iter().map(find)), schema);
         };
         // A drain does not wait for what no run may need any more.
-        engine.tasks.spawn(engine.shutdown.token().run_until_cancelled_owned(reading).in_current_span());
+        engine
+            .tasks
+            .spawn(engine.shutdown.token().run_until_cancelled_owned(reading).in_current_span());
     }
 }

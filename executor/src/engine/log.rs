@@ -88,14 +88,24 @@ impl Logged {
     /// Logs that this executor no longer has the run, which has not ended.
     pub(super) fn left(self, why: &Lost) {
         let caller = attributes::non_empty(&self.caller);
-        tracing::warn!({ attributes::RUN_ID } = self.run_id, { common::CALLER } = caller, %why, "run left to another executor");
+        tracing::warn!(
+            { attributes::RUN_ID } = self.run_id,
+            { common::CALLER } = caller,
+            %why,
+            "run left to another executor",
+        );
     }
 
     /// Logs the end of the run. `finished` is `None` if the run ended with an internal error.
     pub(super) fn end(self, span: &Span, finished: Option<&Finished>) {
         let Self { run_id, caller, plan, began } = self;
         let caller = attributes::non_empty(&caller);
-        metrics::run_ended(finished.map(|finished| finished.verdict), plan.operation, plan.dry_run, began.elapsed());
+        metrics::run_ended(
+            finished.map(|finished| finished.verdict),
+            plan.operation,
+            plan.dry_run,
+            began.elapsed(),
+        );
         let Some(Finished { verdict, state, counts, cancelled_by, elapsed }) = finished else {
             span.record(common::OTEL_STATUS_CODE, "error");
             span.record(common::ERROR_TYPE, "INTERNAL");
@@ -107,7 +117,10 @@ impl Logged {
             return;
         };
         span.record(attributes::OUTCOME, verdict.as_str_name());
-        span.record(attributes::STATE, (*state != DeploymentState::Unspecified).then(|| state.as_str_name()));
+        span.record(
+            attributes::STATE,
+            (*state != DeploymentState::Unspecified).then(|| state.as_str_name()),
+        );
         let Counts { succeeded, failed, withheld, indeterminate, cancelled, rolled_back } = *counts;
         // A macro, because the level must be a constant.
         macro_rules! log {
@@ -123,7 +136,8 @@ impl Logged {
                     clusters = listed(&plan.clusters.raw, NAMED).join(","),
                     verdict = verdict.as_str_name(),
                     state = (*state != DeploymentState::Unspecified).then(|| state.as_str_name()),
-                    cancelled_by = (*cancelled_by != CancelledBy::Unspecified).then(|| cancelled_by.as_str_name()),
+                    cancelled_by = (*cancelled_by != CancelledBy::Unspecified)
+                        .then(|| cancelled_by.as_str_name()),
                     succeeded,
                     failed,
                     withheld,
@@ -158,7 +172,8 @@ fn is_as_wanted(verdict: Verdict, cancelled_by: CancelledBy, counts: &Counts) ->
     match verdict {
         Verdict::Succeeded => true,
         Verdict::Cancelled => {
-            let needs_attention = [CancelledBy::LockLost, CancelledBy::Shutdown, CancelledBy::Failure];
+            let needs_attention =
+                [CancelledBy::LockLost, CancelledBy::Shutdown, CancelledBy::Failure];
             nothing_failed && !needs_attention.contains(&cancelled_by)
         }
         Verdict::Partial | Verdict::Failed | Verdict::Unspecified => false,

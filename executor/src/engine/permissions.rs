@@ -1,4 +1,5 @@
-//! Which permissions a plan or a call on a run needs, and which executor may continue a caller's run.
+//! Which permissions a plan or a call on a run needs, and which executor may continue a caller's
+//! run.
 //!
 //! Pure: [`callers`](super::callers) asks the auth cluster.
 
@@ -23,8 +24,12 @@ pub(crate) struct Origin {
 
 impl Origin {
     /// `clusters` are the names in the plan, each with its access.
-    pub(super) fn new<'a>(caller: &str, clusters: impl Iterator<Item = (&'a String, &'a AccessSource)>) -> Self {
-        let contexts = clusters.map(|(name, source)| context(name, source).unwrap_or(UNNAMED).to_owned());
+    pub(super) fn new<'a>(
+        caller: &str,
+        clusters: impl Iterator<Item = (&'a String, &'a AccessSource)>,
+    ) -> Self {
+        let contexts =
+            clusters.map(|(name, source)| context(name, source).unwrap_or(UNNAMED).to_owned());
         Self { caller: caller.to_owned(), contexts: contexts.collect() }
     }
 
@@ -55,7 +60,8 @@ pub(super) fn on(verb: Verb, context: &str) -> Permission {
     Permission::on_cluster(verb, Some(context).filter(|context| *context != UNNAMED))
 }
 
-/// Returns what a plan needs, each once. It does not depend on which contexts exist, so a refusal does not reveal that.
+/// Returns what a plan needs, each once. It does not depend on which contexts exist, so a refusal
+/// does not reveal that.
 pub(super) fn of_plan<'a>(
     operation: Operation,
     dry_run: bool,
@@ -66,15 +72,20 @@ pub(super) fn of_plan<'a>(
         Operation::Undeploy => Verb::Undeploy,
         Operation::Deploy | Operation::Test | Operation::Unspecified => Verb::Deploy,
     };
-    let needed = clusters
-        .map(|(name, source)| context(name, source).map_or_else(Permission::use_kubeconfigs, |name| on(verb, name)));
+    let needed = clusters.map(|(name, source)| {
+        context(name, source).map_or_else(Permission::use_kubeconfigs, |name| on(verb, name))
+    });
     needed.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// Returns the key under which a caller's request id is looked up; empty without an id. An id has no space, so no two callers
-/// have a key in common.
+/// Returns the key under which a caller's request id is looked up; empty without an id. An id has
+/// no space, so no two callers have a key in common.
 pub(super) fn request_key(caller: &str, request_id: &str) -> String {
-    if caller.is_empty() || request_id.is_empty() { request_id.to_owned() } else { format!("{request_id} {caller}") }
+    if caller.is_empty() || request_id.is_empty() {
+        request_id.to_owned()
+    } else {
+        format!("{request_id} {caller}")
+    }
 }
 
 /// Whose rights a run has.
@@ -88,14 +99,23 @@ pub(super) enum Rights {
     Impersonated,
 }
 
-/// Returns why an executor that gives its runs the rights `now` must not continue a run that began with `then`.
+/// Returns why an executor that gives its runs the rights `now` must not continue a run that began
+/// with `then`.
 pub(super) fn cannot_continue(then: Rights, now: Rights) -> Option<&'static str> {
     use Rights::{Checked, Impersonated, Unchecked};
     match (then, now) {
-        (Unchecked, Unchecked | Checked) | (Checked, Checked) | (Impersonated, Impersonated) => None,
-        (Checked | Impersonated, Unchecked) => Some("it has a caller, and this executor has no --auth-cluster"),
-        (Impersonated, Checked) => Some("it began with --impersonate, which this executor does not have"),
-        (Unchecked | Checked, Impersonated) => Some("it began without --impersonate, which this executor has"),
+        (Unchecked, Unchecked | Checked) | (Checked, Checked) | (Impersonated, Impersonated) => {
+            None
+        }
+        (Checked | Impersonated, Unchecked) => {
+            Some("it has a caller, and this executor has no --auth-cluster")
+        }
+        (Impersonated, Checked) => {
+            Some("it began with --impersonate, which this executor does not have")
+        }
+        (Unchecked | Checked, Impersonated) => {
+            Some("it began without --impersonate, which this executor has")
+        }
     }
 }
 
@@ -130,9 +150,13 @@ mod tests {
             (Operation::Deploy, true, Verb::Compare),
             (Operation::Undeploy, true, Verb::Compare),
         ] {
-            let needed = of_plan(operation, dry_run, clusters.iter().map(|(name, source)| (name, source)));
+            let needed =
+                of_plan(operation, dry_run, clusters.iter().map(|(name, source)| (name, source)));
             assert_eq!(needed.len(), 3);
-            assert_eq!(set(needed), [on(verb, "west"), on(verb, "north"), Permission::use_kubeconfigs()].into());
+            assert_eq!(
+                set(needed),
+                [on(verb, "west"), on(verb, "north"), Permission::use_kubeconfigs()].into()
+            );
         }
     }
 
@@ -157,11 +181,25 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(Config { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() })]
+        #![
+            proptest_config(
+                Config {
+                    rng_seed: RngSeed::Fixed(1),
+                    failure_persistence: None,
+                    ..Config::default()
+                }
+            )
+        ]
 
         #[test]
-        fn request_ids_are_per_caller(one in ("[a: ]{0,2}", "[a:]{1,2}"), other in ("[a: ]{0,2}", "[a:]{1,2}")) {
-            prop_assert_eq!(request_key(&one.0, &one.1) == request_key(&other.0, &other.1), one == other);
+        fn request_ids_are_per_caller(
+            one in ("[a: ]{0,2}", "[a:]{1,2}"),
+            other in ("[a: ]{0,2}", "[a:]{1,2}"),
+        ) {
+            prop_assert_eq!(
+                request_key(&one.0, &one.1) == request_key(&other.0, &other.1),
+                one == other,
+            );
             prop_assert_eq!(request_key("", &one.1), one.1.as_str());
             prop_assert_eq!(request_key(&one.0, ""), "");
         }

@@ -1,7 +1,7 @@
 //! Proofs that a caller may do something with a run or a cluster.
 //!
-//! The engine reads, cancels and repeats a run only for a permit, and nothing outside this module can make one. So a new entry
-//! point cannot forget the check.
+//! The engine reads, cancels and repeats a run only for a permit, and nothing outside this module
+//! can make one. So a new entry point cannot forget the check.
 
 use std::collections::BTreeSet;
 
@@ -60,11 +60,18 @@ impl ClusterPermit {
     }
 }
 
-/// The methods for a run return `None` both if there is no such run and if the caller may not know of it.
+/// The methods for a run return `None` both if there is no such run and if the caller may not know
+/// of it.
 impl Engine {
-    pub(crate) async fn may_read(&self, caller: Option<&Identity>, run_id: &str) -> Result<Option<ReadPermit>, Error> {
+    pub(crate) async fn may_read(
+        &self,
+        caller: Option<&Identity>,
+        run_id: &str,
+    ) -> Result<Option<ReadPermit>, Error> {
         let permit = |permissions| Some(ReadPermit { run_id: run_id.to_owned(), permissions });
-        let Some((auth, caller)) = self.callers.to_check(caller)? else { return Ok(permit(Vec::new())) };
+        let Some((auth, caller)) = self.callers.to_check(caller)? else {
+            return Ok(permit(Vec::new()));
+        };
         let Some(origin) = self.origin(run_id).await? else { return Ok(None) };
         let needed = origin.needs(&caller.name, Verb::Get);
         match auth.require(caller, &needed).await {
@@ -86,7 +93,8 @@ impl Engine {
             Ok(()) => Ok(permit),
             Err(denied @ auth::Error::Denied { .. }) => {
                 // A denial would tell a caller who may not read the run that it exists.
-                let may_read = auth.missing(caller, &origin.needs(&caller.name, Verb::Get)).await?.is_empty();
+                let may_read =
+                    auth.missing(caller, &origin.needs(&caller.name, Verb::Get)).await?.is_empty();
                 if may_read { Err(denied.into()) } else { Ok(None) }
             }
             Err(error) => Err(error.into()),
@@ -109,14 +117,15 @@ impl Engine {
         Ok(permit)
     }
 
-    /// Returns a permit for each named cluster, or fails if one is denied. Without names, returns one for each cluster that the
-    /// caller may read.
+    /// Returns a permit for each named cluster, or fails if one is denied. Without names, returns
+    /// one for each cluster that the caller may read.
     pub(crate) async fn may_read_clusters(
         &self,
         caller: Option<&Identity>,
         named: &[String],
     ) -> Result<Vec<ClusterPermit>, Error> {
-        let mut clusters = if named.is_empty() { self.access.clusters_to_list() } else { named.to_vec() };
+        let mut clusters =
+            if named.is_empty() { self.access.clusters_to_list() } else { named.to_vec() };
         let mut distinct = BTreeSet::new();
         clusters.retain(|name| distinct.insert(name.clone()));
         if let Some((auth, caller)) = self.callers.to_check(caller)? {
@@ -127,7 +136,8 @@ impl Engine {
                 denied.retain(|name| !granted.contains(name));
             }
             if !named.is_empty() {
-                let missing: Vec<_> = denied.iter().map(|name| permissions::on(Verb::Get, name)).collect();
+                let missing: Vec<_> =
+                    denied.iter().map(|name| permissions::on(Verb::Get, name)).collect();
                 auth.require(caller, &missing).await?;
             }
             clusters.retain(|name| !denied.contains(name));
@@ -140,7 +150,9 @@ impl Engine {
             return Ok(Some(run.origin.clone()));
         }
         let Some(history) = &self.history else { return Ok(None) };
-        let Some(info) = history.counted(history.store.find(run_id).await)? else { return Ok(None) };
+        let Some(info) = history.counted(history.store.find(run_id).await)? else {
+            return Ok(None);
+        };
         let contexts = history.counted(history.store.contexts_of(run_id).await)?;
         Ok(Some(Origin { caller: info.caller, contexts }))
     }

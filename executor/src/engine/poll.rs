@@ -1,5 +1,5 @@
-//! The one poll of the store. It finds new events of the runs and rollouts that are read here, cancels for the runs that are
-//! performed here, and runs whose owner is gone.
+//! The one poll of the store. It finds new events of the runs and rollouts that are read here,
+//! cancels for the runs that are performed here, and runs whose owner is gone.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -32,13 +32,17 @@ pub(super) async fn poll(engine: &Engine, history: &History, abandoned: &Notify)
     let mut outage_of_rollouts = Outage::default();
     loop {
         sleep(POLL).await;
-        tokio::join!(runs.poll(engine, history, abandoned), poll_rollouts(engine, history, &mut outage_of_rollouts));
+        tokio::join!(
+            runs.poll(engine, history, abandoned),
+            poll_rollouts(engine, history, &mut outage_of_rollouts)
+        );
     }
 }
 
 impl OfRuns {
     async fn poll(&mut self, engine: &Engine, history: &History, abandoned: &Notify) {
-        // Taken before the request: a run that somebody begins to read later may be missing in the response, and look ended.
+        // Taken before the request: a run that somebody begins to read later may be missing in the
+        // response, and look ended.
         let read_here = engine.stored_runs.entries();
         let asked = Instant::now();
         let is_idle = read_here.is_empty() && engine.runs.is_idle();
@@ -58,7 +62,8 @@ impl OfRuns {
             }
         };
         self.outage.end();
-        let last_sequences: HashMap<_, _> = open.iter().map(|run| (&run.run_id, run.last_sequence)).collect();
+        let last_sequences: HashMap<_, _> =
+            open.iter().map(|run| (&run.run_id, run.last_sequence)).collect();
         for (run_id, run) in &read_here {
             match last_sequences.get(run_id) {
                 Some(last) => run.tail.set_length(*last),
@@ -74,8 +79,8 @@ impl OfRuns {
     }
 }
 
-/// The store also has the cancels that this executor has received itself. A run must not get one twice, since a further cancel ends
-/// the wait after its rollback.
+/// The store also has the cancels that this executor has received itself. A run must not get one
+/// twice, since a further cancel ends the wait after its rollback.
 async fn pass_on_cancels(engine: &Engine, open: Vec<OpenRun>) {
     for OpenRun { run_id, cancel, .. } in open {
         if let Some(reason) = cancel
@@ -110,7 +115,8 @@ async fn poll_rollouts(engine: &Engine, history: &History, outage: &mut Outage) 
     for (number, tail) in tails {
         match rows.get(&number) {
             Some(rows) => tail.set_length(rows.unsigned_abs()),
-            // The rollout has expired, or the store was restored from an older backup. Waiting would not bring it back.
+            // The rollout has expired, or the store was restored from an older backup. Waiting
+            // would not bring it back.
             None => tail.set_failure(store::Error::Fenced),
         }
     }

@@ -1,7 +1,9 @@
-//! Connects to the clusters of a plan, and checks that they can be used before anything is written (S17).
+//! Connects to the clusters of a plan, and checks that they can be used before anything is written
+//! (S17).
 //!
-//! The checks begin as soon as the clusters are known, while the rest of the plan is still arriving. They only read.
-//! With authentication they wait for the whole plan, because its last part can still change which permissions it needs.
+//! The checks begin as soon as the clusters are known, while the rest of the plan is still
+//! arriving. They only read. With authentication they wait for the whole plan, because its last
+//! part can still change which permissions it needs.
 
 use std::{
     collections::HashMap,
@@ -49,7 +51,8 @@ use crate::{
 pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum number of clusters that are checked at the same time.
 const AT_ONCE: usize = 256;
-/// Maximum number of clusters that are checked before the plan is complete, so that a plan which never arrives holds few connections.
+/// Maximum number of clusters that are checked before the plan is complete, so that a plan which
+/// never arrives holds few connections.
 const EARLY: usize = 16;
 /// Longest URL and version of a cluster in `RunStarted`, in bytes.
 pub(super) const MAX_INFO: usize = 255;
@@ -66,7 +69,8 @@ pub(crate) struct Preflight {
     has_begun: bool,
     /// The clusters that a stored plan was run on.
     earlier: Vec<ClusterInfo>,
-    /// Whether clusters that cannot be used are given up, as long as one is left. A run that is taken over then rolls back the others.
+    /// Whether clusters that cannot be used are given up, as long as one is left. A run that is
+    /// taken over then rolls back the others.
     pub(super) may_give_up: bool,
     /// Set if a rollout starts the run.
     pub(super) child: Option<Child>,
@@ -86,11 +90,13 @@ pub(super) struct PreflightResult {
 pub(crate) struct EarlyPreflight(Mutex<Option<Preflight>>);
 
 impl EarlyPreflight {
-    /// Begins the checks of the executor's own contexts for the next run. No exec plugin is started, since it may ask a person
-    /// to log in for a plan that never comes.
+    /// Begins the checks of the executor's own contexts for the next run. No exec plugin is
+    /// started, since it may ask a person to log in for a plan that never comes.
     pub(crate) fn begin(&self, engine: &Arc<Engine>, contexts: &[String]) {
         let mut preflight = self.take(engine, None);
-        for context in contexts.iter().filter(|context| !engine.access.has_plugin(context)).take(EARLY) {
+        for context in
+            contexts.iter().filter(|context| !engine.access.has_plugin(context)).take(EARLY)
+        {
             preflight.begin_one(context, AccessSource::Name);
         }
         *self.lock() = Some(preflight);
@@ -148,13 +154,13 @@ impl Preflight {
 
     /// Returns the store that the run goes into.
     pub(super) fn history_for(&self, plan: &Plan) -> Option<Arc<History>> {
-        self.engine
-            .history
-            .clone()
-            .filter(|history| history.role == ProgramKind::Server || !plan.dry_run || self.child.is_some())
+        self.engine.history.clone().filter(|history| {
+            history.role == ProgramKind::Server || !plan.dry_run || self.child.is_some()
+        })
     }
 
-    /// Refuses other API servers than those of an earlier run, so that a stored plan and its secrets go nowhere else.
+    /// Refuses other API servers than those of an earlier run, so that a stored plan and its
+    /// secrets go nowhere else.
     pub(crate) fn hold_to(&mut self, clusters: Vec<ClusterInfo>) {
         self.earlier = clusters;
     }
@@ -179,7 +185,8 @@ impl Preflight {
         }
     }
 
-    /// Begins to list the design's CRDs on a cluster, once, and only if the design was there before.
+    /// Begins to list the design's CRDs on a cluster, once, and only if the design was there
+    /// before.
     fn list_crds(&mut self, design_id: &str, cluster: &str) {
         let Some(begun) = self.begun.get_mut(cluster) else { return };
         let Some(connection) = begun.for_reads.take() else { return };
@@ -197,7 +204,8 @@ impl Preflight {
     fn connect(&mut self, plan: &Outlook<'_>) {
         let Outlook { start, header, .. } = plan;
         // A request with a known id joins its run, which has checked the clusters already.
-        let is_known = !start.request_id.is_empty() && self.engine.runs.requested(&start.request_id).is_some();
+        let is_known =
+            !start.request_id.is_empty() && self.engine.runs.requested(&start.request_id).is_some();
         if is_known || header.clusters.len() > EARLY {
             return;
         }
@@ -218,7 +226,8 @@ impl Preflight {
             let source = source.clone();
             let caller = self.caller.clone();
             async move {
-                let connection = check(&engine, (&name, &source), &run_id, caller.as_deref(), false).await?;
+                let connection =
+                    check(&engine, (&name, &source), &run_id, caller.as_deref(), false).await?;
                 checked.send(connection.for_reads()).ok();
                 Ok(connection)
             }
@@ -231,24 +240,33 @@ impl Preflight {
     }
 
     /// Completes the checks, now that the plan is complete.
-    pub(super) async fn finish(&mut self, Accepted { plan, access, .. }: &Accepted) -> Result<PreflightResult, Error> {
+    pub(super) async fn finish(
+        &mut self,
+        Accepted { plan, access, .. }: &Accepted,
+    ) -> Result<PreflightResult, Error> {
         let engine = &self.engine;
         let begun = std::mem::take(&mut self.begun);
-        let not_allowed = handover::not_allowed(plan, access, &engine.adapter_allow, engine.callers.impersonates);
+        let not_allowed =
+            handover::not_allowed(plan, access, &engine.adapter_allow, engine.callers.impersonates);
         if plan.mode() == RunMode::Execute && !not_allowed.is_empty() {
             return Err(Error::AdaptersNotAllowed(not_allowed));
         }
-        let secrets = Arc::new(OfDesign::new(plan.secrets()).with_encrypted(plan.sources.secret_values()));
+        let secrets =
+            Arc::new(OfDesign::new(plan.secrets()).with_encrypted(plan.sources.secret_values()));
         let sites = tokio::select! {
-            sites = async { sites(plan, self.clusters(begun, plan, access, &secrets).await?).await } => sites?,
+            sites = async {
+                sites(plan, self.clusters(begun, plan, access, &secrets).await?).await
+            } => {
+                sites?
+            }
             // A login may take minutes, and no run would follow it.
             () = engine.shutdown.draining() => return Err(Error::ShuttingDown),
         };
         Ok(PreflightResult { sites: Arc::new(sites), secrets, not_allowed })
     }
 
-    /// Returns the clusters of a plan, or one error that names all that cannot be used. `secrets` are those to redact in their
-    /// responses.
+    /// Returns the clusters of a plan, or one error that names all that cannot be used. `secrets`
+    /// are those to redact in their responses.
     async fn clusters(
         &self,
         mut begun: HashMap<String, Begun>,
@@ -257,7 +275,8 @@ impl Preflight {
         secrets: &Arc<OfDesign>,
     ) -> Result<Clusters<Arc<Cluster>>, Error> {
         let Self { engine, run_id, caller, earlier, .. } = self;
-        let earlier: HashMap<_, _> = earlier.iter().map(|cluster| (&cluster.name, &cluster.server)).collect();
+        let earlier: HashMap<_, _> =
+            earlier.iter().map(|cluster| (&cluster.name, &cluster.server)).collect();
         let mut clusters: Clusters<Arc<Cluster>> = Clusters::new();
         let mut by_server: HashMap<String, Vec<Arc<Cluster>>> = HashMap::new();
         let mut unusable = Vec::new();
@@ -266,29 +285,42 @@ impl Preflight {
             let begun: Vec<_> = some.iter().map(|(name, _)| begun.remove(*name)).collect();
             let checks = some.iter().zip(begun).map(async |((name, source), begun)| {
                 // A plan that somebody types may take minutes, or bring other access than at first.
-                let begun = begun.filter(|begun| begun.source == **source && begun.at.elapsed() < CHECK_TIMEOUT);
+                let begun = begun
+                    .filter(|begun| begun.source == **source && begun.at.elapsed() < CHECK_TIMEOUT);
                 if let Some(Begun { check, list, .. }) = begun
                     && let Ok(checked) = check.await
                 {
                     return (checked, list);
                 }
-                (check(engine, (name, source), run_id, caller.as_deref(), self.may_give_up).await, None)
+                (
+                    check(engine, (name, source), run_id, caller.as_deref(), self.may_give_up)
+                        .await,
+                    None,
+                )
             });
             for ((name, _), (checked, list)) in some.iter().zip(join_all(checks).await) {
                 let connection = match checked {
                     Ok(connection) => connection,
                     Err(error) => {
-                        // The check may have begun before the secrets were known, so it could not mask them.
-                        unusable.push(((*name).clone(), secrets.secrets().mask(&error.to_string())));
+                        // The check may have begun before the secrets were known, so it could not
+                        // mask them.
+                        unusable
+                            .push(((*name).clone(), secrets.secrets().mask(&error.to_string())));
                         continue;
                     }
                 };
                 let at_url = by_server.entry(connection.server.clone()).or_default();
                 if let Some(known) = same_among(&connection, at_url).await {
-                    unusable.push(((*name).clone(), format!("it is the same API server as cluster {}", known.name)));
+                    unusable.push((
+                        (*name).clone(),
+                        format!("it is the same API server as cluster {}", known.name),
+                    ));
                     continue;
                 }
-                let cluster = Arc::new(Cluster::new(connection.redacting(secrets.clone()), engine.rules.clone()));
+                let cluster = Arc::new(Cluster::new(
+                    connection.redacting(secrets.clone()),
+                    engine.rules.clone(),
+                ));
                 if let Some(list) = list {
                     cluster.ahead.set(list);
                 }
@@ -297,26 +329,43 @@ impl Preflight {
             }
         }
         for ClusterInfo { name, server, .. } in clusters.iter().map(|cluster| info(cluster)) {
-            if let Some(then) = earlier.get(&name).filter(|then| !then.is_empty() && ***then != server) {
-                unusable.push((name, format!("its API server is {server}, but the stored run used {then}")));
+            if let Some(then) =
+                earlier.get(&name).filter(|then| !then.is_empty() && ***then != server)
+            {
+                unusable.push((
+                    name,
+                    format!("its API server is {server}, but the stored run used {then}"),
+                ));
             }
         }
         if clusters.iter().all(|cluster| cluster.given_up().is_some()) {
-            unusable.extend(clusters.iter().filter_map(|cluster| Some((cluster.name.clone(), cluster.given_up()?))));
+            unusable.extend(
+                clusters
+                    .iter()
+                    .filter_map(|cluster| Some((cluster.name.clone(), cluster.given_up()?))),
+            );
         }
         if unusable.is_empty() { Ok(clusters) } else { Err(Error::Unusable(unusable)) }
     }
 }
 
-/// Returns the cluster that has the same API server as a connection. The URL does not tell, since a gateway serves several clusters.
-async fn same_among<'a>(connection: &Connection, at_url: &'a [Arc<Cluster>]) -> Option<&'a Cluster> {
+/// Returns the cluster that has the same API server as a connection. The URL does not tell, since a
+/// gateway serves several clusters.
+async fn same_among<'a>(
+    connection: &Connection,
+    at_url: &'a [Arc<Cluster>],
+) -> Option<&'a Cluster> {
     let deadline = Instant::now() + CHECK_TIMEOUT;
-    let are_same = join_all(at_url.iter().map(|known| connection.is_same_as(known, deadline))).await;
+    let are_same =
+        join_all(at_url.iter().map(|known| connection.is_same_as(known, deadline))).await;
     are_same.iter().position(|is_same| *is_same).map(|ix| &*at_url[ix])
 }
 
 /// Adds to each cluster the kubeconfig that adapters receive; an empty one if no adapter is called.
-async fn sites(plan: &Plan, clusters: Clusters<Arc<Cluster>>) -> Result<Clusters<ClusterHandle>, Error> {
+async fn sites(
+    plan: &Plan,
+    clusters: Clusters<Arc<Cluster>>,
+) -> Result<Clusters<ClusterHandle>, Error> {
     let calls_adapters = !plan.adapters.is_empty() && plan.mode() == RunMode::Execute;
     let mut sites = Clusters::with_capacity(clusters.len());
     let mut unusable = Vec::new();
@@ -335,18 +384,24 @@ async fn sites(plan: &Plan, clusters: Clusters<Arc<Cluster>>) -> Result<Clusters
 }
 
 /// Returns the warnings about the kubeconfig of a cluster.
-pub(super) fn warnings(access: &Access, plan: &Plan, at: ClusterIx, cluster: &Cluster) -> Vec<String> {
+pub(super) fn warnings(
+    access: &Access,
+    plan: &Plan,
+    at: ClusterIx,
+    cluster: &Cluster,
+) -> Vec<String> {
     let uses_default = || {
         let mut objects = plan.objects_of(at);
-        plan.options.default_namespace == "default" && objects.any(|object| object.head.metadata.namespace.is_none())
+        plan.options.default_namespace == "default"
+            && objects.any(|object| object.head.metadata.namespace.is_none())
     };
     let mut warnings = cluster.cluster_config().warnings.clone();
     if let Some(namespace) = access.ignored_namespace(cluster.cluster_config())
         && uses_default()
     {
         warnings.push(format!(
-            "its context has the namespace `{}`, but objects without a namespace go to `default`; set `default_namespace` to \
-             change that",
+            "its context has the namespace `{}`, but objects without a namespace go to `default`; \
+             set `default_namespace` to change that",
             capped(namespace, 256)
         ));
     }
@@ -362,7 +417,8 @@ pub(super) fn info(cluster: &Cluster) -> ClusterInfo {
     }
 }
 
-/// Leaves the executor's other contexts out of an error, since a caller may know only those that it has permissions on.
+/// Leaves the executor's other contexts out of an error, since a caller may know only those that it
+/// has permissions on.
 pub(super) fn for_caller(engine: &Engine, error: client::access::Error) -> client::access::Error {
     use client::access::Error::UnknownContext;
     match error {
@@ -380,8 +436,11 @@ pub(super) async fn cluster_config(
     caller: Option<&Identity>,
 ) -> Result<(ClusterConfig, Arc<Discovery>), client::Error> {
     // A credential plugin has its own time limit.
-    let mut cluster_config =
-        engine.access.cluster_config(name, source).await.map_err(|error| for_caller(engine, error))?;
+    let mut cluster_config = engine
+        .access
+        .cluster_config(name, source)
+        .await
+        .map_err(|error| for_caller(engine, error))?;
     if engine.callers.impersonates {
         cluster_config.act_as(caller)?;
     }
@@ -399,7 +458,8 @@ pub(crate) async fn check(
     let (mut cluster_config, known) = cluster_config(engine, (name, source), caller).await?;
     cluster_config.config.headers.push((USER_AGENT, user_agent::of_run(run_id)));
     if may_give_up {
-        Connection::connect_or_give_up(name, cluster_config, known, Instant::now() + CHECK_TIMEOUT).await
+        Connection::connect_or_give_up(name, cluster_config, known, Instant::now() + CHECK_TIMEOUT)
+            .await
     } else if let Some(kept) = engine.kept_connections.of(name, source) {
         kept.for_run(cluster_config, known, Instant::now() + CHECK_TIMEOUT).await
     } else {

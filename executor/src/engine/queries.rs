@@ -1,4 +1,5 @@
-//! Calls on existing runs. Their responses come from the store if there is one, and else from memory.
+//! Calls on existing runs. Their responses come from the store if there is one, and else from
+//! memory.
 
 use std::sync::Arc;
 
@@ -32,7 +33,10 @@ pub(crate) struct LoadedPlan<'a> {
 
 impl Engine {
     /// Returns `None` if there is no such run.
-    pub(crate) async fn get(self: &Arc<Self>, permit: &ReadPermit) -> Result<Option<v1::GetRunResponse>, store::Error> {
+    pub(crate) async fn get(
+        self: &Arc<Self>,
+        permit: &ReadPermit,
+    ) -> Result<Option<v1::GetRunResponse>, store::Error> {
         let mut found = if let Some(run) = self.unstored(permit.run_id()) {
             let info = run.info();
             let summary = if info.finished.is_some() { run.journal.summary() } else { None };
@@ -53,7 +57,11 @@ impl Engine {
     }
 
     /// Returns the events of a run after the one with the sequence number `after`.
-    pub(crate) async fn watch(self: &Arc<Self>, permit: &ReadPermit, after: u64) -> Result<Feed, FeedEnd> {
+    pub(crate) async fn watch(
+        self: &Arc<Self>,
+        permit: &ReadPermit,
+        after: u64,
+    ) -> Result<Feed, FeedEnd> {
         Feed::after(self.clone(), permit.run_id().to_owned(), after).await
     }
 
@@ -63,10 +71,15 @@ impl Engine {
     }
 
     /// Returns `None` if the store has no such run, or there is no store.
-    pub(crate) async fn load_plan(&self, permit: &RepeatPermit) -> Result<Option<LoadedPlan<'_>>, store::Error> {
+    pub(crate) async fn load_plan(
+        &self,
+        permit: &RepeatPermit,
+    ) -> Result<Option<LoadedPlan<'_>>, store::Error> {
         let Some(history) = &self.history else { return Ok(None) };
         let slot = history.loads.acquire().await.expect("nothing closes the semaphore");
-        let Some(plan) = history.counted(history.store.plan(permit.run_id()).await)? else { return Ok(None) };
+        let Some(plan) = history.counted(history.store.plan(permit.run_id()).await)? else {
+            return Ok(None);
+        };
         let clusters = history.clusters_of(permit.run_id()).await?;
         Ok(Some(LoadedPlan { plan, clusters, _slot: slot }))
     }
@@ -85,7 +98,8 @@ impl Engine {
         // One more than the page takes shows whether there is a next one.
         let most = page.size + 1;
         let runs = match history_to_read(self).await {
-            Some(history) => history.counted(history.store.list(page.request, visible, page.before, most).await)?,
+            Some(history) => history
+                .counted(history.store.list(page.request, visible, page.before, most).await)?,
             None => page.select(&self.runs.list(), visible, most),
         };
         Ok(page.respond(&runs))
@@ -94,7 +108,12 @@ impl Engine {
     /// Returns which runs the caller may see; `None` for all.
     async fn visible(&self, caller: Option<&Identity>) -> Result<Option<Visible>, Error> {
         let Some((auth, caller)) = self.callers.to_check(caller)? else { return Ok(None) };
-        if auth.for_lists().missing(caller, &[permissions::on(Verb::Get, UNNAMED)]).await?.is_empty() {
+        if auth
+            .for_lists()
+            .missing(caller, &[permissions::on(Verb::Get, UNNAMED)])
+            .await?
+            .is_empty()
+        {
             return Ok(None);
         }
         let mut used = match &self.history {
@@ -106,7 +125,8 @@ impl Engine {
         Ok(Some(Visible { caller: caller.name.clone(), contexts }))
     }
 
-    /// Stops a run for its caller, in whichever executor it is. Returns `None` if there is no such run.
+    /// Stops a run for its caller, in whichever executor it is. Returns `None` if there is no such
+    /// run.
     pub(crate) async fn cancel(
         &self,
         permit: &CancelPermit,
@@ -121,7 +141,8 @@ impl Engine {
             }
         }
         let Some(history) = &self.history else { return Ok(None) };
-        // The cancel is stored even if the run is here, since the run may get another owner before it has stopped.
+        // The cancel is stored even if the run is here, since the run may get another owner before
+        // it has stopped.
         let reason = switchyard_service::status::capped(reason, MAX_REASON);
         history.counted(history.store.cancel(run_id, &reason).await)?;
         Ok(history.counted(history.store.find(run_id).await)?.map(short))

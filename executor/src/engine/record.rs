@@ -1,6 +1,8 @@
-//! What a run adds to the record of its clusters: its plan as a revision, while it works, and how it has ended.
+//! What a run adds to the record of its clusters: its plan as a revision, while it works, and how
+//! it has ended.
 //!
-//! Nothing here fails a run, since its objects are what counts. What cannot be recorded is a warning.
+//! Nothing here fails a run, since its objects are what counts. What cannot be recorded is a
+//! warning.
 
 mod clean_up;
 mod store;
@@ -46,7 +48,8 @@ pub(super) struct Recording {
     pub(super) deployments: Clusters<Deployment>,
     /// `None` unless the plan is to become a revision.
     drafts: Option<Drafts>,
-    /// Whether the credentials for the clusters are the caller's, so that the clusters know who that is.
+    /// Whether the credentials for the clusters are the caller's, so that the clusters know who
+    /// that is.
     asks_clusters: bool,
     /// Set if the run only rolls another one back: what was recorded before that one.
     restores: Option<Option<Deployment>>,
@@ -56,14 +59,23 @@ pub(super) struct Recording {
 type RevisionWriteResults = Arc<Vec<Option<Result<WrittenRevisions, Failure>>>>;
 
 /// Returns what a run says of its deployment on each cluster when it begins.
-pub(super) fn deployments(Accepted { plan, start, .. }: &Accepted, run_id: &str, caller: &str) -> Clusters<Deployment> {
+pub(super) fn deployments(
+    Accepted { plan, start, .. }: &Accepted,
+    run_id: &str,
+    caller: &str,
+) -> Clusters<Deployment> {
     let time = lease::record::now();
     plan.by_design(|at| {
-        let names_no_namespace =
-            !plan.is_empty_for(at) && plan.objects_of(at).all(|object| object.head.metadata.namespace.is_none());
-        // If no object names a namespace, only the list of objects can show that two runs with different default namespaces work on
-        // the same ones, as they do with cluster-scoped objects.
-        let objects = if names_no_namespace { CompressedObjectList::pack(&objects::of_plan(plan, at)) } else { None };
+        let names_no_namespace = !plan.is_empty_for(at)
+            && plan.objects_of(at).all(|object| object.head.metadata.namespace.is_none());
+        // If no object names a namespace, only the list of objects can show that two runs with
+        // different default namespaces work on the same ones, as they do with cluster-scoped
+        // objects.
+        let objects = if names_no_namespace {
+            CompressedObjectList::pack(&objects::of_plan(plan, at))
+        } else {
+            None
+        };
         Deployment {
             labels: start.labels.clone().into_iter().collect(),
             caller: caller.to_owned(),
@@ -82,7 +94,8 @@ pub(super) fn warning_of_fleet(plan: &Plan, sites: &Clusters<ClusterHandle>) -> 
     }
     // A plan without objects only searches the cluster.
     let written = sites.iter_enumerated().filter(|(at, _)| !plan.is_empty_for(*at));
-    let recorded = written.filter_map(|(_, site)| Some((&site.cluster.name, &site.cluster.record.get()?.fleet_name)));
+    let recorded = written
+        .filter_map(|(_, site)| Some((&site.cluster.name, &site.cluster.record.get()?.fleet_name)));
     let mut with_fleet = recorded.filter(|(_, fleet_name)| !fleet_name.is_empty());
     let (cluster, fleet_name) = with_fleet.next()?;
     let others = match with_fleet.count() {
@@ -90,15 +103,18 @@ pub(super) fn warning_of_fleet(plan: &Plan, sites: &Clusters<ClusterHandle>) -> 
         count => format!(" and {count} more"),
     };
     Some(capped(&format!(
-        "the last deployment to cluster {cluster}{others} had the fleet {fleet_name}, and this one names no fleet with \
-         overrides; unless you deploy with that fleet, its overrides are taken back"
+        "the last deployment to cluster {cluster}{others} had the fleet {fleet_name}, and this \
+         one names no fleet with overrides; unless you deploy with that fleet, its overrides are \
+         taken back"
     )))
 }
 
 impl Recording {
     pub(super) fn new(Accepted { plan, parts, .. }: &Accepted, asks_clusters: bool) -> Self {
-        let is_revision = plan.options.history_max > 0 && plan.deploys() && !plan.partial && !plan.dry_run;
-        let drafts = if is_revision { parts.clone().map(|parts| Drafts::new(plan, parts)) } else { None };
+        let is_revision =
+            plan.options.history_max > 0 && plan.deploys() && !plan.partial && !plan.dry_run;
+        let drafts =
+            if is_revision { parts.clone().map(|parts| Drafts::new(plan, parts)) } else { None };
         Self { drafts, asks_clusters, ..Self::default() }
     }
 
@@ -120,7 +136,14 @@ impl Recording {
             }
             let record = record.as_ref()?;
             let user = OptionFuture::from(self.asks_clusters.then(|| record.cluster.user()));
-            let attempt = RevisionWriteAttempt { plan, decoded, at: at.into(), record, deadline, is_last: false };
+            let attempt = RevisionWriteAttempt {
+                plan,
+                decoded,
+                at: at.into(),
+                record,
+                deadline,
+                is_last: false,
+            };
             tokio::join!(self.store_on(attempt), user).0
         };
         let mut all = Vec::new();
@@ -130,18 +153,23 @@ impl Recording {
         Arc::new(join_all(all).await)
     }
 
-    /// Does the part of [`store`](Self::store) that takes processor time, for the first cluster. Most others get the same steps.
+    /// Does the part of [`store`](Self::store) that takes processor time, for the first cluster.
+    /// Most others get the same steps.
     pub(super) async fn prepare(&self, plan: &Plan, locks: &Locks) {
         if let (Some(drafts), Some(Some(record))) = (&self.drafts, locks.records.first()) {
             drafts.prepare(plan, &Decoded::default(), 0.into(), record.former.as_ref()).await.ok();
         }
     }
 
-    async fn store_on(&self, attempt: RevisionWriteAttempt<'_>) -> Option<Result<WrittenRevisions, Failure>> {
+    async fn store_on(
+        &self,
+        attempt: RevisionWriteAttempt<'_>,
+    ) -> Option<Result<WrittenRevisions, Failure>> {
         Some(Box::pin(self.drafts.as_ref()?.store(attempt, &self.deployments[attempt.at])).await)
     }
 
-    /// Decides what each cluster records of the run's end, and deletes the revisions that it then no longer names. Returns warnings.
+    /// Decides what each cluster records of the run's end, and deletes the revisions that it then
+    /// no longer names. Returns warnings.
     pub(super) async fn end(
         &self,
         plan: &Plan,
@@ -154,9 +182,14 @@ impl Recording {
         let decoded = &Decoded::default();
         let mut all = Vec::new();
         for (at, record) in locks.records.iter().enumerate() {
-            let Some(record) = record.as_ref().filter(|record| record.cluster.given_up().is_none()) else { continue };
+            let Some(record) = record.as_ref().filter(|record| record.cluster.given_up().is_none())
+            else {
+                continue;
+            };
             let late = || {
-                self.drafts.as_ref().map(|_| Err(Failure::new(Reason::Timeout, "the cluster did not answer in time")))
+                self.drafts.as_ref().map(|_| {
+                    Err(Failure::new(Reason::Timeout, "the cluster did not answer in time"))
+                })
             };
             let stored = stored.as_ref().map_or_else(late, |all| all[at].clone());
             all.push(self.end_on((plan, decoded), (at.into(), record), (stored, ending), deadline));
@@ -176,13 +209,23 @@ impl Recording {
         let mut warnings = Vec::new();
         let has_effect = !matches!(state, State::Untouched | State::RolledBack);
         if has_effect && matches!(stored, Some(Err(_))) {
-            // The run may meanwhile have created the revisions' namespace, or given itself the permission to write Secrets there.
-            stored = self.store_on(RevisionWriteAttempt { plan, decoded, at, record, deadline, is_last: true }).await;
+            // The run may meanwhile have created the revisions' namespace, or given itself the
+            // permission to write Secrets there.
+            stored = self
+                .store_on(RevisionWriteAttempt {
+                    plan,
+                    decoded,
+                    at,
+                    record,
+                    deadline,
+                    is_last: true,
+                })
+                .await;
         }
         if has_effect && let Some(Err(Failure { message, .. })) = &stored {
             warnings.push(capped(&format!(
-                "the plan was not stored as a revision on cluster {}, so a rollback cannot return to it from there: {message}; \
-                 history_max 0 turns revisions off",
+                "the plan was not stored as a revision on cluster {}, so a rollback cannot return \
+                 to it from there: {message}; history_max 0 turns revisions off",
                 cluster.name
             )));
         }
@@ -191,7 +234,8 @@ impl Recording {
             run.caller = cluster.known_user().map(|user| user.username.clone()).unwrap_or_default();
         }
         let time = lease::record::now();
-        let (revision, replaced) = stored.and_then(Result::ok).map(|written| (written.own, written.replaced)).unzip();
+        let (revision, replaced) =
+            stored.and_then(Result::ok).map(|written| (written.own, written.replaced)).unzip();
         let revision = revision.map(|revision| Revision {
             version: run.version.clone(),
             time: time.clone(),
@@ -202,7 +246,10 @@ impl Recording {
             ..revision
         });
         let call = |&(step, is_acknowledged): &(StepIx, bool)| {
-            ComponentAcknowledgement::of(plan.steps[step].work_on(at)?, is_acknowledged && plan.deploys())
+            ComponentAcknowledgement::of(
+                plan.steps[step].work_on(at)?,
+                is_acknowledged && plan.deploys(),
+            )
         };
         let end = DeploymentResult {
             undeploys: plan.undeploys(),
@@ -217,10 +264,12 @@ impl Recording {
             adapter_calls: ending.adapter_calls[at].iter().filter_map(call).collect(),
         };
         let former = record.known_former();
-        let restored =
-            former.zip(self.restores.as_ref()).map(|(former, before)| former.taken_back(before.as_ref(), state));
+        let restored = former
+            .zip(self.restores.as_ref())
+            .map(|(former, before)| former.taken_back(before.as_ref(), state));
         let after = record.after.get_or_init(|| run.after(restored.as_ref().or(former), &end));
-        warnings.extend(clean_up::delete_unnamed(record, &run, after.as_ref(), &end, deadline).await);
+        warnings
+            .extend(clean_up::delete_unnamed(record, &run, after.as_ref(), &end, deadline).await);
         warnings
     }
 }

@@ -1,4 +1,5 @@
-//! Starts the run of a request, or joins the one that was started with the same request id, in any executor of the store.
+//! Starts the run of a request, or joins the one that was started with the same request id, in any
+//! executor of the store.
 
 use std::time::Duration;
 
@@ -36,11 +37,12 @@ struct RequestFingerprint {
 }
 
 impl Engine {
-    /// Starts the run of a plan, or joins the one that was started with the same request id. `is_gone` reports whether the
-    /// caller has stopped waiting. A refusal is logged and counted.
+    /// Starts the run of a plan, or joins the one that was started with the same request id.
+    /// `is_gone` reports whether the caller has stopped waiting. A refusal is logged and counted.
     ///
-    /// A start with a request id or a store is completed even if this future is dropped. Its locks on the clusters are then released
-    /// before the next start with this id, so that a repeated request does not conflict with itself.
+    /// A start with a request id or a store is completed even if this future is dropped. Its locks
+    /// on the clusters are then released before the next start with this id, so that a repeated
+    /// request does not conflict with itself.
     pub(crate) async fn start(
         &self,
         accepted: Accepted,
@@ -49,8 +51,9 @@ impl Engine {
     ) -> Result<RunFollower, Error> {
         let request = RequestFingerprint::of(&accepted, &preflight);
         let history = preflight.history_for(&accepted.plan);
-        // The run of a rollout needs neither this check nor the reservation below. Its task has checked the permission to deploy,
-        // also for a dry run, and the claim on the task keeps other executors from starting the same run.
+        // The run of a rollout needs neither this check nor the reservation below. Its task has
+        // checked the permission to deploy, also for a dry run, and the claim on the task keeps
+        // other executors from starting the same run.
         let is_single = preflight.child.is_none();
         if is_single {
             self.callers
@@ -68,7 +71,8 @@ impl Engine {
         }
         if is_single
             && let Some(history) = &history
-            && let Some(run) = request.reserve(self, history).await.map_err(|error| request.refuse(error))?
+            && let Some(run) =
+                request.reserve(self, history).await.map_err(|error| request.refuse(error))?
         {
             return request.joins(&run).map(|()| RunFollower::elsewhere(run.run_id));
         }
@@ -108,7 +112,10 @@ impl RequestFingerprint {
 
     fn joins(&self, run: &v1::RunInfo) -> Result<(), Error> {
         if run.plan_id != self.plan_id || run.comparison != self.compares {
-            return Err(self.refuse(Error::OtherPlan { run_id: run.run_id.clone(), plan_id: run.plan_id.clone() }));
+            return Err(self.refuse(Error::OtherPlan {
+                run_id: run.run_id.clone(),
+                plan_id: run.plan_id.clone(),
+            }));
         }
         tracing::info!(
             { attributes::RUN_ID } = run.run_id,
@@ -119,9 +126,13 @@ impl RequestFingerprint {
         Ok(())
     }
 
-    /// Returns the stored run of the request id. If there is none, the id is reserved: otherwise two executors might each lock
-    /// one of the clusters, and both refuse.
-    async fn reserve(&self, engine: &Engine, history: &History) -> Result<Option<v1::RunInfo>, Error> {
+    /// Returns the stored run of the request id. If there is none, the id is reserved: otherwise
+    /// two executors might each lock one of the clusters, and both refuse.
+    async fn reserve(
+        &self,
+        engine: &Engine,
+        history: &History,
+    ) -> Result<Option<v1::RunInfo>, Error> {
         let store = &history.store;
         let run_id = &self.run_id;
         loop {
@@ -135,11 +146,17 @@ impl RequestFingerprint {
             if found.is_some() || is_ours {
                 return Ok(found);
             }
-            engine.shutdown.token().run_until_cancelled(tokio::time::sleep(PAUSE)).await.ok_or(Error::ShuttingDown)?;
+            engine
+                .shutdown
+                .token()
+                .run_until_cancelled(tokio::time::sleep(PAUSE))
+                .await
+                .ok_or(Error::ShuttingDown)?;
         }
     }
 
-    /// Frees the request id after a refusal. If the reservation had expired, another executor may have started the run.
+    /// Frees the request id after a refusal. If the reservation had expired, another executor may
+    /// have started the run.
     async fn not_started(&self, history: &History, error: Error) -> Result<RunFollower, Error> {
         if matches!(error, Error::Store(_)) {
             return Err(error);

@@ -1,7 +1,8 @@
 //! The deployments that open rollouts keep other runs from.
 //!
-//! From its start, a rollout keeps out the runs of its author. It keeps out other callers only where a cluster has confirmed that the
-//! author may write. Otherwise a paused rollout could block a team in whose namespace its author has no right at all.
+//! From its start, a rollout keeps out the runs of its author. It keeps out other callers only
+//! where a cluster has confirmed that the author may write. Otherwise a paused rollout could block
+//! a team in whose namespace its author has no right at all.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -16,7 +17,8 @@ use crate::{
     store::{self, tasks::StoredTask},
 };
 
-/// Stands for all callers. It is also the name of the caller without authentication, where anybody can abort any rollout.
+/// Stands for all callers. It is also the name of the caller without authentication, where anybody
+/// can abort any rollout.
 const EVERYBODY: &str = "";
 
 /// A namespace of a deployment on an API server, as it is reserved against some callers.
@@ -26,17 +28,24 @@ pub(super) struct Reservation<'a> {
     pub(super) key: [u8; 16],
 }
 
-/// Returns what keeps a caller from a deployment on an API server: reservations of the default namespace, and of the namespace that
-/// has the objects. Two runs of a design that share either would overwrite each other's objects.
-pub(super) fn against<'a>(caller: &str, deployment: &'a Deployment, server: &str) -> [Reservation<'a>; 2] {
-    [("default", deployment.default_namespace()), ("objects", &deployment.namespace)].map(|(role, namespace)| {
-        let key = if caller == EVERYBODY {
-            store::digest(&[role, namespace, server])
-        } else {
-            store::digest(&[role, namespace, server, caller])
-        };
-        Reservation { namespace, key }
-    })
+/// Returns what keeps a caller from a deployment on an API server: reservations of the default
+/// namespace, and of the namespace that has the objects. Two runs of a design that share either
+/// would overwrite each other's objects.
+pub(super) fn against<'a>(
+    caller: &str,
+    deployment: &'a Deployment,
+    server: &str,
+) -> [Reservation<'a>; 2] {
+    [("default", deployment.default_namespace()), ("objects", &deployment.namespace)].map(
+        |(role, namespace)| {
+            let key = if caller == EVERYBODY {
+                store::digest(&[role, namespace, server])
+            } else {
+                store::digest(&[role, namespace, server, caller])
+            };
+            Reservation { namespace, key }
+        },
+    )
 }
 
 /// The reservations of one design, each with the id of its rollout.
@@ -53,8 +62,15 @@ impl Reserved {
     }
 
     /// Fails if an open rollout keeps the caller from the deployment on a cluster.
-    pub(super) fn check_free(&self, caller: &str, run: &Deployment, cluster: &str, server: &str) -> Result<(), Error> {
-        let mut reservations = [caller, EVERYBODY].into_iter().flat_map(|caller| against(caller, run, server));
+    pub(super) fn check_free(
+        &self,
+        caller: &str,
+        run: &Deployment,
+        cluster: &str,
+        server: &str,
+    ) -> Result<(), Error> {
+        let mut reservations =
+            [caller, EVERYBODY].into_iter().flat_map(|caller| against(caller, run, server));
         match reservations.find_map(|reservation| self.0.get(&reservation.key[..])) {
             Some(rollout_id) => Err(in_rollout(rollout_id.clone(), run, cluster)),
             None => Ok(()),
@@ -62,20 +78,28 @@ impl Reserved {
     }
 }
 
-/// Keeps all callers from the deployment of a rollout's task, in those of its namespaces in which the author may write. Fails if
-/// another rollout has been faster.
-pub(super) async fn extend(history: &History, task: StoredTask, plan: &Plan, cluster: &Cluster) -> Result<(), Error> {
+/// Keeps all callers from the deployment of a rollout's task, in those of its namespaces in which
+/// the author may write. Fails if another rollout has been faster.
+pub(super) async fn extend(
+    history: &History,
+    task: StoredTask,
+    plan: &Plan,
+    cluster: &Cluster,
+) -> Result<(), Error> {
     let only_cluster = 0.into();
     let deployment = Deployment::of(plan, only_cluster);
     let reservations = against(EVERYBODY, &deployment, &cluster.server);
-    let namespaces: BTreeSet<_> = reservations.iter().map(|reservation| reservation.namespace).collect();
+    let namespaces: BTreeSet<_> =
+        reservations.iter().map(|reservation| reservation.namespace).collect();
     for namespace in namespaces {
         if !may_write(plan, cluster, namespace).await {
             continue;
         }
-        for Reservation { key, .. } in reservations.iter().filter(|reservation| reservation.namespace == namespace) {
-            if let Some(other) =
-                history.written(history.store.reserve_deployment(task, &deployment.design, key).await)?
+        for Reservation { key, .. } in
+            reservations.iter().filter(|reservation| reservation.namespace == namespace)
+        {
+            if let Some(other) = history
+                .written(history.store.reserve_deployment(task, &deployment.design, key).await)?
             {
                 return Err(in_rollout(other, &deployment, &cluster.name));
             }
@@ -84,13 +108,17 @@ pub(super) async fn extend(history: &History, task: StoredTask, plan: &Plan, clu
     Ok(())
 }
 
-/// Reports whether the cluster confirms that the credentials could apply some object of the plan, or a ConfigMap, in a namespace.
+/// Reports whether the cluster confirms that the credentials could apply some object of the plan,
+/// or a ConfigMap, in a namespace.
 async fn may_write(plan: &Plan, cluster: &Cluster, namespace: &str) -> bool {
     let heads = plan.objects().map(|object| &object.head);
-    // One object of each kind is asked about, with its name, since a role may be limited to the names that a team uses.
-    let mut names_by_kind: BTreeMap<_, _> =
-        heads.map(|head| ((&*head.api_version, head.group(), &*head.kind), &*head.metadata.name)).collect();
-    // A plan may have only cluster-scoped objects, or components of adapters that describe no object.
+    // One object of each kind is asked about, with its name, since a role may be limited to the
+    // names that a team uses.
+    let mut names_by_kind: BTreeMap<_, _> = heads
+        .map(|head| ((&*head.api_version, head.group(), &*head.kind), &*head.metadata.name))
+        .collect();
+    // A plan may have only cluster-scoped objects, or components of adapters that describe no
+    // object.
     names_by_kind.entry(("v1", "", "ConfigMap")).or_default();
     let now = Instant::now();
     let deadline = now + CHECK_TIMEOUT;
@@ -116,5 +144,9 @@ async fn may_write(plan: &Plan, cluster: &Cluster, namespace: &str) -> bool {
 }
 
 fn in_rollout(id: String, run: &Deployment, cluster: &str) -> Error {
-    Error::InRollout { id, named: describe(&run.name, &run.instance, &run.design), cluster: cluster.into() }
+    Error::InRollout {
+        id,
+        named: describe(&run.name, &run.instance, &run.design),
+        cluster: cluster.into(),
+    }
 }

@@ -1,8 +1,9 @@
-//! Rollouts at work. [`create`] stores one, unless its request is [`repeated`]. [`calls`] read and steer it, and its [`log`] commits
-//! what [`crate::rollout`] decides.
+//! Rollouts at work. [`create`] stores one, unless its request is [`repeated`]. [`calls`] read and
+//! steer it, and its [`log`] commits what [`crate::rollout`] decides.
 //!
-//! No executor owns a rollout. Each claims tasks from a [`queue`]; a [`task`] is one [`run`] or one [`soak`] on a cluster.
-//! A soak looks at its [`watched`] cluster, and evaluates the [`checks`] of its stage. [`webhooks`] are told of what is in the log.
+//! No executor owns a rollout. Each claims tasks from a [`queue`]; a [`task`] is one [`run`] or one
+//! [`soak`] on a cluster. A soak looks at its [`watched`] cluster, and evaluates the [`checks`] of
+//! its stage. [`webhooks`] are told of what is in the log.
 
 mod calls;
 mod checks;
@@ -40,12 +41,13 @@ pub(crate) struct Rollouts {
     history: Arc<History>,
     /// The rollouts that this executor works on, or that somebody reads here.
     in_use: InUse<RolloutKey, Rollout>,
-    /// The queues from which tasks are claimed. Servers share one. Each rollout of a command has its own, so that a command works
-    /// only on the rollouts that its user has named.
+    /// The queues from which tasks are claimed. Servers share one. Each rollout of a command has
+    /// its own, so that a command works only on the rollouts that its user has named.
     queues: Mutex<BTreeSet<i64>>,
     /// Notified when there may be a new task.
     wake: Arc<Notify>,
-    /// Number of events that were too old to be sent to their webhook. A command has no log in which its user would see that.
+    /// Number of events that were too old to be sent to their webhook. A command has no log in
+    /// which its user would see that.
     given_up: AtomicUsize,
 }
 
@@ -80,7 +82,10 @@ impl Rollouts {
     /// Has this executor look for the tasks of a rollout now.
     fn take_up(&self, rollout: &Rollout) {
         if self.history.role == ProgramKind::Command {
-            self.queues.lock().expect("nothing panics while it holds the lock").insert(rollout.key.number);
+            self.queues
+                .lock()
+                .expect("nothing panics while it holds the lock")
+                .insert(rollout.key.number);
         }
         self.wake.notify_one();
     }

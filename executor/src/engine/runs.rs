@@ -1,4 +1,5 @@
-//! The runs of this executor: admits new ones, lists those in progress, and keeps the events of finished ones (WatchRun, D24).
+//! The runs of this executor: admits new ones, lists those in progress, and keeps the events of
+//! finished ones (WatchRun, D24).
 
 mod page;
 
@@ -78,7 +79,8 @@ pub(crate) struct RunApiServer {
 }
 
 impl RunApiServer {
-    /// A gateway serves several clusters at one URL. Two runs of a design that both hold its Lease are on different ones.
+    /// A gateway serves several clusters at one URL. Two runs of a design that both hold its Lease
+    /// are on different ones.
     fn may_be(&self, other: &Self) -> bool {
         self.url == other.url && !(self.is_leased && other.is_leased)
     }
@@ -134,7 +136,8 @@ impl RunCompletion {
 }
 
 impl Runs {
-    /// Creates an empty set for at most `most` concurrent runs, whose events take their memory from `budget`.
+    /// Creates an empty set for at most `most` concurrent runs, whose events take their memory from
+    /// `budget`.
     pub(crate) fn new(most: usize, budget: Budget) -> Self {
         Self { most, budget, runs: Mutex::default(), request_locks: InUse::default() }
     }
@@ -152,8 +155,12 @@ impl Runs {
     }
 
     /// Adds a run, unless another run of the same design works on one of its clusters.
-    pub(crate) fn begin(&self, entry: RunParameters<'_>) -> Result<(Arc<Run>, mpsc::Receiver<Control>), Error> {
-        let RunParameters { id, plan, servers, trace_id, start, origin, slot, header, stored } = entry;
+    pub(crate) fn begin(
+        &self,
+        entry: RunParameters<'_>,
+    ) -> Result<(Arc<Run>, mpsc::Receiver<Control>), Error> {
+        let RunParameters { id, plan, servers, trace_id, start, origin, slot, header, stored } =
+            entry;
         let mut runs = self.runs();
         evict(&mut runs);
         let going = runs.values().filter(|run| run.is_going());
@@ -161,9 +168,11 @@ impl Runs {
             return Err(Error::TooManyRuns(self.most));
         }
         let design = plan.design_key();
-        let others: Vec<_> = going.filter(|run| !plan.dry_run && run.design_key == design).collect();
+        let others: Vec<_> =
+            going.filter(|run| !plan.dry_run && run.design_key == design).collect();
         let conflicts = plan.clusters.iter().zip(&servers).filter_map(|(cluster, server)| {
-            let other = others.iter().find(|run| run.servers.iter().any(|other| other.may_be(server)))?;
+            let other =
+                others.iter().find(|run| run.servers.iter().any(|other| other.may_be(server)))?;
             let cluster = cluster.clone();
             let run_id = other.id.clone();
             let named = describe(&plan.design.name, &plan.instance, design);
@@ -216,7 +225,9 @@ impl Runs {
             followers: AtomicUsize::new(0),
             servers: if plan.dry_run { Vec::new() } else { servers },
             journal: match stored {
-                Some(StoredRunLog { events, checkpoints }) => Journal::stored(share, events, checkpoints),
+                Some(StoredRunLog { events, checkpoints }) => {
+                    Journal::stored(share, events, checkpoints)
+                }
                 None => Journal::new(share),
             },
             control,
@@ -281,8 +292,8 @@ fn evict(runs: &mut BTreeMap<u64, Arc<Run>>) {
     }
 }
 
-/// A caller who has started or joined a run. Dropping it means that the caller is gone: if it was the last one, the run is
-/// cancelled unless it may continue without a client.
+/// A caller who has started or joined a run. Dropping it means that the caller is gone: if it was
+/// the last one, the run is cancelled unless it may continue without a client.
 pub(crate) struct RunFollower {
     run_id: String,
     /// `None` if only the store has the run.
@@ -307,7 +318,9 @@ impl RunFollower {
 
     /// Reports whether the run continues without this caller.
     pub(crate) fn run_continues(&self) -> bool {
-        self.run.as_ref().is_none_or(|run| run.continues_without_client || run.followers.load(Ordering::SeqCst) > 1)
+        self.run.as_ref().is_none_or(|run| {
+            run.continues_without_client || run.followers.load(Ordering::SeqCst) > 1
+        })
     }
 
     /// Leaves without affecting the run.
@@ -323,7 +336,9 @@ impl Drop for RunFollower {
         if self.has_left || run.continues_without_client || others > 0 {
             return;
         }
-        tokio::spawn(async move { run.cancel(v1::CancelledBy::Disconnect, "the client went away").await });
+        tokio::spawn(async move {
+            run.cancel(v1::CancelledBy::Disconnect, "the client went away").await
+        });
     }
 }
 
@@ -352,18 +367,23 @@ impl Run {
 
     /// Marks the run as ended. `finished` is `None` if it panicked; it then has no verdict.
     pub(crate) fn end(&self, finished: Option<Finished>) {
-        let (verdict, state) = finished.map(|finished| (finished.verdict, finished.state)).unwrap_or_default();
+        let (verdict, state) =
+            finished.map(|finished| (finished.verdict, finished.state)).unwrap_or_default();
         *self.ended() = Some(RunCompletion::now(verdict, state));
         *self.slot.lock().expect("nothing panics while it holds the lock") = None;
         self.journal.close();
     }
 
-    /// Returns the run as a message, with all of its clusters. Of a stored run, the store has the true one.
+    /// Returns the run as a message, with all of its clusters. Of a stored run, the store has the
+    /// true one.
     pub(crate) fn info(&self) -> v1::RunInfo {
         let ended = *self.ended();
         // A client can have the summary a moment before the run is marked as ended.
-        let ended = ended
-            .or_else(|| self.journal.summary().map(|summary| RunCompletion::now(summary.verdict(), summary.state())));
+        let ended = ended.or_else(|| {
+            self.journal
+                .summary()
+                .map(|summary| RunCompletion::now(summary.verdict(), summary.state()))
+        });
         v1::RunInfo {
             finished: ended.map(|ended| Timestamp::from(ended.time)),
             verdict: ended.map_or(v1::Verdict::Unspecified, |ended| ended.verdict).into(),
@@ -390,7 +410,8 @@ pub(super) fn started(info: &v1::RunInfo, plan: Option<&Plan>) -> v1::RunStarted
         plan_id: info.plan_id.clone(),
         trace_id: info.trace_id.clone(),
         step_count: plan.map_or(0, |plan| plan.steps.len() as u32),
-        target_count: plan.map_or(0, |plan| plan.steps.iter().map(|step| plan.targets(step).len() as u32).sum()),
+        target_count: plan
+            .map_or(0, |plan| plan.steps.iter().map(|step| plan.targets(step).len() as u32).sum()),
         clusters: info.clusters.iter().map(cluster).collect(),
         operation: info.operation,
         dry_run: info.dry_run,

@@ -1,4 +1,5 @@
-//! The phases between an accepted plan and the task of its run. [`StartingRun::new_run`] and [`StartingRun::resumed_run`] give their order.
+//! The phases between an accepted plan and the task of its run. [`StartingRun::new_run`] and
+//! [`StartingRun::resumed_run`] give their order.
 
 use std::{mem, sync::Arc, time::Duration};
 
@@ -65,7 +66,8 @@ pub(super) struct Resumed {
     pub(super) cancel: Option<String>,
 }
 
-/// Starts a new run. `is_gone` reports whether its caller has stopped waiting. A refusal is logged and counted.
+/// Starts a new run. `is_gone` reports whether its caller has stopped waiting. A refusal is logged
+/// and counted.
 pub(super) async fn start(
     accepted: Accepted,
     preflight: Preflight,
@@ -84,7 +86,11 @@ pub(super) async fn start(
 }
 
 /// Continues a run that another executor has begun.
-pub(super) async fn resume(accepted: Accepted, preflight: Preflight, resumed: Resumed) -> Result<(), Error> {
+pub(super) async fn resume(
+    accepted: Accepted,
+    preflight: Preflight,
+    resumed: Resumed,
+) -> Result<(), Error> {
     let mut start = StartingRun::new(accepted, preflight);
     let Err(error) = start.resumed_run(resumed).await else { return Ok(()) };
     start.unlock().await;
@@ -97,7 +103,16 @@ impl StartingRun {
         let locks = Locks::none(engine.tasks.clone(), Vec::new());
         let _awaited = engine.tasks.token();
         let recording = Recording::new(&accepted, engine.access.is_of_a_user());
-        Self { engine, accepted, preflight, slot: None, span: Span::none(), locks, recording, _awaited }
+        Self {
+            engine,
+            accepted,
+            preflight,
+            slot: None,
+            span: Span::none(),
+            locks,
+            recording,
+            _awaited,
+        }
     }
 
     async fn new_run(&mut self, is_gone: impl Fn() -> bool) -> Result<RunFollower, Error> {
@@ -111,13 +126,16 @@ impl StartingRun {
         }
         let direct = self.hold_to_expectations(&checked).await?;
         let trace_id = telemetry::trace_id_of(&self.span).unwrap_or_default();
-        let stored =
-            history.is_some().then(|| StoredRunLog { events: Vec::new(), checkpoints: checkpoints.len() as u64 });
+        let stored = history
+            .is_some()
+            .then(|| StoredRunLog { events: Vec::new(), checkpoints: checkpoints.len() as u64 });
         let (run, controls) = self.admit(&checked, trace_id, stored)?;
         let claim = match history {
-            Some(history) => {
-                Some(self.store(history, &run, checkpoints).await.inspect_err(|_| self.engine.runs.forget(&run))?)
-            }
+            Some(history) => Some(
+                self.store(history, &run, checkpoints)
+                    .await
+                    .inspect_err(|_| self.engine.runs.forget(&run))?,
+            ),
             None => None,
         };
         let follower = RunFollower::of(run.clone());
@@ -139,7 +157,8 @@ impl StartingRun {
         if let Some(reason) = cancel {
             run.cancel(v1::CancelledBy::Caller, reason).await;
         }
-        let given_up: Vec<_> = checked.sites.iter().filter_map(|site| site.cluster.given_up()).collect();
+        let given_up: Vec<_> =
+            checked.sites.iter().filter_map(|site| site.cluster.given_up()).collect();
         if let Some(why) = given_up.first() {
             run.cancel(v1::CancelledBy::LockLost, why).await;
         } else if let Some(why) = &earlier.given_up {
@@ -152,20 +171,27 @@ impl StartingRun {
         Ok(())
     }
 
-    /// Completes the checks of the clusters, and begins the run's span, which also records their failure.
+    /// Completes the checks of the clusters, and begins the run's span, which also records their
+    /// failure.
     async fn check(&mut self) -> Result<PreflightResult, Error> {
         let checked = self.preflight.finish(&self.accepted).await;
         self.span = log::span(&self.preflight.run_id, self.caller(), &self.accepted);
         checked
     }
 
-    /// Like [`check`](Self::check), and fails if the run would change a deployment that an open rollout has reserved.
-    async fn check_with_rollouts(&mut self, history: Option<&History>) -> Result<PreflightResult, Error> {
+    /// Like [`check`](Self::check), and fails if the run would change a deployment that an open
+    /// rollout has reserved.
+    async fn check_with_rollouts(
+        &mut self,
+        history: Option<&History>,
+    ) -> Result<PreflightResult, Error> {
         let plan = self.accepted.plan.clone();
         let may_disturb_rollout = !plan.dry_run && !plan.tests() && self.preflight.child.is_none();
         let reserved = async {
             match history {
-                Some(history) if may_disturb_rollout => Box::pin(Reserved::of(history, plan.design_key())).await,
+                Some(history) if may_disturb_rollout => {
+                    Box::pin(Reserved::of(history, plan.design_key())).await
+                }
                 _ => Ok(Reserved::default()),
             }
         };
@@ -191,10 +217,14 @@ impl StartingRun {
         Ok(checked)
     }
 
-    /// Returns the checkpoints that the run of a rollout begins with, and what they say. Fails if a run from outside the rollout has
-    /// worked on the cluster.
-    async fn begin_child(&self, checked: &PreflightResult) -> Result<(Vec<Bytes>, ResumeState), Error> {
-        let Some((child, ClusterHandle { cluster, .. })) = self.preflight.child.as_ref().zip(checked.sites.first())
+    /// Returns the checkpoints that the run of a rollout begins with, and what they say. Fails if a
+    /// run from outside the rollout has worked on the cluster.
+    async fn begin_child(
+        &self,
+        checked: &PreflightResult,
+    ) -> Result<(Vec<Bytes>, ResumeState), Error> {
+        let Some((child, ClusterHandle { cluster, .. })) =
+            self.preflight.child.as_ref().zip(checked.sites.first())
         else {
             return Ok(Default::default());
         };
@@ -207,8 +237,10 @@ impl StartingRun {
             }
         } else if let Some(locking) = &self.engine.locking {
             // A dry run locks nothing, so it has not read the record yet.
-            let read =
-                locking.recorded(&self.recording.deployments.raw[0], cluster).instrument(self.span.clone()).await;
+            let read = locking
+                .recorded(&self.recording.deployments.raw[0], cluster)
+                .instrument(self.span.clone())
+                .await;
             let lookup = read.map_err(|why| Error::Unusable(vec![(cluster.name.clone(), why)]))?;
             record = child.check_lookup(&cluster.name, lookup)?;
         }
@@ -217,23 +249,39 @@ impl StartingRun {
             return Ok((vec![inherited::of_record(record.as_ref())], earlier));
         }
         let earlier = run::resume::load(&self.accepted.plan, &[], &child.inherited);
-        let unread = |why| Error::Rollout(format!("the run that has deployed there cannot be read: {why}"));
+        let unread =
+            |why| Error::Rollout(format!("the run that has deployed there cannot be read: {why}"));
         Ok((child.inherited.clone(), earlier.map_err(unread)?))
     }
 
     /// Locks the clusters. `epoch` is the number of the run's owner; 0 if it is not stored.
-    async fn lock(&mut self, PreflightResult { sites, .. }: &PreflightResult, epoch: u32) -> Result<(), Error> {
+    async fn lock(
+        &mut self,
+        PreflightResult { sites, .. }: &PreflightResult,
+        epoch: u32,
+    ) -> Result<(), Error> {
         let engine = &self.engine;
         let plan = &self.accepted.plan;
         if engine.shutdown.is_draining() {
             return Err(Error::ShuttingDown);
         }
-        self.recording.deployments = record::deployments(&self.accepted, &self.preflight.run_id, self.caller());
-        let locking =
-            locks::lock(engine, plan, (&self.recording.deployments, epoch), sites, self.preflight.may_give_up);
+        self.recording.deployments =
+            record::deployments(&self.accepted, &self.preflight.run_id, self.caller());
+        let locking = locks::lock(
+            engine,
+            plan,
+            (&self.recording.deployments, epoch),
+            sites,
+            self.preflight.may_give_up,
+        );
         self.locks = locking.instrument(self.span.clone()).await?;
         for (at, site) in sites.iter_enumerated() {
-            self.locks.warnings.extend(preflight::warnings(&engine.access, plan, at, &site.cluster));
+            self.locks.warnings.extend(preflight::warnings(
+                &engine.access,
+                plan,
+                at,
+                &site.cluster,
+            ));
         }
         self.locks.warnings.extend(record::warning_of_fleet(plan, sites));
         Ok(())
@@ -243,8 +291,8 @@ impl StartingRun {
         self.locks.release(Duration::MAX, ReleaseReason::NotBegun).await;
     }
 
-    /// Learns what has happened since the run lost its owner: a later run of its design, which is an error, or a cancel, whose
-    /// reason is returned.
+    /// Learns what has happened since the run lost its owner: a later run of its design, which is
+    /// an error, or a cancel, whose reason is returned.
     async fn catch_up(
         &self,
         checked: &PreflightResult,
@@ -274,7 +322,12 @@ impl StartingRun {
     ) -> Result<DirectActions, Error> {
         let engine = &self.engine;
         let Accepted { plan, expected, .. } = &self.accepted;
-        let cx = Context::new(plan.clone(), sites.clone(), secrets.clone(), engine.default_objects.clone());
+        let cx = Context::new(
+            plan.clone(),
+            sites.clone(),
+            secrets.clone(),
+            engine.default_objects.clone(),
+        );
         let mut direct = DirectActions::new(
             cx,
             self.locks.design_history.clone().into(),
@@ -284,15 +337,26 @@ impl StartingRun {
         if expected.is_empty() {
             return Ok(direct);
         }
-        let changed = direct.hold_to(expected, Instant::now() + CHECK_TIMEOUT).instrument(self.span.clone()).await;
+        let changed = direct
+            .hold_to(expected, Instant::now() + CHECK_TIMEOUT)
+            .instrument(self.span.clone())
+            .await;
         let changed = changed.map_err(Error::ExpectationUnchecked)?;
         let named = |changed: Changed| {
-            (format!("{} on cluster {}", changed.component, plan.clusters[changed.cluster]), changed.what)
+            (
+                format!("{} on cluster {}", changed.component, plan.clusters[changed.cluster]),
+                changed.what,
+            )
         };
-        if changed.is_empty() { Ok(direct) } else { Err(Error::Changed(changed.into_iter().map(named).collect())) }
+        if changed.is_empty() {
+            Ok(direct)
+        } else {
+            Err(Error::Changed(changed.into_iter().map(named).collect()))
+        }
     }
 
-    /// Adds the run to those of this executor. `stored` is what the store has of it; `None` if it is not stored.
+    /// Adds the run to those of this executor. `stored` is what the store has of it; `None` if it
+    /// is not stored.
     fn admit(
         &mut self,
         checked: &PreflightResult,
@@ -300,8 +364,11 @@ impl StartingRun {
         stored: Option<StoredRunLog>,
     ) -> Result<(Arc<Run>, mpsc::Receiver<Control>), Error> {
         let Accepted { plan, access, start, header, .. } = &mut self.accepted;
-        let origin =
-            self.preflight.caller.as_ref().map(|caller| Origin::new(&caller.name, plan.clusters.iter().zip(&*access)));
+        let origin = self
+            .preflight
+            .caller
+            .as_ref()
+            .map(|caller| Origin::new(&caller.name, plan.clusters.iter().zip(&*access)));
         let server = |ClusterHandle { cluster, .. }: &ClusterHandle| RunApiServer {
             url: cluster.server.clone(),
             is_leased: cluster.is_leased(),
@@ -326,24 +393,28 @@ impl StartingRun {
         run: &Run,
         checkpoints: Vec<Bytes>,
     ) -> Result<Arc<HeldClaim>, Error> {
-        let Parts { head, steps, mut secrets } = self.accepted.parts.take().ok_or(Error::Internal)?;
+        let Parts { head, steps, mut secrets } =
+            self.accepted.parts.take().ok_or(Error::Internal)?;
         if let Some(identity) = self.preflight.caller.as_deref().cloned() {
-            secrets = StoredCaller { identity, impersonated: self.engine.callers.impersonates }.before(&secrets);
+            secrets = StoredCaller { identity, impersonated: self.engine.callers.impersonates }
+                .before(&secrets);
         }
         let plan = store::EncodedPlan { head, steps };
         let header = self.accepted.header.clone();
         let request_id = run.request_key.clone();
         let contexts = run.origin.contexts.clone();
         let parent = self.preflight.child.as_ref().map(|child| (child.task, checkpoints));
-        let new = store::NewRun { info: run.info(), request_id, contexts, header, plan, secrets, parent };
-        // Nothing is applied until the run is stored, so the revision is compressed meanwhile. Later, that work would compete with
-        // the run for the processor.
+        let new =
+            store::NewRun { info: run.info(), request_id, contexts, header, plan, secrets, parent };
+        // Nothing is applied until the run is stored, so the revision is compressed meanwhile.
+        // Later, that work would compete with the run for the processor.
         let (claim, ()) = tokio::join!(
             HeldClaim::of_new_run(&history, &new),
             self.recording.prepare(&self.accepted.plan, &self.locks)
         );
-        // The commit may have happened despite the error. Without a cancel, a takeover would carry out a run that its caller has
-        // seen refused. The run of a rollout needs no cancel: its task finds the run by the request id, and waits for its end.
+        // The commit may have happened despite the error. Without a cancel, a takeover would carry
+        // out a run that its caller has seen refused. The run of a rollout needs no cancel: its
+        // task finds the run by the request id, and waits for its end.
         if claim.is_err() && new.parent.is_none() {
             let run_id = run.id.clone();
             let cancelling = tokio::time::timeout(claims::term() * 4, async move {
@@ -351,12 +422,15 @@ impl StartingRun {
                     tokio::time::sleep(Duration::from_secs(1)).await;
                 }
             });
-            self.engine.tasks.spawn(self.engine.shutdown.token().run_until_cancelled_owned(cancelling));
+            self.engine
+                .tasks
+                .spawn(self.engine.shutdown.token().run_until_cancelled_owned(cancelling));
         }
         claim?.ok_or(Error::RequestTaken)
     }
 
-    /// Hands the locks and the plan's memory over to the run's task. Nothing can refuse the run after this.
+    /// Hands the locks and the plan's memory over to the run's task. Nothing can refuse the run
+    /// after this.
     fn task(
         &mut self,
         run: Arc<Run>,
@@ -368,12 +442,25 @@ impl StartingRun {
         let plan = plan.clone();
         let options = header.options.take();
         let share = share.hand_over();
-        let locks = mem::replace(&mut self.locks, Locks::none(self.engine.tasks.clone(), Vec::new()));
+        let locks =
+            mem::replace(&mut self.locks, Locks::none(self.engine.tasks.clone(), Vec::new()));
         let engine = self.engine.clone();
         let span = self.span.clone();
         self.recording.follow(&earlier);
         let recording = mem::take(&mut self.recording);
-        RunTask { engine, run, plan, options, controls, locks, recording, share, claim, earlier, span }
+        RunTask {
+            engine,
+            run,
+            plan,
+            options,
+            controls,
+            locks,
+            recording,
+            share,
+            claim,
+            earlier,
+            span,
+        }
     }
 
     fn caller(&self) -> &str {

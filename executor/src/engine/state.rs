@@ -5,7 +5,9 @@ use std::{sync::Arc, time::Duration};
 use switchyard_service::{budget::Budget, shutdown::Shutdown};
 use tokio_util::task::TaskTracker;
 
-use super::{callers::Callers, history::History, runs::Runs, stored_run::StoredRun, tail::LogLength};
+use super::{
+    callers::Callers, history::History, runs::Runs, stored_run::StoredRun, tail::LogLength,
+};
 use crate::{
     clients::{
         adapter::{Adapters, allow::AddressPattern},
@@ -83,7 +85,11 @@ pub(crate) struct Engine {
 impl Engine {
     pub(super) fn new(config: Config) -> Self {
         let tasks = TaskTracker::new();
-        let locking = |namespace| Locking { namespace, tasks: tasks.clone(), left_behind: LeftBehind::default() };
+        let locking = |namespace| Locking {
+            namespace,
+            tasks: tasks.clone(),
+            left_behind: LeftBehind::default(),
+        };
         Self {
             access: config.access,
             helm: Arc::new(config.helm),

@@ -12,7 +12,8 @@ use super::{
 };
 use crate::store::{self, EventPage};
 
-/// Size of the events that are kept beside those of the last read, in bytes. A reader further behind asks the store.
+/// Size of the events that are kept beside those of the last read, in bytes. A reader further
+/// behind asks the store.
 const KEPT_BYTES: usize = 1 << 20;
 
 pub(super) struct StoredRun {
@@ -41,15 +42,22 @@ impl StoredRun {
         Self { run_id, tail: LogLength::default(), cache: Mutex::default() }
     }
 
-    /// Returns the run's last sequence number, or a known one that is `enough`; `None` if there is no such run.
-    pub(super) async fn last_sequence(&self, history: &History, enough: u64) -> Result<Option<u64>, store::Error> {
+    /// Returns the run's last sequence number, or a known one that is `enough`; `None` if there is
+    /// no such run.
+    pub(super) async fn last_sequence(
+        &self,
+        history: &History,
+        enough: u64,
+    ) -> Result<Option<u64>, store::Error> {
         let finding = async {
             let _alone = self.cache.lock().await;
             let known = self.tail.length();
             if known >= Some(enough) {
                 return Ok(known);
             }
-            let Some(run) = history.counted(history.store.find(&self.run_id).await)? else { return Ok(None) };
+            let Some(run) = history.counted(history.store.find(&self.run_id).await)? else {
+                return Ok(None);
+            };
             self.tail.set_length(run.last_sequence);
             if run.finished.is_some() {
                 self.tail.set_ended();
@@ -59,10 +67,19 @@ impl StoredRun {
         self.tail.unless_failed(finding).await
     }
 
-    /// Waits for events after this sequence number, or for the end of the run. Returns `None` if there is no such run.
-    pub(super) async fn next(&self, history: &History, after: u64) -> Result<Option<EventPage>, store::Error> {
+    /// Waits for events after this sequence number, or for the end of the run. Returns `None` if
+    /// there is no such run.
+    pub(super) async fn next(
+        &self,
+        history: &History,
+        after: u64,
+    ) -> Result<Option<EventPage>, store::Error> {
         let attempt = || async move {
-            if self.tail.has_news(after) { self.read(history, after).await } else { Ok(LogReadResult::UpToDate) }
+            if self.tail.has_news(after) {
+                self.read(history, after).await
+            } else {
+                Ok(LogReadResult::UpToDate)
+            }
         };
         self.tail.follow(attempt).await
     }
@@ -78,7 +95,8 @@ impl StoredRun {
             if let Some(known) = cache.after(after) {
                 return Ok(LogReadResult::Found(Some(known)));
             }
-            let Some(found) = history.counted(history.store.events(&self.run_id, after).await)? else {
+            let Some(found) = history.counted(history.store.events(&self.run_id, after).await)?
+            else {
                 return Ok(LogReadResult::Found(None));
             };
             cache.add(after, &found);

@@ -1,7 +1,7 @@
 //! Waits for the next events in the stored log of a run or a rollout.
 //!
-//! All readers of a log in this executor share its [`LogLength`], which the one [poll](super::poll) keeps current. So a reader sends
-//! no request to the store while nothing happens.
+//! All readers of a log in this executor share its [`LogLength`], which the one [poll](super::poll)
+//! keeps current. So a reader sends no request to the store while nothing happens.
 
 use std::time::Duration;
 
@@ -17,7 +17,8 @@ pub(super) const POLL: Duration = Duration::from_millis(300);
 /// Time for which readers wait for a store that is away: enough for a restart or a failover.
 const OUTAGE: Duration = Duration::from_secs(30);
 
-/// How long a log is known to be. The log of a run counts events, and that of a rollout counts rows.
+/// How long a log is known to be. The log of a run counts events, and that of a rollout counts
+/// rows.
 #[derive(Default)]
 pub(super) struct LogLength(watch::Sender<TailState>);
 
@@ -25,7 +26,8 @@ pub(super) struct LogLength(watch::Sender<TailState>);
 struct TailState {
     /// `None` until the store has shown the log.
     length: Option<u64>,
-    /// Whether the log has ended. It may then be longer than `length`, since polls see only logs that are open.
+    /// Whether the log has ended. It may then be longer than `length`, since polls see only logs
+    /// that are open.
     has_ended: bool,
     /// Set while readers should not wait any longer, as after a long outage of the store.
     failure: Option<store::Error>,
@@ -73,14 +75,21 @@ impl LogLength {
         });
     }
 
-    /// Reports whether a reader who has this much of the log has to ask the store: for more, for the end, or for the failure.
+    /// Reports whether a reader who has this much of the log has to ask the store: for more, for
+    /// the end, or for the failure.
     pub(super) fn has_news(&self, read: u64) -> bool {
         let known = self.0.borrow();
-        known.length.is_none_or(|length| length > read) || known.has_ended || known.failure.is_some()
+        known.length.is_none_or(|length| length > read)
+            || known.has_ended
+            || known.failure.is_some()
     }
 
-    /// Repeats `attempt` until it finds something: whenever the tail changes, and throughout a short outage of the store.
-    pub(super) async fn follow<T, F>(&self, mut attempt: impl FnMut() -> F) -> Result<T, store::Error>
+    /// Repeats `attempt` until it finds something: whenever the tail changes, and throughout a
+    /// short outage of the store.
+    pub(super) async fn follow<T, F>(
+        &self,
+        mut attempt: impl FnMut() -> F,
+    ) -> Result<T, store::Error>
     where
         F: Future<Output = Result<LogReadResult<T>, store::Error>>,
     {
@@ -98,7 +107,9 @@ impl LogLength {
                     outage.end();
                     sleep(POLL).await;
                 }
-                Err(error) if !self.has_failed() && outage.may_pass(&error, Instant::now()) => sleep(POLL).await,
+                Err(error) if !self.has_failed() && outage.may_pass(&error, Instant::now()) => {
+                    sleep(POLL).await
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -108,7 +119,8 @@ impl LogLength {
         self.0.borrow().failure.is_some()
     }
 
-    /// Ends a request as soon as the tail has a failure. Otherwise each reader in turn would wait for its own request to time out.
+    /// Ends a request as soon as the tail has a failure. Otherwise each reader in turn would wait
+    /// for its own request to time out.
     pub(super) async fn unless_failed<T>(
         &self,
         request: impl Future<Output = Result<T, store::Error>>,
@@ -127,9 +139,11 @@ impl LogLength {
 }
 
 impl Outage {
-    /// Takes a request that has failed, and reports whether it is still worth waiting for the store.
+    /// Takes a request that has failed, and reports whether it is still worth waiting for the
+    /// store.
     pub(super) fn may_pass(&mut self, error: &store::Error, at: Instant) -> bool {
-        matches!(error, store::Error::Unavailable(_)) && self.since.get_or_insert(at).elapsed() < OUTAGE
+        matches!(error, store::Error::Unavailable(_))
+            && self.since.get_or_insert(at).elapsed() < OUTAGE
     }
 
     pub(super) fn end(&mut self) {
@@ -154,7 +168,11 @@ mod tests {
         let attempts = Cell::new(0);
         let reading = tail.follow(|| {
             attempts.set(attempts.get() + 1);
-            ready(Ok(if tail.has_news(1) { LogReadResult::Found(()) } else { LogReadResult::UpToDate }))
+            ready(Ok(if tail.has_news(1) {
+                LogReadResult::Found(())
+            } else {
+                LogReadResult::UpToDate
+            }))
         });
         let polling = async {
             for length in [1, 1, 2] {

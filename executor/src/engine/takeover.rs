@@ -31,13 +31,16 @@ use crate::{
     telemetry::attributes,
 };
 
-/// Number of executors that a run may lose and still go on. Without a limit, one plan that ends its executor would end them all in turn.
+/// Number of executors that a run may lose and still go on. Without a limit, one plan that ends its
+/// executor would end them all in turn.
 const MAX_TAKEOVERS: u32 = 3;
 /// Number of further executors that its rollback may use.
 const FOR_ROLLBACK: u32 = 2;
-/// Number of takeovers that may fail to continue a run. Each waits for the claim of the one before to expire.
+/// Number of takeovers that may fail to continue a run. Each waits for the claim of the one before
+/// to expire.
 const ATTEMPTS: u32 = 3;
-/// The same if a run that can be rolled back reaches none of its clusters: ending it would erase the former states.
+/// The same if a run that can be rolled back reaches none of its clusters: ending it would erase
+/// the former states.
 const ATTEMPTS_WITH_ROLLBACK: u32 = 40;
 /// Pause before a run that has to wait for something is offered to all executors again.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -66,8 +69,9 @@ impl From<store::Error> for Postponed {
     }
 }
 
-/// `lost` is the number of executors that the run has lost. `goes_on` states whether it continues without its client or is due to
-/// be rolled back, and `rolls_back` whether a failure is rolled back.
+/// `lost` is the number of executors that the run has lost. `goes_on` states whether it continues
+/// without its client or is due to be rolled back, and `rolls_back` whether a failure is rolled
+/// back.
 fn decide(role: ProgramKind, lost: u32, goes_on: bool, rolls_back: bool) -> TakeoverDecision {
     match role {
         ProgramKind::Server if goes_on && lost <= MAX_TAKEOVERS => TakeoverDecision::Continue,
@@ -79,7 +83,8 @@ fn decide(role: ProgramKind, lost: u32, goes_on: bool, rolls_back: bool) -> Take
     }
 }
 
-/// Returns the store for reading. A command does not look for abandoned runs all the time, so it ends them now.
+/// Returns the store for reading. A command does not look for abandoned runs all the time, so it
+/// ends them now.
 pub(super) async fn history_to_read(engine: &Arc<Engine>) -> Option<&Arc<History>> {
     let history = engine.history.as_ref()?;
     while history.role == ProgramKind::Command
@@ -99,10 +104,18 @@ struct AbandonedRun {
 }
 
 /// Continues a run or ends it. If neither is possible now, the next takeover tries again.
-pub(super) async fn take_over(engine: Arc<Engine>, claim: Arc<HeldClaim>, Claimed { cancel, .. }: Claimed) {
+pub(super) async fn take_over(
+    engine: Arc<Engine>,
+    claim: Arc<HeldClaim>,
+    Claimed { cancel, .. }: Claimed,
+) {
     let Err(postponed) = continue_or_end(&engine, &claim, cancel).await else { return };
     let (Postponed::Waits(why) | Postponed::Failed(why)) = &postponed;
-    tracing::warn!({ attributes::RUN_ID } = claim.stored.run_id, why, "cannot take the run over now");
+    tracing::warn!(
+        { attributes::RUN_ID } = claim.stored.run_id,
+        why,
+        "cannot take the run over now"
+    );
     if let Postponed::Failed(_) = postponed {
         claim.abandon(true, &engine.shutdown).await;
     } else {
@@ -119,32 +132,46 @@ async fn continue_or_end(
     let history = &claim.history;
     let run_id = &claim.stored.run_id;
     let epoch = claim.stored.epoch;
-    let FormerOwnerCounts { lost, failed } = history.counted(history.store.enter(&claim.stored).await)?;
+    let FormerOwnerCounts { lost, failed } =
+        history.counted(history.store.enter(&claim.stored).await)?;
     tracing::info!({ attributes::RUN_ID } = run_id, epoch, takeovers = lost, "taking the run over");
     let Some(info) = &history.counted(history.store.find(run_id).await)? else { return Ok(()) };
     let mut found = match load(engine, history, info).await {
         Ok(found) => found,
         Err(error) => {
             error.postpones(failed + 1)?;
-            return end(engine, claim, info, None, &format!("the run cannot be read: {error}"), true).await;
+            return end(
+                engine,
+                claim,
+                info,
+                None,
+                &format!("the run cannot be read: {error}"),
+                true,
+            )
+            .await;
         }
     };
     let plan = &found.accepted.plan;
     let started = info.started.and_then(|time| SystemTime::try_from(time).ok());
     if started < history.restored_at {
         found.earlier.mark_rest_indeterminate(plan);
-        let why = "the store was restored from a backup (--restored-at), so the run may have got further than it shows";
+        let why = "the store was restored from a backup (--restored-at), so the run may have got \
+                   further than it shows";
         return end(engine, claim, info, Some(found), why, false).await;
     }
-    let is_due = found.earlier.must_roll_back(plan) || plan.rolls_back_after(v1::CancelledBy::ExecutorLost);
+    let is_due =
+        found.earlier.must_roll_back(plan) || plan.rolls_back_after(v1::CancelledBy::ExecutorLost);
     let rolls_back = plan.rolls_back();
     let has_caller = found.caller.is_some();
     let too_often = format!("the run has lost its executor after {MAX_TAKEOVERS} takeovers");
     match decide(history.role, lost, plan.options.continues_without_client || is_due, rolls_back) {
         TakeoverDecision::End => {
-            return end(engine, claim, info, Some(found), "the run's executor was lost", false).await;
+            return end(engine, claim, info, Some(found), "the run's executor was lost", false)
+                .await;
         }
-        TakeoverDecision::GiveUp => return end(engine, claim, info, Some(found), &too_often, true).await,
+        TakeoverDecision::GiveUp => {
+            return end(engine, claim, info, Some(found), &too_often, true).await;
+        }
         TakeoverDecision::RollBack => found.earlier.given_up = Some(too_often),
         TakeoverDecision::Continue => {}
     }
@@ -153,7 +180,8 @@ async fn continue_or_end(
         return Ok(());
     };
     let (why, gives_up) = after_refusal(&error, failed + 1, (rolls_back, has_caller))?;
-    let mut found = load(engine, history, info).await.map_err(|error| Postponed::Waits(error.to_string()))?;
+    let mut found =
+        load(engine, history, info).await.map_err(|error| Postponed::Waits(error.to_string()))?;
     if let Error::AlreadyEnded(_) = error {
         found.earlier.mark_rest_indeterminate(&found.accepted.plan);
     }
@@ -167,16 +195,23 @@ fn after_refusal(
     attempt: u32,
     (rolls_back, has_caller): (bool, bool),
 ) -> Result<(String, bool), Postponed> {
-    let attempts = if rolls_back && matches!(error, Error::Unusable(_)) { ATTEMPTS_WITH_ROLLBACK } else { ATTEMPTS };
+    let attempts = if rolls_back && matches!(error, Error::Unusable(_)) {
+        ATTEMPTS_WITH_ROLLBACK
+    } else {
+        ATTEMPTS
+    };
     match error {
-        // The run that holds the lock may be another team's, on a copy of the design. Whether it has superseded this run is known
-        // only from the Leases, after its end.
+        // The run that holds the lock may be another team's, on a copy of the design. Whether it
+        // has superseded this run is known only from the Leases, after its end.
         Error::Conflict(_) if has_caller => Err(Postponed::Waits(error.to_string())),
-        Error::Superseded(_) | Error::AlreadyEnded(_) | Error::Conflict(_) => Ok((error.to_string(), false)),
-        Error::Auth(denied @ auth::Error::Denied { .. }) => Ok((denied.refusal().message(), false)),
-        Error::ShuttingDown | Error::TooManyRuns(_) | Error::Store(store::Error::Unavailable(_)) | Error::Auth(_) => {
-            Err(Postponed::Waits(error.to_string()))
+        Error::Superseded(_) | Error::AlreadyEnded(_) | Error::Conflict(_) => {
+            Ok((error.to_string(), false))
         }
+        Error::Auth(denied @ auth::Error::Denied { .. }) => Ok((denied.refusal().message(), false)),
+        Error::ShuttingDown
+        | Error::TooManyRuns(_)
+        | Error::Store(store::Error::Unavailable(_))
+        | Error::Auth(_) => Err(Postponed::Waits(error.to_string())),
         _ if attempt >= attempts => Ok((error.refusal().message(), true)),
         _ => Err(Postponed::Failed(error.refusal().message())),
     }
@@ -198,8 +233,9 @@ enum NotLoaded {
 }
 
 impl NotLoaded {
-    /// A run that is ended unread loses its recorded results, so an outage of the store never ends one. For other errors,
-    /// another executor may have the key, the memory or the version that this one lacks.
+    /// A run that is ended unread loses its recorded results, so an outage of the store never ends
+    /// one. For other errors, another executor may have the key, the memory or the version that
+    /// this one lacks.
     fn postpones(&self, attempt: u32) -> Result<(), Postponed> {
         match self {
             Self::Store(store::Error::Unavailable(_) | store::Error::Config(_)) => {
@@ -211,8 +247,13 @@ impl NotLoaded {
     }
 }
 
-async fn load(engine: &Engine, history: &History, info: &v1::RunInfo) -> Result<AbandonedRun, NotLoaded> {
-    let plan = history.counted(history.store.plan(&info.run_id).await)?.ok_or(NotLoaded::PlanGone)?;
+async fn load(
+    engine: &Engine,
+    history: &History,
+    info: &v1::RunInfo,
+) -> Result<AbandonedRun, NotLoaded> {
+    let plan =
+        history.counted(history.store.plan(&info.run_id).await)?.ok_or(NotLoaded::PlanGone)?;
     let progress = history.counted(history.store.progress(&info.run_id).await)?;
     read(engine.budget.share(usize::MAX), info, &plan, progress)
 }
@@ -228,7 +269,8 @@ fn read(
     let (caller, secrets) = StoredCaller::split(&secrets)?;
     let mut accepted = intake::stored::restore(share, &plan.head, &plan.steps, secrets)?;
     accepted.start.labels = info.labels.clone();
-    // The stored plan of a comparison is one that deploys. Its record must not be read as that of a run that writes.
+    // The stored plan of a comparison is one that deploys. Its record must not be read as that of a
+    // run that writes.
     if info.comparison {
         accepted.compare_only();
     }
@@ -258,13 +300,22 @@ async fn carry_on(
         sleep(Duration::from_millis(50)).await;
     }
     engine.callers.permit_takeover(caller.as_ref(), &accepted).await?;
-    let mut preflight =
-        Preflight::new(engine.clone(), info.run_id.clone(), caller.map(|caller| Arc::new(caller.identity)));
+    let mut preflight = Preflight::new(
+        engine.clone(),
+        info.run_id.clone(),
+        caller.map(|caller| Arc::new(caller.identity)),
+    );
     preflight.hold_to(history::clusters_in(&stored.events));
     start::resume(
         accepted,
         preflight,
-        Resumed { claim, earlier: Arc::new(earlier), stored, trace_id: info.trace_id.clone(), cancel },
+        Resumed {
+            claim,
+            earlier: Arc::new(earlier),
+            stored,
+            trace_id: info.trace_id.clone(),
+            cancel,
+        },
     )
     .await
 }
@@ -288,7 +339,10 @@ async fn end(
     let journal = Journal::stored(engine.budget.share(0), events, checkpoints);
     // Its owner was lost before it had committed the first event.
     if journal.last_sequence() == 0 {
-        journal.append(Event::RunStarted(runs::started(info, found.as_ref().map(|(plan, _)| &**plan))));
+        journal.append(Event::RunStarted(runs::started(
+            info,
+            found.as_ref().map(|(plan, _)| &**plan),
+        )));
     }
     let ids = RunIds { run_id: info.run_id.clone(), trace_id: info.trace_id.clone() };
     let finished = resume::conclude(found, ids, journal.clone(), why, gives_up);
@@ -308,15 +362,18 @@ mod tests {
 
     #[test]
     fn only_a_server_continues_a_run_and_only_three_times() {
-        let decided =
-            |role, goes_on| (0..=4).map(|takeovers| decide(role, takeovers, goes_on, false)).collect::<Vec<_>>();
+        let decided = |role, goes_on| {
+            (0..=4).map(|takeovers| decide(role, takeovers, goes_on, false)).collect::<Vec<_>>()
+        };
         assert_eq!(
             decided(ProgramKind::Server, true),
             [&[TakeoverDecision::Continue; 4][..], &[TakeoverDecision::GiveUp]].concat()
         );
-        for (role, goes_on) in
-            [(ProgramKind::Server, false), (ProgramKind::Command, true), (ProgramKind::Command, false)]
-        {
+        for (role, goes_on) in [
+            (ProgramKind::Server, false),
+            (ProgramKind::Command, true),
+            (ProgramKind::Command, false),
+        ] {
             assert_eq!(decided(role, goes_on), [TakeoverDecision::End; 5]);
         }
     }
@@ -342,8 +399,10 @@ mod tests {
         };
         let down = Error::Unusable(vec![("east".into(), "no response".into())]);
         assert_eq!([ends_at(&down, false), ends_at(&down, true)], [Some(3), Some(40)]);
-        for outage in [store::Error::Unavailable(String::new()).into(), auth::Error::Unavailable(String::new()).into()]
-        {
+        for outage in [
+            store::Error::Unavailable(String::new()).into(),
+            auth::Error::Unavailable(String::new()).into(),
+        ] {
             assert_eq!(ends_at(&outage, false), None);
         }
     }
@@ -351,13 +410,18 @@ mod tests {
     #[test]
     fn nothing_of_a_lost_comparison_may_have_been_written() {
         let mut intake = intake::tests::intake().keeping();
-        let mut parts = intake::tests::plan_with(vec![intake::tests::step("a", &[])], |_| ()).into_iter();
+        let mut parts =
+            intake::tests::plan_with(vec![intake::tests::step("a", &[])], |_| ()).into_iter();
         let accepted = parts.find_map(|part| intake.take(Some(part)).unwrap()).unwrap();
         let intake::stored::Parts { head, steps, secrets } = accepted.parts.unwrap();
         let plan = store::EncodedPlan { head, steps };
         let is_indeterminate = |comparison| {
             let info = v1::RunInfo { comparison, dry_run: comparison, ..Default::default() };
-            let progress = StoredProgress { secrets: secrets.clone(), events: Vec::new(), checkpoints: Vec::new() };
+            let progress = StoredProgress {
+                secrets: secrets.clone(),
+                events: Vec::new(),
+                checkpoints: Vec::new(),
+            };
             let share = switchyard_service::budget::Budget::new(1 << 30).share(1 << 29);
             !read(share, &info, &plan, progress).unwrap().earlier.indeterminate.is_empty()
         };
@@ -366,9 +430,14 @@ mod tests {
 
     #[test]
     fn an_outage_of_the_store_never_makes_a_run_unreadable() {
-        let tried = |error: NotLoaded| (1..=4).map(|takeovers| error.postpones(takeovers).is_err()).collect::<Vec<_>>();
+        let tried = |error: NotLoaded| {
+            (1..=4).map(|takeovers| error.postpones(takeovers).is_err()).collect::<Vec<_>>()
+        };
         assert_eq!(tried(store::Error::Unavailable(String::new()).into()), [true; 4]);
-        assert_eq!(tried(store::Error::Unreadable(String::new()).into()), [true, true, false, false]);
+        assert_eq!(
+            tried(store::Error::Unreadable(String::new()).into()),
+            [true, true, false, false]
+        );
         assert_eq!(tried(NotLoaded::PlanGone), [true, true, false, false]);
     }
 }

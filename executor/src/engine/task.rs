@@ -21,7 +21,9 @@ use super::{
     state::Engine,
 };
 use crate::{
-    actions::{Actions, ClusterHandle, Compare, DirectActions, DryRun, Execute, chart::ChartInstaller},
+    actions::{
+        Actions, ClusterHandle, Compare, DirectActions, DryRun, Execute, chart::ChartInstaller,
+    },
     kubernetes::{locks::Locks, objects::lease::ReleaseReason},
     plan::{Plan, RunMode, target::Clusters},
     policy::resume::ResumeState,
@@ -35,7 +37,8 @@ use crate::{
 
 /// Time that the last commit, and then writes in flight, may take when a run leaves this executor.
 const LEAVING: Duration = Duration::from_secs(2);
-/// Time for which a run that has ended keeps its Leases while its results are not stored: longer than a claim lasts without the store.
+/// Time for which a run that has ended keeps its Leases while its results are not stored: longer
+/// than a claim lasts without the store.
 const UNSTORED: Duration = Duration::from_secs(15);
 /// Longest part of the grace period that is set aside for writes in flight and the summary.
 const WINDING_UP: Duration = Duration::from_secs(10);
@@ -61,7 +64,11 @@ pub(super) struct RunTask {
 
 impl RunTask {
     /// Starts the run, with the actions that its mode allows.
-    pub(super) fn spawn(self, PreflightResult { sites, not_allowed, .. }: PreflightResult, mut direct: DirectActions) {
+    pub(super) fn spawn(
+        self,
+        PreflightResult { sites, not_allowed, .. }: PreflightResult,
+        mut direct: DirectActions,
+    ) {
         let engine = &self.engine;
         let plan = self.plan.clone();
         let recorder = self.run.journal.recorder();
@@ -71,15 +78,19 @@ impl RunTask {
             }
         }
         direct.resume(self.earlier.clone(), recorder);
-        let charts =
-            ChartInstaller::new(&direct, (engine.helm.clone(), &self.run.origin.caller), engine.locking.clone());
+        let charts = ChartInstaller::new(
+            &direct,
+            (engine.helm.clone(), &self.run.origin.caller),
+            engine.locking.clone(),
+        );
         match plan.mode() {
             RunMode::DryRun if plan.compares => self.spawn_with(&sites, Compare::new(direct)),
             RunMode::DryRun => self.spawn_with(&sites, DryRun::new(direct, charts, not_allowed)),
             RunMode::Execute => {
                 let adapters = engine.adapters.clone();
                 let run_id = self.run.id.clone();
-                let actions = Execute::new(direct, adapters, run_id, charts, self.locks.is_first_run());
+                let actions =
+                    Execute::new(direct, adapters, run_id, charts, self.locks.is_first_run());
                 self.spawn_with(&sites, actions);
             }
         }
@@ -87,7 +98,19 @@ impl RunTask {
 
     /// Writes the first event and starts the task. `actions` carries out the steps.
     fn spawn_with(self, sites: &Clusters<ClusterHandle>, actions: impl Actions) {
-        let Self { engine, run, plan, options, controls, locks, recording, share, claim, earlier, span } = self;
+        let Self {
+            engine,
+            run,
+            plan,
+            options,
+            controls,
+            locks,
+            recording,
+            share,
+            claim,
+            earlier,
+            span,
+        } = self;
         let epoch = claim.as_ref().map_or(0, |claim| claim.stored.epoch);
         let logged = Logged::begin(&run, &plan, epoch, &span);
         let has_begun = run.journal.last_sequence() > 0;
@@ -116,11 +139,12 @@ impl RunTask {
         let shutdown = engine.shutdown.clone();
         let removes_all = plan.undeploys() && !plan.partial;
         let tests = plan.tests();
-        let has_successors = claim.as_ref().is_some_and(|claim| claim.history.role == ProgramKind::Server);
+        let has_successors =
+            claim.as_ref().is_some_and(|claim| claim.history.role == ProgramKind::Server);
         let handover = Handover::of(&plan, has_successors);
         let may_go_on = may_go_on(&plan, handover, engine.grace);
-        // Nothing is written before the first event is stored. A caller who gets an error before any event takes it for a refusal,
-        // and would believe that no object has changed.
+        // Nothing is written before the first event is stored. A caller who gets an error before
+        // any event takes it for a refusal, and would believe that no object has changed.
         let awaits_start = claim.is_some() && !has_begun && !plan.dry_run;
         locks.begun();
         // This task alone holds the claim, so that its renewal ends if the task panics.
@@ -136,11 +160,18 @@ impl RunTask {
             let held = share;
             let driving = async {
                 let stored = recording.store(&plan, &locks).boxed().shared();
-                // Released before the summary, so that a client can deploy again as soon as it has read that.
+                // Released before the summary, so that a client can deploy again as soon as it has
+                // read that.
                 let release = async |ending: RunEnding| {
-                    // A run that a Lease shows as ended is not continued, so the store must have its results first.
+                    // A run that a Lease shows as ended is not continued, so the store must have
+                    // its results first.
                     if has_successors && !plan.dry_run {
-                        timeout(shutdown.time_left().map_or(UNSTORED, |left| left / 4), run.journal.flush()).await.ok();
+                        timeout(
+                            shutdown.time_left().map_or(UNSTORED, |left| left / 4),
+                            run.journal.flush(),
+                        )
+                        .await
+                        .ok();
                     }
                     let within = shutdown.time_left().map_or(Duration::MAX, |left| left / 2);
                     let release_reason = match run.journal.lost() {
@@ -151,7 +182,9 @@ impl RunTask {
                     };
                     let mut warnings = Vec::new();
                     if matches!(release_reason, ReleaseReason::Ended(_) | ReleaseReason::AllGone) {
-                        warnings = recording.end(&plan, &locks, (stored.clone(), &ending), within / 2).await;
+                        warnings = recording
+                            .end(&plan, &locks, (stored.clone(), &ending), within / 2)
+                            .await;
                     }
                     if matches!(release_reason, ReleaseReason::Ended(_)) {
                         locks.note(&ending.inventories, within / 2).await;
@@ -170,19 +203,31 @@ impl RunTask {
                     };
                     tokio::select! {
                         biased;
-                        finished = driver::run(account, Arc::new(actions), limits, controls, release) => finished,
+                        finished = driver::run(
+                            account,
+                            Arc::new(actions),
+                            limits,
+                            controls,
+                            release,
+                        ) => {
+                            finished
+                        }
                         never = beside => never,
                     }
                 };
                 tokio::select! {
-                    // A panic must not look like a normal end: without a verdict, readers get an error.
+                    // A panic must not look like a normal end: without a verdict, readers get an
+                    // error.
                     finished = AssertUnwindSafe(driver).catch_unwind() => finished.ok(),
-                    never = stop_on_shutdown(&run, &shutdown, handover, may_go_on) => match never {},
+                    never = stop_on_shutdown(&run, &shutdown, handover, may_go_on) => {
+                        match never {}
+                    }
                     never = stop_on_lost_claim(&run) => match never {},
                     never = stop_on_lost_lock(&run, &locks) => match never {},
                 }
             };
-            // A span ends when it is last left. That has to be before the journal is closed, which ends the caller's span.
+            // A span ends when it is last left. That has to be before the journal is closed, which
+            // ends the caller's span.
             let finished = driving.instrument(span.clone()).await;
             let Some(committing) = committing else {
                 span.in_scope(|| logged.end(&span, finished.as_ref()));
@@ -191,7 +236,9 @@ impl RunTask {
             run.end(finished);
             let claim = committing.await;
             engine.runs.forget(&run);
-            let Some(why) = run.journal.lost() else { return span.in_scope(|| logged.end(&span, finished.as_ref())) };
+            let Some(why) = run.journal.lost() else {
+                return span.in_scope(|| logged.end(&span, finished.as_ref()));
+            };
             span.in_scope(|| logged.left(&why));
             drop((active, held));
             if has_successors && let Ok(claim) = claim {
@@ -205,7 +252,8 @@ impl RunTask {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Handover {
     AtOnce,
-    /// Only if the run has not ended when the grace period is over, since it may then be in the middle of a rollback.
+    /// Only if the run has not ended when the grace period is over, since it may then be in the
+    /// middle of a rollback.
     AtLastCall,
     Never,
 }
@@ -222,7 +270,8 @@ impl Handover {
     }
 }
 
-/// Returns how long a run goes on in a drain. A rollback that no successor can finish gets half of the time.
+/// Returns how long a run goes on in a drain. A rollback that no successor can finish gets half of
+/// the time.
 fn may_go_on(plan: &Plan, handover: Handover, grace: Duration) -> Duration {
     match handover {
         Handover::Never if plan.rolls_back_after(CancelledBy::Shutdown) => grace / 2,
@@ -230,9 +279,14 @@ fn may_go_on(plan: &Plan, handover: Handover, grace: Duration) -> Duration {
     }
 }
 
-/// Cancels the run once a drain has lasted `may_go_on`. Shortly before the process ends, makes it write its summary without waiting
-/// for work in flight. Instead of either, it may be handed over.
-async fn stop_on_shutdown(run: &Run, shutdown: &Shutdown, handover: Handover, may_go_on: Duration) -> Infallible {
+/// Cancels the run once a drain has lasted `may_go_on`. Shortly before the process ends, makes it
+/// write its summary without waiting for work in flight. Instead of either, it may be handed over.
+async fn stop_on_shutdown(
+    run: &Run,
+    shutdown: &Shutdown,
+    handover: Handover,
+    may_go_on: Duration,
+) -> Infallible {
     shutdown.draining().await;
     if handover == Handover::AtOnce {
         timeout(LEAVING, run.journal.flush()).await.ok();
@@ -251,7 +305,8 @@ async fn stop_on_shutdown(run: &Run, shutdown: &Shutdown, handover: Handover, ma
     std::future::pending().await
 }
 
-/// Stops the run once nothing more of it is stored. Its fence is shut by then, and nobody sees its results.
+/// Stops the run once nothing more of it is stored. Its fence is shut by then, and nobody sees its
+/// results.
 async fn stop_on_lost_claim(run: &Run) -> Infallible {
     run.journal.closed().await;
     run.cancel(CancelledBy::LockLost, "this executor no longer has the run").await;
@@ -260,15 +315,20 @@ async fn stop_on_lost_claim(run: &Run) -> Infallible {
     std::future::pending().await
 }
 
-/// Cancels the run when it loses a lock: another executor may have taken over, and both must not write.
+/// Cancels the run when it loses a lock: another executor may have taken over, and both must not
+/// write.
 async fn stop_on_lost_lock(run: &Run, locks: &Locks) -> Infallible {
     loop {
         run.cancel(CancelledBy::LockLost, locks.lost().await).await;
     }
 }
 
-/// Returns how the run ended, for its Leases. `removes_all` states whether the plan undeploys the whole design.
-fn release_reason(removes_all: bool, &RunEnding { verdict, none_left, .. }: &RunEnding) -> ReleaseReason {
+/// Returns how the run ended, for its Leases. `removes_all` states whether the plan undeploys the
+/// whole design.
+fn release_reason(
+    removes_all: bool,
+    &RunEnding { verdict, none_left, .. }: &RunEnding,
+) -> ReleaseReason {
     match verdict {
         v1::Verdict::Succeeded if removes_all && none_left => ReleaseReason::AllGone,
         _ => ReleaseReason::Ended(verdict),

@@ -1,5 +1,5 @@
-//! What an executor does for its store besides its own runs: it polls the store, takes over runs whose owner is gone, deletes old
-//! history, and checks that the store accepts writes.
+//! What an executor does for its store besides its own runs: it polls the store, takes over runs
+//! whose owner is gone, deletes old history, and checks that the store accepts writes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,7 +24,8 @@ const SEARCH: Duration = Duration::from_secs(1);
 const EXPIRY: Duration = Duration::from_secs(600);
 /// Pause between checks of a store that accepts writes.
 const PROBE: Duration = Duration::from_secs(10);
-/// Bytes that a store which has refused writes must take. A full disk still has room for a few in its files.
+/// Bytes that a store which has refused writes must take. A full disk still has room for a few in
+/// its files.
 const RECOVERY_BYTES: usize = 64 * 1024;
 
 /// Works for the store until the executor has drained.
@@ -50,7 +51,12 @@ pub(super) async fn serve(engine: Arc<Engine>, history: Arc<History>) {
     }
 }
 
-async fn search(engine: &Arc<Engine>, history: &Arc<History>, abandoned: &Notify, takeovers: &mut JoinSet<()>) {
+async fn search(
+    engine: &Arc<Engine>,
+    history: &Arc<History>,
+    abandoned: &Notify,
+    takeovers: &mut JoinSet<()>,
+) {
     loop {
         abandoned.notified().await;
         while takeovers.try_join_next().is_some() {}

@@ -1,7 +1,8 @@
-//! The connection to one cluster: kubeconfig, credentials, transport, retries, API discovery, and requests with a deadline and a
-//! span.
+//! The connection to one cluster: kubeconfig, credentials, transport, retries, API discovery, and
+//! requests with a deadline and a span.
 //!
-//! This module does not depend on plans or runs. What is done to objects is in [`crate::kubernetes::objects`].
+//! This module does not depend on plans or runs. What is done to objects is in
+//! [`crate::kubernetes::objects`].
 
 pub(crate) mod access;
 mod audit;
@@ -42,7 +43,8 @@ use tokio::time::Instant;
 use tracing::{Span, field::Empty};
 
 use self::{
-    access::ClusterConfig, breaker::Breaker, discovery::Discovery, fence::Fence, plugin::Plugin, schemas::SchemaHashes,
+    access::ClusterConfig, breaker::Breaker, discovery::Discovery, fence::Fence, plugin::Plugin,
+    schemas::SchemaHashes,
 };
 use crate::{
     mask::{OfCluster, OfDesign, Secrets, Unmasked},
@@ -51,7 +53,8 @@ use crate::{
     wire::{ApiStatus, List, discovery::ServerVersion},
 };
 
-/// Largest response body that is read, in bytes. A request holds at most 3 MiB; managed fields and discovery need more.
+/// Largest response body that is read, in bytes. A request holds at most 3 MiB; managed fields and
+/// discovery need more.
 const MAX_RESPONSE_BYTES: usize = 32 * 1024 * 1024;
 
 /// Highest number of connections to an API server without HTTP/2.
@@ -84,10 +87,11 @@ pub(crate) struct Connection {
     secrets: OfCluster,
     discovery: Arc<Discovery>,
     schemas: Arc<SchemaHashes>,
-    /// Resource version at the time of the first connection, if the credentials may read it. Higher versions were written
-    /// later.
+    /// Resource version at the time of the first connection, if the credentials may read it. Higher
+    /// versions were written later.
     baseline: Option<u64>,
-    /// Unset if the run has no lock: it changes nothing, or it needs no lock, or it may not take one.
+    /// Unset if the run has no lock: it changes nothing, or it needs no lock, or it may not take
+    /// one.
     fence: OnceLock<Arc<Fence>>,
     /// The same for this executor's claim on the run; unset if the run is not stored.
     claim: OnceLock<Arc<Fence>>,
@@ -108,7 +112,10 @@ pub(crate) enum Error {
     NoResponse(NoResponse),
     #[error("its API server does not accept the credentials ({0})")]
     Rejected(StatusCode),
-    #[error("the executor may not act as the caller there; grant its credentials the verb `impersonate` on {0}")]
+    #[error(
+        "the executor may not act as the caller there; grant its credentials the verb \
+         `impersonate` on {0}"
+    )]
     MayNotImpersonate(String),
     #[error("its API server answered {status} to {path}")]
     UnexpectedStatus { status: StatusCode, path: &'static str },
@@ -174,7 +181,8 @@ impl Reply {
         httpdate::parse_http_date(self.headers.get(header::DATE)?.to_str().ok()?).ok()
     }
 
-    /// Reports whether a 404 names the missing object, as the API server does for paths that it serves.
+    /// Reports whether a 404 names the missing object, as the API server does for paths that it
+    /// serves.
     pub(crate) fn names_an_object(&self) -> bool {
         ApiStatus::subject_of(&self.body).is_some()
     }
@@ -196,7 +204,10 @@ impl Connection {
             client: Self::dial(&cluster_config, Version::Http2)?,
             watching: OnceLock::new(),
             plugin: cluster_config.plugin.clone(),
-            secrets: OfCluster { credentials: cluster_config.credentials.clone(), design: Arc::default() },
+            secrets: OfCluster {
+                credentials: cluster_config.credentials.clone(),
+                design: Arc::default(),
+            },
             cluster_config: Arc::new(cluster_config),
             discovery,
             schemas: Arc::default(),
@@ -214,8 +225,8 @@ impl Connection {
             .map_err(|error| Error::Credentials(access::unusable(&error)))
     }
 
-    /// Connects to the cluster and checks that its API server answers and accepts the credentials. Sends only reads.
-    /// `discovery` caches the kinds of the cluster.
+    /// Connects to the cluster and checks that its API server answers and accepts the credentials.
+    /// Sends only reads. `discovery` caches the kinds of the cluster.
     pub(crate) async fn connect(
         name: &str,
         cluster_config: ClusterConfig,
@@ -245,14 +256,14 @@ impl Connection {
     pub(crate) async fn check(&mut self, deadline: Instant) -> Result<(), Error> {
         let mut responses = self.prove(deadline).await;
         if matches!(&responses.0, Err(Error::NoResponse(why)) if is_worth_retrying(why)) {
-            // Servers and proxies without HTTP/2 fail in many ways. If HTTP/2 was not the reason, the second attempt fails with
-            // the real one.
+            // Servers and proxies without HTTP/2 fail in many ways. If HTTP/2 was not the reason,
+            // the second attempt fails with the real one.
             self.client = Self::dial(&self.cluster_config, Version::Http1)?;
             responses = self.prove(deadline).await;
         }
         let (version, discovered, baseline) = responses;
-        let version: ServerVersion =
-            serde_json::from_slice(&version?.body).map_err(|_| Error::NotKubernetes { server: self.server.clone() })?;
+        let version: ServerVersion = serde_json::from_slice(&version?.body)
+            .map_err(|_| Error::NotKubernetes { server: self.server.clone() })?;
         self.version = self.render(&version.git_version);
         discovered?;
         self.baseline = baseline;
@@ -269,7 +280,8 @@ impl Connection {
         self.given_up.get().map(|why| self.secrets.secrets().mask(why))
     }
 
-    /// Returns a second handle on the same connection, for reads beside those of this one. It knows no secrets of a design.
+    /// Returns a second handle on the same connection, for reads beside those of this one. It knows
+    /// no secrets of a design.
     pub(crate) fn for_reads(&self) -> Self {
         Self {
             name: self.name.clone(),
@@ -281,7 +293,10 @@ impl Connection {
             watching: OnceLock::new(),
             cluster_config: self.cluster_config.clone(),
             plugin: self.plugin.clone(),
-            secrets: OfCluster { credentials: self.cluster_config.credentials.clone(), design: Arc::default() },
+            secrets: OfCluster {
+                credentials: self.cluster_config.credentials.clone(),
+                design: Arc::default(),
+            },
             discovery: self.discovery.clone(),
             schemas: Arc::default(),
             baseline: self.baseline,
@@ -299,24 +314,35 @@ impl Connection {
         self
     }
 
-    /// Sends the requests that check the API server and the credentials, all at once, so that a distant server costs one round
-    /// trip. Most clusters serve `/version` to anonymous users; discovery (`/api`) requires authentication.
-    async fn prove(&self, deadline: Instant) -> (Result<Reply, Error>, Result<Reply, Error>, Option<u64>) {
+    /// Sends the requests that check the API server and the credentials, all at once, so that a
+    /// distant server costs one round trip. Most clusters serve `/version` to anonymous users;
+    /// discovery (`/api`) requires authentication.
+    async fn prove(
+        &self,
+        deadline: Instant,
+    ) -> (Result<Reply, Error>, Result<Reply, Error>, Option<u64>) {
         let deadline = Deadline::without_pauses(deadline);
-        tokio::join!(self.get_by("/version", deadline), self.get_by("/api", deadline), self.read_baseline(deadline))
+        tokio::join!(
+            self.get_by("/version", deadline),
+            self.get_by("/api", deadline),
+            self.read_baseline(deadline)
+        )
     }
 
-    /// Returns the highest number of requests that should be in flight at once, if there is one. With HTTP/1.1 each needs a
-    /// connection of its own.
+    /// Returns the highest number of requests that should be in flight at once, if there is one.
+    /// With HTTP/1.1 each needs a connection of its own.
     pub(crate) fn most_in_flight(&self) -> Option<usize> {
         (self.client.version() == Version::Http1).then_some(CONNECTIONS)
     }
 
-    /// Returns the client for watches, which has its own connection. After a 429 it sends a request again.
+    /// Returns the client for watches, which has its own connection. After a 429 it sends a request
+    /// again.
     pub(crate) fn watching(&self) -> kube::Client {
         let client = self.watching.get_or_init(|| {
-            let client = transport::client(&self.cluster_config, self.client.version(), Arc::default());
-            // The first client was built from the same configuration, so this fails only if a file has since been removed.
+            let client =
+                transport::client(&self.cluster_config, self.client.version(), Arc::default());
+            // The first client was built from the same configuration, so this fails only if a file
+            // has since been removed.
             client.unwrap_or_else(|_| self.client.clone())
         });
         throttle::repeating(client.kube())
@@ -332,7 +358,8 @@ impl Connection {
         &self.secrets.design
     }
 
-    /// Returns a Secret of the design as the run has found it on this cluster, if it may have changed since.
+    /// Returns a Secret of the design as the run has found it on this cluster, if it may have
+    /// changed since.
     pub(crate) fn former_secret(&self, namespace: &str, name: &str) -> Option<serde_json::Value> {
         self.secrets.design.former_secret([&self.name, namespace, name])
     }
@@ -357,16 +384,24 @@ impl Connection {
     async fn get_by(&self, path: &'static str, mut deadline: Deadline) -> Result<Reply, Error> {
         let target = RequestTarget { method: "GET", resource: path, ..RequestTarget::default() };
         let request = || Request::get(path).body(Body::empty()).expect("the path is a constant");
-        let mut reply = self.repeat(request(), &target, &mut deadline, RequestRole::Other, |_| ()).await;
+        let mut reply =
+            self.repeat(request(), &target, &mut deadline, RequestRole::Other, |_| ()).await;
         for _ in 0..2 {
-            // API servers close connections, with all requests on them, to reject one or to rebalance clients.
+            // API servers close connections, with all requests on them, to reject one or to
+            // rebalance clients.
             if reply.as_ref().is_err_and(is_worth_retrying) {
-                reply = self.repeat(request(), &target, &mut deadline, RequestRole::Other, |_| ()).await;
+                reply = self
+                    .repeat(request(), &target, &mut deadline, RequestRole::Other, |_| ())
+                    .await;
             }
         }
-        // The cached credential of an exec plugin may have been revoked. The next request uses a new one.
-        if self.plugin.is_some() && reply.as_ref().is_ok_and(|reply| reply.status == StatusCode::UNAUTHORIZED) {
-            reply = self.repeat(request(), &target, &mut deadline, RequestRole::Other, |_| ()).await;
+        // The cached credential of an exec plugin may have been revoked. The next request uses a
+        // new one.
+        if self.plugin.is_some()
+            && reply.as_ref().is_ok_and(|reply| reply.status == StatusCode::UNAUTHORIZED)
+        {
+            reply =
+                self.repeat(request(), &target, &mut deadline, RequestRole::Other, |_| ()).await;
         }
         let reply = reply.map_err(Error::NoResponse)?;
         match reply.status {
@@ -382,11 +417,12 @@ impl Connection {
         }
     }
 
-    /// Returns the resource version of a list, which is that of the whole store. `None` if the credentials may not list.
+    /// Returns the resource version of a list, which is that of the whole store. `None` if the
+    /// credentials may not list.
     async fn read_baseline(&self, deadline: Deadline) -> Option<u64> {
-        // After a write to another kind, an API server that lists from its cache first waits until etcd confirms that the cache is
-        // current, at most once in 100 ms for each kind. So this lists a kind that designs rarely have, or the run's own list of
-        // namespaces would wait.
+        // After a write to another kind, an API server that lists from its cache first waits until
+        // etcd confirms that the cache is current, at most once in 100 ms for each kind. So this
+        // lists a kind that designs rarely have, or the run's own list of namespaces would wait.
         for path in ["/api/v1/replicationcontrollers?limit=1", "/api/v1/namespaces?limit=1"] {
             match self.get_by(path, deadline).await {
                 Ok(reply) => {
@@ -416,36 +452,41 @@ impl Connection {
         self.claim.set(fence).expect("a run is claimed once");
     }
 
-    /// Reports whether the run may write to the cluster: it can prove that it holds its lock and its claim, if it has them.
+    /// Reports whether the run may write to the cluster: it can prove that it holds its lock and
+    /// its claim, if it has them.
     pub(crate) fn may_be_written(&self) -> bool {
         let mut fences = [&self.fence, &self.claim].into_iter().filter_map(OnceLock::get);
         self.given_up.get().is_none() && fences.all(|fence| fence.left(fence::now()).is_some())
     }
 
-    /// Sends a request and reads the whole response, with a deadline and its own span. After a 429 it is sent again. Bodies are not
-    /// logged. Writes are not sent if the run can no longer prove that it holds its lock.
+    /// Sends a request and reads the whole response, with a deadline and its own span. After a 429
+    /// it is sent again. Bodies are not logged. Writes are not sent if the run can no longer prove
+    /// that it holds its lock.
     pub(crate) async fn send(
         &self,
         request: Request<Body>,
         target: &RequestTarget<'_>,
         deadline: Instant,
     ) -> Result<Reply, NoResponse> {
-        self.repeat(request, target, &mut Deadline::fixed(deadline), RequestRole::Other, |_| ()).await
+        self.repeat(request, target, &mut Deadline::fixed(deadline), RequestRole::Other, |_| ())
+            .await
     }
 
-    /// Like [`Self::send`], but returns a 429. This is for a step's own write. The scheduler repeats that, because it has to lower
-    /// the number of writes in flight first, and must not send the write again after a cancel.
+    /// Like [`Self::send`], but returns a 429. This is for a step's own write. The scheduler
+    /// repeats that, because it has to lower the number of writes in flight first, and must not
+    /// send the write again after a cancel.
     pub(crate) async fn send_once(
         &self,
         request: Request<Body>,
         target: &RequestTarget<'_>,
         deadline: Instant,
     ) -> Result<Reply, NoResponse> {
-        self.round_trip(request, target, deadline, RequestRole::OfStep, &mut None::<fn(&[u8])>).await
+        self.round_trip(request, target, deadline, RequestRole::OfStep, &mut None::<fn(&[u8])>)
+            .await
     }
 
-    /// Like [`Self::send`]. `begun` is called with the beginning of the body of a successful response, while the rest is still on
-    /// its way.
+    /// Like [`Self::send`]. `begun` is called with the beginning of the body of a successful
+    /// response, while the rest is still on its way.
     pub(crate) async fn exchange(
         &self,
         request: Request<Body>,
@@ -453,11 +494,13 @@ impl Connection {
         deadline: Instant,
         begun: impl FnOnce(&[u8]),
     ) -> Result<Reply, NoResponse> {
-        self.repeat(request, target, &mut Deadline::fixed(deadline), RequestRole::Other, begun).await
+        self.repeat(request, target, &mut Deadline::fixed(deadline), RequestRole::Other, begun)
+            .await
     }
 
-    /// Like [`Self::send`], for the lock itself, which is written without proof that the run holds it. It is sent as the
-    /// executor, because a caller without rights to Leases would run unlocked.
+    /// Like [`Self::send`], for the lock itself, which is written without proof that the run holds
+    /// it. It is sent as the executor, because a caller without rights to Leases would run
+    /// unlocked.
     pub(crate) async fn send_for_lock(
         &self,
         mut request: Request<Body>,
@@ -481,9 +524,12 @@ impl Connection {
         let mut begun = Some(begun);
         loop {
             let again = throttle::copy(&request);
-            let target = RequestTarget { attempt: target.attempt.max(1) + repeats.count, ..*target };
+            let target =
+                RequestTarget { attempt: target.attempt.max(1) + repeats.count, ..*target };
             // Boxed, because the future of every step contains this one several times.
-            let reply = Box::pin(self.round_trip(request, &target, deadline.at(), role, &mut begun)).await?;
+            let reply =
+                Box::pin(self.round_trip(request, &target, deadline.at(), role, &mut begun))
+                    .await?;
             let Some(again) = again else { return Ok(reply) };
             if !repeats.wait(reply.status, &reply.headers, deadline).await {
                 return Ok(reply);
@@ -557,13 +603,17 @@ impl Connection {
         result
     }
 
-    /// Returns the time by the cluster's clock, which the times in its objects are of. It is up to a second behind.
+    /// Returns the time by the cluster's clock, which the times in its objects are of. It is up to
+    /// a second behind.
     pub(crate) fn now(&self) -> SystemTime {
-        self.clock.get().map_or_else(SystemTime::now, |(stated, arrived)| *stated + arrived.elapsed())
+        self.clock
+            .get()
+            .map_or_else(SystemTime::now, |(stated, arrived)| *stated + arrived.elapsed())
     }
 
     fn learn_time(&self, headers: &HeaderMap) {
-        let stated = || httpdate::parse_http_date(headers.get(http::header::DATE)?.to_str().ok()?).ok();
+        let stated =
+            || httpdate::parse_http_date(headers.get(http::header::DATE)?.to_str().ok()?).ok();
         if self.clock.get().is_none()
             && let Some(stated) = stated()
         {
@@ -585,7 +635,8 @@ impl Connection {
             { attributes::URL } = format_args!("{}{path}", self.server),
             { attributes::METHOD } = attributes::method(target.method),
             { attributes::STATUS_CODE } = Empty,
-            { attributes::RESEND_COUNT } = target.attempt.checked_sub(1).filter(|again| *again > 0).map(i64::from),
+            { attributes::RESEND_COUNT } =
+                target.attempt.checked_sub(1).filter(|again| *again > 0).map(i64::from),
             { attributes::CLUSTER } = self.name,
             { attributes::API_VERSION } = attributes::non_empty(target.api_version),
             { attributes::OBJECT_KIND } = attributes::non_empty(target.kind),
@@ -597,7 +648,8 @@ impl Connection {
         )
     }
 
-    /// Reports whether `resource_version` was written after the first connection; `None` if that is unknown.
+    /// Reports whether `resource_version` was written after the first connection; `None` if that is
+    /// unknown.
     pub(crate) fn is_since_baseline(&self, resource_version: &str) -> Option<bool> {
         Some(resource_version.parse::<u64>().ok()? > self.baseline?)
     }
@@ -639,8 +691,8 @@ fn place(url: &http::Uri) -> (String, u16) {
     (host.to_owned(), url.port_u16().unwrap_or(by_scheme))
 }
 
-/// Returns the attribute of a cluster in metrics. Only contexts of the executor's own kubeconfig are named: they are a closed
-/// set, and names in requests are not (case 139).
+/// Returns the attribute of a cluster in metrics. Only contexts of the executor's own kubeconfig
+/// are named: they are a closed set, and names in requests are not (case 139).
 fn label(known_as: Option<&str>) -> KeyValue {
     // An `Arc`, because every request clones it.
     let name: Arc<str> = known_as.unwrap_or("(of a request)").into();
@@ -664,9 +716,11 @@ pub(crate) fn without_credentials(url: &http::Uri) -> String {
     format!("{}://{host}{port}{path}", url.scheme_str().unwrap_or("https"))
 }
 
-/// Returns the warnings of a response (RFC 9111 section 5.5, in the form that Kubernetes uses: `299 - "text"`).
+/// Returns the warnings of a response (RFC 9111 section 5.5, in the form that Kubernetes uses:
+/// `299 - "text"`).
 pub(crate) fn warnings(headers: &HeaderMap) -> Vec<Unmasked> {
-    let values = headers.get_all(header::WARNING).into_iter().filter_map(|value| value.to_str().ok());
+    let values =
+        headers.get_all(header::WARNING).into_iter().filter_map(|value| value.to_str().ok());
     values
         .map(|value| match value.split_once('"').and_then(|(_, rest)| rest.rsplit_once('"')) {
             Some((text, _)) => text.replace("\\\"", "\"").replace("\\\\", "\\").into(),
@@ -678,7 +732,11 @@ pub(crate) fn warnings(headers: &HeaderMap) -> Vec<Unmasked> {
 /// Returns the UID in a response header, if it is valid.
 fn uid<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     let is_of_a_uid = |c: char| c.is_ascii_hexdigit() || c == '-';
-    headers.get(name)?.to_str().ok().filter(|uid| (1..=64).contains(&uid.len()) && uid.chars().all(is_of_a_uid))
+    headers
+        .get(name)?
+        .to_str()
+        .ok()
+        .filter(|uid| (1..=64).contains(&uid.len()) && uid.chars().all(is_of_a_uid))
 }
 
 #[cfg(test)]
@@ -691,7 +749,10 @@ mod tests {
     #[test]
     fn warnings_are_unquoted() {
         let mut headers = HeaderMap::new();
-        headers.append(header::WARNING, HeaderValue::from_static("299 - \"unknown field \\\"spec.x\\\"\""));
+        headers.append(
+            header::WARNING,
+            HeaderValue::from_static("299 - \"unknown field \\\"spec.x\\\"\""),
+        );
         headers.append(header::WARNING, HeaderValue::from_static("299 - \"deprecated\""));
         assert_eq!(warnings(&headers), ["unknown field \"spec.x\"".into(), "deprecated".into()]);
     }
@@ -708,8 +769,12 @@ mod tests {
             .unwrap();
         let cluster = Connection::unproven("c", cluster_config, Arc::default()).unwrap();
         let send = async |method: Method| {
-            let request = Request::builder().method(method).uri("/api/v1/x").body(Body::empty()).unwrap();
-            cluster.send(request, &RequestTarget::default(), Instant::now() + Duration::from_secs(10)).await.map(|_| ())
+            let request =
+                Request::builder().method(method).uri("/api/v1/x").body(Body::empty()).unwrap();
+            cluster
+                .send(request, &RequestTarget::default(), Instant::now() + Duration::from_secs(10))
+                .await
+                .map(|_| ())
         };
         let fence = Arc::new(Fence::open_until(fence::now() + Duration::from_secs(60)));
         cluster.guard_with(fence.clone());

@@ -1,11 +1,12 @@
-//! Locks that keep two runs of one design off one cluster, across executors (D24): a Lease in each cluster, acquired
-//! before the first write, renewed during the run, and released before the summary. The Lease also records the design's
-//! past on the cluster. That record is read when the Lease is acquired, and what the run adds to it is written before
-//! the run begins (L2).
+//! Locks that keep two runs of one design off one cluster, across executors (D24): a Lease in each
+//! cluster, acquired before the first write, renewed during the run, and released before the
+//! summary. The Lease also records the design's past on the cluster. That record is read when the
+//! Lease is acquired, and what the run adds to it is written before the run begins (L2).
 //!
-//! A run that cannot prove that it holds a Lease starts nothing more. The proof is an answered renewal. It is valid for
-//! less than the Lease's term, counted from when the renewal was sent. After that the cluster's fence is shut, so
-//! that nothing is written there even before the run has been stopped.
+//! A run that cannot prove that it holds a Lease starts nothing more. The proof is an answered
+//! renewal. It is valid for less than the Lease's term, counted from when the renewal was sent.
+//! After that the cluster's fence is shut, so that nothing is written there even before the run has
+//! been stopped.
 
 mod acquire;
 mod held;
@@ -38,8 +39,8 @@ use crate::{
     kubernetes::objects::{
         Cluster,
         lease::{
-            self, HELD_FOR, HeldLease, KindInventory, Kinds, LastRun, LeaseClaim, LeaseRecord, LeftBehind, RENEWAL,
-            ReleaseReason, TERM,
+            self, HELD_FOR, HeldLease, KindInventory, Kinds, LastRun, LeaseClaim, LeaseRecord,
+            LeftBehind, RENEWAL, ReleaseReason, TERM,
         },
     },
     policy::deployment::{self, Deployment},
@@ -53,19 +54,27 @@ pub(crate) struct Times {
     pub(crate) renewal: Duration,
 }
 
-/// Tests set these by variables, in seconds, so as not to wait for the real times. Only builds with debug assertions read
-/// them, and they can only shorten the times, so that no setting lets a run write after its Lease has expired.
+/// Tests set these by variables, in seconds, so as not to wait for the real times. Only builds with
+/// debug assertions read them, and they can only shorten the times, so that no setting lets a run
+/// write after its Lease has expired.
 pub(crate) static TIMES: LazyLock<Times> = LazyLock::new(|| {
     if !cfg!(debug_assertions) {
         return Times { term: TERM, held_for: HELD_FOR, renewal: RENEWAL };
     }
     let at_most = |variable: &str, most: Duration| {
-        let seconds = std::env::var(variable).ok().and_then(|text| text.parse().ok()).filter(|seconds| *seconds > 0);
+        let seconds = std::env::var(variable)
+            .ok()
+            .and_then(|text| text.parse().ok())
+            .filter(|seconds| *seconds > 0);
         seconds.map_or(most, |seconds| Duration::from_secs(seconds).min(most))
     };
     let held_for = at_most("SWITCHYARD_TEST_LEASE_HELD_FOR", HELD_FOR);
     let term = if held_for < HELD_FOR { held_for + Duration::from_secs(1) } else { TERM };
-    Times { term, held_for, renewal: at_most("SWITCHYARD_TEST_LEASE_RENEWAL", RENEWAL.min(held_for / 2)) }
+    Times {
+        term,
+        held_for,
+        renewal: at_most("SWITCHYARD_TEST_LEASE_RENEWAL", RENEWAL.min(held_for / 2)),
+    }
 });
 
 /// Longest text that is quoted from a Lease, in bytes.
@@ -79,16 +88,23 @@ pub(crate) struct LockConflict {
     pub(crate) named: String,
     pub(crate) cluster: String,
     pub(crate) run_id: String,
-    /// Time until the lock expires if the other run's executor is gone. None if that run is in this executor.
+    /// Time until the lock expires if the other run's executor is gone. None if that run is in this
+    /// executor.
     pub(crate) free_in: Option<Duration>,
 }
 
 impl fmt::Display for LockConflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { named, cluster, run_id, free_in, .. } = self;
-        write!(f, "run {run_id} is already working on {named} on cluster {cluster}; wait for it or cancel it")?;
+        write!(
+            f,
+            "run {run_id} is already working on {named} on cluster {cluster}; wait for it or \
+             cancel it"
+        )?;
         match free_in {
-            Some(free_in) => write!(f, " (if its executor is gone, its lock expires in {free_in:.0?})"),
+            Some(free_in) => {
+                write!(f, " (if its executor is gone, its lock expires in {free_in:.0?})")
+            }
             None => Ok(()),
         }
     }
@@ -143,7 +159,8 @@ pub(crate) struct ForCluster {
 /// Past of a design on a cluster, as far as it is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum DesignHistory {
-    /// It has no Lease there: it was never there, or the Lease was lost, or format version 1 deployed it.
+    /// It has no Lease there: it was never there, or the Lease was lost, or format version 1
+    /// deployed it.
     Nothing,
     /// It had objects of these kinds there. The kinds of the current run are included.
     Kinds(KindInventory),
@@ -158,7 +175,8 @@ pub(crate) struct Locks {
     pub(crate) design_history: Vec<DesignHistory>,
     /// What is recorded of its deployments, by cluster; `None` where the run cannot add to that.
     pub(crate) records: Vec<Option<ClusterDeploymentRecord>>,
-    /// Clusters without a lock, with what can be done about it, and previous runs that never recorded their end.
+    /// Clusters without a lock, with what can be done about it, and previous runs that never
+    /// recorded their end.
     pub(crate) warnings: Vec<String>,
     tasks: TaskTracker,
     /// Whether the run has begun: until then it has done nothing.
@@ -185,20 +203,35 @@ pub(crate) enum Lookup {
 }
 
 impl Locking {
-    /// Locks all clusters for the run, or none. Where the credentials have no rights to Leases nothing is locked: the
-    /// log and the run's warnings report it, and the runs of this executor are still kept apart. A removal also goes on
-    /// without a Lease if a webhook that does not answer keeps the Lease from being written: the webhook may be part of
-    /// the design (case 286).
-    pub(crate) async fn lock(&self, what: ForRun, clusters: &[Arc<Cluster>]) -> Result<Locks, Error> {
-        let ForRun { clusters: of_clusters, is_whole, epoch, stop, removes, is_confined, may_give_up } = what;
+    /// Locks all clusters for the run, or none. Where the credentials have no rights to Leases
+    /// nothing is locked: the log and the run's warnings report it, and the runs of this executor
+    /// are still kept apart. A removal also goes on without a Lease if a webhook that does not
+    /// answer keeps the Lease from being written: the webhook may be part of the design (case 286).
+    pub(crate) async fn lock(
+        &self,
+        what: ForRun,
+        clusters: &[Arc<Cluster>],
+    ) -> Result<Locks, Error> {
+        let ForRun {
+            clusters: of_clusters,
+            is_whole,
+            epoch,
+            stop,
+            removes,
+            is_confined,
+            may_give_up,
+        } = what;
         let deployment = of_clusters[0].deployment.clone();
         let mut claims = Vec::new();
         let mut deployments = Vec::new();
-        for (cluster, ForCluster { deployment, mut run, kinds, hooks }) in clusters.iter().zip(of_clusters) {
+        for (cluster, ForCluster { deployment, mut run, kinds, hooks }) in
+            clusters.iter().zip(of_clusters)
+        {
             self.lend_names(cluster);
             let to_read = self.to_read(&deployment.design, &holder(&run.run, epoch));
             run.deployment = Some(Deployment { objects: None, ..deployment.clone() });
-            let record = Some(LeaseRecord { run, kinds, hooks, is_beside: false, deployments: None });
+            let record =
+                Some(LeaseRecord { run, kinds, hooks, is_beside: false, deployments: None });
             claims.push((
                 cluster.clone(),
                 LeaseClaim { purpose: lease::purpose_of(&deployment.design), record, ..to_read },
@@ -207,10 +240,18 @@ impl Locking {
         }
         let tasks = self.tasks.clone();
         let taking = async move {
-            let lock_request = |deployment| LockRequest { deployment, is_whole, removes, is_confined, stop: &stop };
+            let lock_request = |deployment| LockRequest {
+                deployment,
+                is_whole,
+                removes,
+                is_confined,
+                stop: &stop,
+            };
             let lock_requests: Vec<_> = deployments.iter().map(lock_request).collect();
             let mut taking = Taking::default();
-            for (pair, &lock_request) in acquire::all(claims, &lock_requests).await.into_iter().zip(&lock_requests) {
+            for (pair, &lock_request) in
+                acquire::all(claims, &lock_requests).await.into_iter().zip(&lock_requests)
+            {
                 taking.add(pair, lock_request);
             }
             let Taking { held, design_history, records, warnings, errors } = taking;
@@ -233,17 +274,19 @@ impl Locking {
         };
         // A task of its own, so that the Leases are released even if the caller stops waiting.
         let taking = self.tasks.spawn(taking.in_current_span());
-        let (locks, errors) =
-            taking.await.map_err(|error| Error::Unusable(vec![(String::new(), error.to_string())]))?;
+        let (locks, errors) = taking
+            .await
+            .map_err(|error| Error::Unusable(vec![(String::new(), error.to_string())]))?;
         if errors.is_empty() {
             return Ok(locks);
         }
         if may_give_up && errors.len() < clusters.len() {
             for (name, error) in errors {
                 let why = match self.refusal(&deployment, vec![(name.clone(), error)]) {
-                    Error::Unusable(whys) => {
-                        whys.iter().map(|(name, why)| format!("cluster {name} cannot be locked: {why}")).collect()
-                    }
+                    Error::Unusable(whys) => whys
+                        .iter()
+                        .map(|(name, why)| format!("cluster {name} cannot be locked: {why}"))
+                        .collect(),
                     conflict @ Error::Conflict(_) => conflict.to_string(),
                 };
                 clusters
@@ -257,7 +300,8 @@ impl Locking {
         Err(self.refusal(&deployment, errors))
     }
 
-    /// Returns the design's past on each cluster without locking anything, for runs that write nothing. `kinds` are those of the plan.
+    /// Returns the design's past on each cluster without locking anything, for runs that write
+    /// nothing. `kinds` are those of the plan.
     pub(crate) async fn design_history(
         &self,
         runs: &[Deployment],
@@ -269,19 +313,23 @@ impl Locking {
             let claim = &self.to_read(&run.design, "");
             self.lend_names(cluster);
             let read = async |claim: &LeaseClaim| claim.read(cluster, &mut lease::deadline()).await;
-            let beside =
-                async |home: &str| if home == claim.namespace { None } else { read(&claim.beside(home)).await.ok() };
+            let beside = async |home: &str| {
+                if home == claim.namespace { None } else { read(&claim.beside(home)).await.ok() }
+            };
             let (first, beside) = if is_whole {
                 tokio::join!(read(claim), beside(&run.namespace))
             } else {
                 let first = read(claim).await;
-                let beside = beside(&acquire::home(first.as_ref().ok().and_then(Option::as_ref), run)).await;
+                let beside =
+                    beside(&acquire::home(first.as_ref().ok().and_then(Option::as_ref), run)).await;
                 (first, beside)
             };
             let (former, _) = record::read(cluster, first.iter().chain(&beside).flatten(), run);
             Box::pin(record::mask_former_values(cluster, former.as_ref())).await;
             match (first, beside) {
-                (Ok(first), beside) => design_history_of(first.as_ref(), beside.flatten().as_ref(), &of_plan),
+                (Ok(first), beside) => {
+                    design_history_of(first.as_ref(), beside.flatten().as_ref(), &of_plan)
+                }
                 (Err(lease::Error::Forbidden), Some(only)) => {
                     record::limit_scope(cluster, only.as_ref(), run);
                     design_history_of(only.as_ref(), None, &of_plan)
@@ -293,18 +341,28 @@ impl Locking {
     }
 
     /// Returns what a cluster records of a deployment, without locking it.
-    pub(crate) async fn recorded(&self, run: &Deployment, cluster: &Cluster) -> Result<Lookup, String> {
+    pub(crate) async fn recorded(
+        &self,
+        run: &Deployment,
+        cluster: &Cluster,
+    ) -> Result<Lookup, String> {
         let mut all = Vec::new();
-        // Whether the last Lease is forbidden, the one beside the objects. That of the lock namespace says nothing, since many teams
-        // may never read it.
+        // Whether the last Lease is forbidden, the one beside the objects. That of the lock
+        // namespace says nothing, since many teams may never read it.
         let mut is_forbidden = false;
         for claim in self.leases_of(run, "") {
             let read = claim.read(cluster, &mut lease::deadline()).await;
             is_forbidden = read.is_err();
             match read {
-                Ok(Some(lease)) if all.is_empty() => all = lease.deployments_before(&run.design, ""),
-                Ok(Some(lease)) => deployment::merge(&mut all, lease.deployments_before(&run.design, "")),
-                Err(lease::Error::Failed(why)) => return Err(format!("cannot read its Lease: {why}")),
+                Ok(Some(lease)) if all.is_empty() => {
+                    all = lease.deployments_before(&run.design, "")
+                }
+                Ok(Some(lease)) => {
+                    deployment::merge(&mut all, lease.deployments_before(&run.design, ""))
+                }
+                Err(lease::Error::Failed(why)) => {
+                    return Err(format!("cannot read its Lease: {why}"));
+                }
                 Ok(None) | Err(_) => {}
             }
         }
@@ -315,20 +373,34 @@ impl Locking {
         })
     }
 
-    /// Records that the revision which the run with this id has deployed has passed its soak and its tests.
-    pub(crate) async fn verify(&self, deployment: &Deployment, run: &str, cluster: &Cluster) -> Result<(), String> {
+    /// Records that the revision which the run with this id has deployed has passed its soak and
+    /// its tests.
+    pub(crate) async fn verify(
+        &self,
+        deployment: &Deployment,
+        run: &str,
+        cluster: &Cluster,
+    ) -> Result<(), String> {
         let verify = |all: &mut [Deployment]| all.iter_mut().any(|recorded| recorded.verify(run));
         for claim in self.leases_of(deployment, run) {
             let written = claim.amend(cluster, verify, &mut lease::deadline()).await;
-            // The other errors are of a Lease that is absent, or that the credentials may not write. It has not got the revision either.
-            if let Err(lease::Error::Failed(why) | lease::Error::Denied(why) | lease::Error::Barred(why)) = written {
-                return Err(format!("cannot write its Lease in namespace {}: {why}", claim.namespace));
+            // The other errors are of a Lease that is absent, or that the credentials may not
+            // write. It has not got the revision either.
+            if let Err(
+                lease::Error::Failed(why) | lease::Error::Denied(why) | lease::Error::Barred(why),
+            ) = written
+            {
+                return Err(format!(
+                    "cannot write its Lease in namespace {}: {why}",
+                    claim.namespace
+                ));
             }
         }
         Ok(())
     }
 
-    /// Returns the Leases that may record a deployment: the one in the lock namespace, and the one beside its objects.
+    /// Returns the Leases that may record a deployment: the one in the lock namespace, and the one
+    /// beside its objects.
     fn leases_of(&self, deployment: &Deployment, holder: &str) -> Vec<LeaseClaim> {
         let first = self.to_read(&deployment.design, holder);
         if deployment.namespace == first.namespace {
@@ -344,7 +416,12 @@ impl Locking {
     }
 
     /// Returns the design's last run before the one with the id `run`, if no other is going on.
-    pub(crate) async fn last_run(&self, design: &str, run: &str, cluster: &Cluster) -> Option<LastRun> {
+    pub(crate) async fn last_run(
+        &self,
+        design: &str,
+        run: &str,
+        cluster: &Cluster,
+    ) -> Option<LastRun> {
         self.to_read(design, run).last_run(cluster, &mut lease::deadline()).await
     }
 
@@ -373,17 +450,27 @@ impl Locking {
                     let run_id = run_of(&holder).to_owned();
                     let named = deployment::describe(name, instance, design);
                     let design = design.clone();
-                    conflicts.push(LockConflict { design, named, cluster, run_id, free_in: Some(free_in) });
+                    conflicts.push(LockConflict {
+                        design,
+                        named,
+                        cluster,
+                        run_id,
+                        free_in: Some(free_in),
+                    });
                     continue;
                 }
                 lease::Error::NoNamespace => format!(
-                    "namespace {} for its Lease does not exist; create it, or choose another with --lock-namespace",
+                    "namespace {} for its Lease does not exist; create it, or choose another with \
+                     --lock-namespace",
                     self.namespace
                 ),
-                lease::Error::Failed(why) | lease::Error::Denied(why) => format!("cannot acquire its Lease: {why}"),
+                lease::Error::Failed(why) | lease::Error::Denied(why) => {
+                    format!("cannot acquire its Lease: {why}")
+                }
                 lease::Error::Barred(webhook) => format!(
-                    "its Lease cannot be written, because the API server cannot call webhook {webhook}; repair its backend, or \
-                     delete its configuration (undeploying its design needs no Lease)"
+                    "its Lease cannot be written, because the API server cannot call webhook \
+                     {webhook}; repair its backend, or delete its configuration (undeploying its \
+                     design needs no Lease)"
                 ),
                 lease::Error::Forbidden | lease::Error::Gone => continue,
             };
@@ -394,10 +481,16 @@ impl Locking {
 }
 
 impl Taking {
-    fn add(&mut self, LeasePair { first, beside, passed }: LeasePair, lock_request: LockRequest<'_>) {
+    fn add(
+        &mut self,
+        LeasePair { first, beside, passed }: LeasePair,
+        lock_request: LockRequest<'_>,
+    ) {
         let lock_namespace = first.claim.namespace.clone();
         let (lock, second) = match beside {
-            Some(only) if passed.is_some() || first.taken == Err(lease::Error::Forbidden) => (only, None),
+            Some(only) if passed.is_some() || first.taken == Err(lease::Error::Forbidden) => {
+                (only, None)
+            }
             beside => (first, beside),
         };
         let Acquired { cluster, claim, taken, usable, .. } = &lock;
@@ -417,21 +510,31 @@ impl Taking {
                     .filter_map(|lease| lease.before.as_deref())
                     .collect();
                 runs.dedup_by_key(|last_run| last_run.run.clone());
-                cluster.ahead.locked_after(taken.before.as_deref().filter(|_| runs.len() == 1 && passed.is_none()));
+                cluster.ahead.locked_after(
+                    taken.before.as_deref().filter(|_| runs.len() == 1 && passed.is_none()),
+                );
                 runs.retain(|last_run| last_run.run != run_of(&claim.holder));
-                if !lock_request.deployment.caller.is_empty() && witness::is_elsewhere(taken, lock_request.deployment) {
+                if !lock_request.deployment.caller.is_empty()
+                    && witness::is_elsewhere(taken, lock_request.deployment)
+                {
                     runs.retain(|last_run| Some(*last_run) != taken.before.as_deref());
                 }
-                self.warnings.extend(runs.into_iter().filter_map(|before| without_end(name, before)));
+                self.warnings
+                    .extend(runs.into_iter().filter_map(|before| without_end(name, before)));
                 held.iter().for_each(|held| cluster.guard_with(held.fence.clone()));
                 design_history = match &passed {
                     Some(passed) => design_history_of(Some(passed), Some(taken), &kinds),
                     None => design_history_of(Some(taken), of_second, &kinds),
                 };
             }
-            Err(lease::Error::Forbidden) => warning = Some(without_rights(name, &lock_namespace, &claim.namespace)),
+            Err(lease::Error::Forbidden) => {
+                warning = Some(without_rights(name, &lock_namespace, &claim.namespace))
+            }
             Err(lease::Error::Barred(webhook)) if lock_request.removes || is_only => {
-                warning = Some(without_lease(name, &format!("the API server cannot call webhook {webhook}")));
+                warning = Some(without_lease(
+                    name,
+                    &format!("the API server cannot call webhook {webhook}"),
+                ));
             }
             Err(lease::Error::Denied(why)) if is_only => warning = Some(without_lease(name, why)),
             Err(lease::Error::NoNamespace) if is_only => {
@@ -445,16 +548,21 @@ impl Taking {
             record::limit_scope(cluster, taken.as_ref().ok(), lock_request.deployment);
         }
         // What keeps the run from a second Lease for good keeps everybody else from it too.
-        let of_second =
-            second.iter().filter_map(|acquired| acquired.taken.as_ref().err().or(acquired.usable.as_ref().err()));
-        let mut in_the_way =
-            of_second.filter(|error| matches!(error, lease::Error::Held { .. } | lease::Error::Failed(_)));
-        self.errors.extend(error.or_else(|| in_the_way.next().cloned()).map(|error| (name.clone(), error)));
+        let of_second = second.iter().filter_map(|acquired| {
+            acquired.taken.as_ref().err().or(acquired.usable.as_ref().err())
+        });
+        let mut in_the_way = of_second
+            .filter(|error| matches!(error, lease::Error::Held { .. } | lease::Error::Failed(_)));
+        self.errors.extend(
+            error.or_else(|| in_the_way.next().cloned()).map(|error| (name.clone(), error)),
+        );
         if let Some(warning) = warning {
             tracing::warn!(cluster = name, namespace = claim.namespace, "{warning}");
             self.warnings.push(warning);
         }
-        self.held.extend(held.into_iter().chain(second.as_ref().and_then(|acquired| Held::of(acquired, true))));
+        self.held.extend(
+            held.into_iter().chain(second.as_ref().and_then(|acquired| Held::of(acquired, true))),
+        );
         self.records.push(ClusterDeploymentRecord::of(
             &lock,
             second.as_ref(),
@@ -466,21 +574,32 @@ impl Taking {
 }
 
 impl Locks {
-    /// No Leases: for a run that writes nothing, or that other executors need not be kept off. `design_history` is the design's past on each
-    /// cluster, if it was read.
+    /// No Leases: for a run that writes nothing, or that other executors need not be kept off.
+    /// `design_history` is the design's past on each cluster, if it was read.
     pub(crate) fn none(tasks: TaskTracker, design_history: Vec<DesignHistory>) -> Self {
         let held = Arc::default();
         let warnings = Vec::new();
-        Self { held, design_history, records: Vec::new(), warnings, tasks, has_begun: AtomicBool::new(false) }
+        Self {
+            held,
+            design_history,
+            records: Vec::new(),
+            warnings,
+            tasks,
+            has_begun: AtomicBool::new(false),
+        }
     }
 
     /// Reports whether it is known of every cluster that the design had no Lease there.
     pub(crate) fn is_first_run(&self) -> bool {
         !self.design_history.is_empty()
-            && self.design_history.iter().all(|design_history| *design_history == DesignHistory::Nothing)
+            && self
+                .design_history
+                .iter()
+                .all(|design_history| *design_history == DesignHistory::Nothing)
     }
 
-    /// Returns the clusters whose Leases do not show a run that has lost its owner as still open. `runs` has its deployment on each.
+    /// Returns the clusters whose Leases do not show a run that has lost its owner as still open.
+    /// `runs` has its deployment on each.
     pub(crate) async fn closed(
         &self,
         runs: &HashMap<&str, &Deployment>,
@@ -499,17 +618,21 @@ impl Locks {
                 }
             }
             let run = runs[cluster.name.as_str()];
-            let closed = witness::closed(run, leases[0].as_ref(), leases[1].as_ref(), creates_namespaces);
+            let closed =
+                witness::closed(run, leases[0].as_ref(), leases[1].as_ref(), creates_namespaces);
             found.extend(closed.map(|closed| (&**cluster, closed)));
             rest = &rest[its..];
         }
         found
     }
 
-    /// Goes on without a cluster, and leaves its Lease as it was found. Nobody waits for that, since the cluster may not respond.
+    /// Goes on without a cluster, and leaves its Lease as it was found. Nobody waits for that,
+    /// since the cluster may not respond.
     pub(crate) fn give_up(&self, cluster: &Cluster, why: String) {
         cluster.give_up(why);
-        for position in (0..self.held.len()).filter(|ix| self.held[*ix].cluster.name == cluster.name) {
+        for position in
+            (0..self.held.len()).filter(|ix| self.held[*ix].cluster.name == cluster.name)
+        {
             let held = self.held.clone();
             held[position].fence.shut();
             self.tasks.spawn(
@@ -524,8 +647,8 @@ impl Locks {
         self.has_begun.store(true, Ordering::Relaxed);
     }
 
-    /// Renews the Leases until one of them can no longer be proven to be ours, and returns the reason. The next call
-    /// goes on renewing the others.
+    /// Renews the Leases until one of them can no longer be proven to be ours, and returns the
+    /// reason. The next call goes on renewing the others.
     pub(crate) async fn lost(&self) -> String {
         let mut kept: FuturesUnordered<_> =
             self.held.iter().filter(|held| !held.is_over()).map(|held| held.keep()).collect();
@@ -535,11 +658,20 @@ impl Locks {
         }
     }
 
-    /// Records what a search of all kinds has found, by the names of the clusters. Where that fails, the next prune searches again.
-    pub(crate) async fn note(&self, inventories: &BTreeMap<String, KindInventory>, within: Duration) {
+    /// Records what a search of all kinds has found, by the names of the clusters. Where that
+    /// fails, the next prune searches again.
+    pub(crate) async fn note(
+        &self,
+        inventories: &BTreeMap<String, KindInventory>,
+        within: Duration,
+    ) {
         let notes = self.held.iter().filter_map(|Held { cluster, claim, .. }| {
             let inventory = inventories.get(&cluster.name)?;
-            Some(async move { claim.note_inventory(cluster, inventory, &mut lease::deadline().at_most(within)).await })
+            Some(async move {
+                claim
+                    .note_inventory(cluster, inventory, &mut lease::deadline().at_most(within))
+                    .await
+            })
         });
         for error in join_all(notes).await.into_iter().filter_map(Result::err) {
             tracing::warn!(?error, "cannot record the design's kinds in its Lease");
@@ -548,11 +680,20 @@ impl Locks {
 
     /// Releases the Leases within a time limit. A Lease that cannot be reached expires by itself.
     pub(crate) async fn release(&self, within: Duration, end: ReleaseReason) {
-        let others = self.records.iter().flatten().map(|record| record.finish(end, lease::deadline().at_most(within)));
+        let others = self
+            .records
+            .iter()
+            .flatten()
+            .map(|record| record.finish(end, lease::deadline().at_most(within)));
         for held in self.held.iter() {
-            let mut records =
-                self.records.iter().flatten().filter(|record| Arc::ptr_eq(&record.cluster, &held.cluster));
-            if let Some(deployments) = records.next().and_then(|record| record.for_lease(&held.claim)) {
+            let mut records = self
+                .records
+                .iter()
+                .flatten()
+                .filter(|record| Arc::ptr_eq(&record.cluster, &held.cluster));
+            if let Some(deployments) =
+                records.next().and_then(|record| record.for_lease(&held.claim))
+            {
                 held.deployments.get_or_init(|| deployments);
             }
         }
@@ -564,20 +705,28 @@ impl Drop for Locks {
     fn drop(&mut self) {
         if !self.held.is_empty() {
             let held = self.held.clone();
-            let end =
-                if self.has_begun.load(Ordering::Relaxed) { ReleaseReason::Unknown } else { ReleaseReason::NotBegun };
-            self.tasks.spawn(async move { release(&held, Duration::MAX, end).await }.in_current_span());
+            let end = if self.has_begun.load(Ordering::Relaxed) {
+                ReleaseReason::Unknown
+            } else {
+                ReleaseReason::NotBegun
+            };
+            self.tasks
+                .spawn(async move { release(&held, Duration::MAX, end).await }.in_current_span());
         }
     }
 }
 
-/// Returns the holder of a run's Leases. Each owner of a stored run is another one, so that two never hold a Lease together.
+/// Returns the holder of a run's Leases. Each owner of a stored run is another one, so that two
+/// never hold a Lease together.
 fn holder(run_id: &str, epoch: u32) -> String {
     if epoch == 0 { run_id.to_owned() } else { format!("{run_id}.{epoch}") }
 }
 
 fn run_of(holder: &str) -> &str {
-    holder.rsplit_once('.').filter(|(_, epoch)| epoch.parse::<u32>().is_ok()).map_or(holder, |(run_id, _)| run_id)
+    holder
+        .rsplit_once('.')
+        .filter(|(_, epoch)| epoch.parse::<u32>().is_ok())
+        .map_or(holder, |(run_id, _)| run_id)
 }
 
 async fn release(held: &[Held], within: Duration, end: ReleaseReason) {
@@ -587,9 +736,14 @@ async fn release(held: &[Held], within: Duration, end: ReleaseReason) {
 }
 
 /// Returns what the Leases of a cluster say of the design. `kinds` are those of the plan.
-fn design_history_of(lock: Option<&HeldLease>, second: Option<&HeldLease>, kinds: &Kinds) -> DesignHistory {
-    let [lock, second] = [lock, second]
-        .map(|lease| lease.filter(|taken| taken.before.is_some()).map(|taken| taken.inventory.and(kinds)));
+fn design_history_of(
+    lock: Option<&HeldLease>,
+    second: Option<&HeldLease>,
+    kinds: &Kinds,
+) -> DesignHistory {
+    let [lock, second] = [lock, second].map(|lease| {
+        lease.filter(|taken| taken.before.is_some()).map(|taken| taken.inventory.and(kinds))
+    });
     match (lock, second) {
         (None, None) => DesignHistory::Nothing,
         (Some(lock), None) => DesignHistory::Kinds(lock),
@@ -616,24 +770,32 @@ fn without_end(cluster: &str, before: &LastRun) -> Option<String> {
     let [run, design_version, start, executor] =
         [run, design_version, start, executor].map(|text| capped(text, MAX_QUOTED));
     Some(format!(
-        "on cluster {cluster} the last run of this design, {run} ({operation} of version {design_version}, started {start} by \
-         {executor}), never recorded its end; what it did there may be incomplete"
+        "on cluster {cluster} the last run of this design, {run} ({operation} of version \
+         {design_version}, started {start} by {executor}), never recorded its end; what it did \
+         there may be incomplete"
     ))
 }
 
 /// Returns the warning for a cluster where the Lease cannot be written.
 fn without_lease(cluster: &str, why: &str) -> String {
     format!(
-        "on cluster {cluster} the run has no Lease, because {why}; other executors can run this design there at the same time"
+        "on cluster {cluster} the run has no Lease, because {why}; other executors can run this \
+         design there at the same time"
     )
 }
 
-/// Returns the warning for a cluster where the credentials have no rights to Leases in the lock namespace, nor in that of the objects.
+/// Returns the warning for a cluster where the credentials have no rights to Leases in the lock
+/// namespace, nor in that of the objects.
 fn without_rights(cluster: &str, lock_namespace: &str, home: &str) -> String {
-    let namespaces = if home == lock_namespace { home.to_owned() } else { format!("{home} or {lock_namespace}") };
+    let namespaces = if home == lock_namespace {
+        home.to_owned()
+    } else {
+        format!("{home} or {lock_namespace}")
+    };
     format!(
-        "the credentials for cluster {cluster} have no rights to Leases in namespace {namespaces}, so the run is not recorded there, \
-         and other executors can run this design at the same time; grant get, create, patch and delete on \
-         leases.coordination.k8s.io in namespace {home}, or name another with --lock-namespace"
+        "the credentials for cluster {cluster} have no rights to Leases in namespace \
+         {namespaces}, so the run is not recorded there, and other executors can run this design \
+         at the same time; grant get, create, patch and delete on leases.coordination.k8s.io in \
+         namespace {home}, or name another with --lock-namespace"
     )
 }

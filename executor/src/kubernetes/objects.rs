@@ -1,4 +1,5 @@
-//! What is done to the objects of one cluster: apply, read, list, watch and delete, and the Lease that locks a design.
+//! What is done to the objects of one cluster: apply, read, list, watch and delete, and the Lease
+//! that locks a design.
 //!
 //! This module does not depend on plans or runs. Its requests go through a [`Connection`].
 
@@ -46,7 +47,10 @@ use self::{
 use crate::{
     kubernetes::client::Connection,
     plan::removal::KubernetesUser,
-    policy::{deployment::acknowledged::Acknowledged, readiness::HealthRules, responses::classify::RequestEffect},
+    policy::{
+        deployment::acknowledged::Acknowledged, readiness::HealthRules,
+        responses::classify::RequestEffect,
+    },
 };
 
 /// A cluster during one run: the connection to it, and what the run's waits share.
@@ -62,8 +66,9 @@ pub(crate) struct Cluster {
     /// Who the run is there; `None` if the API server does not say.
     user: OnceCell<Option<KubernetesUser>>,
     pub(crate) names: DesignNameCache,
-    /// Set if the run has no rights in the lock namespace, so that its only record is beside its objects: the namespaces that this
-    /// record names. Such credentials can rarely search further, and need not.
+    /// Set if the run has no rights in the lock namespace, so that its only record is beside its
+    /// objects: the namespaces that this record names. Such credentials can rarely search further,
+    /// and need not.
     pub(crate) scope: OnceLock<BTreeSet<String>>,
     /// What the Leases record of the run's deployment, if they do.
     pub(crate) record: OnceLock<DeploymentRecord>,
@@ -73,7 +78,8 @@ pub(crate) struct Cluster {
 
 /// The part of a deployment's record that the actions of a run need.
 pub(crate) struct DeploymentRecord {
-    /// All namespaces in which it may have objects; empty if only an earlier release has deployed it.
+    /// All namespaces in which it may have objects; empty if only an earlier release has deployed
+    /// it.
     pub(crate) namespaces: BTreeSet<String>,
     pub(crate) acknowledged: Acknowledged,
     /// Whether the design has copies in other namespaces.

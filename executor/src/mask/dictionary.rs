@@ -1,16 +1,18 @@
 //! Dictionary of secret values, which finds the value that begins at a given place of a text.
 
-/// Minimum length, in bytes, of values that are masked anywhere. A shorter value is masked only as a separate word,
-/// since it may be part of harmless words: `test` in `latest`.
+/// Minimum length, in bytes, of values that are masked anywhere. A shorter value is masked only as
+/// a separate word, since it may be part of harmless words: `test` in `latest`.
 const ANYWHERE: usize = 8;
-/// Values shorter than this, in bytes, are masked only in quotes: `no` and `1` are in every other sentence.
+/// Values shorter than this, in bytes, are masked only in quotes: `no` and `1` are in every other
+/// sentence.
 const WORD: usize = 4;
 /// Servers truncate long values. The beginning of a value is masked
 /// too if it covers at least this many characters of the text.
 const BEGINNING: usize = 12;
 
-/// Longer values are kept as pieces of this many bytes, each of which begins in the middle of the one before. Otherwise a text of one
-/// repeated character would be compared with a whole value at each of its bytes.
+/// Longer values are kept as pieces of this many bytes, each of which begins in the middle of the
+/// one before. Otherwise a text of one repeated character would be compared with a whole value at
+/// each of its bytes.
 const PIECE: usize = 128;
 const OVERLAP: usize = PIECE / 2;
 
@@ -72,9 +74,14 @@ impl Dictionary {
         Self::of_pieces(self.values, self.rests)
     }
 
-    /// Returns the secret value that begins at `at`; its length is 0 if there is none. `span` converts a length in `text` to the
-    /// length in the original text.
-    pub(super) fn find(&self, text: &[u8], at: usize, span: impl Fn(usize) -> usize) -> SecretMatch {
+    /// Returns the secret value that begins at `at`; its length is 0 if there is none. `span`
+    /// converts a length in `text` to the length in the original text.
+    pub(super) fn find(
+        &self,
+        text: &[u8],
+        at: usize,
+        span: impl Fn(usize) -> usize,
+    ) -> SecretMatch {
         let [before, behind] = neighbours(&self.rests, &text[at..]).1;
         let rest = Some(before.max(behind)).filter(|found| found.length >= OVERLAP);
         self.beginning(text, at, span).max(rest.unwrap_or_default())
@@ -98,8 +105,8 @@ impl Dictionary {
     }
 }
 
-/// Returns the position of the piece before the text in sort order, and what the text has in common with that one and the next. No
-/// other piece has more in common with it.
+/// Returns the position of the piece before the text in sort order, and what the text has in common
+/// with that one and the next. No other piece has more in common with it.
 fn neighbours(pieces: &[Vec<u8>], text: &[u8]) -> (Option<usize>, [SecretMatch; 2]) {
     let behind = pieces.partition_point(|piece| piece.as_slice() <= text);
     let common = |ix: Option<usize>| {

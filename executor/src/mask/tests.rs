@@ -28,8 +28,10 @@ fn json_string(value: &str) -> String {
 
 /// Escapes as Go's encoding/json does, including HTML's special characters and two line separators.
 fn go_json(value: &str) -> String {
-    let special =
-        |c: char| matches!(c, '<' | '>' | '&' | '\u{2028}' | '\u{2029}').then(|| format!("\\u{:04x}", c as u32));
+    let special = |c: char| {
+        matches!(c, '<' | '>' | '&' | '\u{2028}' | '\u{2029}')
+            .then(|| format!("\\u{:04x}", c as u32))
+    };
     escaped(&json_string(value), special)
 }
 
@@ -41,29 +43,40 @@ fn go_quoted(value: &str) -> String {
         '\t' => Some("\\t".into()),
         '\u{7}' => Some("\\a".into()),
         c if c.is_ascii_control() => Some(format!("\\x{:02x}", c as u32)),
-        c if c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') => Some(format!("\\u{:04x}", c as u32)),
+        c if c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') => {
+            Some(format!("\\u{:04x}", c as u32))
+        }
         _ => None,
     })
 }
 
 fn wrapped(text: &str, width: usize) -> String {
-    let lines: Vec<_> = text.as_bytes().chunks(width).map(|line| String::from_utf8_lossy(line)).collect();
+    let lines: Vec<_> =
+        text.as_bytes().chunks(width).map(|line| String::from_utf8_lossy(line)).collect();
     lines.join("\n      ")
 }
 
 /// Returns `value` in every known notation, each with its name.
 fn spellings(value: &str) -> Vec<(&'static str, String)> {
     let ascii = |c: char| {
-        (!c.is_ascii()).then(|| c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect())
+        (!c.is_ascii()).then(|| {
+            c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect()
+        })
     };
-    let every = |c: char| Some(c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04X}")).collect());
+    let every = |c: char| {
+        Some(c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04X}")).collect())
+    };
     let yaml = |c: char| match c {
         '"' | '\\' => Some(format!("\\{c}")),
         '\n' => Some("\\n".into()),
-        c if (c as u32) < 0x100 && !c.is_ascii_graphic() && c != ' ' => Some(format!("\\x{:02x}", c as u32)),
+        c if (c as u32) < 0x100 && !c.is_ascii_graphic() && c != ' ' => {
+            Some(format!("\\x{:02x}", c as u32))
+        }
         _ => None,
     };
-    let shell = |c: char| (!c.is_ascii_alphanumeric() && c.is_ascii() && !c.is_control()).then(|| format!("\\{c}"));
+    let shell = |c: char| {
+        (!c.is_ascii_alphanumeric() && c.is_ascii() && !c.is_control()).then(|| format!("\\{c}"))
+    };
     let ansi = |c: char| match c {
         '\'' | '\\' => Some(format!("\\{c}")),
         c if c.is_ascii_control() => Some(format!("\\{:03o}", c as u32)),
@@ -104,7 +117,9 @@ fn spellings(value: &str) -> Vec<(&'static str, String)> {
         ("base64 of JSON", BASE64_STANDARD.encode(go_json(value))),
         ("base64 in JSON", go_json(&BASE64_STANDARD.encode(value)).replace('=', "\\u003d")),
     ];
-    for (name, before) in [("base64, offset 0", "abc"), ("base64, offset 1", "a"), ("base64, offset 2", "ab")] {
+    for (name, before) in
+        [("base64, offset 0", "abc"), ("base64, offset 1", "a"), ("base64, offset 2", "ab")]
+    {
         all.push((name, BASE64_STANDARD.encode(format!("{before} {value} and more"))));
     }
     all
@@ -114,14 +129,38 @@ fn spellings(value: &str) -> Vec<(&'static str, String)> {
 fn value() -> impl Strategy<Value = String> {
     let character = prop_oneof![
         6 => proptest::char::range('!', '~'),
-        1 => proptest::sample::select(vec!['&', '<', '>', '"', '\'', '\\', '%', '+', ' ', '/', '=', '\u{2028}', 'ü', '\u{85}', '€', '🔑', '\u{7f}', '\t']),
+        1 => proptest::sample::select(
+            vec![
+                '&',
+                '<',
+                '>',
+                '"',
+                '\'',
+                '\\',
+                '%',
+                '+',
+                ' ',
+                '/',
+                '=',
+                '\u{2028}',
+                'ü',
+                '\u{85}',
+                '€',
+                '🔑',
+                '\u{7f}',
+                '\t',
+            ]
+        ),
     ];
-    let value =
-        proptest::collection::vec(character, 10..40).prop_map(|characters| characters.into_iter().collect::<String>());
-    value.prop_map(|value| value.trim().to_owned()).prop_filter("long enough", |value| value.chars().count() >= 10)
+    let value = proptest::collection::vec(character, 10..40)
+        .prop_map(|characters| characters.into_iter().collect::<String>());
+    value
+        .prop_map(|value| value.trim().to_owned())
+        .prop_filter("long enough", |value| value.chars().count() >= 10)
 }
 
-/// Removes quotes: one next to a value may be taken for a part of its notation, and is then masked too.
+/// Removes quotes: one next to a value may be taken for a part of its notation, and is then masked
+/// too.
 fn bare(text: &str) -> String {
     text.replace(['"', '\''], "")
 }
@@ -144,13 +183,23 @@ proptest! {
         };
         let secrets = Secrets::of_value(&manifest);
         for (name, spelled) in spellings(&value) {
-            for (before, behind) in [("Invalid value: \"", "\": must be"), ("(", ")"), ("is ", " here")] {
+            for (before, behind) in [
+                ("Invalid value: \"", "\": must be"),
+                ("(", ")"),
+                ("is ", " here"),
+            ] {
                 let masked = secrets.mask(&format!("{before}{spelled}{behind}"));
                 prop_assert!(masked.contains(MASK), "{name}: {masked}");
                 let is_whole = !name.starts_with("base64, offset");
                 let wanted = format!("{before}{MASK}{behind}");
-                prop_assert!(!is_whole || bare(&masked) == bare(&wanted), "{name}: {spelled} -> {masked}");
-                prop_assert!(!leaks(&masked, &BASE64_STANDARD.encode(&value)) && !leaks(&masked, &value), "{name}: {masked}");
+                prop_assert!(
+                    !is_whole || bare(&masked) == bare(&wanted),
+                    "{name}: {spelled} -> {masked}",
+                );
+                prop_assert!(
+                    !leaks(&masked, &BASE64_STANDARD.encode(&value)) && !leaks(&masked, &value),
+                    "{name}: {masked}",
+                );
             }
         }
     }
@@ -175,7 +224,8 @@ proptest! {
     }
 }
 
-/// Output of Go 1.26 for these values, from encoding/json (once and twice), %q, %+q, %x, net/url and html.
+/// Output of Go 1.26 for these values, from encoding/json (once and twice), %q, %+q, %x, net/url
+/// and html.
 #[test]
 fn what_go_writes_is_masked() {
     let first = "pa\"ss\\wo'rd\u{2028}ü\u{85} €🔑x";
@@ -215,9 +265,11 @@ fn unmasked_text_is_not_printed() {
 fn every_source_of_secrets_is_masked() {
     let secret_of = |value: &str| json!({"kind": "Secret", "stringData": {"key": value}});
     let design = Arc::new(OfDesign::new(vec![secret_of("of-the-design").to_string().into()]));
-    let cluster = OfCluster { credentials: Secrets::of_values(["of-the-cluster"]), design: design.clone() };
+    let cluster =
+        OfCluster { credentials: Secrets::of_values(["of-the-cluster"]), design: design.clone() };
     let own = secret_of("of-the-object").to_string();
-    let kubeconfig = json!({"users": [{"name": "a", "user": {"token": "of-the-kubeconfig"}}]}).to_string();
+    let kubeconfig =
+        json!({"users": [{"name": "a", "user": {"token": "of-the-kubeconfig"}}]}).to_string();
     let declaration = json!({
         "component": {"kind": "Secret"},
         "configuration": {"stringData": {"key": "of-the-declaration"}},
@@ -241,7 +293,9 @@ fn every_source_of_secrets_is_masked() {
 
 #[test]
 fn values_of_another_components_secret_are_masked_unless_they_are_common_words() {
-    let secret = json!({"kind": "Secret", "stringData": {"password": "S3CR3T-7f1", "user": "admin"}}).to_string();
+    let secret =
+        json!({"kind": "Secret", "stringData": {"password": "S3CR3T-7f1", "user": "admin"}})
+            .to_string();
     let design = OfDesign::new(vec![Bytes::from(secret)]);
     let pod = json!({"kind": "Pod", "spec": {"args": ["S3CR3T-7f1"]}}).to_string();
     let masked = Secrets::around(pod.as_bytes(), &design).mask("admin said S3CR3T-7f1");
@@ -288,7 +342,11 @@ fn escapes_and_wrapped_lines_are_resolved() {
         // Lines of a YAML block.
         ("pass\nword-7f1", "pass\n  word-7f1"),
     ] {
-        assert_eq!(mask(&secret(value), &format!("bad {spelled}!")), format!("bad {MASK}!"), "{spelled}");
+        assert_eq!(
+            mask(&secret(value), &format!("bad {spelled}!")),
+            format!("bad {MASK}!"),
+            "{spelled}"
+        );
     }
 }
 
@@ -335,23 +393,31 @@ fn telling_names_are_masked_and_references_are_not() {
 
 #[test]
 fn what_only_locates_a_secret_is_not_masked() {
-    let manifest = json!({"spec": {
-        "existingSecret": "shop-login", "tokenFile": "/var/run/shop", "tokenExpirationSeconds": 86400,
-        "password": {"name": "shop-db", "key": "password"}, "settings": "token_lifetime = 1234567\npassword = hunter2!\n",
-    }});
+    let manifest = json!({
+        "spec": {
+            "existingSecret": "shop-login",
+            "tokenFile": "/var/run/shop",
+            "tokenExpirationSeconds": 86400,
+            "password": {"name": "shop-db", "key": "password"},
+            "settings": "token_lifetime = 1234567\npassword = hunter2!\n",
+        },
+    });
     let text = "shop-login /var/run/shop 86400 shop-db 1234567";
     assert_eq!(mask(&manifest, &format!("{text} hunter2!")), format!("{text} [redacted]"));
 }
 
 #[test]
 fn argument_after_a_flag_for_a_secret_is_masked() {
-    let manifest = json!({"args": ["--token", "hunter2!", "--token-file", "token.txt", "--password", "--verbose"]});
+    let manifest = json!({
+        "args": ["--token", "hunter2!", "--token-file", "token.txt", "--password", "--verbose"],
+    });
     assert_eq!(mask(&manifest, "hunter2! token.txt --verbose"), "[redacted] token.txt --verbose");
 }
 
 #[test]
 fn user_name_in_a_secret_is_no_secret_in_other_objects() {
-    let secret = json!({"kind": "Secret", "stringData": {"DB_USER": "postgres", "other": "wordpress"}});
+    let secret =
+        json!({"kind": "Secret", "stringData": {"DB_USER": "postgres", "other": "wordpress"}});
     let design = OfDesign::new(vec![Bytes::from(secret.to_string())]);
     assert_eq!(Secrets::around(b"{}", &design).mask("postgres wordpress"), "postgres [redacted]");
 }
@@ -370,20 +436,24 @@ fn short_values_are_masked_as_words_and_shorter_ones_in_quotes_only() {
 
 #[test]
 fn credentials_of_urls_are_those_before_the_host_and_in_the_query() {
-    let secrets = Secrets::of_url("https://robot:p%40ssword@charts/x.tgz?X-Amz-Signature=5f1canary7&v=1");
+    let secrets =
+        Secrets::of_url("https://robot:p%40ssword@charts/x.tgz?X-Amz-Signature=5f1canary7&v=1");
     assert_eq!(secrets.mask("p@ssword, 5f1canary7 and v=1"), "[redacted], [redacted] and v=1");
 }
 
 #[test]
 fn difference_that_a_refusal_quotes_is_left_out() {
-    let unified = "Pod \"web\" is invalid: spec: Forbidden: pod updates may not change fields other than `image`\n\
-                   @@ -1,3 +1,3 @@\n DB_PASSWORD\n-old-canary\n+new";
-    let compared = "Pod \"web\" is invalid: spec: Forbidden: pod updates may not change fields other than `image`\n\
-                    \u{20}\u{20}core.PodSpec{\n- \tValue: \"old-canary\",\n+ \tValue: \"new\",";
+    let unified = "Pod \"web\" is invalid: spec: Forbidden: pod updates may not change fields \
+                   other than `image`\n@@ -1,3 +1,3 @@\n DB_PASSWORD\n-old-canary\n+new";
+    let compared = "Pod \"web\" is invalid: spec: Forbidden: pod updates may not change fields \
+                    other than `image`\n\u{20}\u{20}core.PodSpec{\n- \tValue: \"old-canary\",\n+ \
+                    \tValue: \"new\",";
     for text in [unified, compared] {
         let rendered = Secrets::default().render(&text.into());
         assert!(
-            rendered.contains("other than `image`") && rendered.contains(NO_DIFF) && !rendered.contains("canary"),
+            rendered.contains("other than `image`")
+                && rendered.contains(NO_DIFF)
+                && !rendered.contains("canary"),
             "{rendered}"
         );
     }
@@ -399,7 +469,10 @@ fn large_secrets_are_looked_up_and_not_searched_for_one_by_one() {
     let secrets = Secrets::of_value(&json!({"kind": "Secret", "stringData": data}));
     let text = "Invalid value: \"canary-value-19999\" ".repeat(200);
     let rendered = secrets.render(&text.as_str().into());
-    assert!(!rendered.contains("canary") && rendered.starts_with("Invalid value: \"[redacted]\""), "{rendered}");
+    assert!(
+        !rendered.contains("canary") && rendered.starts_with("Invalid value: \"[redacted]\""),
+        "{rendered}"
+    );
 }
 
 #[test]
@@ -417,7 +490,11 @@ fn numbers_are_masked_as_go_prints_them() {
     ] {
         let pin: Value = serde_json::from_str(number).unwrap();
         let manifest = json!({"kind": "Secret", "stringData": {"pin": pin}});
-        assert_eq!(mask(&manifest, &format!("got {printed} there")), format!("got {MASK} there"), "{printed}");
+        assert_eq!(
+            mask(&manifest, &format!("got {printed} there")),
+            format!("got {MASK} there"),
+            "{printed}"
+        );
     }
 }
 
@@ -425,8 +502,10 @@ fn numbers_are_masked_as_go_prints_them() {
 fn long_value_of_an_immutable_field_is_left_out() {
     let template = format!("core.PodTemplateSpec{{{}}}", "Name:\"\", ".repeat(900));
     let refusal = format!(
-        "[spec.a: Invalid value: 2: field is immutable, spec.template: Invalid value: {template}: field is immutable]"
+        "[spec.a: Invalid value: 2: field is immutable, spec.template: Invalid value: {template}: \
+         field is immutable]"
     );
-    let wanted = "[spec.a: Invalid value: 2: field is immutable, spec.template: Invalid value: …: field is immutable]";
+    let wanted = "[spec.a: Invalid value: 2: field is immutable, spec.template: Invalid value: …: \
+                  field is immutable]";
     assert_eq!(Secrets::default().render(&refusal.into()), wanted);
 }

@@ -1,5 +1,5 @@
-//! Collects secret values: everything in a Secret; elsewhere, values under sensitive keys, values of environment
-//! variables and settings with sensitive names, and credentials in URLs.
+//! Collects secret values: everything in a Secret; elsewhere, values under sensitive keys, values
+//! of environment variables and settings with sensitive names, and credentials in URLs.
 
 use base64::{
     Engine, alphabet,
@@ -73,15 +73,21 @@ impl SecretValues {
         }
     }
 
-    /// Adds the values of a Secret that are secret in other objects too. A user name such as `postgres` is not: it is also an image,
-    /// a label and the name of a Service.
+    /// Adds the values of a Secret that are secret in other objects too. A user name such as
+    /// `postgres` is not: it is also an image, a label and the name of a Service.
     pub(super) fn of_secret(&mut self, secret: &Value) {
         for (field, is_encoded) in [("data", true), ("stringData", false)] {
             for (key, value) in secret[field].as_object().into_iter().flatten() {
                 let text = value.as_str().unwrap_or_default();
-                let decoded = if is_encoded { STANDARD.decode(text).unwrap_or_default() } else { text.into() };
-                let is_name = decoded.iter().all(|byte| byte.is_ascii_lowercase() || b"-_.".contains(byte));
-                let identifies = !is_sensitive(key) && IDENTIFYING.iter().any(|end| plain(key).ends_with(end));
+                let decoded = if is_encoded {
+                    STANDARD.decode(text).unwrap_or_default()
+                } else {
+                    text.into()
+                };
+                let is_name =
+                    decoded.iter().all(|byte| byte.is_ascii_lowercase() || b"-_.".contains(byte));
+                let identifies =
+                    !is_sensitive(key) && IDENTIFYING.iter().any(|end| plain(key).ends_with(end));
                 if !(identifies && is_name && !decoded.is_empty()) {
                     self.everything(value);
                 }
@@ -96,16 +102,22 @@ impl SecretValues {
     /// Adds the credentials in a kubeconfig.
     pub(super) fn kubeconfig(&mut self, kubeconfig: &Value) {
         let users = kubeconfig["users"].as_array();
-        let fields = users.into_iter().flatten().filter_map(|user| user["user"].as_object()).flatten();
+        let fields =
+            users.into_iter().flatten().filter_map(|user| user["user"].as_object()).flatten();
         // Whom the credentials act as is no secret, and a refusal must be able to name that user.
         let is_secret = |key: &str| !matches!(key, "as" | "as-groups");
         fields.filter(|(key, _)| is_secret(key)).for_each(|(_, value)| self.everything(value));
         self.sensitive(kubeconfig);
     }
 
-    /// Adds the credentials in a URL: the user information, and the values of the query, which may be a signature.
+    /// Adds the credentials in a URL: the user information, and the values of the query, which may
+    /// be a signature.
     pub(super) fn url(&mut self, url: &str) {
-        for part in userinfo(url).into_iter().flat_map(|userinfo| [Some(userinfo), password(userinfo)]).flatten() {
+        for part in userinfo(url)
+            .into_iter()
+            .flat_map(|userinfo| [Some(userinfo), password(userinfo)])
+            .flatten()
+        {
             self.value(part);
         }
         self.query(url);
@@ -113,7 +125,8 @@ impl SecretValues {
 
     fn query(&mut self, url: &str) {
         let query = url.split_once("://").and_then(|(_, rest)| rest.split_once('?'));
-        let query = query.map(|(_, query)| query.split('#').next().unwrap_or_default()).unwrap_or_default();
+        let query =
+            query.map(|(_, query)| query.split('#').next().unwrap_or_default()).unwrap_or_default();
         for (_, value) in query.split('&').filter_map(|pair| pair.split_once('=')) {
             self.value(value);
         }
@@ -178,14 +191,20 @@ impl SecretValues {
                 }
             }
             Value::Array(items) => {
-                let texts = items.windows(2).filter_map(|pair| pair[0].as_str().zip(pair[1].as_str()));
-                texts.filter_map(|(flag, value)| secret_argument(flag, value)).for_each(|value| self.value(value));
+                let texts =
+                    items.windows(2).filter_map(|pair| pair[0].as_str().zip(pair[1].as_str()));
+                texts
+                    .filter_map(|(flag, value)| secret_argument(flag, value))
+                    .for_each(|value| self.value(value));
                 items.iter().for_each(|item| self.sensitive(item));
             }
             Value::String(text) => {
                 let urls = text.split_ascii_whitespace().filter(|word| word.contains('@'));
-                let passwords = urls.chain([text.as_str()]).filter_map(|url| password(userinfo(url)?));
-                passwords.chain(text.lines().filter_map(secret_setting)).for_each(|value| self.value(value));
+                let passwords =
+                    urls.chain([text.as_str()]).filter_map(|url| password(userinfo(url)?));
+                passwords
+                    .chain(text.lines().filter_map(secret_setting))
+                    .for_each(|value| self.value(value));
             }
             Value::Null | Value::Bool(_) | Value::Number(_) => {}
         }
@@ -203,7 +222,8 @@ impl SecretValues {
     }
 }
 
-/// Returns the number as it was written, and as Go prints it once it is a `float64`: in JSON, and with `%v`, `%g` and `%f`.
+/// Returns the number as it was written, and as Go prints it once it is a `float64`: in JSON, and
+/// with `%v`, `%g` and `%f`.
 fn spellings(number: &serde_json::Number) -> Vec<String> {
     let mut all = vec![number.to_string()];
     let Some(float) = number.as_f64() else { return all };
@@ -231,8 +251,9 @@ fn last_applied(object: &Value) -> Option<Value> {
     serde_json::from_str(object["metadata"]["annotations"][LAST_APPLIED].as_str()?).ok()
 }
 
-/// Returns the value of a line such as `password = hunter2` or `--token=abc`. A key that only mentions a secret, such as
-/// `token_lifetime`, does not count, and neither does a value that stands for another one.
+/// Returns the value of a line such as `password = hunter2` or `--token=abc`. A key that only
+/// mentions a secret, such as `token_lifetime`, does not count, and neither does a value that
+/// stands for another one.
 fn secret_setting(line: &str) -> Option<&str> {
     let (key, value) = line.split_once(['=', ':'])?;
     if_secret(key, value)
@@ -246,17 +267,23 @@ fn secret_argument<'a>(flag: &str, value: &'a str) -> Option<&'a str> {
 
 fn if_secret<'a>(key: &str, value: &'a str) -> Option<&'a str> {
     let value = value.trim().trim_end_matches([',', ';']).trim_matches(['"', '\'']);
-    let is_literal = value.len() >= 6 && !value.starts_with(['$', '{', '<', '/', '[']) && !value.contains(' ');
-    let names_one = |key: String| !key.ends_with("existingsecret") && SENSITIVE.iter().any(|word| key.ends_with(word));
+    let is_literal =
+        value.len() >= 6 && !value.starts_with(['$', '{', '<', '/', '[']) && !value.contains(' ');
+    let names_one = |key: String| {
+        !key.ends_with("existingsecret") && SENSITIVE.iter().any(|word| key.ends_with(word))
+    };
     (is_literal && key.len() <= 100 && names_one(plain(key))).then_some(value)
 }
 
-/// Reports whether a value under a sensitive name only says where the secret is, or how long it lasts.
+/// Reports whether a value under a sensitive name only says where the secret is, or how long it
+/// lasts.
 fn is_reference(name: &str, value: &Value) -> bool {
     let name = plain(name);
     match value {
         Value::Object(map) => {
-            let is_word = |key: &str| key.bytes().all(|byte| byte.is_ascii_alphabetic() || b"-_.".contains(&byte));
+            let is_word = |key: &str| {
+                key.bytes().all(|byte| byte.is_ascii_alphabetic() || b"-_.".contains(&byte))
+            };
             ["name", "secretName", "path"].iter().any(|key| map.contains_key(*key))
                 && map.keys().all(|key| OF_REFERENCE.contains(&key.as_str()))
                 && map.get("key").and_then(Value::as_str).is_none_or(is_word)
@@ -276,7 +303,9 @@ fn plain(key: &str) -> String {
 /// Reports whether a value with this name is secret.
 fn is_sensitive(key: &str) -> bool {
     let plain = plain(key);
-    // `secretName`, `secretKeyRef` and `imagePullSecrets` name objects and do not hold their values.
-    let names_an_object = ["name", "ref", "secrets", "names", "refs"].iter().any(|end| plain.ends_with(end));
+    // `secretName`, `secretKeyRef` and `imagePullSecrets` name objects and do not hold their
+    // values.
+    let names_an_object =
+        ["name", "ref", "secrets", "names", "refs"].iter().any(|end| plain.ends_with(end));
     !names_an_object && SENSITIVE.iter().any(|word| plain.contains(word))
 }

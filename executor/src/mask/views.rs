@@ -1,5 +1,6 @@
-//! Views of a text: with escapes resolved and encodings decoded. Each byte keeps its place in the original text. In
-//! whatever notation a value was quoted, it appears literally in one of the views.
+//! Views of a text: with escapes resolved and encodings decoded. Each byte keeps its place in the
+//! original text. In whatever notation a value was quoted, it appears literally in one of the
+//! views.
 
 /// Maximum depth of quotes within quotes: JSON in a JSON string in a log line.
 const DEPTH: usize = 3;
@@ -34,8 +35,9 @@ impl View {
         self.push(c.encode_utf8(&mut [0; 4]).as_bytes(), place);
     }
 
-    /// Returns the view with everything replaced that `resolve` recognizes; `None` if that is nothing. `resolve` is
-    /// called at each byte, and returns the replacement and the number of bytes that it replaces.
+    /// Returns the view with everything replaced that `resolve` recognizes; `None` if that is
+    /// nothing. `resolve` is called at each byte, and returns the replacement and the number of
+    /// bytes that it replaces.
     fn resolved(&self, resolve: impl Fn(&[u8]) -> Option<(Resolved, usize)>) -> Option<Self> {
         let mut view = Self::default();
         let mut changed = false;
@@ -69,7 +71,8 @@ enum Resolved {
     Nothing,
 }
 
-/// Calls `visit` with each known view of a text. They are made one by one, since each takes nine times the memory of the text.
+/// Calls `visit` with each known view of a text. They are made one by one, since each takes nine
+/// times the memory of the text.
 pub(super) fn each(text: &str, mut visit: impl FnMut(&View)) {
     let mut views = vec![View::of(text)];
     for depth in 0..DEPTH {
@@ -80,7 +83,8 @@ pub(super) fn each(text: &str, mut visit: impl FnMut(&View)) {
     }
     for level in &views {
         visit(level);
-        let others: [Resolve; 8] = [quotes, double_quotes, percent, form, entity, indentation, fold, yaml];
+        let others: [Resolve; 8] =
+            [quotes, double_quotes, percent, form, entity, indentation, fold, yaml];
         let others = others.into_iter().filter_map(|resolve| level.resolved(resolve));
         for view in others.chain(base64(level)).chain(hex(level)) {
             visit(&view);
@@ -109,7 +113,8 @@ fn backslash(text: &[u8]) -> Option<(Resolved, usize)> {
         b'u' => unicode(rest),
         b'U' => Some((Resolved::Char(char::from_u32(number(rest.get(1..9)?, 16)?)?), 10)),
         b'0'..=b'7' => {
-            let length = rest.iter().take(3).take_while(|byte| (b'0'..=b'7').contains(byte)).count();
+            let length =
+                rest.iter().take(3).take_while(|byte| (b'0'..=b'7').contains(byte)).count();
             Some((Resolved::Byte(u8::try_from(number(&rest[..length], 8)?).ok()?), 1 + length))
         }
         // A folded line: the line break and the indentation after it are not part of the value.
@@ -134,9 +139,12 @@ fn unicode(rest: &[u8]) -> Option<(Resolved, usize)> {
     Some((Resolved::Char(c), 12))
 }
 
-/// Resolves single quotes in single quotes: doubled (YAML, SQL), or outside of the string for a moment (shells).
+/// Resolves single quotes in single quotes: doubled (YAML, SQL), or outside of the string for a
+/// moment (shells).
 fn quotes(text: &[u8]) -> Option<(Resolved, usize)> {
-    let spelling = ["'\\''", "'\"'\"'", "''"].into_iter().find(|spelling| text.starts_with(spelling.as_bytes()))?;
+    let spelling = ["'\\''", "'\"'\"'", "''"]
+        .into_iter()
+        .find(|spelling| text.starts_with(spelling.as_bytes()))?;
     Some((Resolved::Char('\''), spelling.len()))
 }
 
@@ -202,8 +210,8 @@ fn number(digits: &[u8], radix: u32) -> Option<u32> {
     if text.starts_with('+') { None } else { u32::from_str_radix(text, radix).ok() }
 }
 
-/// Decodes runs of base64 in either alphabet, including wrapped lines. It is unknown where a run begins within its
-/// group of four, so there are four views of it.
+/// Decodes runs of base64 in either alphabet, including wrapped lines. It is unknown where a run
+/// begins within its group of four, so there are four views of it.
 fn base64(view: &View) -> Vec<View> {
     let runs = runs(view, |byte| sextet(byte).is_some());
     let read = |offset: usize| {
@@ -211,7 +219,9 @@ fn base64(view: &View) -> Vec<View> {
         for run in &runs {
             let run = run.get(offset..).unwrap_or_default();
             for (ix, pair) in run.windows(2).enumerate() {
-                let (Some(high), Some(low)) = (sextet(view.bytes[pair[0]]), sextet(view.bytes[pair[1]])) else {
+                let (Some(high), Some(low)) =
+                    (sextet(view.bytes[pair[0]]), sextet(view.bytes[pair[1]]))
+                else {
                     continue;
                 };
                 let place = (view.places[pair[0]].0, view.places[pair[1]].1);
@@ -222,8 +232,9 @@ fn base64(view: &View) -> Vec<View> {
                     _ => {}
                 }
             }
-            let padding =
-                run.last().map_or(0, |last| view.bytes[last + 1..].iter().take_while(|byte| **byte == b'=').count());
+            let padding = run.last().map_or(0, |last| {
+                view.bytes[last + 1..].iter().take_while(|byte| **byte == b'=').count()
+            });
             if let (Some(last), Some(place)) = (run.last(), read.places.last_mut()) {
                 let end = view.places[last + padding].1;
                 place.1 = end;
@@ -253,7 +264,8 @@ fn hex(view: &View) -> Option<View> {
     for run in runs.iter().flat_map(|run| [&run[..], &run[1..]]) {
         for pair in run.chunks_exact(2) {
             let digits = [view.bytes[pair[0]], view.bytes[pair[1]]];
-            let byte = number(&digits, 16).and_then(|byte| u8::try_from(byte).ok()).unwrap_or_default();
+            let byte =
+                number(&digits, 16).and_then(|byte| u8::try_from(byte).ok()).unwrap_or_default();
             read.push(&[byte], (view.places[pair[0]].0, view.places[pair[1]].1));
         }
         if let Some(&(_, end)) = read.places.last() {
@@ -263,8 +275,8 @@ fn hex(view: &View) -> Option<View> {
     (!runs.is_empty()).then_some(read)
 }
 
-/// Returns the positions of the bytes of each run that is long enough. A line break and the indentation after it
-/// neither belong to a run nor end it.
+/// Returns the positions of the bytes of each run that is long enough. A line break and the
+/// indentation after it neither belong to a run nor end it.
 fn runs(view: &View, is_of_it: impl Fn(u8) -> bool) -> Vec<Vec<usize>> {
     let mut runs = Vec::new();
     let mut run = Vec::new();

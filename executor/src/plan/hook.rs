@@ -1,4 +1,5 @@
-//! The hooks of a plan: objects that are created at an event of a run, and that the run does not keep as planned.
+//! The hooks of a plan: objects that are created at an event of a run, and that the run does not
+//! keep as planned.
 
 use std::collections::BTreeMap;
 
@@ -35,22 +36,29 @@ impl Work {
 impl Hook {
     /// Reports whether its object gets another name in each run.
     pub(crate) fn has_generated_name(&self) -> bool {
-        str::from_utf8(&self.object.manifest).is_ok_and(|manifest| manifest.contains(hooks::GENERATE_NAME))
+        str::from_utf8(&self.object.manifest)
+            .is_ok_and(|manifest| manifest.contains(hooks::GENERATE_NAME))
     }
 
     /// Reads a recorded manifest; `None` if it is no hook.
     pub(crate) fn recorded(manifest: Bytes, at: ClusterIx) -> Option<Self> {
         let spec = hooks::Hook::of_manifest(&manifest)?;
         let head = serde_json::from_slice(&manifest).ok()?;
-        Some(Self { object: DirectObject::new(vec![at], manifest, head), events: spec.events.clone(), spec })
+        Some(Self {
+            object: DirectObject::new(vec![at], manifest, head),
+            events: spec.events.clone(),
+            spec,
+        })
     }
 
-    /// Reports whether the hook is waited for. Helm waits for Jobs and Pods, and Argo CD for whatever has a health.
+    /// Reports whether the hook is waited for. Helm waits for Jobs and Pods, and Argo CD for
+    /// whatever has a health.
     pub(crate) fn is_awaited(&self) -> bool {
         let head = &self.object.head;
-        let is_of_helm = matches!((head.group(), head.kind.as_str()), ("batch", "Job") | ("", "Pod"));
-        let has_health =
-            head.runs_to_an_end() || (head.group() == "apps" && references::is_workload("apps", &head.kind));
+        let is_of_helm =
+            matches!((head.group(), head.kind.as_str()), ("batch", "Job") | ("", "Pod"));
+        let has_health = head.runs_to_an_end()
+            || (head.group() == "apps" && references::is_workload("apps", &head.kind));
         is_of_helm || (self.spec.is_of_argo_cd && has_health)
     }
 
@@ -68,13 +76,16 @@ impl ManifestHead {
 impl DirectObject {
     /// Reports whether it is a Job that is deleted when it has ended.
     pub(crate) fn expires(&self) -> bool {
-        self.head.runs_to_an_end() && String::from_utf8_lossy(&self.manifest).contains("\"ttlSecondsAfterFinished\"")
+        self.head.runs_to_an_end()
+            && String::from_utf8_lossy(&self.manifest).contains("\"ttlSecondsAfterFinished\"")
     }
 }
 
 impl Plan {
     pub(crate) fn hooks_on(&self, at: ClusterIx) -> impl Iterator<Item = (StepIx, &Hook)> {
-        self.steps.iter_enumerated().filter_map(move |(ix, step)| Some((ix, step.work_on(at)?.hook()?)))
+        self.steps
+            .iter_enumerated()
+            .filter_map(move |(ix, step)| Some((ix, step.work_on(at)?.hook()?)))
     }
 
     /// Returns the hooks in a cluster's design.
@@ -85,19 +96,23 @@ impl Plan {
     /// Reports whether the plan has an object that is no hook, with the name of this one.
     pub(crate) fn has_ordinary(&self, object: &DirectObject, at: ClusterIx) -> bool {
         let is_same = |other: &DirectObject| {
-            (&other.head.metadata.name, &other.head.kind) == (&object.head.metadata.name, &object.head.kind)
-                && (other.head.group(), self.namespace_of(other)) == (object.head.group(), self.namespace_of(object))
+            (&other.head.metadata.name, &other.head.kind)
+                == (&object.head.metadata.name, &object.head.kind)
+                && (other.head.group(), self.namespace_of(other))
+                    == (object.head.group(), self.namespace_of(object))
         };
         self.objects_on(at).any(is_same)
     }
 
-    /// Reports whether the plan is a full deployment with hooks, and so decides what a cluster records of them.
+    /// Reports whether the plan is a full deployment with hooks, and so decides what a cluster
+    /// records of them.
     pub(crate) fn records_hooks(&self, at: ClusterIx) -> bool {
         self.deploys() && !self.partial && self.hooks_of(at).next().is_some()
     }
 
-    /// Returns the namespace for the record of the hooks, unless that is the default namespace. The record may hold secrets of the
-    /// application, so it is never in a namespace that has none of its objects.
+    /// Returns the namespace for the record of the hooks, unless that is the default namespace. The
+    /// record may hold secrets of the application, so it is never in a namespace that has none of
+    /// its objects.
     pub(crate) fn home_of_hooks(&self, at: ClusterIx) -> Option<&str> {
         fn count<'a>(objects: impl Iterator<Item = &'a DirectObject>) -> BTreeMap<&'a str, usize> {
             let mut counts = BTreeMap::new();
@@ -110,6 +125,10 @@ impl Plan {
             counts = count(self.hooks_of(at).map(|hook| &hook.object));
         }
         let is_default = counts.contains_key(self.options.default_namespace.as_str());
-        counts.into_iter().max_by_key(|(_, count)| *count).map(|(namespace, _)| namespace).filter(|_| !is_default)
+        counts
+            .into_iter()
+            .max_by_key(|(_, count)| *count)
+            .map(|(namespace, _)| namespace)
+            .filter(|_| !is_default)
     }
 }

@@ -1,4 +1,5 @@
-//! Links the objects of a plan to the steps that create their kind, their namespace, and what else they use.
+//! Links the objects of a plan to the steps that create their kind, their namespace, and what else
+//! they use.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -22,7 +23,8 @@ struct Providers {
     /// By group and kind.
     kinds: HashMap<(String, String), Vec<ProviderStep>>,
     namespaces: HashMap<String, Vec<ProviderStep>>,
-    /// Empty in an undeploy, which reverses the order, and judges its deletions by what the clusters have.
+    /// Empty in an undeploy, which reverses the order, and judges its deletions by what the
+    /// clusters have.
     by_name: HashMap<Name, StepIx>,
 }
 
@@ -47,14 +49,16 @@ impl Providers {
     fn of(plan: &Plan) -> Self {
         let mut providers = Self::default();
         let steps = || plan.steps.iter_enumerated();
-        let hooks_first = steps().filter(|(_, step)| step.is_hook()).chain(steps().filter(|(_, step)| !step.is_hook()));
+        let hooks_first = steps()
+            .filter(|(_, step)| step.is_hook())
+            .chain(steps().filter(|(_, step)| !step.is_hook()));
         for (ix, step) in hooks_first {
             for object in step.works().iter().filter_map(Work::object_or_hook) {
                 let of_object = match object.defines() {
                     Some(kind) => Some(providers.kinds.entry(kind).or_default()),
-                    None if object.head.is_namespace() => {
-                        Some(providers.namespaces.entry(object.head.metadata.name.clone()).or_default())
-                    }
+                    None if object.head.is_namespace() => Some(
+                        providers.namespaces.entry(object.head.metadata.name.clone()).or_default(),
+                    ),
                     None => None,
                 };
                 if let Some(known) = of_object {
@@ -65,26 +69,35 @@ impl Providers {
                 }
             }
         }
-        for provider in providers.kinds.values_mut().chain(providers.namespaces.values_mut()).flatten() {
+        for provider in
+            providers.kinds.values_mut().chain(providers.namespaces.values_mut()).flatten()
+        {
             provider.clusters.sort_unstable();
         }
         providers
     }
 
-    /// Adds a work to `linked`. It becomes several if its kind or its namespace comes with the design on only some of its clusters.
+    /// Adds a work to `linked`. It becomes several if its kind or its namespace comes with the
+    /// design on only some of its clusters.
     fn link(&self, mut work: Work, default_namespace: &str, linked: &mut Vec<Work>) {
         let is_hook = work.hook().is_some();
         let is_of_adapter = work.adapter().is_some();
         let Some(object) = work.object_mut() else { return linked.push(work) };
-        let namespace = object.head.metadata.namespace.as_deref().unwrap_or(default_namespace).to_owned();
+        let namespace =
+            object.head.metadata.namespace.as_deref().unwrap_or(default_namespace).to_owned();
         if !is_hook {
             self.link_by_name(object, &namespace);
         }
         let groups = self.containers(object, &namespace);
-        // An adapter is called for all these clusters at once, so only what holds on all of them counts.
+        // An adapter is called for all these clusters at once, so only what holds on all of them
+        // counts.
         if groups.len() <= 1 || is_of_adapter {
             let common = |of: fn(&Containers) -> Option<StepIx>| {
-                groups.keys().map(of).reduce(|one, other| if one == other { one } else { None }).flatten()
+                groups
+                    .keys()
+                    .map(of)
+                    .reduce(|one, other| if one == other { one } else { None })
+                    .flatten()
             };
             object.kind_by = common(|containers| containers.0);
             object.namespace_by = common(|containers| containers.1);
@@ -115,14 +128,22 @@ impl Providers {
         object.has_pods = uses.has_pods;
     }
 
-    /// Groups the clusters of an object by what provides its kind and its namespace there. Empty if nothing does anywhere.
-    fn containers(&self, object: &DirectObject, namespace: &str) -> BTreeMap<Containers, Vec<ClusterIx>> {
+    /// Groups the clusters of an object by what provides its kind and its namespace there. Empty if
+    /// nothing does anywhere.
+    fn containers(
+        &self,
+        object: &DirectObject,
+        namespace: &str,
+    ) -> BTreeMap<Containers, Vec<ClusterIx>> {
         let of_kind = self.kinds.get(&(object.head.group().to_owned(), object.head.kind.clone()));
         let of_namespace = self.namespaces.get(namespace);
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         if of_kind.is_some() || of_namespace.is_some() {
             for &at in &object.clusters {
-                groups.entry((ProviderStep::on(of_kind, at), ProviderStep::on(of_namespace, at))).or_default().push(at);
+                groups
+                    .entry((ProviderStep::on(of_kind, at), ProviderStep::on(of_namespace, at)))
+                    .or_default()
+                    .push(at);
             }
         }
         groups
@@ -139,6 +160,9 @@ impl ProviderStep {
     }
 
     fn on(providers: Option<&Vec<Self>>, at: ClusterIx) -> Option<StepIx> {
-        providers?.iter().rfind(|provider| provider.clusters.binary_search(&at).is_ok()).map(|provider| provider.step)
+        providers?
+            .iter()
+            .rfind(|provider| provider.clusters.binary_search(&at).is_ok())
+            .map(|provider| provider.step)
     }
 }

@@ -1,4 +1,5 @@
-//! The design of one cluster of a plan. What a run does and records there must not depend on the other clusters of the run.
+//! The design of one cluster of a plan. What a run does and records there must not depend on the
+//! other clusters of the run.
 
 use super::{
     DirectObject, Plan, Step, Work,
@@ -13,12 +14,14 @@ pub(crate) struct DeployedVersion {
     pub(crate) of_application: String,
 }
 
-/// Equal for the clusters of a plan that get the same version and the same variants of the same steps.
+/// Equal for the clusters of a plan that get the same version and the same variants of the same
+/// steps.
 #[derive(PartialEq, Eq, Hash)]
 pub(crate) struct ClusterContentKey<'a>(&'a DeployedVersion, Vec<Option<u16>>);
 
 impl Plan {
-    /// Returns a step as a cluster's design has it. Unless the clusters differ, that includes a step which is placed elsewhere.
+    /// Returns a step as a cluster's design has it. Unless the clusters differ, that includes a
+    /// step which is placed elsewhere.
     pub(crate) fn work_for<'a>(&self, step: &'a Step, at: ClusterIx) -> Option<&'a Work> {
         if self.clusters_differ { step.work_on(at) } else { Some(step.first()) }
     }
@@ -44,10 +47,14 @@ impl Plan {
     }
 
     pub(crate) fn content_on(&self, at: ClusterIx) -> ClusterContentKey<'_> {
-        ClusterContentKey(&self.versions[at], self.steps.iter().map(|step| step.variant_on(at)).collect())
+        ClusterContentKey(
+            &self.versions[at],
+            self.steps.iter().map(|step| step.variant_on(at)).collect(),
+        )
     }
 
-    /// Returns what `of` makes of each cluster's design. It is called only once if all have the same.
+    /// Returns what `of` makes of each cluster's design. It is called only once if all have the
+    /// same.
     pub(crate) fn by_design<T: Clone>(&self, of: impl Fn(ClusterIx) -> T) -> Clusters<T> {
         if self.clusters_differ {
             self.clusters.keys().map(of).collect()

@@ -1,4 +1,5 @@
-//! How a step can end on one target, and how long it is retried: what the schedule and the actions tell each other.
+//! How a step can end on one target, and how long it is retried: what the schedule and the actions
+//! tell each other.
 
 use std::time::Duration;
 
@@ -24,8 +25,8 @@ pub(crate) enum PredecessorState {
     Missing,
 }
 
-/// Limits for retries. They apply to consecutive attempts that ended the same way, so that one kind of trouble does not
-/// use up the retries of another.
+/// Limits for retries. They apply to consecutive attempts that ended the same way, so that one kind
+/// of trouble does not use up the retries of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RetryPolicy {
     /// Measured from the start of the first of these attempts.

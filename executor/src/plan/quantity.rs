@@ -1,12 +1,13 @@
 //! Kubernetes quantities, compared by value: `1Gi` is `1024Mi`, `0.5` is `500m`. Pure.
 //!
-//! The syntax is that of `k8s.io/apimachinery/pkg/api/resource`: a decimal number with a binary suffix, a decimal
-//! suffix or an exponent.
+//! The syntax is that of `k8s.io/apimachinery/pkg/api/resource`: a decimal number with a binary
+//! suffix, a decimal suffix or an exponent.
 
 /// Largest exponent. No API server would accept a quantity beyond it.
 const LARGEST_EXPONENT: i32 = 1000;
 
-/// A quantity as `mantissa * 2^twos * 5^fives`, in lowest terms, so that quantities with the same value are equal.
+/// A quantity as `mantissa * 2^twos * 5^fives`, in lowest terms, so that quantities with the same
+/// value are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Quantity {
     mantissa: i128,
@@ -18,7 +19,8 @@ impl Quantity {
     /// Parses a quantity. Returns `None` if the text is not one, or has too many digits.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
-        let end = unsigned.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(unsigned.len());
+        let end =
+            unsigned.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(unsigned.len());
         let (number, suffix) = unsigned.split_at(end);
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
         if whole.is_empty() && fraction.is_empty() || fraction.contains('.') {
@@ -50,16 +52,23 @@ impl Quantity {
     }
 }
 
-/// Returns the spelling in which an API server stores a quantity: a whole number with the largest suffix of the same family. `None`
-/// for exponents and for values that the server may round or move to the other family.
+/// Returns the spelling in which an API server stores a quantity: a whole number with the largest
+/// suffix of the same family. `None` for exponents and for values that the server may round or move
+/// to the other family.
 pub(crate) fn canonical(text: &str) -> Option<String> {
-    let Quantity { mantissa, twos, fives } = Quantity::parse(text).filter(|_| !text.contains(['e', 'E']))?;
-    let suffixes: &[&str] =
-        if text.ends_with('i') { &["Pi", "Ti", "Gi", "Mi", "Ki"] } else { &["P", "T", "G", "M", "k", "", "m"] };
+    let Quantity { mantissa, twos, fives } =
+        Quantity::parse(text).filter(|_| !text.contains(['e', 'E']))?;
+    let suffixes: &[&str] = if text.ends_with('i') {
+        &["Pi", "Ti", "Gi", "Mi", "Ki"]
+    } else {
+        &["P", "T", "G", "M", "k", "", "m"]
+    };
     suffixes.iter().find_map(|suffix| {
         let (tens, binary) = scale(suffix)?;
         let power = |base: i128, exponent: i32| base.checked_pow(exponent.try_into().ok()?);
-        let number = mantissa.checked_mul(power(2, twos - tens - binary)?)?.checked_mul(power(5, fives - tens)?)?;
+        let number = mantissa
+            .checked_mul(power(2, twos - tens - binary)?)?
+            .checked_mul(power(5, fives - tens)?)?;
         Some(format!("{number}{suffix}"))
     })
 }
@@ -122,7 +131,9 @@ mod tests {
         for (a, b) in [("1G", "1Gi"), ("1", "1m"), ("1", "-1"), ("10", "1")] {
             assert_ne!(Quantity::parse(a), Quantity::parse(b), "{a} {b}");
         }
-        for text in ["", ".", "-", "1.2.3", "1gi", "1 Gi", "Gi", "1e", "1e99999", "0x10", "one", "1e1e1"] {
+        for text in
+            ["", ".", "-", "1.2.3", "1gi", "1 Gi", "Gi", "1e", "1e99999", "0x10", "one", "1e1e1"]
+        {
             assert_eq!(Quantity::parse(text), None, "{text}");
         }
         assert_eq!(Quantity::parse(&"9".repeat(60)), None);
@@ -154,11 +165,17 @@ mod tests {
         }
 
         #[test]
-        fn a_shift_of_the_point_and_of_the_suffix_cancel_out(number in 0_u64..u64::MAX, thousands in 0_usize..3) {
+        fn a_shift_of_the_point_and_of_the_suffix_cancel_out(
+            number in 0_u64..u64::MAX,
+            thousands in 0_usize..3,
+        ) {
             let suffixes = ["", "k", "M", "G", "T", "P", "E"];
             let plain = Quantity::parse(&format!("{number}{}", suffixes[thousands + 1]));
             prop_assert_eq!(Quantity::parse(&format!("{number}000{}", suffixes[thousands])), plain);
-            prop_assert_eq!(Quantity::parse(&format!("{number}.0{}", suffixes[thousands + 1])), plain);
+            prop_assert_eq!(
+                Quantity::parse(&format!("{number}.0{}", suffixes[thousands + 1])),
+                plain,
+            );
             let binary = Quantity::parse(&format!("{number}Gi"));
             prop_assert_eq!(Quantity::parse(&format!("{}Mi", u128::from(number) * 1024)), binary);
         }

@@ -25,7 +25,8 @@ pub(crate) struct Relations {
     pub(crate) is_aggregated: bool,
 }
 
-/// Start of the user name of a ServiceAccount. Its namespace and name follow, with a colon between them.
+/// Start of the user name of a ServiceAccount. Its namespace and name follow, with a colon between
+/// them.
 pub(crate) const ACCOUNT: &str = "system:serviceaccount:";
 
 impl Name {
@@ -41,7 +42,10 @@ impl Name {
 
     /// Reports whether a pod needs it for as long as it runs, and not only in order to be created.
     pub(crate) fn is_needed_by_running_pods(&self) -> bool {
-        matches!(self.kind, Kind::ServiceAccount | Kind::ConfigMap | Kind::Secret | Kind::PersistentVolumeClaim)
+        matches!(
+            self.kind,
+            Kind::ServiceAccount | Kind::ConfigMap | Kind::Secret | Kind::PersistentVolumeClaim
+        )
     }
 }
 
@@ -50,14 +54,22 @@ impl Relations {
         let group = group(api_version);
         let uses = references::of(group, kind, |key| object.get(key)).references;
         let mut relations = Self {
-            uses: uses.iter().map(|reference| Name::new(reference.kind, namespace, reference.name)).collect(),
-            is_aggregated: Kind::of(group, kind) == Some(Kind::ClusterRole) && object["aggregationRule"].is_object(),
+            uses: uses
+                .iter()
+                .map(|reference| Name::new(reference.kind, namespace, reference.name))
+                .collect(),
+            is_aggregated: Kind::of(group, kind) == Some(Kind::ClusterRole)
+                && object["aggregationRule"].is_object(),
             ..Self::default()
         };
         let subjects = object.get("subjects").filter(|_| references::is_binding(group, kind));
-        for subject in subjects.into_iter().flat_map(|subjects| references::subjects(subjects, namespace)) {
+        for subject in
+            subjects.into_iter().flat_map(|subjects| references::subjects(subjects, namespace))
+        {
             match subject {
-                Subject::Account(namespace, name) => relations.users.push(format!("{ACCOUNT}{namespace}:{name}")),
+                Subject::Account(namespace, name) => {
+                    relations.users.push(format!("{ACCOUNT}{namespace}:{name}"))
+                }
                 Subject::User(name) => relations.users.push(name.to_owned()),
                 Subject::Group(name) => relations.groups.push(name.to_owned()),
                 _ => {}
@@ -76,7 +88,8 @@ impl Relations {
     }
 }
 
-/// Reports whether pods can belong to an object of this kind: it is a workload, or its operator may create some.
+/// Reports whether pods can belong to an object of this kind: it is a workload, or its operator may
+/// create some.
 pub(crate) fn may_have_pods(api_version: &str, kind: &str) -> bool {
     references::is_workload(group(api_version), kind) || is_custom(api_version)
 }
@@ -86,13 +99,17 @@ pub(crate) fn is_custom(api_version: &str) -> bool {
     references::is_custom(group(api_version))
 }
 
-/// Reports whether an object of this kind may be an operator, give one its rights, or lead to its webhook.
+/// Reports whether an object of this kind may be an operator, give one its rights, or lead to its
+/// webhook.
 pub(crate) fn may_serve_an_operator(api_version: &str, kind: &str) -> bool {
     let group = group(api_version);
-    references::is_workload(group, kind) || references::is_binding(group, kind) || (group, kind) == ("", "Service")
+    references::is_workload(group, kind)
+        || references::is_binding(group, kind)
+        || (group, kind) == ("", "Service")
 }
 
 /// Reports whether objects of this kind can be among the run's own rights.
 pub(crate) fn may_give_rights(api_version: &str, kind: &str) -> bool {
-    references::is_binding(group(api_version), kind) || (api_version, kind) == ("v1", "ServiceAccount")
+    references::is_binding(group(api_version), kind)
+        || (api_version, kind) == ("v1", "ServiceAccount")
 }

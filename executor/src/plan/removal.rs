@@ -1,4 +1,5 @@
-//! The part of the order of deletions that no reference shows. An undeploy, a prune and a rollback all follow it.
+//! The part of the order of deletions that no reference shows. An undeploy, a prune and a rollback
+//! all follow it.
 
 use std::collections::HashSet;
 
@@ -9,14 +10,18 @@ use super::{
     relations::{ACCOUNT, Relations, is_custom},
 };
 
-/// On each cluster, the deletions of one phase end before those of the next begin. Declared order takes precedence.
+/// On each cluster, the deletions of one phase end before those of the next begin. Declared order
+/// takes precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DeletionPhase {
-    /// Webhook configurations and policy bindings. Without their backend or parameters, they can refuse every other deletion.
+    /// Webhook configurations and policy bindings. Without their backend or parameters, they can
+    /// refuse every other deletion.
     Admission,
-    /// Custom resources. One of the workloads may be the operator that clears their finalizers, or the server of their API.
+    /// Custom resources. One of the workloads may be the operator that clears their finalizers, or
+    /// the server of their API.
     Custom,
-    /// Workloads, bindings and the rest. Aggregated ClusterRoles are here, since Kubernetes applies one again when a part goes.
+    /// Workloads, bindings and the rest. Aggregated ClusterRoles are here, since Kubernetes applies
+    /// one again when a part goes.
     Main,
     /// What pods and bindings refer to.
     Used,
@@ -61,7 +66,9 @@ impl DeletionPhase {
         let RemovalTarget { api_version, kind, name, .. } = object;
         match Kind::of(group(api_version), kind) {
             _ if own.include(object) => Self::OwnRights,
-            _ if kind::is_namespace(api_version, kind) && own.namespaces.contains(name) => Self::OwnNamespace,
+            _ if kind::is_namespace(api_version, kind) && own.namespaces.contains(name) => {
+                Self::OwnNamespace
+            }
             _ if kind::has_contents(api_version, kind) => Self::Containers,
             _ if kind::is_admission(api_version, kind) => Self::Admission,
             _ if is_custom(api_version) => Self::Custom,
@@ -79,12 +86,19 @@ impl OwnRights {
         user: &KubernetesUser,
         objects: impl Iterator<Item = (RemovalTarget<'a>, &'a Relations)>,
     ) {
-        let account = user.username.strip_prefix(ACCOUNT).and_then(|account| account.split_once(':'));
+        let account =
+            user.username.strip_prefix(ACCOUNT).and_then(|account| account.split_once(':'));
         // Members of this group need no binding.
         let is_bound = !user.groups.iter().any(|group| group == "system:masters");
-        for (RemovalTarget { api_version, kind, namespace, name }, Relations { uses, users, groups, .. }) in objects {
-            let is_account = (api_version, kind) == ("v1", "ServiceAccount") && account == Some((namespace, name));
-            let binds = users.contains(&user.username) || groups.iter().any(|group| user.groups.contains(group));
+        for (
+            RemovalTarget { api_version, kind, namespace, name },
+            Relations { uses, users, groups, .. },
+        ) in objects
+        {
+            let is_account = (api_version, kind) == ("v1", "ServiceAccount")
+                && account == Some((namespace, name));
+            let binds = users.contains(&user.username)
+                || groups.iter().any(|group| user.groups.contains(group));
             if is_account || (is_bound && binds) {
                 self.insert(kind, namespace, name);
                 uses.iter()
@@ -100,7 +114,10 @@ impl OwnRights {
         self.objects.insert(key);
     }
 
-    pub(crate) fn include(&self, RemovalTarget { api_version, kind, namespace, name }: RemovalTarget<'_>) -> bool {
+    pub(crate) fn include(
+        &self,
+        RemovalTarget { api_version, kind, namespace, name }: RemovalTarget<'_>,
+    ) -> bool {
         !self.objects.is_empty()
             && ["", references::RBAC].contains(&group(api_version))
             && self.objects.contains(&key(kind, namespace, name))
@@ -129,16 +146,34 @@ mod tests {
         let objects = objects.collect::<Vec<_>>();
         let mut own = OwnRights::default();
         own.add(user, objects.iter().map(|(object, relations)| (*object, relations)));
-        objects.iter().map(|(object, relations)| DeletionPhase::of(*object, relations, &own)).collect()
+        objects
+            .iter()
+            .map(|(object, relations)| DeletionPhase::of(*object, relations, &own))
+            .collect()
     }
 
     #[test]
     fn only_the_rights_of_the_run_itself_go_last() {
-        let binding = |role, subject| json!({"roleRef": {"kind": "ClusterRole", "name": role}, "subjects": [subject]});
+        let binding = |role, subject| {
+            json!({
+                "roleRef": {"kind": "ClusterRole", "name": role},
+                "subjects": [subject],
+            })
+        };
         let objects = [
             ("v1", "ServiceAccount", "ci", json!({})),
-            (RBAC, "RoleBinding", "ci", binding("deploy", json!({"kind": "ServiceAccount", "name": "ci"}))),
-            (RBAC, "ClusterRoleBinding", "team", binding("view", json!({"kind": "Group", "name": "team"}))),
+            (
+                RBAC,
+                "RoleBinding",
+                "ci",
+                binding("deploy", json!({"kind": "ServiceAccount", "name": "ci"})),
+            ),
+            (
+                RBAC,
+                "ClusterRoleBinding",
+                "team",
+                binding("view", json!({"kind": "Group", "name": "team"})),
+            ),
             (RBAC, "ClusterRole", "deploy", json!({})),
             (RBAC, "ClusterRole", "view", json!({"aggregationRule": {}})),
             ("v1", "Namespace", "shop", json!({})),
@@ -153,7 +188,10 @@ mod tests {
             phases(&user("system:serviceaccount:shop:ci", &[]), &objects),
             [Own, Own, Main, Own, Main, OwnNamespace, Custom]
         );
-        assert_eq!(phases(&user("ada", &["team"]), &objects), [Used, Main, Own, Used, Own, Containers, Custom]);
+        assert_eq!(
+            phases(&user("ada", &["team"]), &objects),
+            [Used, Main, Own, Used, Own, Containers, Custom]
+        );
         assert_eq!(
             phases(&user("ada", &["team", "system:masters"]), &objects),
             [Used, Main, Main, Used, Main, Containers, Custom]

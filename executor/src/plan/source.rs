@@ -40,14 +40,21 @@ impl Sources {
     }
 
     /// Returns the CRD of a kind, if another deployment brings it to the cluster first.
-    pub(crate) fn provided_crd(&self, at: ClusterIx, api_version: &str, kind: &str) -> Option<&v1::ProvidedCrd> {
+    pub(crate) fn provided_crd(
+        &self,
+        at: ClusterIx,
+        api_version: &str,
+        kind: &str,
+    ) -> Option<&v1::ProvidedCrd> {
         let (group, _) = api_version.split_once('/')?;
         self.on(at)?.provided_crds.iter().find(|crd| crd.group == group && crd.kind == kind)
     }
 
     /// Reports whether another deployment creates a namespace on the cluster first.
     pub(crate) fn provide_namespace(&self, at: ClusterIx, namespace: &str) -> bool {
-        self.on(at).is_some_and(|source| source.provided_namespaces.iter().any(|provided| provided == namespace))
+        self.on(at).is_some_and(|source| {
+            source.provided_namespaces.iter().any(|provided| provided == namespace)
+        })
     }
 
     pub(crate) fn replace_a_release(&self) -> bool {

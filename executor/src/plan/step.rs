@@ -30,11 +30,13 @@ pub(crate) enum Work {
     Hook(Hook),
 }
 
-/// The work of a step for each group of its clusters. Most steps have one group. All are direct, or all hooks, or all of one adapter.
+/// The work of a step for each group of its clusters. Most steps have one group. All are direct, or
+/// all hooks, or all of one adapter.
 #[derive(Debug, Default)]
 pub(crate) struct Variants {
     works: Vec<Work>,
-    /// The clusters of all, in ascending order, and the position of each one's work. Both are empty if there is only one work.
+    /// The clusters of all, in ascending order, and the position of each one's work. Both are empty
+    /// if there is only one work.
     clusters: Vec<ClusterIx>,
     positions: Vec<u16>,
 }
@@ -71,7 +73,8 @@ impl Work {
         }
     }
 
-    /// Returns the object that the component describes, even if an adapter writes it. A hook has none that the design keeps.
+    /// Returns the object that the component describes, even if an adapter writes it. A hook has
+    /// none that the design keeps.
     pub(crate) fn object(&self) -> Option<&DirectObject> {
         match self {
             Self::Direct(direct) => Some(direct),
@@ -107,7 +110,8 @@ impl Step {
         &self.variants.works
     }
 
-    /// Returns the first variant, for what all have in common: the path, the adapter, and the events of a hook.
+    /// Returns the first variant, for what all have in common: the path, the adapter, and the
+    /// events of a hook.
     pub(crate) fn first(&self) -> &Work {
         &self.works()[0]
     }
@@ -117,7 +121,8 @@ impl Step {
         if let [only] = self.works() { only.clusters() } else { &self.variants.clusters }
     }
 
-    /// Returns the position of a cluster's variant; `None` if the step does not act on that cluster.
+    /// Returns the position of a cluster's variant; `None` if the step does not act on that
+    /// cluster.
     pub(crate) fn variant_on(&self, at: ClusterIx) -> Option<u16> {
         let position = self.clusters().binary_search(&at).ok()?;
         Some(self.variants.positions.get(position).copied().unwrap_or_default())

@@ -1,5 +1,5 @@
-//! Positions of steps, clusters and adapters in the plan. Each has a type of its own, so that an adapter's position
-//! cannot be used to look up a cluster.
+//! Positions of steps, clusters and adapters in the plan. Each has a type of its own, so that an
+//! adapter's position cannot be used to look up a cluster.
 
 use std::ops::{Index, IndexMut};
 

@@ -1,7 +1,7 @@
 //! Finds what the stored objects of a kind would lose if its CRD were replaced. Pure.
 //!
-//! An API server drops the fields that a schema lacks whenever it reads an object, and stores the object without them at its next
-//! write.
+//! An API server drops the fields that a schema lacks whenever it reads an object, and stores the
+//! object without them at its next write.
 
 use std::collections::BTreeSet;
 
@@ -21,26 +21,35 @@ pub(crate) struct Replacement<'a> {
 impl<'a> Replacement<'a> {
     /// Returns a version in which objects have been stored, and that the target lacks.
     pub(crate) fn stored_version(self) -> Option<&'a str> {
-        let stored = self.live["status"]["storedVersions"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let stored = self.live["status"]["storedVersions"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str);
         stored.into_iter().find(|name| version(self.target, name).is_null())
     }
 
-    /// Returns the served versions in which objects could show a loss. There are none if the target only adds.
+    /// Returns the served versions in which objects could show a loss. There are none if the target
+    /// only adds.
     pub(crate) fn versions_to_check(self) -> Vec<&'a str> {
         let served = versions(self.live)
             .filter(|version| version["served"] == true)
             .filter_map(|version| version["name"].as_str());
         let is_narrowed = |name: &&str| {
-            version(self.target, name).is_null() || narrows(schema(self.live, name), schema(self.target, name))
+            version(self.target, name).is_null()
+                || narrows(schema(self.live, name), schema(self.target, name))
         };
         served.filter(is_narrowed).collect()
     }
 
-    /// Returns what an object would lose that was read in `name`: paths of fields, and versions in which it was written.
+    /// Returns what an object would lose that was read in `name`: paths of fields, and versions in
+    /// which it was written.
     pub(crate) fn lost(self, name: &str, object: &Value) -> BTreeSet<String> {
-        let written = entries(object).filter_map(|entry| Some(entry.api_version()?.rsplit_once('/')?.1));
+        let written =
+            entries(object).filter_map(|entry| Some(entry.api_version()?.rsplit_once('/')?.1));
         let dropped = written.filter(|version_name| {
-            version(self.target, version_name).is_null() && !version(self.live, version_name).is_null()
+            version(self.target, version_name).is_null()
+                && !version(self.live, version_name).is_null()
         });
         let mut lost = dropped.map(|name| format!("version {name}")).collect();
         if !version(self.target, name).is_null() {
@@ -64,7 +73,9 @@ fn schema<'a>(crd: &'a Value, name: &str) -> &'a Value {
 
 /// Returns the schema of a member of a map, if it has one.
 fn member<'a>(schema: &'a Value, key: &str) -> Option<&'a Value> {
-    schema["properties"].get(key).or(schema.get("additionalProperties").filter(|additional| **additional != false))
+    schema["properties"]
+        .get(key)
+        .or(schema.get("additionalProperties").filter(|additional| **additional != false))
 }
 
 /// Reports whether `live` allows a field that `target` would drop.
@@ -73,15 +84,26 @@ fn narrows(live: &Value, target: &Value) -> bool {
         other.map_or(target[PRESERVES] != true, |target_schema| narrows(inner, target_schema))
     };
     (live[PRESERVES] == true && target[PRESERVES] != true)
-        || live["properties"].as_object().into_iter().flatten().any(|(key, inner)| drops(inner, member(target, key)))
+        || live["properties"]
+            .as_object()
+            .into_iter()
+            .flatten()
+            .any(|(key, inner)| drops(inner, member(target, key)))
         || ["additionalProperties", "items"]
             .iter()
             .any(|key| live.get(key).is_some_and(|live_schema| drops(live_schema, target.get(key))))
 }
 
-fn collect(value: &Value, (live, target): (&Value, &Value), path: &str, lost: &mut BTreeSet<String>) {
+fn collect(
+    value: &Value,
+    (live, target): (&Value, &Value),
+    path: &str,
+    lost: &mut BTreeSet<String>,
+) {
     if let (Some(items), Some(of_items)) = (value.as_array(), target.get("items")) {
-        items.iter().for_each(|item| collect(item, (&live["items"], of_items), &format!("{path}[]"), lost));
+        items
+            .iter()
+            .for_each(|item| collect(item, (&live["items"], of_items), &format!("{path}[]"), lost));
     }
     let is_resource = path.is_empty() || target["x-kubernetes-embedded-resource"] == true;
     for (key, inner) in value.as_object().into_iter().flatten() {
@@ -100,7 +122,8 @@ fn collect(value: &Value, (live, target): (&Value, &Value), path: &str, lost: &m
     }
 }
 
-/// Reports whether a value is what the API server fills in when it reads an object without it, so that nothing is lost with it.
+/// Reports whether a value is what the API server fills in when it reads an object without it, so
+/// that nothing is lost with it.
 fn is_default(value: &Value, schema: &Value) -> bool {
     let Some(default) = schema.get("default") else { return false };
     let is_filled_in = |(key, inner): (&String, &Value)| match default.get(key) {
@@ -118,7 +141,10 @@ mod tests {
 
     fn crd(versions: &[&str], spec: &Value) -> Value {
         let schema = json!({"openAPIV3Schema": {"properties": {"spec": spec}}});
-        let all: Value = versions.iter().map(|name| json!({"name": name, "served": true, "schema": schema})).collect();
+        let all: Value = versions
+            .iter()
+            .map(|name| json!({"name": name, "served": true, "schema": schema}))
+            .collect();
         json!({"spec": {"versions": all}, "status": {"storedVersions": [versions[0]]}})
     }
 
@@ -128,13 +154,43 @@ mod tests {
         let filled = json!({"default": {}, "properties": {"keep": {"default": 7}}});
         let list = |inner| fields(json!({"l": {"items": fields(inner)}}));
         for (live, target, spec, is_checked, lost) in [
-            (fields(json!({"a": {}})), fields(json!({"a": {}, "b": {}})), json!({"a": 1}), false, ""),
-            (fields(json!({"a": {}, "b": {}})), fields(json!({"a": {}})), json!({"a": 1}), true, ""),
-            (fields(json!({"a": {}, "b": {}})), fields(json!({"a": {}})), json!({"a": 1, "b": 2}), true, "spec.b"),
+            (
+                fields(json!({"a": {}})),
+                fields(json!({"a": {}, "b": {}})),
+                json!({"a": 1}),
+                false,
+                "",
+            ),
+            (
+                fields(json!({"a": {}, "b": {}})),
+                fields(json!({"a": {}})),
+                json!({"a": 1}),
+                true,
+                "",
+            ),
+            (
+                fields(json!({"a": {}, "b": {}})),
+                fields(json!({"a": {}})),
+                json!({"a": 1, "b": 2}),
+                true,
+                "spec.b",
+            ),
             (fields(json!({"b": {}})), json!({PRESERVES: true}), json!({"b": 2}), false, ""),
-            (json!({PRESERVES: true}), fields(json!({"a": {}})), json!({"a": 1, "token": 2}), true, "spec.*"),
+            (
+                json!({PRESERVES: true}),
+                fields(json!({"a": {}})),
+                json!({"a": 1, "token": 2}),
+                true,
+                "spec.*",
+            ),
             (fields(json!({"b": filled})), fields(json!({})), json!({"b": {"keep": 7}}), true, ""),
-            (fields(json!({"b": filled})), fields(json!({})), json!({"b": {"keep": 8}}), true, "spec.b"),
+            (
+                fields(json!({"b": filled})),
+                fields(json!({})),
+                json!({"b": {"keep": 8}}),
+                true,
+                "spec.b",
+            ),
             (
                 list(json!({"a": {}, "b": {}})),
                 list(json!({"a": {}})),
@@ -144,19 +200,31 @@ mod tests {
             ),
         ] {
             let change = Replacement { live: &crd(&["v1"], &live), target: &crd(&["v1"], &target) };
-            let found =
-                Vec::from_iter(change.lost("v1", &json!({"kind": "A", "metadata": {"name": "a"}, "spec": spec})));
-            assert_eq!((change.versions_to_check() == ["v1"], found.join(" ").as_str()), (is_checked, lost), "{spec}");
+            let found = Vec::from_iter(
+                change.lost("v1", &json!({"kind": "A", "metadata": {"name": "a"}, "spec": spec})),
+            );
+            assert_eq!(
+                (change.versions_to_check() == ["v1"], found.join(" ").as_str()),
+                (is_checked, lost),
+                "{spec}"
+            );
         }
     }
 
     #[test]
     fn version_is_lost_if_objects_are_stored_or_were_written_in_it() {
         let target = &crd(&["v1"], &json!({}));
-        assert_eq!(Replacement { live: &crd(&["v2", "v1"], &json!({})), target }.stored_version(), Some("v2"));
+        assert_eq!(
+            Replacement { live: &crd(&["v2", "v1"], &json!({})), target }.stored_version(),
+            Some("v2")
+        );
         let served = Replacement { live: &crd(&["v1", "v2"], &json!({})), target };
         assert_eq!((served.stored_version(), served.versions_to_check()), (None, vec!["v2"]));
-        let written = |version| json!({"metadata": {"managedFields": [{"manager": "a", "apiVersion": version}]}});
+        let written = |version| {
+            json!({
+                "metadata": {"managedFields": [{"manager": "a", "apiVersion": version}]},
+            })
+        };
         assert_eq!(Vec::from_iter(served.lost("v2", &written("a.example/v2"))), ["version v2"]);
         assert!(served.lost("v2", &written("a.example/v1")).is_empty());
     }

@@ -1,10 +1,12 @@
 //! Decides whether an object is deleted. Pure.
 //!
-//! Undeploy, prune, rollback and the check of the contents of a Namespace or CRD all ask [`decide`], and so do their dry runs. A
-//! DELETE needs a [`Permit`], which nothing else can make. When in doubt the object stays: that costs a message, and a deleted
-//! volume cannot be brought back.
+//! Undeploy, prune, rollback and the check of the contents of a Namespace or CRD all ask
+//! [`decide`], and so do their dry runs. A DELETE needs a [`Permit`], which nothing else can make.
+//! When in doubt the object stays: that costs a message, and a deleted volume cannot be brought
+//! back.
 //!
-//! [`DeletionState`] holds what a run has learned and done so far, and [`DeletionJudge`] collects the [`DeletionFacts`] about one object from it.
+//! [`DeletionState`] holds what a run has learned and done so far, and [`DeletionJudge`] collects
+//! the [`DeletionFacts`] about one object from it.
 
 mod copies;
 pub(crate) mod hook;
@@ -58,7 +60,8 @@ struct DeletionFacts<'a> {
     /// Whether the run gives its objects up, instead of deleting them.
     keeps_objects: bool,
     role: PlanRelation<'a>,
-    /// Namespace of another deployment of the design that may use the object without having recorded that.
+    /// Namespace of another deployment of the design that may use the object without having
+    /// recorded that.
     unrecorded_user: Option<&'a str>,
     /// An object that stays and needs this one.
     need: Option<DependentObject>,
@@ -209,8 +212,11 @@ fn decide(object: Live<'_>, facts: &DeletionFacts<'_>) -> DeletionDecision {
         return DeletionDecision::Delete(Permit { uid: uid.clone(), resource_version: None });
     }
     let exit = exit(object, relation, facts);
-    // What the instance still needs, it keeps using. A Namespace or CRD is safe anyway, as long as it holds something.
-    let binds = |need: &&DependentObject| exit.is_none() || (need.stay != Stay::Passed && !object.has_contents());
+    // What the instance still needs, it keeps using. A Namespace or CRD is safe anyway, as long as
+    // it holds something.
+    let binds = |need: &&DependentObject| {
+        exit.is_none() || (need.stay != Stay::Passed && !object.has_contents())
+    };
     if let Some(need) = facts.need.as_ref().filter(binds) {
         return DeletionDecision::Keep(needed(object, need));
     }
@@ -224,11 +230,15 @@ fn decide(object: Live<'_>, facts: &DeletionFacts<'_>) -> DeletionDecision {
         }
     } else if let Some(namespace) = facts.unrecorded_user {
         let text = format!(
-            "a copy of the design in namespace {namespace} may use it; deploy or undeploy that copy first, or delete the object by hand"
+            "a copy of the design in namespace {namespace} may use it; deploy or undeploy that \
+             copy first, or delete the object by hand"
         );
         return DeletionDecision::Keep(KeepDecision::new(KeepReason::PossibleCopy, text));
     }
-    DeletionDecision::Delete(Permit { uid: uid.clone(), resource_version: Some(resource_version.clone()) })
+    DeletionDecision::Delete(Permit {
+        uid: uid.clone(),
+        resource_version: Some(resource_version.clone()),
+    })
 }
 
 /// Returns the evidence that the instance applied or shares this very object.
@@ -239,9 +249,14 @@ fn relation(
     let metadata = object.metadata;
     let address = object.address();
     let is_planned = matches!(role, PlanRelation::Planned { .. });
-    let owner = if is_planned { instance.owner_of_planned(metadata) } else { owner(metadata, &instance.id) };
+    let owner = if is_planned {
+        instance.owner_of_planned(metadata)
+    } else {
+        owner(metadata, &instance.id)
+    };
     if owner != Owner::Ours
-        && let Some(user) = SharingDesign::all(metadata, &address).find(|user| user.tracking.id == instance.id)
+        && let Some(user) =
+            SharingDesign::all(metadata, &address).find(|user| user.tracking.id == instance.id)
     {
         return Ok(Relation::User(user));
     }
@@ -249,46 +264,76 @@ fn relation(
         return if owner == Owner::Ours { Ok(Relation::Owner(None)) } else { Err(protected()) };
     }
     let not_ours = |reason, text: String| {
-        Err(KeepDecision { failure: is_planned.then_some(Reason::NotOurs), ..KeepDecision::new(reason, text) })
+        Err(KeepDecision {
+            failure: is_planned.then_some(Reason::NotOurs),
+            ..KeepDecision::new(reason, text)
+        })
     };
     match (owner, Tracking::on(metadata)) {
-        (Owner::Design(other), _) if object.has_contents() || matches!(role, PlanRelation::Planned { shares: true, .. }) => {
+        (Owner::Design(other), _)
+            if object.has_contents()
+                || matches!(role, PlanRelation::Planned { shares: true, .. }) =>
+        {
             Err(shared(other, format!("it belongs to design {other}")))
         }
-        (Owner::Design(other), _) => not_ours(KeepReason::NotOurs, format!("it carries the mark of design {other}, not of {}", instance.id)),
+        (Owner::Design(other), _) => not_ours(
+            KeepReason::NotOurs,
+            format!("it carries the mark of design {other}, not of {}", instance.id),
+        ),
         // A deployment leaves such a Namespace or CRD as it is, so its undeploy has not failed.
-        (Owner::Nobody, _) if object.has_contents() && let Some(release) = helm::Release::of(metadata) => {
+        (Owner::Nobody, _)
+            if object.has_contents()
+                && let Some(release) = helm::Release::of(metadata) =>
+        {
             Err(KeepDecision::new(KeepReason::HelmRelease, format!("it belongs to {release}")))
         }
-        (Owner::Nobody, _) => not_ours(KeepReason::NotOurs, "it carries no design's mark, so it was not deployed by this engine".into()),
-        (Owner::Ours, Some(tracking)) if tracking.names(&instance.id, &address) => Ok(Relation::Owner(Some(tracking))),
+        (Owner::Nobody, _) => not_ours(
+            KeepReason::NotOurs,
+            "it carries no design's mark, so it was not deployed by this engine".into(),
+        ),
+        (Owner::Ours, Some(tracking)) if tracking.names(&instance.id, &address) => {
+            Ok(Relation::Owner(Some(tracking)))
+        }
         (Owner::Ours, Some(_)) => not_ours(
             KeepReason::Copy,
-            "its tracking annotation names another object or design, so it is a copy; delete it by hand if it is not needed".into(),
+            "its tracking annotation names another object or design, so it is a copy; delete it \
+             by hand if it is not needed"
+                .into(),
         ),
-        (Owner::Ours, None) if matches!(role, PlanRelation::Planned { by_adapter: true, .. }) => Ok(Relation::Owner(None)),
+        (Owner::Ours, None) if matches!(role, PlanRelation::Planned { by_adapter: true, .. }) => {
+            Ok(Relation::Owner(None))
+        }
         (Owner::Ours, None) if !instance.has_applied(metadata) => not_ours(
             KeepReason::NotOurs,
-            "it has the design's label, but an adapter or somebody else created it; delete it by hand if it is not needed".into(),
+            "it has the design's label, but an adapter or somebody else created it; delete it by \
+             hand if it is not needed"
+                .into(),
         ),
-        (Owner::Ours, None) if matches!(role, PlanRelation::Dropped { may_be_copy: true, .. }) => not_ours(
-            KeepReason::PossibleCopy,
-            "it has no tracking annotation and may be a copy of what the plan has in another namespace; delete it by hand if it is \
-             not needed".into(),
-        ),
+        (Owner::Ours, None) if matches!(role, PlanRelation::Dropped { may_be_copy: true, .. }) => {
+            not_ours(
+                KeepReason::PossibleCopy,
+                "it has no tracking annotation and may be a copy of what the plan has in another \
+                 namespace; delete it by hand if it is not needed"
+                    .into(),
+            )
+        }
         (Owner::Ours, None) => Ok(Relation::Owner(None)),
     }
 }
 
 /// Returns why the run may neither delete nor leave an object of the design.
-fn untouchable(object: Live<'_>, relation: &Relation, facts: &DeletionFacts<'_>) -> Option<KeepDecision> {
+fn untouchable(
+    object: Live<'_>,
+    relation: &Relation,
+    facts: &DeletionFacts<'_>,
+) -> Option<KeepDecision> {
     let tracking = relation.tracking();
-    if let Some(tracking) =
-        tracking.filter(|tracking| !tracking.default_namespaces.iter().any(|namespace| facts.is_own(namespace)))
-    {
+    if let Some(tracking) = tracking.filter(|tracking| {
+        !tracking.default_namespaces.iter().any(|namespace| facts.is_own(namespace))
+    }) {
         let text = format!(
-            "it was deployed with default namespace {}; run with that `default_namespace` to remove it, and give each copy of \
-             the design its own `instance`",
+            "it was deployed with default namespace {}; run with that `default_namespace` to \
+             remove it, and give each copy of the design its own `instance`",
             tracking.namespaces()
         );
         return Some(KeepDecision::new(KeepReason::OtherInstance, text));
@@ -306,7 +351,8 @@ fn untouchable(object: Live<'_>, relation: &Relation, facts: &DeletionFacts<'_>)
         && !object.is_terminating()
         && !facts.keeps_objects;
     if may_be_deleted {
-        let declared = if let PlanRelation::Planned { keep, .. } = &facts.role { keep.clone() } else { None };
+        let declared =
+            if let PlanRelation::Planned { keep, .. } = &facts.role { keep.clone() } else { None };
         if let Some(keep) = declared.or_else(|| object.keep(facts.trigger)) {
             return Some(KeepDecision::new(
                 KeepReason::KeepAnnotation,
@@ -319,36 +365,54 @@ fn untouchable(object: Live<'_>, relation: &Relation, facts: &DeletionFacts<'_>)
         && may_be_deleted
     {
         let text = format!(
-            "{release} has it too; if that release no longer needs it, delete it by hand, or deploy it with `helm` in \
-             take_over_managers first"
+            "{release} has it too; if that release no longer needs it, delete it by hand, or \
+             deploy it with `helm` in take_over_managers first"
         );
         return Some(KeepDecision::new(KeepReason::HelmRelease, text));
     }
     let PlanRelation::Dropped { is_current, plan, hold, .. } = facts.role else {
-        return facts.need.as_ref().filter(|need| need.stay == Stay::Withheld).map(|need| needed(object, need));
+        return facts
+            .need
+            .as_ref()
+            .filter(|need| need.stay == Stay::Withheld)
+            .map(|need| needed(object, need));
     };
     if is_current {
-        return Some(KeepDecision::new(KeepReason::InPlan, "this run applied it through another API group"));
+        return Some(KeepDecision::new(
+            KeepReason::InPlan,
+            "this run applied it through another API group",
+        ));
     }
     let why = match plan {
         Plausible::Empty => "the plan has no steps; check the design",
-        Plausible::Of(origins) if !origins.contains(tracking.map_or("", |tracking| &tracking.origin)) => {
-            "the design has no id, and no object in common with the deployment that left it, which may be another design of the \
-             same name; give the design an id"
+        Plausible::Of(origins)
+            if !origins.contains(tracking.map_or("", |tracking| &tracking.origin)) =>
+        {
+            "the design has no id, and no object in common with the deployment that left it, which \
+             may be another design of the same name; give the design an id"
         }
         Plausible::Yes | Plausible::Of(_) => return hold.cloned(),
     };
-    Some(KeepDecision::not_attempted(KeepReason::ImplausiblePlan, format!("{why}, or set `allow_prune_all`")))
+    Some(KeepDecision::not_attempted(
+        KeepReason::ImplausiblePlan,
+        format!("{why}, or set `allow_prune_all`"),
+    ))
 }
 
 /// Returns how the instance leaves an object that others use; `None` if it is the last user.
-fn exit(object: Live<'_>, relation: Relation, facts: &DeletionFacts<'_>) -> Option<(Exit, KeepDecision)> {
-    let has_others =
-        |tracking: &&Tracking| !tracking.default_namespaces.iter().all(|namespace| facts.is_own(namespace));
+fn exit(
+    object: Live<'_>,
+    relation: Relation,
+    facts: &DeletionFacts<'_>,
+) -> Option<(Exit, KeepDecision)> {
+    let has_others = |tracking: &&Tracking| {
+        !tracking.default_namespaces.iter().all(|namespace| facts.is_own(namespace))
+    };
     let instance = facts.instance;
     if let Some(mut tracking) = relation.tracking().filter(has_others).cloned() {
         tracking.default_namespaces.retain(|namespace| !facts.is_own(namespace));
-        let text = format!("the deployment with default namespace {} uses it too", tracking.namespaces());
+        let text =
+            format!("the deployment with default namespace {} uses it too", tracking.namespaces());
         let exit = match relation {
             Relation::Owner(_) => Exit::Owner(tracking),
             Relation::User(user) => Exit::User(Some(SharingDesign { tracking, ..user })),
@@ -362,14 +426,17 @@ fn exit(object: Live<'_>, relation: Relation, facts: &DeletionFacts<'_>) -> Opti
         (Relation::User(_), Owner::Design(other)) => {
             Some((Exit::User(None), shared(other, format!("it belongs to design {other}"))))
         }
-        (Relation::User(_), _) => {
-            Some((Exit::User(None), KeepDecision::new(KeepReason::NotOurs, "its ownership label was removed")))
-        }
+        (Relation::User(_), _) => Some((
+            Exit::User(None),
+            KeepDecision::new(KeepReason::NotOurs, "its ownership label was removed"),
+        )),
         (Relation::Owner(_), _) => {
-            let heir =
-                SharingDesign::all(object.metadata, &object.address()).find(|user| user.tracking.id != instance.id)?;
-            let kept =
-                shared(&heir.tracking.id, format!("design {} uses it too, and becomes its owner", heir.tracking.id));
+            let heir = SharingDesign::all(object.metadata, &object.address())
+                .find(|user| user.tracking.id != instance.id)?;
+            let kept = shared(
+                &heir.tracking.id,
+                format!("design {} uses it too, and becomes its owner", heir.tracking.id),
+            );
             Some((Exit::PassTo(heir), kept))
         }
     }
@@ -381,11 +448,17 @@ fn needed(object: Live<'_>, DependentObject { by, stay }: &DependentObject) -> K
         Stay::Planned if object.has_contents() => Some(Reason::ForeignContents),
         Stay::Passed | Stay::Kept | Stay::Planned | Stay::Withheld => None,
     };
-    KeepDecision { failure, ..KeepDecision::new(KeepReason::StillNeeded, format!("it is needed by {by}")) }
+    KeepDecision {
+        failure,
+        ..KeepDecision::new(KeepReason::StillNeeded, format!("it is needed by {by}"))
+    }
 }
 
 fn shared(with: &str, message: String) -> KeepDecision {
-    KeepDecision { shared_with: Some(with.into()), ..KeepDecision::new(KeepReason::Shared, message) }
+    KeepDecision {
+        shared_with: Some(with.into()),
+        ..KeepDecision::new(KeepReason::Shared, message)
+    }
 }
 
 fn protected() -> KeepDecision {
@@ -398,13 +471,19 @@ fn protected() -> KeepDecision {
 impl DeletionFacts<'_> {
     /// Reports whether runs with this default namespace are of the run's own deployment.
     fn is_own(&self, default_namespace: &str) -> bool {
-        self.instance.default_namespace == default_namespace || self.same.contains(default_namespace)
+        self.instance.default_namespace == default_namespace
+            || self.same.contains(default_namespace)
     }
 }
 
 impl Live<'_> {
     pub(crate) fn address(&self) -> String {
-        tracking::address(self.api_version, self.kind, &self.metadata.namespace, &self.metadata.name)
+        tracking::address(
+            self.api_version,
+            self.kind,
+            &self.metadata.namespace,
+            &self.metadata.name,
+        )
     }
 
     pub(crate) fn has_contents(&self) -> bool {
@@ -428,12 +507,16 @@ impl Live<'_> {
         keep::requested(entries.map(|(key, value)| (key.as_str(), value.as_str())), trigger)
     }
 
-    /// Returns the id of the object's component in a design, and the ids of those that it depends on.
+    /// Returns the id of the object's component in a design, and the ids of those that it depends
+    /// on.
     pub(crate) fn component(&self, design: &str) -> (String, Vec<String>) {
         let noted = |key: &str| self.metadata.annotations.get(key).cloned().unwrap_or_default();
-        let user = SharingDesign::all(self.metadata, &self.address()).find(|user| user.tracking.id == design);
-        let (id, depends_on) =
-            user.map_or_else(|| (noted(COMPONENT_ID), noted(DEPENDS_ON)), |user| (user.component, user.depends_on));
+        let user = SharingDesign::all(self.metadata, &self.address())
+            .find(|user| user.tracking.id == design);
+        let (id, depends_on) = user.map_or_else(
+            || (noted(COMPONENT_ID), noted(DEPENDS_ON)),
+            |user| (user.component, user.depends_on),
+        );
         (id, depends_on.split(',').filter(|id| !id.is_empty()).map(String::from).collect())
     }
 }
@@ -443,8 +526,12 @@ impl Contents {
     pub(crate) fn objection(&self) -> Option<KeepDecision> {
         let (reason, failure, what) = match self {
             Self { kept: Some(what), .. } => (KeepReason::StillNeeded, None, what),
-            Self { foreign: Some(what), .. } => (KeepReason::ForeignContents, Some(Reason::ForeignContents), what),
-            Self { remaining: Some(what), .. } => (KeepReason::StillNeeded, Some(Reason::ForeignContents), what),
+            Self { foreign: Some(what), .. } => {
+                (KeepReason::ForeignContents, Some(Reason::ForeignContents), what)
+            }
+            Self { remaining: Some(what), .. } => {
+                (KeepReason::StillNeeded, Some(Reason::ForeignContents), what)
+            }
             _ => return None,
         };
         Some(KeepDecision { failure, ..KeepDecision::new(reason, format!("it holds {what}")) })
@@ -483,7 +570,8 @@ impl KeepDecision {
 
     /// Reports whether the object is no longer, or never was, the instance's to remove.
     pub(crate) fn is_of_others(&self) -> bool {
-        self.shared_with.is_some() || matches!(self.reason, KeepReason::Protected | KeepReason::Disowned)
+        self.shared_with.is_some()
+            || matches!(self.reason, KeepReason::Protected | KeepReason::Disowned)
     }
 }
 

@@ -1,7 +1,8 @@
 //! What a cluster records of a deployment between runs, and how a run changes that. Pure.
 //!
-//! The record is JSON in an annotation of the design's Leases. It is a stored format, so fields may only be added. A design that is
-//! deployed to several namespaces has one [`Deployment`] for each copy.
+//! The record is JSON in an annotation of the design's Leases. It is a stored format, so fields may
+//! only be added. A design that is deployed to several namespaces has one [`Deployment`] for each
+//! copy.
 
 pub(crate) mod acknowledged;
 pub(crate) mod health;
@@ -25,7 +26,8 @@ use self::{
 };
 use crate::plan::{DeployedVersion, Plan, target::ClusterIx};
 
-/// Maximum size of the record in bytes. All annotations of an object may have 256 KiB, and the list of kinds takes up to half.
+/// Maximum size of the record in bytes. All annotations of an object may have 256 KiB, and the list
+/// of kinds takes up to half.
 const MOST_BYTES: usize = 96 * 1024;
 
 /// One copy of a design on a cluster.
@@ -41,7 +43,8 @@ pub(crate) struct Deployment {
     pub(crate) default_namespaces: Vec<String>,
     /// All namespaces in which it may have objects.
     pub(crate) namespaces: BTreeSet<String>,
-    /// Counts its runs. Of two Leases that differ, the one with the higher number is current, whatever the clocks say.
+    /// Counts its runs. Of two Leases that differ, the one with the higher number is current,
+    /// whatever the clocks say.
     pub(crate) serial: u64,
     pub(crate) version: String,
     pub(crate) labels: BTreeMap<String, String>,
@@ -122,33 +125,46 @@ pub(crate) fn parse(text: &str) -> Vec<Deployment> {
     serde_json::from_str(text).unwrap_or_default()
 }
 
-/// Returns the text of a record. If it is too long, the first deployments are left out: the Leases beside their objects have them too.
+/// Returns the text of a record. If it is too long, the first deployments are left out: the Leases
+/// beside their objects have them too.
 pub(crate) fn text(all: &[Deployment]) -> String {
-    let mut texts: Vec<_> =
-        all.iter().map(|deployment| serde_json::to_string(deployment).expect("keys are strings")).collect();
+    let mut texts: Vec<_> = all
+        .iter()
+        .map(|deployment| serde_json::to_string(deployment).expect("keys are strings"))
+        .collect();
     while texts.len() > 1 && texts.iter().map(String::len).sum::<usize>() > MOST_BYTES {
         texts.remove(0);
     }
     format!("[{}]", texts.join(","))
 }
 
-/// Returns the position of the deployment that a run works on. The default namespace tells copies apart, but it comes from each
-/// person's kubeconfig, and means nothing to a design whose objects name their namespace or have none.
+/// Returns the position of the deployment that a run works on. The default namespace tells copies
+/// apart, but it comes from each person's kubeconfig, and means nothing to a design whose objects
+/// name their namespace or have none.
 pub(crate) fn position(all: &[Deployment], run: &Deployment) -> Option<usize> {
     let find = |is_same: &dyn Fn(&Deployment) -> bool| all.iter().position(is_same);
-    find(&|deployment| deployment.default_namespaces.iter().any(|namespace| namespace == run.default_namespace()))
-        .or_else(|| find(&|deployment| deployment.namespace == run.namespace))
-        .or_else(|| find(&|deployment| deployment.objects.is_some() && deployment.objects == run.objects))
-        .or_else(|| find(&|deployment| deployment.namespace.is_empty()))
+    find(&|deployment| {
+        deployment.default_namespaces.iter().any(|namespace| namespace == run.default_namespace())
+    })
+    .or_else(|| find(&|deployment| deployment.namespace == run.namespace))
+    .or_else(|| {
+        find(&|deployment| deployment.objects.is_some() && deployment.objects == run.objects)
+    })
+    .or_else(|| find(&|deployment| deployment.namespace.is_empty()))
 }
 
 /// Adds the deployments of another Lease of the design.
 pub(crate) fn merge(all: &mut Vec<Deployment>, more: Vec<Deployment>) {
     for other in more {
         match position(all, &other) {
-            Some(ix) if all[ix].namespace.is_empty() || all[ix].serial < other.serial => all[ix] = other,
-            // Another team's run has noted this one while it was open, and it has recorded its end only beside its objects.
-            Some(ix) if all[ix].run == other.run && all[ix].state == State::Unknown => all[ix] = other,
+            Some(ix) if all[ix].namespace.is_empty() || all[ix].serial < other.serial => {
+                all[ix] = other
+            }
+            // Another team's run has noted this one while it was open, and it has recorded its end
+            // only beside its objects.
+            Some(ix) if all[ix].run == other.run && all[ix].state == State::Unknown => {
+                all[ix] = other
+            }
             Some(_) => {}
             None if other.namespace.is_empty() && !all.is_empty() => {}
             None => all.push(other),
@@ -156,7 +172,8 @@ pub(crate) fn merge(all: &mut Vec<Deployment>, more: Vec<Deployment>) {
     }
 }
 
-/// Adds a run that has not recorded its end, or a run of an earlier release, which does not say to which copy it went.
+/// Adds a run that has not recorded its end, or a run of an earlier release, which does not say to
+/// which copy it went.
 pub(crate) fn add_unrecorded(all: &mut Vec<Deployment>, run: Deployment, undeploys: bool) {
     let ix = match run.namespace.is_empty() {
         true if all.len() > 1 => return,
@@ -169,9 +186,15 @@ pub(crate) fn add_unrecorded(all: &mut Vec<Deployment>, run: Deployment, undeplo
         }
         return;
     };
-    // A rollback that was killed has not recorded its target. It is the default one, unless the user names it again.
-    known.rollback_target = if run.is_rollback { known.last_good().map(|revision| revision.number) } else { None };
-    known.labels = if run.is_rollback || undeploys { run.labels_with_project_of(known) } else { run.labels.clone() };
+    // A rollback that was killed has not recorded its target. It is the default one, unless the
+    // user names it again.
+    known.rollback_target =
+        if run.is_rollback { known.last_good().map(|revision| revision.number) } else { None };
+    known.labels = if run.is_rollback || undeploys {
+        run.labels_with_project_of(known)
+    } else {
+        run.labels.clone()
+    };
     let Deployment { caller, run: id, time, state, version, namespaces, is_installing, .. } = run;
     known.is_installing |= is_installing;
     known.caller = caller;
@@ -194,14 +217,21 @@ impl Deployment {
     /// Returns what a plan says of its deployment on a cluster.
     pub(crate) fn of(plan: &Plan, at: ClusterIx) -> Self {
         let default = &plan.options.default_namespace;
-        let named = plan.design_of(at).filter_map(|work| work.object_or_hook()?.head.metadata.namespace.as_ref());
+        let named = plan
+            .design_of(at)
+            .filter_map(|work| work.object_or_hook()?.head.metadata.namespace.as_ref());
         let DeployedVersion { of_design, of_application } = &plan.versions[at];
         let namespace = plan.home_of_hooks(at).unwrap_or(default).to_owned();
         Self {
             design: plan.design_key().to_owned(),
             name: plan.design.name.clone(),
             instance: plan.instance.clone(),
-            namespaces: named.chain([&namespace]).collect::<BTreeSet<_>>().into_iter().cloned().collect(),
+            namespaces: named
+                .chain([&namespace])
+                .collect::<BTreeSet<_>>()
+                .into_iter()
+                .cloned()
+                .collect(),
             namespace,
             default_namespaces: vec![default.clone()],
             version: if of_application.is_empty() { of_design } else { of_application }.clone(),
@@ -223,26 +253,35 @@ impl Deployment {
         // Earlier releases have recorded only the id, which may be derived from the name.
         let is_derived = self.name.is_empty() && ids_of(filter).contains(&self.design);
         let is_named = name.is_empty() || self.name == *name;
-        let is_in = |name: &String| self.namespace == *name || self.default_namespaces.contains(name);
+        let is_in =
+            |name: &String| self.namespace == *name || self.default_namespaces.contains(name);
         !self.is_removed
             && (is_derived
                 || self.design == *name
-                || (is_named && instance.as_ref().is_none_or(|instance| self.instance == *instance)))
+                || (is_named
+                    && instance.as_ref().is_none_or(|instance| self.instance == *instance)))
             && (namespace.is_empty() || self.namespace.is_empty() || is_in(namespace))
             && labels.iter().all(|(key, value)| self.labels.get(key) == Some(value))
     }
 
-    /// Returns what is recorded once this run has ended; `None` for nothing. `former` is what was recorded before it.
+    /// Returns what is recorded once this run has ended; `None` for nothing. `former` is what was
+    /// recorded before it.
     pub(crate) fn after(&self, former: Option<&Self>, end: &DeploymentResult) -> Option<Self> {
         let serial = former.map_or(0, |former| former.serial) + 1;
         let caller = self.caller.clone();
         let run = self.run.clone();
         let former = former.filter(|former| !former.is_removed);
         let known = former.cloned().unwrap_or_default();
-        // Whoever deploys all of it by hand takes it out of its project, which could otherwise prune it.
+        // Whoever deploys all of it by hand takes it out of its project, which could otherwise
+        // prune it.
         let has_changed_nothing = matches!(end.state, State::Untouched | State::RolledBack);
-        let stays_in_project = self.is_rollback || end.undeploys || end.partial || has_changed_nothing;
-        let labels = if stays_in_project { self.labels_with_project_of(&known) } else { self.labels.clone() };
+        let stays_in_project =
+            self.is_rollback || end.undeploys || end.partial || has_changed_nothing;
+        let labels = if stays_in_project {
+            self.labels_with_project_of(&known)
+        } else {
+            self.labels.clone()
+        };
         let mut next = Self {
             serial,
             labels,
@@ -256,10 +295,15 @@ impl Deployment {
             ..known
         };
         next.acknowledged.note(end.adapter_calls.iter().cloned());
-        if end.undeploys { self.undeployed(former?, next, end) } else { Some(self.deployed(former, next, end)) }
+        if end.undeploys {
+            self.undeployed(former?, next, end)
+        } else {
+            Some(self.deployed(former, next, end))
+        }
     }
 
-    /// Returns the labels of this run, and those of the project of `former` unless the run has a project of its own.
+    /// Returns the labels of this run, and those of the project of `former` unless the run has a
+    /// project of its own.
     fn labels_with_project_of(&self, former: &Self) -> BTreeMap<String, String> {
         let mut labels = former.labels.clone();
         labels.retain(|key, _| key.starts_with(PROJECT_LABEL));
@@ -280,14 +324,17 @@ impl Deployment {
             next.namespaces.clear();
         }
         next.namespaces.extend(self.namespaces.iter().cloned());
-        next.is_installing = end.state != State::Deployed && (next.is_installing || self.is_installing);
+        next.is_installing =
+            end.state != State::Deployed && (next.is_installing || self.is_installing);
         if let Some(replaced) = &end.replaced
             && next.revisions.iter().all(|known| known.digest != replaced.digest)
         {
             revisions::add(&mut next, replaced.clone());
         }
         next.attempted = match &end.revision {
-            Some(revision) => revisions::add(&mut next, Revision { state: end.state, ..revision.clone() }),
+            Some(revision) => {
+                revisions::add(&mut next, Revision { state: end.state, ..revision.clone() })
+            }
             None if next.plan == self.plan => next.revision,
             None => 0,
         };
@@ -322,19 +369,27 @@ impl Deployment {
         let mut others = former.default_namespaces.clone();
         others.retain(|namespace| namespace != self.default_namespace());
         match end.state {
-            State::Undeployed if end.left.of_copies && (!others.is_empty() || former.namespace.is_empty()) => {
+            State::Undeployed
+                if end.left.of_copies && (!others.is_empty() || former.namespace.is_empty()) =>
+            {
                 // The objects stay, for the runs with another default namespace.
-                return Some(Self { serial: next.serial, default_namespaces: others, ..former.clone() });
+                return Some(Self {
+                    serial: next.serial,
+                    default_namespaces: others,
+                    ..former.clone()
+                });
             }
             State::Undeployed if end.partial => {
                 let all = former.objects.as_ref().and_then(CompressedObjectList::unpack);
-                next.objects = all.and_then(|all| CompressedObjectList::pack(all.difference(&end.objects)));
+                next.objects =
+                    all.and_then(|all| CompressedObjectList::pack(all.difference(&end.objects)));
                 next.state = former.state;
                 next.partial = true;
             }
             State::Undeployed if end.left.of_its_own => {
                 next.objects = CompressedObjectList::pack([]);
-                // They hold the values of Secrets that are gone, and a later deployment with this name must not go back to them.
+                // They hold the values of Secrets that are gone, and a later deployment with this
+                // name must not go back to them.
                 next.revisions.clear();
             }
             State::Undeployed => return None,
@@ -344,13 +399,15 @@ impl Deployment {
         Some(Self { revision: 0, plan: String::new(), ..next })
     }
 
-    /// Takes back what a run has recorded as its success, since a later one has rolled it back and left this `state`. `before` is the
-    /// record before both.
+    /// Takes back what a run has recorded as its success, since a later one has rolled it back and
+    /// left this `state`. `before` is the record before both.
     pub(crate) fn taken_back(&self, before: Option<&Self>, state: State) -> Self {
         let mut next = self.clone();
         let before = before.cloned().unwrap_or_default();
         let is_back = matches!(state, State::Untouched | State::RolledBack);
-        for revision in next.revisions.iter_mut().filter(|revision| revision.state == State::Deployed) {
+        for revision in
+            next.revisions.iter_mut().filter(|revision| revision.state == State::Deployed)
+        {
             let earlier = before.revisions.iter().find(|earlier| earlier.number == revision.number);
             if let Some(Revision { state: State::Deployed, is_unverified, .. }) = earlier {
                 revision.is_unverified = *is_unverified;
@@ -360,23 +417,39 @@ impl Deployment {
             }
         }
         let Self { revision, plan, partial, version, objects, fleet_name, .. } = before;
-        if is_back { Self { revision, plan, partial, version, objects, fleet_name, ..next } } else { next }
+        if is_back {
+            Self { revision, plan, partial, version, objects, fleet_name, ..next }
+        } else {
+            next
+        }
     }
 
     /// Returns what hides this deployment from those who still find it in the lock namespace.
     pub(crate) fn removed(&self) -> Self {
         let Self { design, namespace, default_namespaces, .. } = self.clone();
         let serial = self.serial + 1;
-        Self { design, namespace, default_namespaces, serial, is_shared: true, is_removed: true, ..Self::default() }
+        Self {
+            design,
+            namespace,
+            default_namespaces,
+            serial,
+            is_shared: true,
+            is_removed: true,
+            ..Self::default()
+        }
     }
 }
 
 /// Returns the ids that the name in a filter may stand for: the one derived from it, and itself.
-pub(crate) fn ids_of(v1::DeploymentFilter { name, instance, .. }: &v1::DeploymentFilter) -> [String; 2] {
-    [derived::id(name, ""), name.clone()].map(|id| derived::instance_id(&id, instance.as_deref().unwrap_or_default()))
+pub(crate) fn ids_of(
+    v1::DeploymentFilter { name, instance, .. }: &v1::DeploymentFilter,
+) -> [String; 2] {
+    [derived::id(name, ""), name.clone()]
+        .map(|id| derived::instance_id(&id, instance.as_deref().unwrap_or_default()))
 }
 
-/// Writes a state as its name in the API, without the prefix. The name of a later release is read as unknown.
+/// Writes a state as its name in the API, without the prefix. The name of a later release is read
+/// as unknown.
 mod state_by_name {
     use serde::{Deserialize as _, Deserializer, Serializer};
     use switchyard_proto::v1::DeploymentState as State;
@@ -388,6 +461,7 @@ mod state_by_name {
     }
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<State, D::Error> {
-        Ok(State::from_str_name(&format!("{PREFIX}{}", String::deserialize(from)?)).unwrap_or(State::Unknown))
+        Ok(State::from_str_name(&format!("{PREFIX}{}", String::deserialize(from)?))
+            .unwrap_or(State::Unknown))
     }
 }

@@ -1,4 +1,5 @@
-//! Comparison of objects in a cluster with what the design declares. Pure: the requests are in `kubernetes`.
+//! Comparison of objects in a cluster with what the design declares. Pure: the requests are in
+//! `kubernetes`.
 
 pub(crate) mod changes;
 pub(crate) mod compare;

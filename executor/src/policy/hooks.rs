@@ -1,4 +1,5 @@
-//! Decides for one cluster which event a run is, whether its hooks run, and what is recorded for the next run. Pure.
+//! Decides for one cluster which event a run is, whether its hooks run, and what is recorded for
+//! the next run. Pure.
 
 use std::collections::BTreeSet;
 
@@ -66,12 +67,14 @@ pub(crate) struct HookDecisionFacts<'a> {
     pub(crate) digest: Option<&'a str>,
 }
 
-/// Returns the decision. With [`HookCause::NothingChanges`], it holds only if no object changes either.
+/// Returns the decision. With [`HookCause::NothingChanges`], it holds only if no object changes
+/// either.
 pub(crate) fn decide(
     HookDecisionFacts { operation, hooks, is_rollback, record, is_there, is_install, digest }: HookDecisionFacts<'_>,
 ) -> HookDecision {
     let is_installed = match (record.map(|record| record.installed), is_install) {
-        // Another run may have installed it since the chart was rendered, and install hooks must not run on a working application.
+        // Another run may have installed it since the chart was rendered, and install hooks must
+        // not run on a working application.
         (Some(true), _) => Some(true),
         (recorded, is_install) => is_install.map(|is_install| !is_install).or(recorded),
     };
@@ -90,7 +93,9 @@ pub(crate) fn decide(
         HookTrigger::Delete | HookTrigger::Test => HookCause::Asked,
         _ if hooks == v1::Hooks::Always => HookCause::Asked,
         _ if record.is_some_and(|record| record.unfinished) => HookCause::Unfinished,
-        _ if digest.is_some_and(|digest| record.is_none_or(|record| record.digest != digest)) => HookCause::HookChanged,
+        _ if digest.is_some_and(|digest| record.is_none_or(|record| record.digest != digest)) => {
+            HookCause::HookChanged
+        }
         _ => HookCause::NothingChanges,
     };
     HookDecision { trigger, cause }
@@ -100,7 +105,10 @@ impl HookDecision {
     pub(crate) fn runs(self) -> bool {
         !matches!(
             self.cause,
-            HookCause::NothingChanges | HookCause::Repair | HookCause::NotDeployed | HookCause::TurnedOff
+            HookCause::NothingChanges
+                | HookCause::Repair
+                | HookCause::NotDeployed
+                | HookCause::TurnedOff
         )
     }
 
@@ -125,7 +133,9 @@ impl HookDecision {
     /// Returns why a hook with these events runs, or does not.
     pub(crate) fn because(self, of_hook: &[Event]) -> &'static str {
         match (self.event(of_hook), self.trigger, self.cause) {
-            (None, HookTrigger::Install | HookTrigger::RepeatedInstall, _) => "it is not for an install",
+            (None, HookTrigger::Install | HookTrigger::RepeatedInstall, _) => {
+                "it is not for an install"
+            }
             (None, HookTrigger::Rollback, _) => "it is not for a rollback",
             (None, ..) => "it is not for an upgrade",
             (_, HookTrigger::Delete, HookCause::Asked) => "the deployment is removed",
@@ -152,12 +162,14 @@ impl HookRecord {
         let rollback = HookDecision { trigger: HookTrigger::Rollback, ..upgrade };
         let mut runs_on_change = false;
         for (step, hook) in plan.hooks_on(at) {
-            runs_on_change |= upgrade.event(&hook.events).or(rollback.event(&hook.events)).is_some();
+            runs_on_change |=
+                upgrade.event(&hook.events).or(rollback.event(&hook.events)).is_some();
             if upgrade.event(&hook.events).is_some() {
                 digest.update(&hook.object.manifest);
             }
             let is_for_later = |event: &Event| {
-                event.phase() > Phase::Post || matches!(event, Event::PreRollback | Event::PostRollback)
+                event.phase() > Phase::Post
+                    || matches!(event, Event::PreRollback | Event::PostRollback)
             };
             // A hook may have several steps, and one of them has its first event.
             if hook.events[0] == hook.spec.events[0] && hook.spec.events.iter().any(is_for_later) {
@@ -166,22 +178,38 @@ impl HookRecord {
             }
         }
         let objects = if runs_on_change { digest_of_objects(plan, at) } else { String::new() };
-        Self { installed: true, unfinished: false, digest: hex::encode(digest.finalize()), objects, hooks }
+        Self {
+            installed: true,
+            unfinished: false,
+            digest: hex::encode(digest.finalize()),
+            objects,
+            hooks,
+        }
     }
 
-    /// Reports whether a run with the record `planned` has the very objects that this one has deployed.
+    /// Reports whether a run with the record `planned` has the very objects that this one has
+    /// deployed.
     pub(crate) fn is_repeated_by(&self, planned: &Self) -> bool {
         !self.objects.is_empty() && self.objects == planned.objects
     }
 
-    /// Returns the record of a run that has not succeeded so far. `planned` is what its success would record. The hooks stay those of
-    /// the last version that has worked, if there is one.
-    pub(crate) fn unfinished(before: Option<&Self>, planned: &Self, decision: HookDecision) -> Self {
+    /// Returns the record of a run that has not succeeded so far. `planned` is what its success
+    /// would record. The hooks stay those of the last version that has worked, if there is one.
+    pub(crate) fn unfinished(
+        before: Option<&Self>,
+        planned: &Self,
+        decision: HookDecision,
+    ) -> Self {
         let installed = !decision.installs();
-        Self { installed, unfinished: true, ..before.filter(|_| installed).unwrap_or(planned).clone() }
+        Self {
+            installed,
+            unfinished: true,
+            ..before.filter(|_| installed).unwrap_or(planned).clone()
+        }
     }
 
-    /// Returns the record after a deployment that has left a cluster in this state; `None` if there is to be none.
+    /// Returns the record after a deployment that has left a cluster in this state; `None` if there
+    /// is to be none.
     pub(crate) fn after(
         before: Option<&Self>,
         planned: &Self,
@@ -190,7 +218,9 @@ impl HookRecord {
     ) -> Option<Self> {
         match state {
             DeploymentState::Deployed => Some(planned.clone()),
-            DeploymentState::Untouched | DeploymentState::RolledBack if decision.trigger == HookTrigger::Install => {
+            DeploymentState::Untouched | DeploymentState::RolledBack
+                if decision.trigger == HookTrigger::Install =>
+            {
                 None
             }
             _ => Some(Self::unfinished(before, planned, decision)),
@@ -201,29 +231,33 @@ impl HookRecord {
 /// The order of the steps does not count, since it depends on the other clusters of a run.
 fn digest_of_objects(plan: &Plan, at: ClusterIx) -> String {
     // Without SHA instructions, ring is the faster one.
-    let digest = |manifest: &[u8]| ring::digest::digest(&ring::digest::SHA256, manifest).as_ref().to_vec();
+    let digest =
+        |manifest: &[u8]| ring::digest::digest(&ring::digest::SHA256, manifest).as_ref().to_vec();
     let each: BTreeSet<_> = plan.objects_on(at).map(|object| digest(&object.manifest)).collect();
     hex::encode(each.iter().fold(Sha256::new(), Sha256::chain_update).finalize())
 }
 
-/// Reports whether an object of the plan shows that the deployment is there, whichever tool has made it. What outlives an undeploy
-/// shows nothing: Namespaces, CRDs, kept objects and hooks.
+/// Reports whether an object of the plan shows that the deployment is there, whichever tool has
+/// made it. What outlives an undeploy shows nothing: Namespaces, CRDs, kept objects and hooks.
 pub(crate) fn shows_deployment(object: Live<'_>, instance: &Instance) -> bool {
     let metadata = object.metadata;
     let is_ordinary = !object.has_contents() && !object.is_kept() && !object.is_terminating();
     match owner(metadata, &instance.id) {
-        // Earlier releases deployed hooks as ordinary objects, and only they gave them a tracking annotation.
+        // Earlier releases deployed hooks as ordinary objects, and only they gave them a tracking
+        // annotation.
         Owner::Ours => match Tracking::on(metadata) {
             Some(tracking) => {
-                let is_own =
-                    !metadata.namespace.is_empty() || tracking.default_namespaces.contains(&instance.default_namespace);
+                let is_own = !metadata.namespace.is_empty()
+                    || tracking.default_namespaces.contains(&instance.default_namespace);
                 is_own && is_ordinary
             }
             None => is_ordinary && !metadata.annotations.contains_key(super::deletion::hook::RUN),
         },
         Owner::Nobody => {
             let is_of_helm = helm::Release::of(metadata).is_some();
-            is_ordinary && !object.is_hook() && (is_of_helm || is_workload(group(object.api_version), object.kind))
+            is_ordinary
+                && !object.is_hook()
+                && (is_of_helm || is_workload(group(object.api_version), object.kind))
         }
         Owner::Design(_) => false,
     }
@@ -236,9 +270,19 @@ mod tests {
     use super::*;
 
     proptest! {
-        #![proptest_config(ProptestConfig { cases: 2048, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+        #![
+            proptest_config(
+                ProptestConfig {
+                    cases: 2048,
+                    rng_seed: RngSeed::Fixed(1),
+                    failure_persistence: None,
+                    ..ProptestConfig::default()
+                }
+            )
+        ]
 
-        /// Each run has the version of its hooks, and the state in which it ends; `None` if it is killed.
+        /// Each run has the version of its hooks, and the state in which it ends; `None` if it is
+        /// killed.
         #[test]
         fn install_is_repeated_until_it_succeeds_and_no_failure_is_forgotten(
             is_adopted in any::<bool>(),
@@ -254,7 +298,11 @@ mod tests {
             let mut is_installed = is_adopted;
             let mut last_success = None;
             for (version, end) in runs {
-                let planned = HookRecord { installed: true, digest: version.to_string(), ..HookRecord::default() };
+                let planned = HookRecord {
+                    installed: true,
+                    digest: version.to_string(),
+                    ..HookRecord::default()
+                };
                 let decision = decide(HookDecisionFacts {
                     operation: v1::Operation::Deploy,
                     hooks: v1::Hooks::Unspecified,
@@ -270,7 +318,10 @@ mod tests {
                     Some(state) => HookRecord::after(record.as_ref(), &planned, decision, state),
                     None => Some(HookRecord::unfinished(record.as_ref(), &planned, decision)),
                 };
-                is_there |= !matches!(end, Some(DeploymentState::RolledBack | DeploymentState::Untouched));
+                is_there |= !matches!(
+                    end,
+                    Some(DeploymentState::RolledBack | DeploymentState::Untouched),
+                );
                 last_success = (end == Some(DeploymentState::Deployed)).then_some(version);
                 is_installed |= last_success.is_some();
             }

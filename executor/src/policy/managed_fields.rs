@@ -1,9 +1,12 @@
-//! Reads and writes `metadata.managedFields`, the API server's record of which field manager owns which fields of an object
-//! (<https://kubernetes.io/docs/reference/using-api/server-side-apply/#field-management>). No other module knows its format.
+//! Reads and writes `metadata.managedFields`, the API server's record of which field manager owns
+//! which fields of an object
+//! (<https://kubernetes.io/docs/reference/using-api/server-side-apply/#field-management>). No other
+//! module knows its format.
 //!
-//! An [`ManagedFieldsEntry`] borrows from its object, because entries are read for every object that a run finds unchanged. [`Entries`] is a
-//! copy to edit. The [`Fields`] of an entry are a tree: [`member`] has the names of its nodes, [`path`] follows them into an
-//! object, and [`set`] combines trees.
+//! An [`ManagedFieldsEntry`] borrows from its object, because entries are read for every object
+//! that a run finds unchanged. [`Entries`] is a copy to edit. The [`Fields`] of an entry are a
+//! tree: [`member`] has the names of its nodes, [`path`] follows them into an object, and [`set`]
+//! combines trees.
 
 pub(crate) mod member;
 pub(crate) mod path;
@@ -23,10 +26,12 @@ const FORMAT: &str = "FieldsV1";
 const APPLY: &str = "Apply";
 /// The field manager of client-side `kubectl apply`.
 pub(crate) const CLIENT_SIDE: &str = "kubectl-client-side-apply";
-/// The field manager that the API server names for fields without an owner, when an object is applied for the first time.
+/// The field manager that the API server names for fields without an owner, when an object is
+/// applied for the first time.
 pub(crate) const BEFORE_FIRST_APPLY: &str = "before-first-apply";
 
-/// The members that a manager owns below some field. Without any, it owns the field's value as a whole.
+/// The members that a manager owns below some field. Without any, it owns the field's value as a
+/// whole.
 pub(crate) type Fields = Map<String, Value>;
 
 /// What one manager owns through one operation.
@@ -67,7 +72,8 @@ pub(crate) fn to_send(entries: &Value) -> Value {
 
 /// Removes the field at a path from all entries of an object.
 pub(crate) fn disown(object: &mut Value, path: &[String]) {
-    let entries = object.get_mut("metadata").and_then(|metadata| metadata.get_mut(KEY)?.as_array_mut());
+    let entries =
+        object.get_mut("metadata").and_then(|metadata| metadata.get_mut(KEY)?.as_array_mut());
     entries.into_iter().flatten().for_each(|entry| remove(entry, path));
 }
 
@@ -104,7 +110,8 @@ impl<S: Deref<Target = str>> ManagedFields<S> {
 impl<'a> ManagedFieldsEntry<'a> {
     fn new(json: &'a Value) -> Self {
         let [manager, operation, subresource, time] =
-            ["manager", "operation", "subresource", "time"].map(|key| json[key].as_str().unwrap_or_default());
+            ["manager", "operation", "subresource", "time"]
+                .map(|key| json[key].as_str().unwrap_or_default());
         Self { header: ManagedFields { manager, operation, subresource, time }, json }
     }
 
@@ -133,7 +140,9 @@ impl<'a> ManagedFieldsEntry<'a> {
 
     /// Reports whether the entry has the field at these keys of nested maps, or a part of it.
     pub(crate) fn has(self, keys: &[&str]) -> bool {
-        self.fields().and_then(|root| keys.iter().try_fold(root, |fields, key| member::get(fields, key))).is_some()
+        self.fields()
+            .and_then(|root| keys.iter().try_fold(root, |fields, key| member::get(fields, key)))
+            .is_some()
     }
 }
 
@@ -151,7 +160,8 @@ impl Entries {
         Self(entries(object).filter(|entry| keep(*entry)).map(|entry| entry.json.clone()).collect())
     }
 
-    /// Adds the entry of the manager's apply with these fields. The rest of it comes from `like`, or is new for `object`.
+    /// Adds the entry of the manager's apply with these fields. The rest of it comes from `like`,
+    /// or is new for `object`.
     pub(crate) fn add_apply(
         &mut self,
         manager: &str,
@@ -159,7 +169,14 @@ impl Entries {
         like: Option<ManagedFieldsEntry<'_>>,
         object: &Value,
     ) {
-        let new = || json!({"manager": manager, "operation": APPLY, "apiVersion": object["apiVersion"], "fieldsType": FORMAT});
+        let new = || {
+            json!({
+                "manager": manager,
+                "operation": APPLY,
+                "apiVersion": object["apiVersion"],
+                "fieldsType": FORMAT,
+            })
+        };
         let mut entry = like.map_or_else(new, |like| like.json.clone());
         entry["manager"] = manager.into();
         entry["operation"] = APPLY.into();
@@ -170,7 +187,9 @@ impl Entries {
     /// Gives the manager's apply the fields that it had `then`; without that, removes it.
     pub(crate) fn restore_apply(&mut self, manager: &str, then: Option<ManagedFieldsEntry<'_>>) {
         let is_its = |entry: &Value| ManagedFieldsEntry::new(entry).is_applied_by(manager);
-        let Some(ManagedFieldsEntry { json: then, .. }) = then else { return self.0.retain(|entry| !is_its(entry)) };
+        let Some(ManagedFieldsEntry { json: then, .. }) = then else {
+            return self.0.retain(|entry| !is_its(entry));
+        };
         match self.0.iter_mut().find(|entry| is_its(entry)) {
             Some(now) => {
                 now[FIELDS] = then[FIELDS].clone();
@@ -180,11 +199,15 @@ impl Entries {
         }
     }
 
-    /// Adds fields to the entry that the API server takes for the same as `owner`, which is created if there is none. Returns
-    /// `None` if that entry has an unknown format.
+    /// Adds fields to the entry that the API server takes for the same as `owner`, which is created
+    /// if there is none. Returns `None` if that entry has an unknown format.
     pub(crate) fn give(&mut self, owner: ManagedFieldsEntry<'_>, fields: Fields) -> Option<()> {
         let keys = ["manager", "operation", "apiVersion", "subresource"];
-        match self.0.iter_mut().find(|entry| keys.iter().all(|key| entry.get(key) == owner.json.get(key))) {
+        match self
+            .0
+            .iter_mut()
+            .find(|entry| keys.iter().all(|key| entry.get(key) == owner.json.get(key)))
+        {
             Some(entry) => set::unite(entry[FIELDS].as_object_mut()?, &fields),
             None => {
                 let mut entry = owner.json.clone();
@@ -198,7 +221,9 @@ impl Entries {
     /// Removes from all entries the map that [`set::of_map`] has described.
     pub(crate) fn disown_map(&mut self, mut map: &Fields) {
         let mut path = Vec::new();
-        while let Some((member, Value::Object(below))) = map.iter().next().filter(|_| !member::has_itself(map)) {
+        while let Some((member, Value::Object(below))) =
+            map.iter().next().filter(|_| !member::has_itself(map))
+        {
             path.push(member.clone());
             map = below;
         }
@@ -246,8 +271,10 @@ mod tests {
     fn map_passes_from_its_owners_to_a_new_apply() {
         let map = set::of_map(&["spec", "limits"], json!({"cpu": 1}).as_object().unwrap());
         assert_eq!(map, json!({"f:spec": {"f:limits": {"f:cpu": {}, ".": {}}}}));
-        let object =
-            object(json!([{"manager": "b", "fieldsV1": {"f:spec": {"f:limits": {"f:cpu": {}}, "f:other": {}}}}]));
+        let object = object(json!([{
+            "manager": "b",
+            "fieldsV1": {"f:spec": {"f:limits": {"f:cpu": {}}, "f:other": {}}},
+        }]));
 
         let mut entries = Entries::of(&object, |_| true);
         assert!(entries.are_those_of(&object));
@@ -256,13 +283,22 @@ mod tests {
 
         let expected = json!([
             {"manager": "b", "fieldsV1": {"f:spec": {"f:other": {}}}},
-            {"manager": "a", "operation": "Apply", "apiVersion": "v1", "fieldsType": "FieldsV1", "fieldsV1": map},
+            {
+                "manager": "a",
+                "operation": "Apply",
+                "apiVersion": "v1",
+                "fieldsType": "FieldsV1",
+                "fieldsV1": map,
+            },
         ]);
         assert_eq!(entries.into_json(), expected);
     }
 
     #[test]
     fn no_entries_are_sent_as_one_empty_entry() {
-        assert_eq!(patch(&json!([])), json!({"op": "replace", "path": "/metadata/managedFields", "value": [{}]}));
+        assert_eq!(
+            patch(&json!([])),
+            json!({"op": "replace", "path": "/metadata/managedFields", "value": [{}]})
+        );
     }
 }

@@ -1,7 +1,8 @@
-//! Determines which design owns an object, from the object's mark and the design's ID (D11, D19, L1). Nothing else decides this.
+//! Determines which design owns an object, from the object's mark and the design's ID (D11, D19,
+//! L1). Nothing else decides this.
 //!
-//! Each design has its own field manager. If two designs apply the same object, the API server reports a conflict, at least over
-//! the mark. The check is atomic and needs no extra request.
+//! Each design has its own field manager. If two designs apply the same object, the API server
+//! reports a conflict, at least over the mark. The check is atomic and needs no extra request.
 
 pub(crate) mod helm;
 pub(crate) mod managers;
@@ -20,12 +21,14 @@ use crate::{
     wire::Metadata,
 };
 
-/// Prefix of the field managers of designs. Changing it would orphan the fields of everything that was ever deployed.
+/// Prefix of the field managers of designs. Changing it would orphan the fields of everything that
+/// was ever deployed.
 const MANAGER: &str = "switchyard/";
 /// Longest field manager that an API server takes, in bytes.
 const LONGEST_MANAGER: usize = 128;
 /// Annotations that mark an object (D11) or record what its design applied (L4, L6).
-pub(crate) const OWNERSHIP_ANNOTATIONS: [&str; 5] = [DESIGN_VERSION, COMPONENT_ID, APPLIED, DEPENDS_ON, TRACKING];
+pub(crate) const OWNERSHIP_ANNOTATIONS: [&str; 5] =
+    [DESIGN_VERSION, COMPONENT_ID, APPLIED, DEPENDS_ON, TRACKING];
 /// Annotation with the id of an object's component.
 pub(crate) const COMPONENT_ID: &str = "component.meshery.io/id";
 /// The one field manager of all designs in format version 1.
@@ -44,7 +47,8 @@ pub(crate) struct Instance {
     pub(crate) is_derived: bool,
     /// The id that format versions 1 and 2 gave the design, if it was another.
     pub(crate) former_id: Option<String>,
-    /// Name of the Helm release that the deployment may have been before; empty for a further instance.
+    /// Name of the Helm release that the deployment may have been before; empty for a further
+    /// instance.
     pub(crate) release: String,
 }
 
@@ -57,16 +61,22 @@ impl Instance {
             manager: manager(&plan.design.id),
             default_namespace: plan.options.default_namespace.clone(),
             is_derived: from_name == plan.design.id,
-            release: if plan.instance.is_empty() { plan.design.name.clone() } else { String::new() },
+            release: if plan.instance.is_empty() {
+                plan.design.name.clone()
+            } else {
+                String::new()
+            },
             former_id: plan.has_outer_id.then_some(from_name),
         }
     }
 
-    /// Returns the owner of an object that the plan names. Only there does the former id count, since other designs have it too.
+    /// Returns the owner of an object that the plan names. Only there does the former id count,
+    /// since other designs have it too.
     pub(crate) fn owner_of_planned<'a>(&self, metadata: &'a Metadata) -> Owner<'a> {
         match owner(metadata, &self.id) {
             Owner::Design(id)
-                if self.former_id.as_deref() == Some(id) && !metadata.annotations.contains_key(TRACKING) =>
+                if self.former_id.as_deref() == Some(id)
+                    && !metadata.annotations.contains_key(TRACKING) =>
             {
                 Owner::Ours
             }
@@ -116,8 +126,8 @@ pub(crate) fn owner<'a>(metadata: &'a Metadata, design_id: &str) -> Owner<'a> {
     }
 }
 
-/// Returns the field manager of a design: `switchyard/` and its ID. An ID that is too long or not valid in a label is replaced
-/// by a UUID derived from it; plans of the planner have no such IDs.
+/// Returns the field manager of a design: `switchyard/` and its ID. An ID that is too long or not
+/// valid in a label is replaced by a UUID derived from it; plans of the planner have no such IDs.
 pub(crate) fn manager(design_id: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     let fits = !design_id.is_empty() && MANAGER.len() + design_id.len() <= LONGEST_MANAGER;
@@ -135,7 +145,8 @@ pub(crate) struct FieldConflict<'a> {
     pub(crate) designs: Vec<&'a str>,
     /// Whether a manager that is no design owns a conflicting field.
     pub(crate) others: bool,
-    /// Whether the mark is among the conflicting fields, so that the object is, or may be, of another design.
+    /// Whether the mark is among the conflicting fields, so that the object is, or may be, of
+    /// another design.
     pub(crate) over_ownership_label: bool,
 }
 
@@ -163,7 +174,8 @@ impl<'a> FieldConflict<'a> {
     }
 }
 
-/// Returns the design whose field manager a cause names: `conflict with "switchyard/ID"`, possibly followed by more text.
+/// Returns the design whose field manager a cause names: `conflict with "switchyard/ID"`, possibly
+/// followed by more text.
 fn design_of(message: &str) -> Option<&str> {
     manager_in(message)?.strip_prefix(MANAGER)
 }
@@ -171,7 +183,9 @@ fn design_of(message: &str) -> Option<&str> {
 /// Reports whether the field of a conflict is the ownership label or one of our annotations.
 pub(crate) fn is_ownership_metadata(field: &str) -> bool {
     let of = |map: &str, key: &str| field.strip_prefix(map).is_some_and(|rest| rest == key);
-    let is_of_a_user = field.strip_prefix(".metadata.annotations.").is_some_and(|key| key.starts_with(tracking::USERS));
+    let is_of_a_user = field
+        .strip_prefix(".metadata.annotations.")
+        .is_some_and(|key| key.starts_with(tracking::USERS));
     is_of_a_user
         || of(".metadata.labels.", DESIGN_LABEL)
         || OWNERSHIP_ANNOTATIONS.iter().any(|annotation| of(".metadata.annotations.", annotation))
@@ -179,8 +193,12 @@ pub(crate) fn is_ownership_metadata(field: &str) -> bool {
 
 /// Removes the marks from an object. They differ between designs even if everything else is equal.
 pub(crate) fn without_ownership_metadata(mut object: Value) -> Value {
-    let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) else { return object };
-    for (map, keys) in [("labels", [DESIGN_LABEL].as_slice()), ("annotations", OWNERSHIP_ANNOTATIONS.as_slice())] {
+    let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) else {
+        return object;
+    };
+    for (map, keys) in
+        [("labels", [DESIGN_LABEL].as_slice()), ("annotations", OWNERSHIP_ANNOTATIONS.as_slice())]
+    {
         let Some(Value::Object(entries)) = metadata.get_mut(map) else { continue };
         keys.iter().for_each(|key| {
             entries.remove(*key);
@@ -199,17 +217,25 @@ mod tests {
     use super::*;
 
     fn cause(field: &str, message: &str) -> FailureCause {
-        FailureCause { field: field.into(), reason: "FieldManagerConflict".into(), message: message.into() }
+        FailureCause {
+            field: field.into(),
+            reason: "FieldManagerConflict".into(),
+            message: message.into(),
+        }
     }
 
     #[test]
     fn each_design_has_a_manager_that_the_api_server_takes() {
         assert_eq!(manager("a-1"), "switchyard/a-1");
-        let managers: Vec<_> = ["", "a b", "ä", &"x".repeat(118), &"x".repeat(119)].map(manager).into();
+        let managers: Vec<_> =
+            ["", "a b", "ä", &"x".repeat(118), &"x".repeat(119)].map(manager).into();
         for manager in &managers {
             assert!(manager.len() <= LONGEST_MANAGER && manager.starts_with(MANAGER), "{manager}");
         }
-        assert_eq!(managers.iter().collect::<std::collections::BTreeSet<_>>().len(), managers.len());
+        assert_eq!(
+            managers.iter().collect::<std::collections::BTreeSet<_>>().len(),
+            managers.len()
+        );
         assert_eq!(manager(&"x".repeat(117)).len(), LONGEST_MANAGER);
     }
 
@@ -217,18 +243,27 @@ mod tests {
     fn a_conflict_says_who_is_in_the_way() {
         let causes = [
             cause(".metadata.labels.design.meshery.io/id", r#"conflict with "switchyard/b""#),
-            cause(".metadata.annotations.component.meshery.io/id", r#"conflict with "switchyard/b""#),
+            cause(
+                ".metadata.annotations.component.meshery.io/id",
+                r#"conflict with "switchyard/b""#,
+            ),
         ];
-        let wanted = FieldConflict { designs: vec!["b"], others: false, over_ownership_label: true };
+        let wanted =
+            FieldConflict { designs: vec!["b"], others: false, over_ownership_label: true };
         assert_eq!(FieldConflict::of(&causes), Some(wanted));
         let causes = [
-            cause(".spec.replicas", r#"conflict with "autoscaler" with subresource "scale" using apps/v1"#),
+            cause(
+                ".spec.replicas",
+                r#"conflict with "autoscaler" with subresource "scale" using apps/v1"#,
+            ),
             cause(".data.key", r#"conflict with "switchyard/c" using v1"#),
         ];
-        let wanted = FieldConflict { designs: vec!["c"], others: true, over_ownership_label: false };
+        let wanted =
+            FieldConflict { designs: vec!["c"], others: true, over_ownership_label: false };
         assert_eq!(FieldConflict::of(&causes), Some(wanted));
         // An adapter put the mark there.
-        let causes = [cause(".metadata.labels.design.meshery.io/id", r#"conflict with "adapter" using v1"#)];
+        let causes =
+            [cause(".metadata.labels.design.meshery.io/id", r#"conflict with "adapter" using v1"#)];
         let wanted = FieldConflict { designs: vec![], others: false, over_ownership_label: true };
         assert_eq!(FieldConflict::of(&causes), Some(wanted));
         let race = FailureCause { reason: "Other".into(), ..cause("", "") };
@@ -238,13 +273,21 @@ mod tests {
     #[test]
     fn without_ownership_metadata_two_designs_objects_are_equal() {
         let object = |design: &str| {
-            json!({"metadata": {
-                "name": "shop",
-                "labels": {"design.meshery.io/id": design, "team": "a"},
-                "annotations": {"design.meshery.io/version": design, "component.meshery.io/id": design},
-            }})
+            json!({
+                "metadata": {
+                    "name": "shop",
+                    "labels": {"design.meshery.io/id": design, "team": "a"},
+                    "annotations": {
+                        "design.meshery.io/version": design,
+                        "component.meshery.io/id": design,
+                    },
+                },
+            })
         };
-        assert_eq!(without_ownership_metadata(object("a")), without_ownership_metadata(object("b")));
+        assert_eq!(
+            without_ownership_metadata(object("a")),
+            without_ownership_metadata(object("b"))
+        );
         assert_eq!(
             without_ownership_metadata(object("a")),
             json!({"metadata": {"name": "shop", "labels": {"team": "a"}}})

@@ -1,18 +1,21 @@
 //! Proof that applying a manifest would change nothing, from the listed object alone (L4). Pure.
 //!
-//! A manifest with such a proof is not written. The proof rests on data that the API server maintains.
-//! The annotation [`APPLIED`] identifies the manifest that our last apply sent, and the schema at that
-//! time. Our managed-fields entry was then the set of that manifest's fields. The walk checks that the
-//! entry still is that set, and that the object holds all of its values, with every list in the
-//! manifest's order. Merging then yields the existing object: nothing is removed, nothing conflicts,
-//! and an API server writes nothing. This assumes that mutating admission gives the same answer twice.
+//! A manifest with such a proof is not written. The proof rests on data that the API server
+//! maintains. The annotation [`APPLIED`] identifies the manifest that our last apply sent, and the
+//! schema at that time. Our managed-fields entry was then the set of that manifest's fields. The
+//! walk checks that the entry still is that set, and that the object holds all of its values, with
+//! every list in the manifest's order. Merging then yields the existing object: nothing is removed,
+//! nothing conflicts, and an API server writes nothing. This assumes that mutating admission gives
+//! the same answer twice.
 //!
-//! A value may be stored in another form than it is sent (`stored`). That form counts as the value unless another manager owns
-//! the field too, because an API server looks for conflicts before it converts.
+//! A value may be stored in another form than it is sent (`stored`). That form counts as the value
+//! unless another manager owns the field too, because an API server looks for conflicts before it
+//! converts.
 //!
-//! No schema is needed, because `fieldsV1` shows the granularity at which each list and map is owned
-//! (<https://kubernetes.io/docs/reference/using-api/server-side-apply/>). The walk does not recurse, however deep an object
-//! is. If something cannot be determined, it is not proven, which costs one request and does no harm.
+//! No schema is needed, because `fieldsV1` shows the granularity at which each list and map is
+//! owned (<https://kubernetes.io/docs/reference/using-api/server-side-apply/>). The walk does not
+//! recurse, however deep an object is. If something cannot be determined, it is not proven, which
+//! costs one request and does no harm.
 
 pub mod revert;
 pub(crate) mod schemas;
@@ -30,7 +33,8 @@ use super::managed_fields::{Fields, entries};
 pub const DESIGN_LABEL: &str = "design.meshery.io/id";
 /// Annotation that identifies what our last apply sent (L4).
 pub const APPLIED: &str = "switchyard.dev/applied";
-/// Annotation with the ids of the components that the object's component depends on, separated by commas (L6).
+/// Annotation with the ids of the components that the object's component depends on, separated by
+/// commas (L6).
 pub const DEPENDS_ON: &str = "switchyard.dev/depends-on";
 /// Annotation that names the object which was applied, and the instance which applied it.
 pub(crate) const TRACKING: &str = "switchyard.dev/tracking-id";
@@ -49,7 +53,8 @@ pub struct Wanted<'a> {
     pub stamped: &'a Stamped,
 }
 
-/// Reason why an object is not proven to match its manifest. The only consequence is that the manifest is applied.
+/// Reason why an object is not proven to match its manifest. The only consequence is that the
+/// manifest is applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, thiserror::Error)]
 pub enum Unproven {
     /// The object is being deleted.
@@ -83,8 +88,8 @@ pub enum Unproven {
 
 /// Proves that applying the manifest would not change `object`, which comes from a LIST or GET.
 ///
-/// The caller must make sure that no other item has the same name, that nothing which the object depends on has changed
-/// since the LIST, and that a definition is served.
+/// The caller must make sure that no other item has the same name, that nothing which the object
+/// depends on has changed since the LIST, and that a definition is served.
 ///
 /// # Errors
 ///
@@ -102,7 +107,8 @@ pub fn prove(wanted: &Wanted<'_>, object: &Value) -> Result<(), Unproven> {
     prove_fields(wanted, object)
 }
 
-/// Proves it without the digest. That is enough for a Namespace, whose schema is the same everywhere.
+/// Proves it without the digest. That is enough for a Namespace, whose schema is the same
+/// everywhere.
 pub(crate) fn prove_fields(wanted: &Wanted<'_>, object: &Value) -> Result<(), Unproven> {
     object["metadata"].as_object().ok_or(Unproven::Form)?;
     let fields = applied(object, wanted)?;
@@ -113,7 +119,8 @@ pub(crate) fn prove_fields(wanted: &Wanted<'_>, object: &Value) -> Result<(), Un
         // In another version, the same field may have another path.
         rules = rules.filter(|_| entry.api_version() == Some(wanted.api_version));
     }
-    let manifest: Value = serde_json::from_slice(&wanted.stamped.manifest).map_err(|_| Unproven::Form)?;
+    let manifest: Value =
+        serde_json::from_slice(&wanted.stamped.manifest).map_err(|_| Unproven::Form)?;
     walk::walk(&manifest, fields, others, object, rules)
 }
 

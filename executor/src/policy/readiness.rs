@@ -1,8 +1,9 @@
 //! Decides whether an object is ready. Pure functions.
 //!
-//! An object is ready only on evidence. It is judged by a [rule](rules) for its kind, else by what is known of the
-//! [kinds of Kubernetes](builtin), else by the [conventions] that controllers follow. [`fresh`] discards a status from before
-//! the write, [`pods`] and [`cause`] explain why a workload is late, and [`restarts`] finds a crash loop in one that looks ready.
+//! An object is ready only on evidence. It is judged by a [rule](rules) for its kind, else by what
+//! is known of the [kinds of Kubernetes](builtin), else by the [conventions] that controllers
+//! follow. [`fresh`] discards a status from before the write, [`pods`] and [`cause`] explain why a
+//! workload is late, and [`restarts`] finds a crash loop in one that looks ready.
 
 mod builtin;
 pub(crate) mod cause;
@@ -38,7 +39,8 @@ pub(crate) use crate::plan::relations::is_custom;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ReadinessState {
     Ready,
-    /// All that the status says is good, but nothing in it is about the object as a whole. The controller may have more to say.
+    /// All that the status says is good, but nothing in it is about the object as a whole. The
+    /// controller may have more to say.
     Partial,
     /// The object is not ready yet, for this reason.
     Progressing(String),
@@ -70,7 +72,12 @@ pub(crate) struct ReadinessJudge<'a> {
 }
 
 impl<'a> ReadinessJudge<'a> {
-    pub(crate) fn new(rules: &'a HealthRules, api_version: &str, kind: &str, has_status: bool) -> Self {
+    pub(crate) fn new(
+        rules: &'a HealthRules,
+        api_version: &str,
+        kind: &str,
+        has_status: bool,
+    ) -> Self {
         let rule = rules.find(api_version, kind);
         let is_custom = is_custom(api_version);
         Self { rule, is_custom, has_status, hints: Hints::NONE, must_complete: false }
@@ -89,12 +96,14 @@ impl<'a> ReadinessJudge<'a> {
         }
     }
 
-    /// Reports whether an object of the kind, which is that of this judge, can cease to be ready. A Job that has completed cannot.
+    /// Reports whether an object of the kind, which is that of this judge, can cease to be ready. A
+    /// Job that has completed cannot.
     pub(crate) fn may_lose_readiness(&self, api_version: &str, kind: &str) -> bool {
         let group = group(api_version);
         let keeps_pods_running = references::is_workload(group, kind) && group != "batch";
         let has_backend = (group, kind) == ("apiregistration.k8s.io", "APIService");
-        !self.is_configuration() && (self.is_custom || self.rule.is_some() || keeps_pods_running || has_backend)
+        !self.is_configuration()
+            && (self.is_custom || self.rule.is_some() || keeps_pods_running || has_backend)
     }
 
     /// Reports whether the kind's definition could change a result.
@@ -125,11 +134,13 @@ impl<'a> ReadinessJudge<'a> {
 
     /// Judges an object as it is.
     pub(crate) fn state(&self, object: &Value) -> ReadinessState {
-        // Without a status subresource, writing the status raises the generation, so no status can name the current one.
+        // Without a status subresource, writing the status raises the generation, so no status can
+        // name the current one.
         self.state_at(object, if self.has_status { status::generation(object) } else { 0 })
     }
 
-    /// Judges an object by the parts of its status that are not about a generation before `generation`.
+    /// Judges an object by the parts of its status that are not about a generation before
+    /// `generation`.
     fn state_at(&self, object: &Value, generation: i64) -> ReadinessState {
         if self.is_configuration() {
             return ReadinessState::Ready;

@@ -1,9 +1,11 @@
 //! Reads what the earlier owners of a run have recorded. Pure.
 //!
-//! The record is a prefix of the run's events and [checkpoints](checkpoint), and may end anywhere. Direct writes do not wait for
-//! it, so an owner may have got any distance further. Only what cannot be repeated or reverted otherwise waits for a checkpoint.
+//! The record is a prefix of the run's events and [checkpoints](checkpoint), and may end anywhere.
+//! Direct writes do not wait for it, so an owner may have got any distance further. Only what
+//! cannot be repeated or reverted otherwise waits for a checkpoint.
 //!
-//! What follows from the order of the results is left to `run::resume`, which replays them to the schedule.
+//! What follows from the order of the results is left to `run::resume`, which replays them to the
+//! schedule.
 
 pub(crate) mod checkpoint;
 pub(crate) mod inherited;
@@ -33,7 +35,8 @@ const REPORTED_AFTER: Duration = Duration::from_secs(6);
 /// A step on a target.
 pub(crate) type UnitKey = (StepIx, Target);
 
-/// The results of a unit, each with its cluster. That of an adapter has none, and is followed by those of its clusters.
+/// The results of a unit, each with its cluster. That of an adapter has none, and is followed by
+/// those of its clusters.
 pub(crate) type Results = Vec<(Option<ClusterIx>, v1::TargetResult)>;
 
 /// Why a record cannot be read.
@@ -47,8 +50,8 @@ pub(crate) enum Error {
     NotInPlan(&'static str),
 }
 
-/// What a run goes on from: all that its earlier owners, or the run that it follows in a rollout, have recorded. The default is a
-/// new run.
+/// What a run goes on from: all that its earlier owners, or the run that it follows in a rollout,
+/// have recorded. The default is a new run.
 #[derive(Default)]
 pub(crate) struct ResumeState {
     /// False for a new run.
@@ -62,7 +65,8 @@ pub(crate) struct ResumeState {
     pub(crate) waiting: HashMap<UnitKey, Duration>,
     /// The same for the waits for what a rollback has restored.
     pub(crate) awaiting_restored: HashMap<UnitKey, Duration>,
-    /// Why the run has failed whatever it has done, and is only rolled back. The takeover sets this.
+    /// Why the run has failed whatever it has done, and is only rolled back. The takeover sets
+    /// this.
     pub(crate) given_up: Option<String>,
     /// Units with a result, in the order in which they ended.
     pub(crate) units: Vec<FinishedUnit>,
@@ -73,7 +77,8 @@ pub(crate) struct ResumeState {
     /// The first result of each step, with the time since the start of the run.
     pub(crate) steps: HashMap<StepIx, (v1::StepResult, Duration)>,
     pub(crate) charts: BTreeMap<UnitKey, Vec<v1::PrerequisiteResult>>,
-    /// Calls that an adapter may have acted on, in their order: one for each variant of a step. No list of calls is empty.
+    /// Calls that an adapter may have acted on, in their order: one for each variant of a step. No
+    /// list of calls is empty.
     pub(crate) calls: HashMap<StepIx, Vec<Vec<checkpoint::BeforeCall>>>,
     pub(crate) formers: HashMap<UnitKey, checkpoint::SnapshotCheckpoint>,
     /// Units that a rollback has to revert.
@@ -102,14 +107,17 @@ pub(crate) struct ResumeState {
     pub(crate) reverts: Option<String>,
     /// Whether that rollback keeps what holds data, because the version has been in use.
     pub(crate) keeps_claims: bool,
-    /// The cluster's record of the deployment before these steps, and that of its hooks if they have read it.
+    /// The cluster's record of the deployment before these steps, and that of its hooks if they
+    /// have read it.
     pub(crate) former_record: Option<Deployment>,
     pub(crate) former_hooks: Option<Option<hook_record::HookRecord>>,
-    /// The step whose failure causes a rollback, if the plan asks for one. This and the following are found by the replay.
+    /// The step whose failure causes a rollback, if the plan asks for one. This and the following
+    /// are found by the replay.
     pub(crate) failed: Option<StepIx>,
     /// Units without a result that may have been written.
     pub(crate) indeterminate: HashSet<UnitKey>,
-    /// Those of them that were in flight. They end even if a failure stops the run, as they would have.
+    /// Those of them that were in flight. They end even if a failure stops the run, as they would
+    /// have.
     pub(crate) in_flight: Vec<UnitKey>,
 }
 
@@ -132,7 +140,9 @@ impl FinishedUnit {
         let mut unit = Self { at, outcome: UnitOutcome::Cancelled, results, sent: 0, sequence };
         unit.outcome = match unit.own().outcome() {
             _ if !unit.was_attempted() => UnitOutcome::Cancelled,
-            v1::Outcome::Succeeded if plan.options.require_ready && unit.results.iter().any(is_late) => {
+            v1::Outcome::Succeeded
+                if plan.options.require_ready && unit.results.iter().any(is_late) =>
+            {
                 UnitOutcome::NotReady
             }
             v1::Outcome::Succeeded => UnitOutcome::Succeeded,
@@ -163,7 +173,15 @@ struct NameResolver<'a> {
 impl<'a> NameResolver<'a> {
     fn new(plan: &'a Plan) -> Self {
         let steps = plan.steps.iter_enumerated().map(|(ix, step)| (step.id.as_str(), ix)).collect();
-        Self { plan, steps, clusters: plan.clusters.iter_enumerated().map(|(ix, name)| (name.as_str(), ix)).collect() }
+        Self {
+            plan,
+            steps,
+            clusters: plan
+                .clusters
+                .iter_enumerated()
+                .map(|(ix, name)| (name.as_str(), ix))
+                .collect(),
+        }
     }
 
     fn step(&self, id: &str) -> Result<StepIx, Error> {
@@ -171,28 +189,38 @@ impl<'a> NameResolver<'a> {
     }
 
     fn step_at(&self, position: u32) -> Result<StepIx, Error> {
-        Some(StepIx(position)).filter(|step| self.plan.steps.get(*step).is_some()).ok_or(Error::NotInPlan("step"))
+        Some(StepIx(position))
+            .filter(|step| self.plan.steps.get(*step).is_some())
+            .ok_or(Error::NotInPlan("step"))
     }
 
     fn cluster_at(&self, position: u32) -> Result<ClusterIx, Error> {
         let cluster = u16::try_from(position).ok().map(ClusterIx);
-        cluster.filter(|cluster| self.plan.clusters.get(*cluster).is_some()).ok_or(Error::NotInPlan("cluster"))
+        cluster
+            .filter(|cluster| self.plan.clusters.get(*cluster).is_some())
+            .ok_or(Error::NotInPlan("cluster"))
     }
 
     /// Returns the cluster of a result; `None` for that of an adapter.
     fn cluster_of(&self, result: &v1::TargetResult) -> Result<Option<ClusterIx>, Error> {
         match &result.target {
-            Some(target_result::Target::Cluster(name)) => {
-                self.clusters.get(name.as_str()).map(|cluster| Some(*cluster)).ok_or(Error::NotInPlan("cluster"))
-            }
+            Some(target_result::Target::Cluster(name)) => self
+                .clusters
+                .get(name.as_str())
+                .map(|cluster| Some(*cluster))
+                .ok_or(Error::NotInPlan("cluster")),
             _ => Ok(None),
         }
     }
 
     fn target(&self, step: StepIx, cluster: Option<ClusterIx>) -> Result<Target, Error> {
         match (self.plan.steps[step].first(), cluster) {
-            (Work::Adapter(adapter), _) if self.plan.mode() == RunMode::Execute => Ok(Target::Adapter(adapter.address)),
-            (_, Some(cluster)) if self.plan.steps[step].clusters().contains(&cluster) => Ok(Target::Cluster(cluster)),
+            (Work::Adapter(adapter), _) if self.plan.mode() == RunMode::Execute => {
+                Ok(Target::Adapter(adapter.address))
+            }
+            (_, Some(cluster)) if self.plan.steps[step].clusters().contains(&cluster) => {
+                Ok(Target::Cluster(cluster))
+            }
             _ => Err(Error::NotInPlan("target")),
         }
     }
@@ -208,7 +236,10 @@ impl<'a> NameResolver<'a> {
 
     fn unit(&self, unit: &checkpoint::CheckpointUnit) -> Result<UnitKey, Error> {
         let step = self.step_at(unit.step)?;
-        Ok((step, self.target(step, unit.cluster.map(|position| self.cluster_at(position)).transpose()?)?))
+        Ok((
+            step,
+            self.target(step, unit.cluster.map(|position| self.cluster_at(position)).transpose()?)?,
+        ))
     }
 }
 
@@ -235,11 +266,14 @@ impl ResumeState {
         let mut handed_over = u64::MAX;
         let mut positions = HashMap::<UnitKey, usize>::new();
         for event in inherited.iter().chain(events) {
-            let v1::ExecuteResponse { sequence, time, event } = event.message().map_err(|_| Error::Event)?;
+            let v1::ExecuteResponse { sequence, time, event } =
+                event.message().map_err(|_| Error::Event)?;
             let since = earlier.passed(time);
             match event {
                 Some(Event::RunResumed(_)) => handed_over = handed_over.min(sequence),
-                Some(Event::StepStarted(started)) => _ = earlier.begun.insert(names.step(&started.step_id)?, since),
+                Some(Event::StepStarted(started)) => {
+                    _ = earlier.begun.insert(names.step(&started.step_id)?, since)
+                }
                 Some(Event::TargetResult(result)) => {
                     let step = names.step(&result.step_id)?;
                     let cluster = names.cluster_of(&result)?;
@@ -254,8 +288,9 @@ impl ResumeState {
                 // Without an attempt it waits for a chart, which has a time limit of its own.
                 Some(Event::StepProgress(progress)) if progress.attempts > 0 => {
                     let at = names.waiting(&progress)?;
-                    let began =
-                        since.saturating_sub(REPORTED_AFTER).max(earlier.begun.get(&at.0).copied().unwrap_or_default());
+                    let began = since
+                        .saturating_sub(REPORTED_AFTER)
+                        .max(earlier.begun.get(&at.0).copied().unwrap_or_default());
                     if !positions.contains_key(&at) {
                         earlier.waiting.entry(at).or_insert(began);
                     } else if progress.readiness() != v1::Readiness::Unspecified {
@@ -264,17 +299,26 @@ impl ResumeState {
                 }
                 Some(Event::StepResult(result)) => earlier.read_result(&names, result, since)?,
                 Some(Event::NoLongerReady(result)) => {
-                    let unit = (names.step(&result.step_id)?, names.cluster_of(&result)?.ok_or(Error::Event)?);
+                    let unit = (
+                        names.step(&result.step_id)?,
+                        names.cluster_of(&result)?.ok_or(Error::Event)?,
+                    );
                     earlier.readiness_losses.push((unit, result));
                 }
                 Some(Event::LeftOver(left_over)) => earlier.left_overs.push(left_over),
-                Some(Event::RecordedHook(result)) if result.outcome() != v1::Outcome::Unspecified => {
-                    earlier.recorded_hooks.push((names.cluster_of(&result)?.ok_or(Error::Event)?, result));
+                Some(Event::RecordedHook(result))
+                    if result.outcome() != v1::Outcome::Unspecified =>
+                {
+                    earlier
+                        .recorded_hooks
+                        .push((names.cluster_of(&result)?.ok_or(Error::Event)?, result));
                 }
                 _ => {}
             }
         }
-        earlier.units.extend(called.into_iter().map(|(at, results)| FinishedUnit::new(plan, at, results, u64::MAX)));
+        earlier.units.extend(
+            called.into_iter().map(|(at, results)| FinishedUnit::new(plan, at, results, u64::MAX)),
+        );
         earlier.of_first_owner = earlier.units.partition_point(|unit| unit.sequence < handed_over);
         if let Some((stopped, position)) = &mut earlier.stopped {
             *position = earlier.units.partition_point(|unit| unit.sequence <= stopped.after);
@@ -282,31 +326,51 @@ impl ResumeState {
         Ok(earlier)
     }
 
-    /// Takes every unit without a result as possibly written. A missing checkpoint rules nothing out if the store has lost commits.
+    /// Takes every unit without a result as possibly written. A missing checkpoint rules nothing
+    /// out if the store has lost commits.
     pub(crate) fn mark_rest_indeterminate(&mut self, plan: &Plan) {
         let ended: HashSet<_> = self.units.iter().map(|unit| unit.at).collect();
-        for (ix, step) in plan.steps.iter_enumerated().filter(|(ix, _)| !plan.dry_run && !self.steps.contains_key(ix)) {
-            self.indeterminate
-                .extend(plan.targets(step).into_iter().map(|target| (ix, target)).filter(|at| !ended.contains(at)));
+        for (ix, step) in plan
+            .steps
+            .iter_enumerated()
+            .filter(|(ix, _)| !plan.dry_run && !self.steps.contains_key(ix))
+        {
+            self.indeterminate.extend(
+                plan.targets(step)
+                    .into_iter()
+                    .map(|target| (ix, target))
+                    .filter(|at| !ended.contains(at)),
+            );
         }
     }
 
     /// Reports whether a rollback has begun or is due.
     pub(crate) fn must_roll_back(&self, plan: &Plan) -> bool {
-        let is_stopped = self.stopped.as_ref().is_some_and(|(stopped, _)| plan.rolls_back_after(stopped.by()));
+        let is_stopped =
+            self.stopped.as_ref().is_some_and(|(stopped, _)| plan.rolls_back_after(stopped.by()));
         self.rolling_back.is_some() || (plan.rolls_back() && self.failed.is_some()) || is_stopped
     }
 
-    /// Returns the cancel, if it came right before the unit at this position, or after the last one if there is none.
+    /// Returns the cancel, if it came right before the unit at this position, or after the last one
+    /// if there is none.
     pub(crate) fn cancel_before(&self, position: usize) -> Option<&checkpoint::Stopped> {
         self.stopped.as_ref().filter(|(_, before)| *before == position).map(|(stopped, _)| stopped)
     }
 
-    /// Returns the steps whose charts helm may have been working on, since no result of that is recorded.
-    pub(crate) fn with_indeterminate_charts<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = StepIx> {
+    /// Returns the steps whose charts helm may have been working on, since no result of that is
+    /// recorded.
+    pub(crate) fn with_indeterminate_charts<'a>(
+        &'a self,
+        plan: &'a Plan,
+    ) -> impl Iterator<Item = StepIx> {
         let steps = plan.steps.iter_enumerated().filter(move |(ix, step)| {
-            let lacks_result = || plan.targets(step).iter().any(|target| !self.charts.contains_key(&(*ix, *target)));
-            !plan.dry_run && plan.is_prepared(step) && !self.steps.contains_key(ix) && lacks_result()
+            let lacks_result = || {
+                plan.targets(step).iter().any(|target| !self.charts.contains_key(&(*ix, *target)))
+            };
+            !plan.dry_run
+                && plan.is_prepared(step)
+                && !self.steps.contains_key(ix)
+                && lacks_result()
         });
         steps.map(|(ix, _)| ix)
     }
@@ -318,7 +382,9 @@ impl ResumeState {
 
     /// Notes the time of an event, and returns the time since the first.
     fn passed(&mut self, time: Option<prost_types::Timestamp>) -> Duration {
-        let Some(time) = time.and_then(|time| SystemTime::try_from(time).ok()) else { return Duration::ZERO };
+        let Some(time) = time.and_then(|time| SystemTime::try_from(time).ok()) else {
+            return Duration::ZERO;
+        };
         self.times.get_or_insert((time, time)).1 = time;
         self.age(time)
     }
@@ -333,8 +399,12 @@ impl ResumeState {
         match checkpoint {
             Checkpoint::FirstRun(()) => self.is_first_run = true,
             Checkpoint::Stopped(stopped) => _ = self.stopped.get_or_insert((stopped, 0)),
-            Checkpoint::Charts(charts) => _ = self.charts.insert(names.unit(&charts.unit)?, charts.results),
-            Checkpoint::Call(call) => self.calls.entry(names.step_at(call.step)?).or_default().push(call.clusters),
+            Checkpoint::Charts(charts) => {
+                _ = self.charts.insert(names.unit(&charts.unit)?, charts.results)
+            }
+            Checkpoint::Call(call) => {
+                self.calls.entry(names.step_at(call.step)?).or_default().push(call.clusters)
+            }
             Checkpoint::NotCalled(step) => {
                 let mut calls = self.calls.remove(&StepIx(step)).unwrap_or_default();
                 calls.pop();
@@ -343,33 +413,49 @@ impl ResumeState {
                 }
             }
             Checkpoint::Called(checkpoint::Called { step, results }) => {
-                let results = results.into_iter().map(|result| Ok((names.cluster_of(&result)?, result)));
+                let results =
+                    results.into_iter().map(|result| Ok((names.cluster_of(&result)?, result)));
                 let results = results.collect::<Result<Vec<_>, Error>>()?;
                 if !results.is_empty() {
-                    called.insert(names.unit(&checkpoint::CheckpointUnit { step, cluster: None })?, results);
+                    called.insert(
+                        names.unit(&checkpoint::CheckpointUnit { step, cluster: None })?,
+                        results,
+                    );
                 }
             }
-            Checkpoint::Former(former) => _ = self.formers.entry(names.unit(&former.unit)?).or_insert(former),
+            Checkpoint::Former(former) => {
+                _ = self.formers.entry(names.unit(&former.unit)?).or_insert(former)
+            }
             Checkpoint::Changed(unit) => _ = self.changed.insert(names.unit(&unit)?),
             Checkpoint::RollingBack(step) => self.rolling_back = Some(names.step_at(step)?),
             Checkpoint::Fact(fact) => self.facts.push((names.cluster_at(fact.cluster)?, fact)),
-            Checkpoint::Listed(listed) => _ = self.listed.entry(names.cluster_at(listed.cluster)?).or_insert(listed),
+            Checkpoint::Listed(listed) => {
+                _ = self.listed.entry(names.cluster_at(listed.cluster)?).or_insert(listed)
+            }
             Checkpoint::Pruning(pruning) => self.pruning.extend(pruning.objects),
-            Checkpoint::Hooks(hooks) => _ = self.hooks.insert(names.cluster_at(hooks.cluster)?, hooks),
-            Checkpoint::HookDone(done) => self.hooks_done.push((names.cluster_at(done.cluster)?, done)),
+            Checkpoint::Hooks(hooks) => {
+                _ = self.hooks.insert(names.cluster_at(hooks.cluster)?, hooks)
+            }
+            Checkpoint::HookDone(done) => {
+                self.hooks_done.push((names.cluster_at(done.cluster)?, done))
+            }
             Checkpoint::OfRollout(json) => {
                 self.is_of_rollout = true;
                 self.former_record = serde_json::from_str(&json).map_err(|_| Error::Checkpoint)?;
             }
             Checkpoint::FormerHooks(json) => {
-                self.former_hooks.get_or_insert(serde_json::from_str(&json).map_err(|_| Error::Checkpoint)?);
+                self.former_hooks
+                    .get_or_insert(serde_json::from_str(&json).map_err(|_| Error::Checkpoint)?);
             }
             Checkpoint::Inherited(event) => inherited.push(Kept::from_encoded(event)),
             Checkpoint::Reverts(reason) => {
                 self.reverts = Some(reason.clone());
                 self.rolling_back = Some(names.step_at(0)?);
                 let by = v1::CancelledBy::Caller.into();
-                self.stopped = Some((checkpoint::Stopped { by, reason, after: u64::MAX, by_first_owner: true }, 0));
+                self.stopped = Some((
+                    checkpoint::Stopped { by, reason, after: u64::MAX, by_first_owner: true },
+                    0,
+                ));
             }
             Checkpoint::KeepsClaims(()) => self.keeps_claims = true,
             Checkpoint::Searched(searched) => self.searched = Some(searched),
@@ -380,14 +466,22 @@ impl ResumeState {
         Ok(())
     }
 
-    fn read_result(&mut self, names: &NameResolver<'_>, result: v1::StepResult, since: Duration) -> Result<(), Error> {
+    fn read_result(
+        &mut self,
+        names: &NameResolver<'_>,
+        result: v1::StepResult,
+        since: Duration,
+    ) -> Result<(), Error> {
         let step = names.step(&result.step_id)?;
         if result.rolled_back.is_empty() {
             self.steps.insert(step, (result, since));
             return Ok(());
         }
         for result in result.rolled_back {
-            self.reverted.entry(step).or_default().insert(names.target(step, names.cluster_of(&result)?)?, result);
+            self.reverted
+                .entry(step)
+                .or_default()
+                .insert(names.target(step, names.cluster_of(&result)?)?, result);
         }
         Ok(())
     }

@@ -31,7 +31,8 @@ pub(crate) struct ApplyConflictFacts<'a> {
     pub(crate) design: Option<&'a str>,
     /// Whether a manager that is no design owns one of the fields.
     pub(crate) with_others: bool,
-    /// Whether all the fields are Switchyard's own annotations, which get another manager when a backup is restored.
+    /// Whether all the fields are Switchyard's own annotations, which get another manager when a
+    /// backup is restored.
     pub(crate) only_annotations: bool,
     /// Whether the run may take the fields from those managers.
     pub(crate) may_force: bool,
@@ -51,7 +52,11 @@ pub(crate) enum Resolution<'a> {
 }
 
 /// Returns what a write does with an object of this owner.
-pub(crate) fn treatment<'a>(owner: Owner<'a>, existing: Existing, head: &ManifestHead) -> WriteTreatment<'a> {
+pub(crate) fn treatment<'a>(
+    owner: Owner<'a>,
+    existing: Existing,
+    head: &ManifestHead,
+) -> WriteTreatment<'a> {
     match owner {
         Owner::Ours => WriteTreatment::Update,
         Owner::Nobody if existing == Existing::RefuseUnmarked => WriteTreatment::RefuseUnlabelled,
@@ -62,15 +67,19 @@ pub(crate) fn treatment<'a>(owner: Owner<'a>, existing: Existing, head: &Manifes
     }
 }
 
-/// Reports whether a matching object of another design is accepted. Namespaces and CRDs always are, because many designs
-/// contain the same ones.
+/// Reports whether a matching object of another design is accepted. Namespaces and CRDs always are,
+/// because many designs contain the same ones.
 pub(crate) fn may_share(existing: Existing, head: &ManifestHead) -> bool {
     head.is_namespace() || head.is_crd() || existing == Existing::Share
 }
 
-/// Returns what is done about a conflict. Taking fields from other managers and taking an object from another design are
-/// separate permissions, and neither implies the other.
-pub(crate) fn resolve<'a>(conflict: ApplyConflictFacts<'a>, existing: Existing, head: &ManifestHead) -> Resolution<'a> {
+/// Returns what is done about a conflict. Taking fields from other managers and taking an object
+/// from another design are separate permissions, and neither implies the other.
+pub(crate) fn resolve<'a>(
+    conflict: ApplyConflictFacts<'a>,
+    existing: Existing,
+    head: &ManifestHead,
+) -> Resolution<'a> {
     let ApplyConflictFacts { design, with_others, only_annotations, may_force } = conflict;
     let takes_only_from_designs = existing == Existing::TakeOver && !with_others;
     match treatment(design.map_or(Owner::Ours, Owner::Design), existing, head) {
@@ -89,16 +98,26 @@ mod tests {
         *,
     };
 
-    const EXISTING: [Existing; 5] =
-        [Existing::Unspecified, Existing::Refuse, Existing::RefuseUnmarked, Existing::Share, Existing::TakeOver];
+    const EXISTING: [Existing; 5] = [
+        Existing::Unspecified,
+        Existing::Refuse,
+        Existing::RefuseUnmarked,
+        Existing::Share,
+        Existing::TakeOver,
+    ];
 
     fn head(kind: &str) -> ManifestHead {
-        serde_json::from_value(serde_json::json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "a"}}))
-            .unwrap()
+        serde_json::from_value(
+            serde_json::json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "a"}}),
+        )
+        .unwrap()
     }
 
-    /// Returns every conflict, under every option, for a Namespace and a ConfigMap, with its resolution.
-    fn all() -> impl Iterator<Item = (ApplyConflictFacts<'static>, Existing, &'static str, Resolution<'static>)> {
+    /// Returns every conflict, under every option, for a Namespace and a ConfigMap, with its
+    /// resolution.
+    fn all()
+    -> impl Iterator<Item = (ApplyConflictFacts<'static>, Existing, &'static str, Resolution<'static>)>
+    {
         (0..32 * EXISTING.len()).map(|case: usize| {
             let bit = |n: usize| case >> n & 1 == 1;
             let conflict = ApplyConflictFacts {
@@ -115,9 +134,13 @@ mod tests {
 
     #[test]
     fn object_of_another_design_is_written_only_in_a_take_over() {
-        for (conflict, existing, kind, resolution) in all().filter(|(conflict, ..)| conflict.design.is_some()) {
+        for (conflict, existing, kind, resolution) in
+            all().filter(|(conflict, ..)| conflict.design.is_some())
+        {
             let expected = match (existing, kind) {
-                (Existing::TakeOver, _) if conflict.with_others && !conflict.may_force => Resolution::Fail,
+                (Existing::TakeOver, _) if conflict.with_others && !conflict.may_force => {
+                    Resolution::Fail
+                }
                 (Existing::TakeOver, _) => Resolution::Force,
                 (Existing::Share, _) | (_, "Namespace") => Resolution::Share("other"),
                 _ => Resolution::Refuse("other"),
@@ -138,7 +161,8 @@ mod tests {
 
     #[test]
     fn unlabelled_object_is_adopted_unless_the_run_refuses_that() {
-        let treatments = EXISTING.map(|existing| treatment(Owner::Nobody, existing, &head("Namespace")));
+        let treatments =
+            EXISTING.map(|existing| treatment(Owner::Nobody, existing, &head("Namespace")));
         assert_eq!(treatments, [Adopt, Adopt, RefuseUnlabelled, Adopt, Adopt]);
     }
 }

@@ -3,7 +3,9 @@
 use std::{collections::BTreeMap, ops::Range, time::SystemTime};
 
 use sha2::{Digest as _, Sha256};
-use switchyard_proto::v1::{self, OnStageFailure, RolloutClusterState as State, RolloutState, StageState};
+use switchyard_proto::v1::{
+    self, OnStageFailure, RolloutClusterState as State, RolloutState, StageState,
+};
 
 use super::{
     state::{Machine, RolloutClusterEntry, RolloutLogEntry, RolloutPhase, Snapshot, only},
@@ -29,7 +31,8 @@ enum StageActivity {
 }
 
 impl Machine {
-    /// Returns a new rollout, and the first entries of its log. The settings of `stages` name their clusters.
+    /// Returns a new rollout, and the first entries of its log. The settings of `stages` name their
+    /// clusters.
     pub(crate) fn begin(
         info: v1::RolloutInfo,
         stages: Vec<v1::RolloutStage>,
@@ -62,7 +65,11 @@ impl Machine {
 
     fn position(&self) -> RolloutPosition {
         let stage = self.current();
-        RolloutPosition { phase: self.head.phase(), stage, state_of_stage: self.stages[stage].state() }
+        RolloutPosition {
+            phase: self.head.phase(),
+            stage,
+            state_of_stage: self.stages[stage].state(),
+        }
     }
 
     fn step(&mut self, now: SystemTime) {
@@ -101,10 +108,14 @@ impl Machine {
             return;
         }
         for stage in self.all_stages() {
-            let stop = self.stop_of(stage, RolloutClusterEntry::counts_as_failed).map(|stop| stop.why);
+            let stop =
+                self.stop_of(stage, RolloutClusterEntry::counts_as_failed).map(|stop| stop.why);
             if let Some(why) = self.refusal_of_checks(stage).or(stop) {
                 self.stages[stage].set_state(StageState::Failed);
-                self.end(RolloutState::Refused, format!("in the dry run, {why}; nothing was changed"));
+                self.end(
+                    RolloutState::Refused,
+                    format!("in the dry run, {why}; nothing was changed"),
+                );
                 return;
             }
         }
@@ -120,13 +131,18 @@ impl Machine {
 
     fn step_in_stage(&mut self) {
         let stage = self.current();
-        if let Some(StageStop { why, is_regression, .. }) = self.stop_of(stage, RolloutClusterEntry::counts_as_failed) {
+        if let Some(StageStop { why, is_regression, .. }) =
+            self.stop_of(stage, RolloutClusterEntry::counts_as_failed)
+        {
             self.stages[stage].set_state(StageState::Failed);
-            let on_failure = if is_regression { self.head.info.on_failure() } else { OnStageFailure::Pause };
+            let on_failure =
+                if is_regression { self.head.info.on_failure() } else { OnStageFailure::Pause };
             match on_failure {
                 OnStageFailure::RollBackAll => return self.go_back(0, why),
                 OnStageFailure::RollBackStage => return self.go_back(stage, why),
-                OnStageFailure::Pause | OnStageFailure::Unspecified | OnStageFailure::WithChecks => self.pause(why),
+                OnStageFailure::Pause
+                | OnStageFailure::Unspecified
+                | OnStageFailure::WithChecks => self.pause(why),
             }
         }
         if self.head.is_paused {
@@ -139,7 +155,8 @@ impl Machine {
             StageState::Running => {
                 self.verify_deployed(stage);
                 let is_waiting = |cluster: &RolloutClusterEntry| cluster.state() == State::Waiting;
-                if self.start_tasks(stage, is_waiting, State::Deploying) == StageActivity::Finished {
+                if self.start_tasks(stage, is_waiting, State::Deploying) == StageActivity::Finished
+                {
                     self.stages[stage].set_state(StageState::Passed);
                 }
             }
@@ -153,7 +170,9 @@ impl Machine {
     }
 
     fn needs_approval(&self, stage: usize) -> bool {
-        self.settings(stage).approval && self.stages[stage].approved.is_none() && !self.changes_nothing()
+        self.settings(stage).approval
+            && self.stages[stage].approved.is_none()
+            && !self.changes_nothing()
     }
 
     pub(crate) fn changes_nothing(&self) -> bool {
@@ -161,7 +180,8 @@ impl Machine {
     }
 
     fn begin_stage(&mut self, stage: usize) {
-        // The first dry runs may be days old by now, and a person must not approve an outdated diff.
+        // The first dry runs may be days old by now, and a person must not approve an outdated
+        // diff.
         if self.needs_approval(stage) && stage > 0 {
             self.move_all(State::Waiting, State::Checking);
         }
@@ -169,13 +189,15 @@ impl Machine {
     }
 
     fn ask_for_approval_or_run(&mut self, stage: usize) {
-        // The stage has to be at rest. A cluster whose run is interrupted waits again, and an approval has to cover its diff too. And
-        // a recheck may give the turn back to an earlier stage.
+        // The stage has to be at rest. A cluster whose run is interrupted waits again, and an
+        // approval has to cover its diff too. And a recheck may give the turn back to an earlier
+        // stage.
         self.move_all(State::Soaking, State::Deployed);
         if self.has_tasks_in(only(stage)) {
             return;
         }
-        if self.needs_approval(stage) && !self.in_states(only(stage), &[State::Waiting]).is_empty() {
+        if self.needs_approval(stage) && !self.in_states(only(stage), &[State::Waiting]).is_empty()
+        {
             self.stages[stage].digest = self.digest_of_diffs(stage);
             self.stages[stage].set_state(StageState::AwaitingApproval);
         } else {
@@ -213,10 +235,13 @@ impl Machine {
         is_running && self.head.phase() == RolloutPhase::Stages && !self.head.is_paused
     }
 
-    /// Goes on with the clusters whose soak or tests were stopped, as far as the stage has room for them.
+    /// Goes on with the clusters whose soak or tests were stopped, as far as the stage has room for
+    /// them.
     fn verify_deployed(&mut self, stage: usize) {
         let mut active = self.find(only(stage), RolloutClusterEntry::has_task).len();
-        for ix in self.find(only(stage), |cluster| cluster.state() == State::Deployed && !cluster.shown.failed) {
+        for ix in self.find(only(stage), |cluster| {
+            cluster.state() == State::Deployed && !cluster.shown.failed
+        }) {
             if active >= self.at_once(stage) {
                 return;
             }
@@ -238,13 +263,14 @@ impl Machine {
         hex::encode(&Sha256::digest(text)[..16])
     }
 
-    /// Takes a cluster that has the new version to its soak or its tests, or lets it pass if it needs neither.
+    /// Takes a cluster that has the new version to its soak or its tests, or lets it pass if it
+    /// needs neither.
     pub(super) fn verify(&mut self, ix: usize) {
         let cluster = &self.clusters[ix];
         let settings = self.settings(cluster.stage as usize);
         let comparable = |duration: prost_types::Duration| (duration.seconds, duration.nanos);
-        let needs_soak =
-            comparable(cluster.shown.soaked.unwrap_or_default()) < comparable(settings.soak.unwrap_or_default());
+        let needs_soak = comparable(cluster.shown.soaked.unwrap_or_default())
+            < comparable(settings.soak.unwrap_or_default());
         let state = if !needs_soak && !settings.run_tests {
             State::Passed
         } else if !self.is_stage_running() {
@@ -273,7 +299,11 @@ impl Machine {
             cluster.is_due = false;
             cluster.enter(state);
         }
-        if active == 0 && candidates.is_empty() { StageActivity::Finished } else { StageActivity::Busy }
+        if active == 0 && candidates.is_empty() {
+            StageActivity::Finished
+        } else {
+            StageActivity::Busy
+        }
     }
 
     fn at_once(&self, stage: usize) -> usize {
@@ -289,7 +319,9 @@ impl Machine {
             return;
         }
         for stage in self.all_stages() {
-            if self.start_tasks(stage, |cluster| cluster.is_due, State::Pruning) == StageActivity::Busy {
+            if self.start_tasks(stage, |cluster| cluster.is_due, State::Pruning)
+                == StageActivity::Busy
+            {
                 return;
             }
         }
@@ -298,9 +330,11 @@ impl Machine {
 
     fn complete(&mut self) {
         let failed = self.find(self.all_stages(), |cluster| cluster.shown.failed);
-        let unpruned =
-            self.find(self.all_stages(), |cluster| cluster.state() == State::Passed && !cluster.shown.cause.is_empty());
-        let flaws = [self.failures(failed), self.sentences([(unpruned, "could not be pruned")])].concat();
+        let unpruned = self.find(self.all_stages(), |cluster| {
+            cluster.state() == State::Passed && !cluster.shown.cause.is_empty()
+        });
+        let flaws =
+            [self.failures(failed), self.sentences([(unpruned, "could not be pruned")])].concat();
         if !flaws.is_empty() {
             self.end(RolloutState::Partial, flaws.join("; "));
         } else if self.changes_nothing() {
@@ -314,7 +348,8 @@ impl Machine {
     pub(super) fn go_back(&mut self, first: usize, because: String) {
         self.stop_watching();
         self.mark_due(|cluster| {
-            let may_have_changes = !cluster.deployed_by.is_empty() || cluster.state() == State::Deploying;
+            let may_have_changes =
+                !cluster.deployed_by.is_empty() || cluster.state() == State::Deploying;
             cluster.stage as usize >= first && may_have_changes
         });
         // Whoever has gone on without a cluster has not given up its way back.
@@ -333,7 +368,8 @@ impl Machine {
         if self.head.is_paused {
             return;
         }
-        let is_due = |cluster: &RolloutClusterEntry| cluster.is_due && !cluster.deployed_by.is_empty();
+        let is_due =
+            |cluster: &RolloutClusterEntry| cluster.is_due && !cluster.deployed_by.is_empty();
         for stage in self.all_stages().rev() {
             if self.start_tasks(stage, is_due, State::RollingBack) == StageActivity::Busy {
                 return;
@@ -345,16 +381,23 @@ impl Machine {
             (clusters_in(&[State::Superseded]), "had a run from outside, which stays"),
             (clusters_in(&[State::Passed, State::Deployed]), "kept the new version"),
         ]);
-        let unchanged =
-            self.find(self.head.back_to as usize..self.stages.len(), RolloutClusterEntry::has_version_from_before);
-        // Many clusters have no changes if a version differs only in an override. That is no failure to go back, unless the version
-        // has failed on one of them.
+        let unchanged = self.find(
+            self.head.back_to as usize..self.stages.len(),
+            RolloutClusterEntry::has_version_from_before,
+        );
+        // Many clusters have no changes if a version differs only in an override. That is no
+        // failure to go back, unless the version has failed on one of them.
         let keeps_failed_version = unchanged.iter().any(|ix| self.clusters[*ix].shows_regression());
-        let unchanged =
-            self.sentences([(unchanged, "had the objects of this version before the rollout, so they stay")]);
-        let message = [std::slice::from_ref(&self.head.because), &remains[..], &unchanged[..]].concat().join("; ");
+        let unchanged = self.sentences([(
+            unchanged,
+            "had the objects of this version before the rollout, so they stay",
+        )]);
+        let message = [std::slice::from_ref(&self.head.because), &remains[..], &unchanged[..]]
+            .concat()
+            .join("; ");
         if !self.stuck().is_empty() {
-            // The end of a rollout erases the former states of its objects, so only a person may give up on a cluster.
+            // The end of a rollout erases the former states of its objects, so only a person may
+            // give up on a cluster.
             self.pause(message);
         } else if self.head.is_aborted {
             self.end(RolloutState::Aborted, message);
@@ -368,7 +411,9 @@ impl Machine {
     /// Returns the clusters that should have gone back, and have not.
     pub(super) fn stuck(&self) -> Vec<usize> {
         let stages = self.head.back_to as usize..self.stages.len();
-        self.find(stages, |cluster| cluster.state() == State::NotRolledBack && !cluster.shown.skipped)
+        self.find(stages, |cluster| {
+            cluster.state() == State::NotRolledBack && !cluster.shown.skipped
+        })
     }
 
     pub(super) fn pause(&mut self, why: String) {
@@ -417,7 +462,8 @@ impl Machine {
     }
 
     pub(super) fn names(&self, clusters: &[usize]) -> String {
-        let first: Vec<_> = clusters.iter().take(NAMED).map(|ix| self.clusters[*ix].shown.name.as_str()).collect();
+        let first: Vec<_> =
+            clusters.iter().take(NAMED).map(|ix| self.clusters[*ix].shown.name.as_str()).collect();
         let named = first.join(", ");
         match clusters.len() {
             1 => format!("cluster {named}"),

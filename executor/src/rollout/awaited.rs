@@ -24,7 +24,9 @@ impl WaitReasons {
             }
             // The event without an outcome says that the hook has begun.
             Event::RecordedHook(hook) if hook.outcome() == v1::Outcome::Unspecified => {
-                self.names.extend(hook.object.as_ref().map(|object| (hook.step_id.clone(), object.name.clone())));
+                self.names.extend(
+                    hook.object.as_ref().map(|object| (hook.step_id.clone(), object.name.clone())),
+                );
                 self.reasons.insert(hook.step_id.clone(), "the hook to complete".into());
             }
             Event::TargetResult(v1::TargetResult { step_id, .. })
@@ -55,13 +57,19 @@ mod tests {
 
     #[test]
     fn line_names_only_steps_that_still_wait() {
-        let slow =
-            |id: &str| v1::StepProgress { step_id: id.into(), waiting_for: "a pod".into(), ..Default::default() };
+        let slow = |id: &str| v1::StepProgress {
+            step_id: id.into(),
+            waiting_for: "a pod".into(),
+            ..Default::default()
+        };
         let result = |id: &str| v1::TargetResult { step_id: id.into(), ..Default::default() };
         let object = v1::ObjectRef { name: "smoke".into(), ..Default::default() };
         let mut awaited = WaitReasons::default();
         for (event, wanted) in [
-            (Event::StepStarted(v1::StepStarted { step_id: "1".into(), component: "db".into() }), ""),
+            (
+                Event::StepStarted(v1::StepStarted { step_id: "1".into(), component: "db".into() }),
+                "",
+            ),
             (Event::StepProgress(slow("1")), "db is waiting for a pod"),
             (Event::StepProgress(slow("2")), "db is waiting for a pod (and 1 more)"),
             (Event::TargetResult(result("1")), "2 is waiting for a pod"),
@@ -70,7 +78,13 @@ mod tests {
                 Event::RecordedHook(v1::TargetResult { object: Some(object), ..result("3") }),
                 "smoke is waiting for the hook to complete",
             ),
-            (Event::RecordedHook(v1::TargetResult { outcome: v1::Outcome::Succeeded.into(), ..result("3") }), ""),
+            (
+                Event::RecordedHook(v1::TargetResult {
+                    outcome: v1::Outcome::Succeeded.into(),
+                    ..result("3")
+                }),
+                "",
+            ),
         ] {
             awaited.take(&event);
             assert_eq!(awaited.line(), wanted, "after {event:?}");

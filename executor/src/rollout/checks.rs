@@ -1,4 +1,5 @@
-//! The checks of one cluster in its soak: which have begun, and how often each has failed. [`response`] judges a single query.
+//! The checks of one cluster in its soak: which have begun, and how often each has failed.
+//! [`response`] judges a single query.
 
 pub(crate) mod response;
 
@@ -35,7 +36,8 @@ pub(crate) fn after(check: &PlannedCheck) -> Duration {
     check.after.unwrap_or_default().try_into().unwrap_or_default()
 }
 
-/// Returns the time for which a failure does not count again. A single spike stays in the range of a query for that long.
+/// Returns the time for which a failure does not count again. A single spike stays in the range of
+/// a query for that long.
 fn spike(check: &PlannedCheck) -> Duration {
     let range = Query::parse(&check.query).ok().and_then(|query| query.longest_range);
     range.unwrap_or(Duration::MAX).min(after(check))
@@ -59,17 +61,24 @@ impl Checks {
     /// Takes the results of the checks that have begun.
     pub(super) fn take(&mut self, results: &[CheckResult]) -> CheckVerdict {
         let worst = results.iter().map(|result| self.take_one(result.clone())).max();
-        self.results.sort_by_key(|result| self.planned.iter().position(|check| check.name == result.name));
+        self.results
+            .sort_by_key(|result| self.planned.iter().position(|check| check.name == result.name));
         worst.unwrap_or(CheckVerdict::Passed)
     }
 
     fn take_one(&mut self, mut result: CheckResult) -> CheckVerdict {
-        let check =
-            self.planned.iter().find(|check| check.name == result.name).expect("only planned checks are evaluated");
-        let position = self.results.iter().position(|former| former.name == result.name).unwrap_or_else(|| {
-            self.results.push(CheckResult::default());
-            self.results.len() - 1
-        });
+        let check = self
+            .planned
+            .iter()
+            .find(|check| check.name == result.name)
+            .expect("only planned checks are evaluated");
+        let position =
+            self.results.iter().position(|former| former.name == result.name).unwrap_or_else(
+                || {
+                    self.results.push(CheckResult::default());
+                    self.results.len() - 1
+                },
+            );
         let former = &self.results[position];
         result.failures = former.failures;
         result.last_failure = former.last_failure;
@@ -87,7 +96,9 @@ impl Checks {
 }
 
 fn is_same_spike(check: &PlannedCheck, result: &CheckResult) -> bool {
-    let Some((now, last_failure)) = time_of(result.time).zip(time_of(result.last_failure)) else { return false };
+    let Some((now, last_failure)) = time_of(result.time).zip(time_of(result.last_failure)) else {
+        return false;
+    };
     // The clock of the executor that has counted the last failure may be ahead.
     now.duration_since(last_failure).unwrap_or_default() < spike(check)
 }
@@ -97,13 +108,16 @@ fn finding(check: &PlannedCheck, result: &CheckResult) -> CheckVerdict {
     let tolerated = check.max_failures;
     match result.state() {
         CheckState::Passed => CheckVerdict::Passed,
-        CheckState::Failed if *failures <= tolerated => {
-            CheckVerdict::Tolerated(format!("{message} (failure {failures}; it tolerates {tolerated})"))
-        }
+        CheckState::Failed if *failures <= tolerated => CheckVerdict::Tolerated(format!(
+            "{message} (failure {failures}; it tolerates {tolerated})"
+        )),
         CheckState::Failed if *failures == 1 => CheckVerdict::Regression(message.clone()),
-        CheckState::Failed => CheckVerdict::Regression(format!("{message} (it has failed {failures} times)")),
-        CheckState::NoData | CheckState::Unavailable | CheckState::Refused | CheckState::Unspecified => {
-            CheckVerdict::NotKnown(message.clone())
+        CheckState::Failed => {
+            CheckVerdict::Regression(format!("{message} (it has failed {failures} times)"))
         }
+        CheckState::NoData
+        | CheckState::Unavailable
+        | CheckState::Refused
+        | CheckState::Unspecified => CheckVerdict::NotKnown(message.clone()),
     }
 }

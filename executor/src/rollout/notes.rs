@@ -1,11 +1,13 @@
-//! What a run has to say beside its outcome. Nobody reads the events of a thousand runs, so the rollout repeats it.
+//! What a run has to say beside its outcome. Nobody reads the events of a thousand runs, so the
+//! rollout repeats it.
 
 use switchyard_proto::v1::{self, Change, Readiness, Verdict, execute_response::Event};
 use switchyard_service::status::capped;
 
 use super::outcome::{ClusterChangeState, Pass, left_overs, results};
 
-/// Number of notes of one sort that a cluster has, and the size of each in bytes. Every event of the cluster repeats them.
+/// Number of notes of one sort that a cluster has, and the size of each in bytes. Every event of
+/// the cluster repeats them.
 const MOST: usize = 8;
 const MAX_NOTE: usize = 384;
 /// Number of left-overs that a note names.
@@ -28,13 +30,23 @@ impl Notes {
         if has_succeeded && !is_pruned_later {
             notes.warnings.extend(of_left_overs(events));
         }
-        // The warnings of an object that has failed or is late are in the cause of the cluster's failure.
+        // The warnings of an object that has failed or is late are in the cause of the cluster's
+        // failure.
         let is_well = |result: &&v1::TargetResult| {
-            result.error.is_none() && matches!(result.readiness(), Readiness::Unspecified | Readiness::Ready)
+            result.error.is_none()
+                && matches!(result.readiness(), Readiness::Unspecified | Readiness::Ready)
         };
-        for result in results(events, if has_succeeded { Pass::Forward } else { Pass::Rollback }).filter(is_well) {
-            let about = result.object.as_ref().map(|object| format!("{}: ", label(object))).unwrap_or_default();
-            notes.warnings.extend(result.warnings.iter().map(|warning| format!("{about}{warning}")));
+        for result in results(events, if has_succeeded { Pass::Forward } else { Pass::Rollback })
+            .filter(is_well)
+        {
+            let about = result
+                .object
+                .as_ref()
+                .map(|object| format!("{}: ", label(object)))
+                .unwrap_or_default();
+            notes
+                .warnings
+                .extend(result.warnings.iter().map(|warning| format!("{about}{warning}")));
         }
         if has_succeeded {
             notes.warnings.extend(summary.warnings.iter().cloned());
@@ -83,7 +95,9 @@ fn kept_by_rollback(event: &Event) -> Option<String> {
 fn of_left_overs(events: &[Event]) -> Vec<String> {
     let mut notes = Vec::new();
     let mut unpruned = Vec::new();
-    for left_over in left_overs(events).filter(|left_over| left_over.change() == Change::Unspecified) {
+    for left_over in
+        left_overs(events).filter(|left_over| left_over.change() == Change::Unspecified)
+    {
         let Some(object) = &left_over.object else { continue };
         match &left_over.kept {
             Some(kept) => notes.push(is_kept(object, kept)),
@@ -91,9 +105,19 @@ fn of_left_overs(events: &[Event]) -> Vec<String> {
         }
     }
     if !unpruned.is_empty() {
-        let more = if unpruned.len() > NAMED { format!(" and {} more", unpruned.len() - NAMED) } else { String::new() };
+        let more = if unpruned.len() > NAMED {
+            format!(" and {} more", unpruned.len() - NAMED)
+        } else {
+            String::new()
+        };
         unpruned.truncate(NAMED);
-        notes.insert(0, format!("left over from an earlier version, and not pruned: {}{more}", unpruned.join(", ")));
+        notes.insert(
+            0,
+            format!(
+                "left over from an earlier version, and not pruned: {}{more}",
+                unpruned.join(", ")
+            ),
+        );
     }
     notes
 }

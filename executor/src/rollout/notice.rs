@@ -1,4 +1,5 @@
-//! The moments in the log of a rollout of which webhooks are told. Every executor finds the same ones, with the same ids.
+//! The moments in the log of a rollout of which webhooks are told. Every executor finds the same
+//! ones, with the same ids.
 
 mod body;
 
@@ -64,7 +65,8 @@ pub(crate) struct NoticeReader {
     told: Option<Situation>,
 }
 
-/// Reports whether a row with this entry can have a notice. Most rows are about one cluster, and need no reading of the whole log.
+/// Reports whether a row with this entry can have a notice. Most rows are about one cluster, and
+/// need no reading of the whole log.
 pub(crate) fn may_have_notice(entry: &RolloutLogEntry) -> bool {
     match &entry.part {
         Some(RolloutPart::Head(head)) => type_of(head.info.state()).is_some(),
@@ -107,25 +109,37 @@ impl NoticeReader {
     fn situation(&self) -> Option<Situation> {
         let Machine { head, stages, .. } = &self.machine;
         let state = head.info.state();
-        // The command starts a rollout paused in order to ask its user, and aborts it if the answer is no.
+        // The command starts a rollout paused in order to ask its user, and aborts it if the answer
+        // is no.
         let is_unconfirmed = head.starts_paused
             && stages[0].state() == StageState::Pending
-            && matches!(state, RolloutState::Paused | RolloutState::RollingBack | RolloutState::Aborted);
+            && matches!(
+                state,
+                RolloutState::Paused | RolloutState::RollingBack | RolloutState::Aborted
+            );
         // An abort that keeps the version has this state too, until its runs have ended.
-        let reverts_nothing = state == RolloutState::RollingBack && head.back_to as usize == stages.len();
+        let reverts_nothing =
+            state == RolloutState::RollingBack && head.back_to as usize == stages.len();
         if type_of(state).is_none() || head.info.dry_run || is_unconfirmed || reverts_nothing {
             return None;
         }
         let awaits_approval = state == RolloutState::AwaitingApproval;
-        let digest = if awaits_approval { stages[self.machine.current()].digest.clone() } else { String::new() };
+        let digest = if awaits_approval {
+            stages[self.machine.current()].digest.clone()
+        } else {
+            String::new()
+        };
         Some(Situation { state, digest, message: head.info.message.clone() })
     }
 
     fn is_news(&self, situation: &Situation) -> bool {
         let Some(told) = &self.told else { return true };
-        // While the runs of a paused rollout end, each may change its message. A thousand clusters must not cause a thousand events.
+        // While the runs of a paused rollout end, each may change its message. A thousand clusters
+        // must not cause a thousand events.
         let is_at_rest = !self.machine.head.info.busy;
-        told.state != situation.state || told.digest != situation.digest || (is_at_rest && told != situation)
+        told.state != situation.state
+            || told.digest != situation.digest
+            || (is_at_rest && told != situation)
     }
 
     fn notice(&self, situation: &Situation, time: SystemTime) -> Option<Notice> {
@@ -140,14 +154,18 @@ impl NoticeReader {
             RolloutState::Succeeded => Vec::new(),
             _ => vec![command("status", rollout_id)],
         };
-        // The clusters that have stopped the rollout come before those that an earlier stage has tolerated.
+        // The clusters that have stopped the rollout come before those that an earlier stage has
+        // tolerated.
         let failed_stages = stages.iter().filter(|stage| stage.state() == StageState::Failed);
         let failed_stages: Vec<_> = failed_stages.map(stage_name).collect();
         clusters.retain(|cluster| !cluster.cause.is_empty());
-        clusters.sort_by_key(|cluster| cluster.skipped || !failed_stages.contains(&cluster.stage.as_str()));
+        clusters.sort_by_key(|cluster| {
+            cluster.skipped || !failed_stages.contains(&cluster.stage.as_str())
+        });
         let troubled_left_out = clusters.len().saturating_sub(CAUSES);
         clusters.truncate(CAUSES);
-        // A store that was restored from a backup uses the number of a row again, and a receiver would take that for a repetition.
+        // A store that was restored from a backup uses the number of a row again, and a receiver
+        // would take that for a repetition.
         let place = format!("{rollout_id} {} {}", self.rows, prost_types::Timestamp::from(time));
         Some(Notice {
             id: hex::encode(&Sha256::digest(place)[..16]),

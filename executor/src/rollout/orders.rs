@@ -19,7 +19,8 @@ pub(crate) enum RolloutCommand {
         reason: String,
     },
     Resume(FailedClusters),
-    /// What a repeated command asks. It must not undo the pause of a person, or go on after a failure.
+    /// What a repeated command asks. It must not undo the pause of a person, or go on after a
+    /// failure.
     ResumeIfInterrupted,
     Abort {
         reason: String,
@@ -28,7 +29,8 @@ pub(crate) enum RolloutCommand {
 }
 
 impl Machine {
-    /// Carries an order out, or says why it cannot and changes nothing. `by` is empty without authentication.
+    /// Carries an order out, or says why it cannot and changes nothing. `by` is empty without
+    /// authentication.
     pub(crate) fn order(
         &mut self,
         order: &RolloutCommand,
@@ -54,7 +56,9 @@ impl Machine {
             }
             RolloutCommand::Resume(failed) => self.resume(*failed)?,
             RolloutCommand::ResumeIfInterrupted => self.resume(FailedClusters::Unspecified)?,
-            RolloutCommand::Abort { reason, keeps } => self.abort(described("aborted", by, reason), *keeps),
+            RolloutCommand::Abort { reason, keeps } => {
+                self.abort(described("aborted", by, reason), *keeps)
+            }
         }
         Ok(self.advance(&before, now))
     }
@@ -65,15 +69,20 @@ impl Machine {
         let name = &settings.name;
         let stage = &mut self.stages[current];
         if stage.state() != StageState::AwaitingApproval {
-            return Err(
-                "no stage of the rollout waits for an approval at the moment; its status shows how to go on".into()
-            );
+            return Err("no stage of the rollout waits for an approval at the moment; its status \
+                        shows how to go on"
+                .into());
         }
         if settings.separate_approver && by == self.head.info.caller {
-            return Err(format!("stage {name} must be approved by somebody other than {by}, who started the rollout"));
+            return Err(format!(
+                "stage {name} must be approved by somebody other than {by}, who started the \
+                 rollout"
+            ));
         }
         if stage.digest != digest {
-            return Err(format!("the diff of stage {name} has another digest; look at it again, and approve that"));
+            return Err(format!(
+                "the diff of stage {name} has another digest; look at it again, and approve that"
+            ));
         }
         stage.approved = Some(now.into());
         stage.approved_by = by.to_owned();
@@ -88,7 +97,8 @@ impl Machine {
 
     fn resume(&mut self, failed: FailedClusters) -> Result<(), String> {
         if !self.head.is_paused {
-            // A command also resumes a rollout that is not paused, to go on after the command that ran it was killed.
+            // A command also resumes a rollout that is not paused, to go on after the command that
+            // ran it was killed.
             if failed == FailedClusters::Unspecified {
                 return Ok(());
             }
@@ -99,7 +109,8 @@ impl Machine {
             RolloutPhase::GoingBack => self.resume_rollback(failed),
             RolloutPhase::Checking | RolloutPhase::Pruning | RolloutPhase::Ended => {
                 if failed != FailedClusters::Unspecified {
-                    let why = "no stage is in progress, so no cluster can be retried or skipped; resume without that";
+                    let why = "no stage is in progress, so no cluster can be retried or skipped; \
+                               resume without that";
                     return Err(why.into());
                 }
             }
@@ -133,15 +144,23 @@ impl Machine {
         let is_retried = |cluster: &RolloutClusterEntry| {
             let is_meant = retries_all || (retries_unknown && cluster.shown.unknown);
             let has_plan = cluster.tasks > 0;
-            is_meant && cluster.counts_as_failed() && has_plan && cluster.state() != State::Superseded
+            is_meant
+                && cluster.counts_as_failed()
+                && has_plan
+                && cluster.state() != State::Superseded
         };
-        if let Some(stop) = self.stop_of(stage, |cluster| cluster.counts_as_failed() && !is_retried(cluster)) {
+        if let Some(stop) =
+            self.stop_of(stage, |cluster| cluster.counts_as_failed() && !is_retried(cluster))
+        {
             let advice = if retries_all {
                 "a cluster with no plan, or with a run from outside, cannot be retried, so"
             } else {
                 "retry or"
             };
-            return Err(format!("{}; {advice} skip the failed clusters, or abort the rollout", stop.why));
+            return Err(format!(
+                "{}; {advice} skip the failed clusters, or abort the rollout",
+                stop.why
+            ));
         }
         for ix in self.find(stage..self.stages.len(), is_retried) {
             self.retry(ix);
@@ -157,7 +176,8 @@ impl Machine {
         // An unknown cluster that has the version goes on with its soak.
         if cluster.state() != State::Deployed {
             cluster.digest.clear();
-            // The changes of the failed attempt have to be gone before the next one begins with its dry run.
+            // The changes of the failed attempt have to be gone before the next one begins with its
+            // dry run.
             if cluster.state() == State::NotRolledBack {
                 cluster.enter(State::RollingBack);
             } else if cluster.state() != State::RollingBack {
@@ -181,8 +201,12 @@ impl Machine {
         }
         let stage = &mut self.stages[self.head.current as usize];
         match stage.state() {
-            StageState::Pending | StageState::Passed | StageState::Failed | StageState::Stopped => {}
-            StageState::Checking | StageState::AwaitingApproval | StageState::Running | StageState::Unspecified => {
+            StageState::Pending | StageState::Passed | StageState::Failed | StageState::Stopped => {
+            }
+            StageState::Checking
+            | StageState::AwaitingApproval
+            | StageState::Running
+            | StageState::Unspecified => {
                 stage.set_state(StageState::Stopped);
             }
         }

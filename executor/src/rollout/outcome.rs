@@ -4,7 +4,9 @@ use std::{collections::BTreeSet, time::Duration};
 
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
-use switchyard_proto::v1::{self, CancelledBy, Change, DeploymentState, Readiness, Verdict, execute_response::Event};
+use switchyard_proto::v1::{
+    self, CancelledBy, Change, DeploymentState, Readiness, Verdict, execute_response::Event,
+};
 use switchyard_service::status::capped;
 
 use super::{purpose::Purpose, soak::Counters};
@@ -47,7 +49,8 @@ pub(crate) enum TaskOutcome {
     /// An object is no longer as the dry run has found it.
     Outdated,
     Superseded(String),
-    /// The cluster has had a run of this rollout that the log lacks, as when the store is an old copy.
+    /// The cluster has had a run of this rollout that the log lacks, as when the store is an old
+    /// copy.
     UnknownOwnRun(String),
     /// The author of the rollout lacks a right, or another rollout has reserved the deployment.
     Denied(String),
@@ -68,9 +71,11 @@ pub(crate) struct Preview {
     pub(super) diff_id: String,
     pub(super) digest: String,
     pub(super) removals: u32,
-    /// Whether the plan has objects, and the cluster has every one as planned. Hooks are not compared.
+    /// Whether the plan has objects, and the cluster has every one as planned. Hooks are not
+    /// compared.
     pub(super) has_version: bool,
-    /// Whether a deployment would change nothing, run no hook and prune nothing, and the cluster has passed with this version before.
+    /// Whether a deployment would change nothing, run no hook and prune nothing, and the cluster
+    /// has passed with this version before.
     pub(crate) is_unchanged: bool,
     /// The run that the cluster's record names.
     pub(crate) recorded_run: String,
@@ -102,14 +107,23 @@ impl TaskOutcome {
     /// Judges a run that has ended.
     pub(crate) fn of(purpose: Purpose, events: &[Event]) -> Self {
         let Some(Event::Summary(summary)) = events.last() else {
-            return Self::Unknown("its run has ended with an internal error".into(), ClusterChangeState::Changed);
+            return Self::Unknown(
+                "its run has ended with an internal error".into(),
+                ClusterChangeState::Changed,
+            );
         };
         let left = ClusterChangeState::of(summary.state());
         if purpose == Purpose::RollBack && left != ClusterChangeState::Changed {
             return match first_cause(events, Pass::Rollback) {
-                Some(why) => Self::Failed(format!("after the rollback: {why}"), ClusterChangeState::RolledBack),
+                Some(why) => Self::Failed(
+                    format!("after the rollback: {why}"),
+                    ClusterChangeState::RolledBack,
+                ),
                 None if is_not_ready_again(summary) => {
-                    let why = summary.warnings.iter().find(|warning| warning.contains("after the rollback"));
+                    let why = summary
+                        .warnings
+                        .iter()
+                        .find(|warning| warning.contains("after the rollback"));
                     Self::Failed(why.cloned().unwrap_or_default(), ClusterChangeState::RolledBack)
                 }
                 None if left == ClusterChangeState::Untouched => Self::NothingToRevert,
@@ -128,7 +142,10 @@ impl TaskOutcome {
                 Self::Checked(Preview { is_unknown, ..preview(events, refusal) })
             }
             Purpose::Test if has_succeeded && results(events, Pass::Forward).next().is_none() => {
-                Self::Unknown("the cluster has no record of the test hooks, so none has run".into(), left)
+                Self::Unknown(
+                    "the cluster has no record of the test hooks, so none has run".into(),
+                    left,
+                )
             }
             Purpose::Deploy if has_succeeded && changes_nothing(events) => Self::Unchanged,
             Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Recheck | Purpose::Prune => {
@@ -150,7 +167,8 @@ impl TaskOutcome {
         }
     }
 
-    /// Reports whether a deployment with this outcome has left the version on its cluster, or may have left a part of it.
+    /// Reports whether a deployment with this outcome has left the version on its cluster, or may
+    /// have left a part of it.
     pub(super) fn leaves_version(&self) -> bool {
         matches!(
             self,
@@ -176,7 +194,8 @@ impl ClusterChangeState {
     }
 }
 
-/// Adds a warning to those of a cluster. A report can be repeated, so one that is there already is not added again.
+/// Adds a warning to those of a cluster. A report can be repeated, so one that is there already is
+/// not added again.
 pub(crate) fn add_warning(warnings: &mut String, warning: &str) {
     if warnings.is_empty() {
         warning.clone_into(warnings);
@@ -198,27 +217,33 @@ fn is_interrupted(summary: &v1::RunSummary) -> bool {
     }
 }
 
-/// Reports whether a run has failed only because of its surroundings: an outage, an expired login, a missing permission.
+/// Reports whether a run has failed only because of its surroundings: an outage, an expired login,
+/// a missing permission.
 fn says_nothing_of_version(summary: &v1::RunSummary, events: &[Event]) -> bool {
     let is_of_surroundings = |result: &v1::TargetResult| match &result.error {
         Some(error) => Failure::recorded(error).reason.is_of_surroundings(),
         None => result.readiness() == Readiness::Unknown,
     };
-    let troubled: Vec<_> = results(events, Pass::Forward).filter(|result| is_cause(result, Pass::Forward)).collect();
+    let troubled: Vec<_> =
+        results(events, Pass::Forward).filter(|result| is_cause(result, Pass::Forward)).collect();
     if troubled.is_empty() {
         return summary.cancelled_by() == CancelledBy::LockLost;
     }
     troubled.into_iter().all(is_of_surroundings)
 }
 
-/// Reports whether a run has found every object as planned, and has run no hook and no chart. A dry run reports the same in advance.
+/// Reports whether a run has found every object as planned, and has run no hook and no chart. A dry
+/// run reports the same in advance.
 fn changes_nothing(events: &[Event]) -> bool {
     let is_idle = |result: &v1::TargetResult| {
-        result.change() == Change::Unchanged && result.hook.as_ref().is_none_or(|hook| hook.event.is_empty())
+        result.change() == Change::Unchanged
+            && result.hook.as_ref().is_none_or(|hook| hook.event.is_empty())
     };
     let installs_chart = |event: &Event| {
         let Event::StepResult(step) = event else { return false };
-        step.prerequisites.iter().any(|chart| matches!(chart.change(), Change::Created | Change::Configured))
+        step.prerequisites
+            .iter()
+            .any(|chart| matches!(chart.change(), Change::Created | Change::Configured))
     };
     results(events, Pass::Forward).all(is_idle) && !events.iter().any(installs_chart)
 }
@@ -246,15 +271,18 @@ pub(super) fn left_overs(events: &[Event]) -> impl Iterator<Item = &v1::LeftOver
     })
 }
 
-/// Reports whether a dry run has found a reason not to deploy. An object that the dry run cannot judge, such as one whose webhook
-/// the plan itself installs, is no such reason.
+/// Reports whether a dry run has found a reason not to deploy. An object that the dry run cannot
+/// judge, such as one whose webhook the plan itself installs, is no such reason.
 fn refuses(summary: &v1::RunSummary, events: &[Event]) -> bool {
     let has = |outcome| results(events, Pass::Forward).any(|result| result.outcome() == outcome);
-    let has_failure = has(v1::Outcome::Failed) || left_overs(events).any(|left_over| left_over.error.is_some());
+    let has_failure =
+        has(v1::Outcome::Failed) || left_overs(events).any(|left_over| left_over.error.is_some());
     match summary.verdict() {
         Verdict::Succeeded => false,
         Verdict::Cancelled => true,
-        Verdict::Partial | Verdict::Failed | Verdict::Unspecified => has_failure || !has(v1::Outcome::Indeterminate),
+        Verdict::Partial | Verdict::Failed | Verdict::Unspecified => {
+            has_failure || !has(v1::Outcome::Indeterminate)
+        }
     }
 }
 
@@ -270,14 +298,16 @@ fn why_failed(summary: &v1::RunSummary, events: &[Event]) -> String {
 
 /// Returns what has gone wrong first.
 fn first_cause(events: &[Event], pass: Pass) -> Option<String> {
-    let of_left_overs = || left_overs(events).find_map(|left_over| Some(left_over.error.clone()?.message));
+    let of_left_overs =
+        || left_overs(events).find_map(|left_over| Some(left_over.error.clone()?.message));
     results(events, pass).find(|result| is_cause(result, pass)).map(cause_in).or_else(of_left_overs)
 }
 
 /// Reports whether something has gone wrong with the object of a result.
 fn is_cause(result: &v1::TargetResult, pass: Pass) -> bool {
     if result.error.is_none() {
-        return result.object.is_some() && !matches!(result.readiness(), Readiness::Unspecified | Readiness::Ready);
+        return result.object.is_some()
+            && !matches!(result.readiness(), Readiness::Unspecified | Readiness::Ready);
     }
     match pass {
         // A cancelled step is only the consequence of another failure.
@@ -297,10 +327,15 @@ fn cause_in(result: &v1::TargetResult) -> String {
     with_last_words(&format!("{kind} {name}: {why}"), log.map(|log| log.message.as_str()))
 }
 
-/// Adds the last line of a container's log to a cause. The cause of a cluster's failure is short, and that line tells most.
+/// Adds the last line of a container's log to a cause. The cause of a cluster's failure is short,
+/// and that line tells most.
 pub(crate) fn with_last_words(cause: &str, log: Option<&str>) -> String {
     let Some(last_line) = log.and_then(|log| log.lines().last()) else { return cause.to_owned() };
-    format!("{}; its log ends with: {}", capped(cause, MAX_CAUSE / 2), capped(last_line, MAX_CAUSE / 4))
+    format!(
+        "{}; its log ends with: {}",
+        capped(cause, MAX_CAUSE / 2),
+        capped(last_line, MAX_CAUSE / 4)
+    )
 }
 
 /// Says how far a rollback has got.
@@ -308,7 +343,8 @@ fn remains(events: &[Event]) -> String {
     let cause = first_cause(events, Pass::Rollback);
     let why = cause.as_deref().unwrap_or("its last run names the changes that may remain");
     let why = why.trim_start_matches("not rolled back, because ");
-    let objects: Vec<_> = results(events, Pass::Rollback).filter(|result| result.hook.is_none()).collect();
+    let objects: Vec<_> =
+        results(events, Pass::Rollback).filter(|result| result.hook.is_none()).collect();
     let reverted = objects.iter().filter(|result| result.error.is_none()).count();
     format!("the rollback has reverted {reverted} of {} objects; {why}", objects.len())
 }
@@ -319,23 +355,29 @@ fn preview(events: &[Event], refusal: Option<String>) -> Preview {
     let mut observed = BTreeSet::new();
     for result in results(events, Pass::Forward) {
         let v1::TargetResult { step_id, change, recreated, diff, diff_left_out, .. } = result;
-        let fields: Vec<_> =
-            diff.iter().map(|field| [&field.path, &field.before, &field.after, &field.unified_diff]).collect();
+        let fields: Vec<_> = diff
+            .iter()
+            .map(|field| [&field.path, &field.before, &field.after, &field.unified_diff])
+            .collect();
         let hook = result.hook.as_ref().map(|hook| &hook.event);
         let error = result.error.as_ref().map(|error| &error.reason);
-        shown.insert(json!([step_id, change, recreated, fields, diff_left_out, hook, error]).to_string());
+        shown.insert(
+            json!([step_id, change, recreated, fields, diff_left_out, hook, error]).to_string(),
+        );
         observed.insert(json!([step_id, result.observed]).to_string());
     }
     let mut removals = 0;
     for left_over in left_overs(events) {
-        let v1::ObjectRef { kind, namespace, name, uid, .. } = left_over.object.clone().unwrap_or_default();
+        let v1::ObjectRef { kind, namespace, name, uid, .. } =
+            left_over.object.clone().unwrap_or_default();
         shown.insert(json!([kind, namespace, name, left_over.change]).to_string());
         observed.insert(uid);
         if matches!(left_over.change(), Change::Removed | Change::Absent) {
             removals += 1;
         }
     }
-    let digest_of = |value: serde_json::Value| hex::encode(&Sha256::digest(value.to_string())[..16]);
+    let digest_of =
+        |value: serde_json::Value| hex::encode(&Sha256::digest(value.to_string())[..16]);
     let diff_id = digest_of(json!(shown));
     let digest = digest_of(json!([diff_id, observed]));
     let objects = results(events, Pass::Forward).filter(|result| result.hook.is_none());
@@ -361,8 +403,12 @@ mod tests {
     #[test]
     fn cluster_has_the_version_only_if_the_dry_run_has_seen_its_objects_unchanged() {
         let has_version = |changes: &[Change]| {
-            let result = |change: &Change| v1::TargetResult { change: (*change).into(), ..Default::default() };
-            let events: Vec<_> = changes.iter().map(|change| Event::TargetResult(result(change))).collect();
+            let result = |change: &Change| v1::TargetResult {
+                change: (*change).into(),
+                ..Default::default()
+            };
+            let events: Vec<_> =
+                changes.iter().map(|change| Event::TargetResult(result(change))).collect();
             preview(&events, None).has_version
         };
         assert!(has_version(&[Change::Unchanged, Change::Unchanged]));

@@ -14,16 +14,18 @@ use super::{
 
 /// Number of runs that a cluster lists.
 const MOST_RUNS: usize = 20;
-/// Number of runs on one cluster that may lose their executor and be repeated. Without a limit, a plan that crashes its executor
-/// would crash all executors in turn.
+/// Number of runs on one cluster that may lose their executor and be repeated. Without a limit, a
+/// plan that crashes its executor would crash all executors in turn.
 const MOST_LOSSES: u32 = 5;
 /// Stands between the cause of a cluster's failure and that of its rollback's.
 const THEN: &str = "; then: ";
 const HAS_CHANGED: &str = "has changed since its diff was shown";
-const NOTHING_TO_REVERT: &str = "nothing was rolled back, because the cluster had the objects of this version before the rollout; \
-                                 to change them, roll back to an earlier revision once the rollout has ended";
+const NOTHING_TO_REVERT: &str = "nothing was rolled back, because the cluster had the objects of \
+                                 this version before the rollout; to change them, roll back to an \
+                                 earlier revision once the rollout has ended";
 
-/// What a task says of its work. A report can be repeated, and has no effect once the task has ended.
+/// What a task says of its work. A report can be repeated, and has no effect once the task has
+/// ended.
 #[derive(Clone, Debug)]
 pub(crate) struct TaskReport {
     pub(crate) cluster: usize,
@@ -56,8 +58,10 @@ impl Machine {
                 cluster.losses += 1;
             }
             if cluster.losses > MOST_LOSSES {
-                outcome =
-                    TaskOutcome::Unknown(format!("its runs have lost their executor {} times", cluster.losses), left);
+                outcome = TaskOutcome::Unknown(
+                    format!("its runs have lost their executor {} times", cluster.losses),
+                    left,
+                );
             }
         }
         if let Some(notes) = notes {
@@ -81,10 +85,18 @@ impl Machine {
         entries
     }
 
-    fn take(&mut self, ix: usize, purpose: Purpose, run_id: String, outcome: TaskOutcome, now: SystemTime) {
+    fn take(
+        &mut self,
+        ix: usize,
+        purpose: Purpose,
+        run_id: String,
+        outcome: TaskOutcome,
+        now: SystemTime,
+    ) {
         match outcome {
             TaskOutcome::Running { waits_for } => {
-                // A run has its own timeouts, so its waiting does not use up the patience of the task.
+                // A run has its own timeouts, so its waiting does not use up the patience of the
+                // task.
                 let cluster = self.cluster_mut(ix);
                 cluster.stop_waiting();
                 cluster.shown.waits_for = capped(&waits_for, MAX_CAUSE);
@@ -106,12 +118,15 @@ impl Machine {
             TaskOutcome::Warned(warning) => {
                 add_warning(&mut self.cluster_mut(ix).shown.warning, &capped(&warning, MAX_CAUSE))
             }
-            TaskOutcome::Unchanged if self.clusters[ix].shown.unchanged => self.cluster_mut(ix).enter(State::Passed),
+            TaskOutcome::Unchanged if self.clusters[ix].shown.unchanged => {
+                self.cluster_mut(ix).enter(State::Passed)
+            }
             TaskOutcome::Done | TaskOutcome::Unchanged => self.done(ix, purpose),
             TaskOutcome::NothingToRevert => self.gone_back(ix, ClusterChangeState::Untouched),
             TaskOutcome::Superseded(why) => self.superseded(ix, &why),
             TaskOutcome::UnknownOwnRun(why) => {
-                // Taken for harm, a repeated CI job with an old store would roll back the canary of a rollout that has succeeded.
+                // Taken for harm, a repeated CI job with an old store would roll back the canary of
+                // a rollout that has succeeded.
                 let shown = &mut self.cluster_mut(ix).shown;
                 shown.unknown |= !shown.failed;
                 self.superseded(ix, &why);
@@ -127,12 +142,16 @@ impl Machine {
     fn done(&mut self, ix: usize, purpose: Purpose) {
         match purpose {
             // Neither a dry run nor a soak ends like this: they have outcomes of their own.
-            Purpose::DryRun | Purpose::Soak => self.interrupted(ix, purpose, ClusterChangeState::Untouched),
+            Purpose::DryRun | Purpose::Soak => {
+                self.interrupted(ix, purpose, ClusterChangeState::Untouched)
+            }
             Purpose::Deploy => {
                 self.cluster_mut(ix).shown.unchanged = false;
                 self.verify(ix);
             }
-            Purpose::Test | Purpose::Recheck | Purpose::Prune => self.cluster_mut(ix).enter(State::Passed),
+            Purpose::Test | Purpose::Recheck | Purpose::Prune => {
+                self.cluster_mut(ix).enter(State::Passed)
+            }
             Purpose::RollBack => self.gone_back(ix, ClusterChangeState::RolledBack),
         }
     }
@@ -166,13 +185,18 @@ impl Machine {
             RolloutPhase::Checking | RolloutPhase::GoingBack | RolloutPhase::Ended => {
                 self.unknown(ix, purpose, why, ClusterChangeState::Untouched)
             }
-            // A missing permission says nothing about the version, and a rollback would lack the permission too.
+            // A missing permission says nothing about the version, and a rollback would lack the
+            // permission too.
             RolloutPhase::Stages | RolloutPhase::Pruning => {
-                self.pause(capped(&format!("{} cannot go on: {why}", self.names(&[ix])), MAX_CAUSE));
+                self.pause(capped(
+                    &format!("{} cannot go on: {why}", self.names(&[ix])),
+                    MAX_CAUSE,
+                ));
                 if purpose != Purpose::DryRun {
                     self.interrupted(ix, purpose, ClusterChangeState::Untouched);
                 } else if self.clusters[ix].digest.is_empty() {
-                    // The cluster is being retried, and would otherwise be deployed without any dry run.
+                    // The cluster is being retried, and would otherwise be deployed without any dry
+                    // run.
                     self.unknown(ix, purpose, why, ClusterChangeState::Untouched);
                 } else {
                     self.cluster_mut(ix).enter(State::Waiting);
@@ -183,8 +207,16 @@ impl Machine {
 
     /// Handles the result of a dry run.
     fn checked(&mut self, ix: usize, run_id: String, preview: Preview) {
-        let Preview { diff_id, digest, removals, has_version, is_unchanged, recorded_run, refusal, is_unknown } =
-            preview;
+        let Preview {
+            diff_id,
+            digest,
+            removals,
+            has_version,
+            is_unchanged,
+            recorded_run,
+            refusal,
+            is_unknown,
+        } = preview;
         let stage = &self.stages[self.clusters[ix].stage as usize];
         let begins_again = self.clusters[ix].digest.is_empty();
         let was_shown = !stage.digest.is_empty() && !begins_again;
@@ -201,8 +233,8 @@ impl Machine {
         cluster.shown.unchanged = is_unchanged;
         cluster.shown.diff_id = diff_id;
         cluster.shown.cause = capped(refusal.as_deref().unwrap_or_default(), MAX_CAUSE);
-        // A change by hand often makes the dry run report a conflict. The person who has just approved gets to see the new diff
-        // before the conflict fails the stage.
+        // A change by hand often makes the dry run report a conflict. The person who has just
+        // approved gets to see the new diff before the conflict fails the stage.
         cluster.shown.failed = refusal.is_some() && (is_unknown || !(differs && was_shown));
         if cluster.shown.failed {
             cluster.shown.unknown = is_unknown;
@@ -254,7 +286,11 @@ impl Machine {
                     }
                 }
             }
-            Purpose::DryRun | Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Recheck => {
+            Purpose::DryRun
+            | Purpose::Deploy
+            | Purpose::Soak
+            | Purpose::Test
+            | Purpose::Recheck => {
                 self.blame(ix, why);
                 let cluster = self.cluster_mut(ix);
                 cluster.is_refused = purpose == Purpose::DryRun;
@@ -270,7 +306,8 @@ impl Machine {
         }
     }
 
-    /// Handles a failure that says nothing about the version. A cluster that has the whole version keeps it.
+    /// Handles a failure that says nothing about the version. A cluster that has the whole version
+    /// keeps it.
     fn unknown(&mut self, ix: usize, purpose: Purpose, why: &str, left: ClusterChangeState) {
         match purpose {
             Purpose::Prune | Purpose::RollBack => self.failed(ix, purpose, why, left),
@@ -309,7 +346,8 @@ impl Machine {
         }
     }
 
-    /// Handles a rollback that has succeeded. What was said of an earlier attempt is no longer true.
+    /// Handles a rollback that has succeeded. What was said of an earlier attempt is no longer
+    /// true.
     fn gone_back(&mut self, ix: usize, left: ClusterChangeState) {
         let cluster = self.cluster_mut(ix);
         if cluster.has_failed_only_to_go_back {
@@ -320,7 +358,8 @@ impl Machine {
         self.restored(ix, left);
     }
 
-    /// Notes that a cluster has no changes of the rollout. A cluster that has not failed begins again, unless the rollout goes back.
+    /// Notes that a cluster has no changes of the rollout. A cluster that has not failed begins
+    /// again, unless the rollout goes back.
     fn restored(&mut self, ix: usize, left: ClusterChangeState) {
         let goes_on = self.head.phase() == RolloutPhase::Stages;
         let cluster = self.cluster_mut(ix);
@@ -339,12 +378,17 @@ impl Machine {
         }
     }
 
-    /// Marks a cluster as failed. Its first cause stays before the new one, since the first says why there is a rollback.
+    /// Marks a cluster as failed. Its first cause stays before the new one, since the first says
+    /// why there is a rollback.
     fn blame(&mut self, ix: usize, why: &str) {
         let shown = &mut self.cluster_mut(ix).shown;
         let why = capped(why, MAX_CAUSE);
         let first_cause = shown.cause.split(THEN).next().unwrap_or_default();
-        shown.cause = if shown.failed && !first_cause.is_empty() { format!("{first_cause}{THEN}{why}") } else { why };
+        shown.cause = if shown.failed && !first_cause.is_empty() {
+            format!("{first_cause}{THEN}{why}")
+        } else {
+            why
+        };
         shown.failed = true;
     }
 }
@@ -367,8 +411,10 @@ fn list_run(cluster: &mut RolloutClusterEntry, run_id: &str) {
     }
     runs.push(v1::RolloutRun { run_id: run_id.to_owned(), purpose });
     if runs.len() > MOST_RUNS {
-        // The cluster's record may name any run but a dry run, and a run that is not listed would look like one from outside.
-        let oldest_dry_run = runs[..MOST_RUNS].iter().position(|run| run.purpose() == State::Checking);
+        // The cluster's record may name any run but a dry run, and a run that is not listed would
+        // look like one from outside.
+        let oldest_dry_run =
+            runs[..MOST_RUNS].iter().position(|run| run.purpose() == State::Checking);
         runs.remove(oldest_dry_run.unwrap_or(0));
     }
 }

@@ -1,4 +1,5 @@
-//! Judges what is seen of a cluster during its soak, and counts the time for which it was seen healthy.
+//! Judges what is seen of a cluster during its soak, and counts the time for which it was seen
+//! healthy.
 
 #[cfg(test)]
 mod tests;
@@ -23,8 +24,8 @@ use crate::{
 /// Time that one look at a cluster may take.
 pub(crate) const LOOK_LIMIT: Duration = Duration::from_secs(10);
 
-/// What later looks are compared with, by uid. This is a stored format, so fields may only be added.
-/// Tag 2 must stay unused, since stored rollouts have other counters in it.
+/// What later looks are compared with, by uid. This is a stored format, so fields may only be
+/// added. Tag 2 must stay unused, since stored rollouts have other counters in it.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Counters {
     /// Restarts and evictions of each pod that are not held against the version.
@@ -136,7 +137,8 @@ enum SoakWaitReason {
     NotKnown,
     /// A check fails, and may still turn out to have seen a spike.
     FailingCheck,
-    /// An object is not healthy, and its pods cannot be read to find out why. That is harm if it lasts.
+    /// An object is not healthy, and its pods cannot be read to find out why. That is harm if it
+    /// lasts.
     Unexplained,
 }
 
@@ -209,7 +211,11 @@ impl Soak {
     }
 
     /// Takes a look, or why it could not be made.
-    pub(crate) fn take(&mut self, seen: Result<&SoakObservation, &String>, now: Instant) -> Result<(), SoakFailure> {
+    pub(crate) fn take(
+        &mut self,
+        seen: Result<&SoakObservation, &String>,
+        now: Instant,
+    ) -> Result<(), SoakFailure> {
         let judgement = match seen {
             Ok(seen) => self.judge_with_checks(seen),
             Err(why) => Judgement::Indeterminate(SoakWaitReason::NotKnown, why.clone()),
@@ -218,7 +224,8 @@ impl Soak {
             Judgement::Regression(why) => Err(SoakFailure::Regression(why)),
             Judgement::Indeterminate(wait_reason, why) => self.wait(wait_reason, why, now),
             Judgement::Healthy => {
-                // Nobody has watched the cluster during a longer gap: the process was stopped, or has waited for its store.
+                // Nobody has watched the cluster during a longer gap: the process was stopped, or
+                // has waited for its store.
                 if let SoakState::Healthy(previous) = self.state
                     && now - previous <= self.longest_gap()
                 {
@@ -226,7 +233,8 @@ impl Soak {
                 }
                 // A check that begins at the very end of the soak has to be evaluated too.
                 if seen.is_ok_and(|seen| seen.checks.len() < self.checks.len()) {
-                    self.soaked = self.soaked.min(self.length.saturating_sub(Duration::from_nanos(1)));
+                    self.soaked =
+                        self.soaked.min(self.length.saturating_sub(Duration::from_nanos(1)));
                 }
                 self.state = SoakState::Healthy(now);
                 Ok(())
@@ -236,18 +244,29 @@ impl Soak {
 
     /// Returns the longest time that can lie between two looks while somebody watches the cluster.
     fn longest_gap(&self) -> Duration {
-        let for_queries = if self.checks.len() == 0 { Duration::ZERO } else { QUEUE_LIMIT + QUERY_LIMIT };
+        let for_queries =
+            if self.checks.len() == 0 { Duration::ZERO } else { QUEUE_LIMIT + QUERY_LIMIT };
         self.interval + LOOK_LIMIT + for_queries
     }
 
-    fn wait(&mut self, wait_reason: SoakWaitReason, why: String, now: Instant) -> Result<(), SoakFailure> {
+    fn wait(
+        &mut self,
+        wait_reason: SoakWaitReason,
+        why: String,
+        now: Instant,
+    ) -> Result<(), SoakFailure> {
         let HealthTimeout { timeout, extension } = self.health_timeout;
         let (since, mut deadline) = match self.state {
-            // A failing check ends by itself, in harm or with good values, and that can take longer than the timeout.
-            SoakState::Indeterminate { since, deadline, .. } if wait_reason != SoakWaitReason::FailingCheck => {
+            // A failing check ends by itself, in harm or with good values, and that can take longer
+            // than the timeout.
+            SoakState::Indeterminate { since, deadline, .. }
+                if wait_reason != SoakWaitReason::FailingCheck =>
+            {
                 (since, deadline)
             }
-            SoakState::Indeterminate { .. } | SoakState::New | SoakState::Healthy(_) => (now, now + timeout),
+            SoakState::Indeterminate { .. } | SoakState::New | SoakState::Healthy(_) => {
+                (now, now + timeout)
+            }
         };
         if wait_reason == SoakWaitReason::Starting
             && let Some(extension) = extension
@@ -258,7 +277,8 @@ impl Soak {
             self.state = SoakState::Indeterminate { since, deadline, why };
             return Ok(());
         }
-        let waited = humantime::format_duration(Duration::from_secs((deadline - since).as_secs().max(1)));
+        let waited =
+            humantime::format_duration(Duration::from_secs((deadline - since).as_secs().max(1)));
         let why = format!("it was not seen healthy for {waited}: {why}");
         Err(if wait_reason == SoakWaitReason::Unexplained {
             SoakFailure::Regression(why)
@@ -269,14 +289,17 @@ impl Soak {
 
     fn judge_with_checks(&mut self, seen: &SoakObservation) -> Judgement {
         let of_objects = self.judge(seen);
-        // The metrics of a workload that is paused, scaled to zero or being drained say nothing about the version.
+        // The metrics of a workload that is paused, scaled to zero or being drained say nothing
+        // about the version.
         if !matches!(of_objects, Judgement::Healthy) {
             return of_objects;
         }
         match self.checks.take(&seen.checks) {
             CheckVerdict::Passed => Judgement::Healthy,
             CheckVerdict::NotKnown(why) => Judgement::Indeterminate(SoakWaitReason::NotKnown, why),
-            CheckVerdict::Tolerated(why) => Judgement::Indeterminate(SoakWaitReason::FailingCheck, why),
+            CheckVerdict::Tolerated(why) => {
+                Judgement::Indeterminate(SoakWaitReason::FailingCheck, why)
+            }
             CheckVerdict::Regression(why) => Judgement::Regression(why),
         }
     }
@@ -285,20 +308,25 @@ impl Soak {
         let SoakObservation { objects, pods, closed_namespace, .. } = seen;
         if let Some(namespace) = closed_namespace {
             self.warning = format!(
-                "restarts were not watched, because the credentials may not list pods in namespace {namespace}"
+                "restarts were not watched, because the credentials may not list pods in \
+                 namespace {namespace}"
             );
         }
-        // The pods of an object that cannot be read are missing. If the counters began now, the old restarts of these pods would
-        // later count as new ones.
+        // The pods of an object that cannot be read are missing. If the counters began now, the old
+        // restarts of these pods would later count as new ones.
         if self.counters.is_none()
             && let Some(unread) = objects.iter().find(|object| object.health == Health::Unknown)
         {
-            return Judgement::Indeterminate(SoakWaitReason::NotKnown, format!("{}: {}", unread.label, unread.cause));
+            return Judgement::Indeterminate(
+                SoakWaitReason::NotKnown,
+                format!("{}: {}", unread.label, unread.cause),
+            );
         }
         let mut counters = self.counters.take().unwrap_or_else(|| Counters::of(seen));
         let judgement = match self.pod_regression(pods, &mut counters) {
             Some(regression) => {
-                // The rollback deletes the pod, so this is the only chance to say why it has crashed.
+                // The rollback deletes the pod, so this is the only chance to say why it has
+                // crashed.
                 let details = seen.details();
                 self.lacks_details = details.is_none();
                 Judgement::Regression(regression + &details.unwrap_or_default())
@@ -309,7 +337,8 @@ impl Soak {
         judgement
     }
 
-    /// Names a pod of the deployment that has crashed, was evicted for its own limits, or has ceased to be ready.
+    /// Names a pod of the deployment that has crashed, was evicted for its own limits, or has
+    /// ceased to be ready.
     fn pod_regression(&mut self, pods: &[SoakPod], known: &mut Counters) -> Option<String> {
         let were_ready = std::mem::take(&mut self.ready_pods);
         for pod in pods {
@@ -324,14 +353,20 @@ impl Soak {
             let is_new = has_grown(pod.troubles(), &known.restarts, uid);
             let regression = match health {
                 PodHealth::Disrupted => continue,
-                PodHealth::Evicted(message) if is_new => format!("pod {name} was evicted: {message}"),
+                PodHealth::Evicted(message) if is_new => {
+                    format!("pod {name} was evicted: {message}")
+                }
                 _ if is_new => format!("a container of pod {name} has restarted"),
                 PodHealth::CrashLoop => format!("a container of pod {name} keeps crashing"),
-                PodHealth::NotReady if were_ready.contains(uid) => format!("pod {name} is no longer ready"),
+                PodHealth::NotReady if were_ready.contains(uid) => {
+                    format!("pod {name} is no longer ready")
+                }
                 PodHealth::Ready | PodHealth::NotReady | PodHealth::Evicted(_) => continue,
             };
             let Some(why) = &pod.owner_error else { return Some(regression) };
-            self.warning = format!("{regression}, which was not counted because its owner cannot be read: {why}");
+            self.warning = format!(
+                "{regression}, which was not counted because its owner cannot be read: {why}"
+            );
         }
         None
     }
@@ -342,23 +377,37 @@ impl Soak {
         for object in &seen.objects {
             match self.judge_object(object, seen.closed_namespace.is_some(), known) {
                 Judgement::Healthy => {}
-                Judgement::Indeterminate(wait_reason, why) => worst = worst.max(Some((wait_reason, why))),
+                Judgement::Indeterminate(wait_reason, why) => {
+                    worst = worst.max(Some((wait_reason, why)))
+                }
                 regression @ Judgement::Regression(_) => return regression,
             }
         }
-        worst.map_or(Judgement::Healthy, |(wait_reason, why)| Judgement::Indeterminate(wait_reason, why))
+        worst.map_or(Judgement::Healthy, |(wait_reason, why)| {
+            Judgement::Indeterminate(wait_reason, why)
+        })
     }
 
-    fn judge_object(&self, object: &SoakObject, are_pods_hidden: bool, known: &mut Counters) -> Judgement {
+    fn judge_object(
+        &self,
+        object: &SoakObject,
+        are_pods_hidden: bool,
+        known: &mut Counters,
+    ) -> Judgement {
         let SoakObject { label, uid, generation, health, readiness, cause, .. } = object;
-        let not_known = |why: &str| Judgement::Indeterminate(SoakWaitReason::NotKnown, format!("{label}: {why}"));
+        let not_known = |why: &str| {
+            Judgement::Indeterminate(SoakWaitReason::NotKnown, format!("{label}: {why}"))
+        };
         match &object.comparison {
             Some(Comparison::Undone(field)) => {
                 return Judgement::Regression(format!(
-                    "somebody else has changed {field} of {label}, so it no longer has this version"
+                    "somebody else has changed {field} of {label}, so it no longer has this \
+                     version"
                 ));
             }
-            Some(Comparison::Paused) => return not_known("it is paused, and does not have this version"),
+            Some(Comparison::Paused) => {
+                return not_known("it is paused, and does not have this version");
+            }
             Some(Comparison::AsApplied) | None => {}
         }
         let is_newer = has_grown(*generation, &known.generations, uid);
@@ -368,18 +417,27 @@ impl Soak {
                     known.generations.insert(uid.clone(), *generation);
                 }
                 match object.idle {
-                    Some(Idle::ScaledToZero) => not_known("it is scaled to zero, so no pod runs this version"),
-                    Some(Idle::NotUpdated) => {
-                        not_known("its update strategy has replaced no pod, so none runs this version")
+                    Some(Idle::ScaledToZero) => {
+                        not_known("it is scaled to zero, so no pod runs this version")
                     }
+                    Some(Idle::NotUpdated) => not_known(
+                        "its update strategy has replaced no pod, so none runs this version",
+                    ),
                     None => Judgement::Healthy,
                 }
             }
             Health::Unknown | Health::Unspecified => not_known(cause),
-            // No pod has shown harm, so new ones are being started: by an autoscaler, after a drain, or on a new node.
-            Health::Unhealthy if *readiness == Readiness::Progressing && (is_newer || self.parents.contains(uid)) => {
-                let wait_reason =
-                    if object.is_on_its_way { SoakWaitReason::Starting } else { SoakWaitReason::NotKnown };
+            // No pod has shown harm, so new ones are being started: by an autoscaler, after a
+            // drain, or on a new node.
+            Health::Unhealthy
+                if *readiness == Readiness::Progressing
+                    && (is_newer || self.parents.contains(uid)) =>
+            {
+                let wait_reason = if object.is_on_its_way {
+                    SoakWaitReason::Starting
+                } else {
+                    SoakWaitReason::NotKnown
+                };
                 Judgement::Indeterminate(wait_reason, format!("{label}: {cause}"))
             }
             Health::Unhealthy if *readiness == Readiness::Progressing && are_pods_hidden => {

@@ -1,4 +1,5 @@
-//! The state of a rollout, and its log. The messages are a stored format, so fields may only be added.
+//! The state of a rollout, and its log. The messages are a stored format, so fields may only be
+//! added.
 
 use std::{
     collections::BTreeMap,
@@ -8,7 +9,9 @@ use std::{
 
 use prost::{Enumeration, Message, Oneof};
 use prost_types::Timestamp;
-use switchyard_proto::v1::{self, RolloutClusterState as State, StageState, watch_rollout_response::Event};
+use switchyard_proto::v1::{
+    self, RolloutClusterState as State, StageState, watch_rollout_response::Event,
+};
 
 use super::{purpose::Purpose, soak::Counters};
 
@@ -32,7 +35,8 @@ pub(crate) enum RolloutPart {
     Stage(v1::RolloutStage),
     #[prost(message, tag = "5")]
     Cluster(RolloutClusterEntry),
-    /// An executor of a56267d would drop the checks from a `Stage`. It does not touch a log that has a part which it does not know.
+    /// An executor of a56267d would drop the checks from a `Stage`. It does not touch a log that
+    /// has a part which it does not know.
     #[prost(message, tag = "6")]
     StageWithChecks(v1::RolloutStage),
 }
@@ -59,7 +63,8 @@ pub(crate) struct RolloutHead {
     /// Why the rollout goes back.
     #[prost(string, tag = "8")]
     pub(crate) because: String,
-    /// Whether the current stage, which is about to run, has had the clusters of earlier stages begin their recheck.
+    /// Whether the current stage, which is about to run, has had the clusters of earlier stages
+    /// begin their recheck.
     #[prost(bool, tag = "9")]
     pub(super) has_begun_rechecks: bool,
 }
@@ -80,20 +85,24 @@ pub(crate) struct RolloutClusterEntry {
     pub(crate) shown: v1::RolloutCluster,
     #[prost(uint32, tag = "2")]
     pub(crate) stage: u32,
-    /// Number of tasks that the cluster has had, the current one included; 0 if the cluster has no plan.
+    /// Number of tasks that the cluster has had, the current one included; 0 if the cluster has no
+    /// plan.
     #[prost(uint32, tag = "3")]
     pub(crate) tasks: u32,
-    /// Id of the first dry run that could read the cluster. It has saved the deployment's record, which a rollback restores.
+    /// Id of the first dry run that could read the cluster. It has saved the deployment's record,
+    /// which a rollback restores.
     #[prost(string, tag = "4")]
     pub(crate) first_dry_run: String,
-    /// Id of the run that this record named: the last one before the rollout. If the record later names a run that is neither
-    /// this one nor one of the rollout, somebody else has deployed, and the rollout must not overwrite that.
+    /// Id of the run that this record named: the last one before the rollout. If the record later
+    /// names a run that is neither this one nor one of the rollout, somebody else has deployed, and
+    /// the rollout must not overwrite that.
     #[prost(string, tag = "5")]
     pub(crate) run_before_rollout: String,
     /// Id of the last dry run that has a result.
     #[prost(string, tag = "6")]
     pub(crate) last_dry_run: String,
-    /// Digest of that dry run's diff and of the objects that it has read. An approval holds only while this stays the same.
+    /// Digest of that dry run's diff and of the objects that it has read. An approval holds only
+    /// while this stays the same.
     #[prost(string, tag = "7")]
     pub(super) digest: String,
     /// Number of left-overs that the dry run would delete. The prune may not delete more.
@@ -111,19 +120,23 @@ pub(crate) struct RolloutClusterEntry {
     /// Number of the cluster's runs that have lost their executor and were not continued.
     #[prost(uint32, tag = "12")]
     pub(super) losses: u32,
-    /// Whether the last dry run has found every object as planned. Going back then leaves the cluster with the rollout's version.
+    /// Whether the last dry run has found every object as planned. Going back then leaves the
+    /// cluster with the rollout's version.
     #[prost(bool, tag = "13")]
     pub(super) had_version: bool,
-    /// Whether its task is a recheck. Its state stays `Passed` meanwhile, so that callers of earlier releases see what they expect.
+    /// Whether its task is a recheck. Its state stays `Passed` meanwhile, so that callers of
+    /// earlier releases see what they expect.
     #[prost(bool, tag = "14")]
     pub(super) is_rechecked: bool,
-    /// Since when its task has waited. It is stored, since another executor may make the next attempt.
+    /// Since when its task has waited. It is stored, since another executor may make the next
+    /// attempt.
     #[prost(message, optional, tag = "15")]
     pub(super) waits_since: Option<Timestamp>,
     /// Whether it has failed in a dry run.
     #[prost(bool, tag = "16")]
     pub(super) is_refused: bool,
-    /// Whether its only failure is that of a rollback, so that it has none once a repeated rollback succeeds.
+    /// Whether its only failure is that of a rollback, so that it has none once a repeated rollback
+    /// succeeds.
     #[prost(bool, tag = "17")]
     pub(super) has_failed_only_to_go_back: bool,
 }
@@ -131,7 +144,8 @@ pub(crate) struct RolloutClusterEntry {
 /// The work that a cluster has now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClusterTask {
-    /// Counts the tasks of the cluster, so that a late report is not taken for that of a later task.
+    /// Counts the tasks of the cluster, so that a late report is not taken for that of a later
+    /// task.
     pub(crate) number: u32,
     pub(crate) purpose: Purpose,
 }
@@ -188,7 +202,8 @@ impl RolloutClusterEntry {
         since.and_then(|since| now.duration_since(since).ok()).unwrap_or_default()
     }
 
-    /// Reports whether the cluster has the rollout's version from an earlier run, and no changes of the rollout.
+    /// Reports whether the cluster has the rollout's version from an earlier run, and no changes of
+    /// the rollout.
     pub(super) fn has_version_from_before(&self) -> bool {
         self.had_version && matches!(self.state(), State::Waiting | State::Untouched)
     }
@@ -205,9 +220,13 @@ impl RolloutClusterEntry {
         self.has_failed_only_to_go_back = false;
     }
 
-    /// Reports whether the version has done harm on the cluster. Neither a dry run nor a rollback can show that.
+    /// Reports whether the version has done harm on the cluster. Neither a dry run nor a rollback
+    /// can show that.
     pub(super) fn shows_regression(&self) -> bool {
-        self.shown.failed && !self.shown.unknown && !self.is_refused && !self.has_failed_only_to_go_back
+        self.shown.failed
+            && !self.shown.unknown
+            && !self.is_refused
+            && !self.has_failed_only_to_go_back
     }
 }
 
@@ -215,7 +234,9 @@ impl RolloutLogEntry {
     pub(crate) fn event(&self, sequence: u64) -> v1::WatchRolloutResponse {
         let event = self.part.as_ref().map(|part| match part {
             RolloutPart::Head(head) => Event::Rollout(head.info.clone()),
-            RolloutPart::Stage(stage) | RolloutPart::StageWithChecks(stage) => Event::Stage(stage.clone()),
+            RolloutPart::Stage(stage) | RolloutPart::StageWithChecks(stage) => {
+                Event::Stage(stage.clone())
+            }
             RolloutPart::Cluster(cluster) => Event::Cluster(cluster.shown.clone()),
         });
         v1::WatchRolloutResponse { sequence, time: Some(self.time), event }
@@ -229,12 +250,13 @@ pub(crate) struct Machine {
     pub(crate) stages: Vec<v1::RolloutStage>,
     /// In the order of their stages.
     pub(crate) clusters: Vec<RolloutClusterEntry>,
-    /// The clusters that the current order or report has touched, as they were before. Comparing all clusters for each report would
-    /// take quadratic time.
+    /// The clusters that the current order or report has touched, as they were before. Comparing
+    /// all clusters for each report would take quadratic time.
     touched: BTreeMap<usize, RolloutClusterEntry>,
 }
 
-/// The head and the stages before an order or a report, to find out which of them belong into the log.
+/// The head and the stages before an order or a report, to find out which of them belong into the
+/// log.
 #[derive(Default)]
 pub(super) struct Snapshot {
     head: RolloutHead,
@@ -242,7 +264,8 @@ pub(super) struct Snapshot {
 }
 
 impl Machine {
-    /// Returns a rollout before its first step. `unplanned` has a cause for each cluster without a plan.
+    /// Returns a rollout before its first step. `unplanned` has a cause for each cluster without a
+    /// plan.
     pub(super) fn new(
         info: v1::RolloutInfo,
         mut stages: Vec<v1::RolloutStage>,
@@ -257,14 +280,30 @@ impl Machine {
                 let failed = unplanned.contains_key(&name);
                 let cause = unplanned.get(&name).cloned().unwrap_or_default();
                 let stage = settings.name.clone();
-                let shown = v1::RolloutCluster { name, stage, failed, unknown: failed, cause, ..Default::default() };
-                let mut cluster = RolloutClusterEntry { shown, stage: position, ..RolloutClusterEntry::default() };
+                let shown = v1::RolloutCluster {
+                    name,
+                    stage,
+                    failed,
+                    unknown: failed,
+                    cause,
+                    ..Default::default()
+                };
+                let mut cluster = RolloutClusterEntry {
+                    shown,
+                    stage: position,
+                    ..RolloutClusterEntry::default()
+                };
                 cluster.enter(if failed { State::Untouched } else { State::Checking });
                 clusters.push(cluster);
             }
         }
         let touched = (0..clusters.len()).map(|ix| (ix, RolloutClusterEntry::default())).collect();
-        Self { head: RolloutHead { info, starts_paused, ..RolloutHead::default() }, stages, clusters, touched }
+        Self {
+            head: RolloutHead { info, starts_paused, ..RolloutHead::default() },
+            stages,
+            clusters,
+            touched,
+        }
     }
 
     /// Takes the next entry of the log.
@@ -294,13 +333,25 @@ impl Machine {
         let mut entries = Vec::new();
         for (ix, stage) in self.stages.iter().enumerate() {
             if before.stages.get(ix) != Some(stage) {
-                let part = if has_checks(stage) { RolloutPart::StageWithChecks } else { RolloutPart::Stage };
-                entries.push(RolloutLogEntry { time, position: ix as u32, part: Some(part(stage.clone())) });
+                let part = if has_checks(stage) {
+                    RolloutPart::StageWithChecks
+                } else {
+                    RolloutPart::Stage
+                };
+                entries.push(RolloutLogEntry {
+                    time,
+                    position: ix as u32,
+                    part: Some(part(stage.clone())),
+                });
             }
         }
         entries.extend(self.cluster_entries(time));
         if self.head != before.head {
-            entries.push(RolloutLogEntry { time, position: 0, part: Some(RolloutPart::Head(self.head.clone())) });
+            entries.push(RolloutLogEntry {
+                time,
+                position: 0,
+                part: Some(RolloutPart::Head(self.head.clone())),
+            });
         }
         entries
     }
@@ -329,12 +380,18 @@ impl Machine {
 
     /// Returns the positions of the clusters of some stages.
     pub(crate) fn members(&self, stages: Range<usize>) -> Range<usize> {
-        let first_of = |stage: usize| self.clusters.partition_point(|cluster| (cluster.stage as usize) < stage);
+        let first_of = |stage: usize| {
+            self.clusters.partition_point(|cluster| (cluster.stage as usize) < stage)
+        };
         first_of(stages.start)..first_of(stages.end)
     }
 
     /// Returns the positions of those clusters of some stages that are `wanted`.
-    pub(super) fn find(&self, stages: Range<usize>, wanted: impl Fn(&RolloutClusterEntry) -> bool) -> Vec<usize> {
+    pub(super) fn find(
+        &self,
+        stages: Range<usize>,
+        wanted: impl Fn(&RolloutClusterEntry) -> bool,
+    ) -> Vec<usize> {
         self.members(stages).filter(|ix| wanted(&self.clusters[*ix])).collect()
     }
 
@@ -365,19 +422,27 @@ impl Machine {
         self.head.phase() == RolloutPhase::GoingBack && purpose != Purpose::RollBack
     }
 
-    /// Reports whether the run of a task may still start. The rollout can pause or fail while a task waits for an executor.
+    /// Reports whether the run of a task may still start. The rollout can pause or fail while a
+    /// task waits for an executor.
     pub(crate) fn may_start(&self, purpose: Purpose) -> bool {
         if self.cancels(purpose) {
             return false;
         }
         match purpose {
-            Purpose::Deploy => !self.head.is_paused && self.stages[self.current()].state() == StageState::Running,
+            Purpose::Deploy => {
+                !self.head.is_paused && self.stages[self.current()].state() == StageState::Running
+            }
             Purpose::Prune => !self.head.is_paused,
-            Purpose::DryRun | Purpose::Soak | Purpose::Test | Purpose::Recheck | Purpose::RollBack => true,
+            Purpose::DryRun
+            | Purpose::Soak
+            | Purpose::Test
+            | Purpose::Recheck
+            | Purpose::RollBack => true,
         }
     }
 
-    /// Reports whether a person has agreed to the diffs of a stage, so that its runs are held to them.
+    /// Reports whether a person has agreed to the diffs of a stage, so that its runs are held to
+    /// them.
     pub(crate) fn is_reviewed(&self, stage: usize) -> bool {
         self.settings(stage).approval || (stage == 0 && self.head.starts_paused)
     }

@@ -10,7 +10,9 @@ use proptest::{
     test_runner::{RngAlgorithm, TestRng},
 };
 use prost::Message as _;
-use switchyard_proto::v1::{self, FailedClusters, RolloutClusterState as State, RolloutState, StageState};
+use switchyard_proto::v1::{
+    self, FailedClusters, RolloutClusterState as State, RolloutState, StageState,
+};
 
 use super::{
     Machine, Purpose, RolloutCommand, RolloutLogEntry, TaskReport,
@@ -85,8 +87,13 @@ impl World {
             ..Default::default()
         });
         let stages = stages.collect();
-        let info = v1::RolloutInfo { caller: "author".into(), on_failure: 1 + below(3) as i32, ..Default::default() };
-        let unplanned = BTreeMap::from_iter((below(20) == 0).then(|| ("1-0".to_owned(), "down".to_owned())));
+        let info = v1::RolloutInfo {
+            caller: "author".into(),
+            on_failure: 1 + below(3) as i32,
+            ..Default::default()
+        };
+        let unplanned =
+            BTreeMap::from_iter((below(20) == 0).then(|| ("1-0".to_owned(), "down".to_owned())));
         let now = SystemTime::UNIX_EPOCH;
         let luck = [4, 10, 40][below(3) as usize];
         let (machine, entries) = Machine::begin(info, stages, &unplanned, below(4) == 0, now);
@@ -127,16 +134,18 @@ impl World {
     fn has_passed(&self, ix: usize) -> bool {
         let truth = &self.truths[ix];
         let settings = self.machine.settings(self.machine.clusters[ix].stage as usize);
-        let is_verified =
-            truth.watched as i64 >= settings.soak.unwrap().seconds && (truth.is_tested || !settings.run_tests);
+        let is_verified = truth.watched as i64 >= settings.soak.unwrap().seconds
+            && (truth.is_tested || !settings.run_tests);
         truth.is_ready && (is_verified || truth.had_passed)
     }
 
-    /// Reports whether a cluster of the stage runs the version, or a person has gone on without all of them.
+    /// Reports whether a cluster of the stage runs the version, or a person has gone on without all
+    /// of them.
     fn still_runs_version(&self, stage: usize) -> bool {
         let members = || self.machine.members(stage..stage + 1);
-        members().any(|ix| self.has_passed(ix) && !self.truths[ix].is_broken && !self.truths[ix].is_foreign)
-            || members().all(|ix| self.machine.clusters[ix].shown.skipped)
+        members().any(|ix| {
+            self.has_passed(ix) && !self.truths[ix].is_broken && !self.truths[ix].is_foreign
+        }) || members().all(|ix| self.machine.clusters[ix].shown.skipped)
     }
 
     fn has_stage_passed(&self, stage: usize) -> bool {
@@ -148,24 +157,40 @@ impl World {
 
     fn logged(&mut self, entries: &[RolloutLogEntry]) {
         for entry in entries {
-            if let Some(RolloutPart::Stage(stage) | RolloutPart::StageWithChecks(stage)) = &entry.part
+            if let Some(RolloutPart::Stage(stage) | RolloutPart::StageWithChecks(stage)) =
+                &entry.part
                 && stage.state() == StageState::Running
-                && self.replica.stages.get(entry.position as usize).is_some_and(|before| before.state != stage.state)
+                && self
+                    .replica
+                    .stages
+                    .get(entry.position as usize)
+                    .is_some_and(|before| before.state != stage.state)
             {
-                let is_allowed = (0..entry.position as usize).all(|earlier| self.still_runs_version(earlier));
+                let is_allowed =
+                    (0..entry.position as usize).all(|earlier| self.still_runs_version(earlier));
                 self.check(
                     is_allowed,
-                    "no stage begins while an earlier one has no cluster that still runs the version",
+                    "no stage begins while an earlier one has no cluster that still runs the \
+                     version",
                 );
             }
             self.replica.apply(&RolloutLogEntry::decode(&*entry.encode_to_vec()).unwrap());
             let is_active = |cluster: &&RolloutClusterEntry| {
-                matches!(cluster.state(), State::Deploying | State::Soaking | State::Testing | State::Pruning)
+                matches!(
+                    cluster.state(),
+                    State::Deploying | State::Soaking | State::Testing | State::Pruning
+                )
             };
-            let active: Vec<_> =
-                self.replica.clusters.iter().filter(is_active).map(|cluster| cluster.stage as usize).collect();
+            let active: Vec<_> = self
+                .replica
+                .clusters
+                .iter()
+                .filter(is_active)
+                .map(|cluster| cluster.stage as usize)
+                .collect();
             self.check(active.first() == active.last(), "after each event, one stage is at work");
-            let at_once = active.first().map_or(0, |stage| self.replica.settings(*stage).at_once as usize);
+            let at_once =
+                active.first().map_or(0, |stage| self.replica.settings(*stage).at_once as usize);
             self.check(at_once == 0 || active.len() <= at_once, "after each event, atOnce is kept");
         }
         self.check(self.replica == self.machine, "the log has the whole state");
@@ -183,7 +208,8 @@ impl World {
             if machine.has_ended() { !info.busy } else { info.busy || waits },
             "it works, waits for a person, or has ended",
         );
-        let has_reason = self.is_aborted || self.truths.iter().any(|truth| truth.has_shown_regression);
+        let has_reason =
+            self.is_aborted || self.truths.iter().any(|truth| truth.has_shown_regression);
         self.check(
             machine.head.phase() != RolloutPhase::GoingBack || has_reason,
             "only harm or a person takes the rollout back",
@@ -208,14 +234,17 @@ impl World {
         let is_true = match info.state() {
             RolloutState::Succeeded => (0..self.truths.len()).all(|ix| self.has_passed(ix)),
             RolloutState::Partial => machine.all_stages().all(|stage| self.has_stage_passed(stage)),
-            RolloutState::Refused | RolloutState::RolledBack => self.truths.iter().all(|truth| !truth.has_changes),
+            RolloutState::Refused | RolloutState::RolledBack => {
+                self.truths.iter().all(|truth| !truth.has_changes)
+            }
             _ => true,
         };
         self.check(is_true, "the result is true");
-        let keeps_failed_version = machine.clusters.iter().zip(&self.truths).any(|(cluster, truth)| {
-            let is_in_reach = cluster.stage >= machine.head.back_to;
-            is_in_reach && truth.had_version && truth.has_failed_with_it
-        });
+        let keeps_failed_version =
+            machine.clusters.iter().zip(&self.truths).any(|(cluster, truth)| {
+                let is_in_reach = cluster.stage >= machine.head.back_to;
+                is_in_reach && truth.had_version && truth.has_failed_with_it
+            });
         self.check(
             info.state() != RolloutState::RolledBack || !keeps_failed_version,
             "a version that has failed and stays is not rolled back",
@@ -228,9 +257,14 @@ impl World {
         let stage = &self.machine.stages[self.machine.current()];
         if let Some(notice) = self.reader.take(entries) {
             self.check(entries.iter().any(may_have_notice), "a row with a notice is not skipped");
-            self.check(self.notices.iter().all(|earlier| earlier.id != notice.id), "a notice has its own id");
-            let is_repeated =
-                self.notices.last().is_some_and(|last| last.info.state == info.state && !self.has_gone_on);
+            self.check(
+                self.notices.iter().all(|earlier| earlier.id != notice.id),
+                "a notice has its own id",
+            );
+            let is_repeated = self
+                .notices
+                .last()
+                .is_some_and(|last| last.info.state == info.state && !self.has_gone_on);
             self.check(
                 !is_repeated || !info.busy || stage.state() == StageState::AwaitingApproval,
                 "clusters cause no flood",
@@ -239,18 +273,31 @@ impl World {
             self.has_gone_on = false;
         }
         self.has_gone_on |= self.notices.last().is_none_or(|last| last.info.state != info.state);
-        let is_unconfirmed = self.machine.head.starts_paused && self.machine.stages[0].state() == StageState::Pending;
+        let is_unconfirmed = self.machine.head.starts_paused
+            && self.machine.stages[0].state() == StageState::Pending;
         let goes_back = info.state() == RolloutState::RollingBack
             && (self.machine.head.back_to as usize) < self.machine.stages.len();
         let waits = matches!(info.state(), RolloutState::Paused | RolloutState::AwaitingApproval);
         if is_unconfirmed && info.state() != RolloutState::Refused {
-            self.check(self.notices.is_empty(), "nobody is told of a rollout that its author has not confirmed");
+            self.check(
+                self.notices.is_empty(),
+                "nobody is told of a rollout that its author has not confirmed",
+            );
         } else if waits || goes_back || self.machine.has_ended() {
-            self.check(!self.has_gone_on, "webhooks know that the rollout waits, goes back or has ended");
+            self.check(
+                !self.has_gone_on,
+                "webhooks know that the rollout waits, goes back or has ended",
+            );
             let last = self.notices.last().unwrap();
-            self.check(info.busy || last.info.message == info.message, "they know why it has come to rest");
+            self.check(
+                info.busy || last.info.message == info.message,
+                "they know why it has come to rest",
+            );
             let is_awaited = info.state() == RolloutState::AwaitingApproval;
-            self.check(!is_awaited || last.digest == stage.digest, "they know the digest to approve");
+            self.check(
+                !is_awaited || last.digest == stage.digest,
+                "they know the digest to approve",
+            );
         }
     }
 
@@ -264,8 +311,10 @@ impl World {
         let stage = self.machine.current();
         let by = ["author", "other"][self.below(2)];
         let is_stale = self.below(5) == 0;
-        let digest = if is_stale { "stale".into() } else { self.machine.stages[stage].digest.clone() };
-        let shown = self.machine.find(stage..stage + 1, |cluster| cluster.state() == State::Waiting);
+        let digest =
+            if is_stale { "stale".into() } else { self.machine.stages[stage].digest.clone() };
+        let shown =
+            self.machine.find(stage..stage + 1, |cluster| cluster.state() == State::Waiting);
         if self.order(&RolloutCommand::Approve { digest }, by) {
             self.check(
                 !is_stale && (by != "author" || !self.machine.settings(stage).separate_approver),
@@ -284,18 +333,30 @@ impl World {
         match self.below(4) {
             0 => {
                 self.order(&RolloutCommand::Pause { reason: String::new() }, "");
-                self.check(!self.machine.head.info.interrupted, "the pause of a person is no interrupt");
+                self.check(
+                    !self.machine.head.info.interrupted,
+                    "the pause of a person is no interrupt",
+                );
             }
             1 => {
                 self.order(&RolloutCommand::Interrupt { reason: INTERRUPT.into() }, "");
-                self.check(!was_paused || self.machine == before, "an interrupt hides no other pause");
+                self.check(
+                    !was_paused || self.machine == before,
+                    "an interrupt hides no other pause",
+                );
             }
             _ => {
                 let is_accepted = self.order(&RolloutCommand::ResumeIfInterrupted, "");
                 let has_gone_on = !self.machine.head.info.message.ends_with(INTERRUPT);
-                self.check(is_accepted && has_gone_on, "a repeated command goes on after an interrupt");
+                self.check(
+                    is_accepted && has_gone_on,
+                    "a repeated command goes on after an interrupt",
+                );
                 let was_interrupted = before.head.info.message.ends_with(INTERRUPT);
-                self.check(was_interrupted || self.machine == before, "a repeated command ends no other pause");
+                self.check(
+                    was_interrupted || self.machine == before,
+                    "a repeated command ends no other pause",
+                );
             }
         }
     }
@@ -309,11 +370,17 @@ impl World {
         let settings = machine.settings(cluster.stage as usize);
         match cluster.state() {
             State::Deploying => {
-                self.check((0..stage).all(|earlier| self.has_stage_passed(earlier)), "earlier stages have passed");
+                self.check(
+                    (0..stage).all(|earlier| self.has_stage_passed(earlier)),
+                    "earlier stages have passed",
+                );
                 let changes_nothing = self.truths.iter().all(|truth| truth.had_passed);
-                let is_approved = !settings.approval || truth.approved == Some(truth.edits) || changes_nothing;
+                let is_approved =
+                    !settings.approval || truth.approved == Some(truth.edits) || changes_nothing;
                 self.check(is_approved, "what is deployed was approved");
-                let failed = machine.find(stage..stage + 1, |cluster| cluster.shown.failed && !cluster.shown.skipped);
+                let failed = machine.find(stage..stage + 1, |cluster| {
+                    cluster.shown.failed && !cluster.shown.skipped
+                });
                 self.check(failed.len() <= settings.max_failures as usize, "the budget is kept");
                 self.check(
                     machine.head.info.state() == RolloutState::Running && truth.checked.is_some(),
@@ -321,7 +388,10 @@ impl World {
                 );
             }
             State::Pruning => {
-                self.check(machine.all_stages().all(|earlier| self.has_stage_passed(earlier)), "pruning comes last");
+                self.check(
+                    machine.all_stages().all(|earlier| self.has_stage_passed(earlier)),
+                    "pruning comes last",
+                );
                 self.has_pruned = true;
             }
             State::RollingBack => {
@@ -329,9 +399,14 @@ impl World {
                     matches!(cluster.state(), State::Passed | State::Deployed)
                 });
                 let is_in_order = later.is_empty() || truth.has_shown_regression || !truth.is_ready;
-                self.check(is_in_order && !self.has_pruned, "later stages have gone back, and nothing is pruned");
                 self.check(
-                    !truth.is_ready || truth.has_shown_regression || machine.head.phase() == RolloutPhase::GoingBack,
+                    is_in_order && !self.has_pruned,
+                    "later stages have gone back, and nothing is pruned",
+                );
+                self.check(
+                    !truth.is_ready
+                        || truth.has_shown_regression
+                        || machine.head.phase() == RolloutPhase::GoingBack,
                     "a cluster that has the version goes back by itself only for its own harm",
                 );
             }
@@ -349,19 +424,29 @@ impl World {
         let is_reviewed = self.machine.is_reviewed(self.machine.clusters[ix].stage as usize);
         let trouble = (self.below(self.luck as usize) == 0).then(|| self.below(6));
         let seconds = self.below(15) as u64;
-        let mut left =
-            [ClusterChangeState::Untouched, ClusterChangeState::RolledBack, ClusterChangeState::Changed][self.below(3)];
+        let mut left = [
+            ClusterChangeState::Untouched,
+            ClusterChangeState::RolledBack,
+            ClusterChangeState::Changed,
+        ][self.below(3)];
         let truth = &mut self.truths[ix];
         if truth.had_version && left == ClusterChangeState::RolledBack {
             left = ClusterChangeState::Untouched;
         }
         let outcome = if truth.running != Some(task) {
             match trouble {
-                _ if !self.machine.may_start(purpose) => TaskOutcome::Interrupted(ClusterChangeState::Untouched),
+                _ if !self.machine.may_start(purpose) => {
+                    TaskOutcome::Interrupted(ClusterChangeState::Untouched)
+                }
                 Some(0) => TaskOutcome::Denied("denied".into()),
-                Some(1) if seconds.is_multiple_of(3) => TaskOutcome::UnknownOwnRun("old store".into()),
+                Some(1) if seconds.is_multiple_of(3) => {
+                    TaskOutcome::UnknownOwnRun("old store".into())
+                }
                 Some(1) => TaskOutcome::Superseded("foreign".into()),
-                _ if state == State::Deploying && is_reviewed && truth.checked != Some(truth.edits) => {
+                _ if state == State::Deploying
+                    && is_reviewed
+                    && truth.checked != Some(truth.edits) =>
+                {
                     TaskOutcome::Outdated
                 }
                 _ => {
@@ -374,8 +459,8 @@ impl World {
             match (state, trouble) {
                 (State::Deploying, _) => {
                     truth.is_ready = trouble.is_none();
-                    truth.has_changes =
-                        !truth.had_version && (trouble.is_none() || left == ClusterChangeState::Changed);
+                    truth.has_changes = !truth.had_version
+                        && (trouble.is_none() || left == ClusterChangeState::Changed);
                     truth.watched = 0;
                     truth.is_tested = false;
                     truth.is_broken = false;
@@ -413,37 +498,47 @@ impl World {
                 (State::Passed, None) if truth.is_broken && seconds.is_multiple_of(2) => {
                     TaskOutcome::Failed("crashed".into(), left)
                 }
-                (State::Passed, None) if truth.is_broken => TaskOutcome::Unknown("scaled to zero".into(), left),
+                (State::Passed, None) if truth.is_broken => {
+                    TaskOutcome::Unknown("scaled to zero".into(), left)
+                }
                 (_, None) => TaskOutcome::Done,
                 (_, Some(0 | 1)) => TaskOutcome::Interrupted(left),
                 (State::Checking, _) | (_, Some(2)) => TaskOutcome::Unknown("down".into(), left),
                 _ => TaskOutcome::Failed("failed".into(), left),
             }
         };
-        self.truths[ix].is_foreign |= matches!(outcome, TaskOutcome::Superseded(_) | TaskOutcome::UnknownOwnRun(_));
-        let judges_version = matches!(purpose, Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Recheck);
+        self.truths[ix].is_foreign |=
+            matches!(outcome, TaskOutcome::Superseded(_) | TaskOutcome::UnknownOwnRun(_));
+        let judges_version =
+            matches!(purpose, Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Recheck);
         let is_regression = judges_version && matches!(outcome, TaskOutcome::Failed(..));
         self.truths[ix].has_failed_with_it |= is_regression;
-        self.truths[ix].has_shown_regression |= is_regression || matches!(outcome, TaskOutcome::Superseded(_));
+        self.truths[ix].has_shown_regression |=
+            is_regression || matches!(outcome, TaskOutcome::Superseded(_));
         self.now += Duration::from_secs(seconds);
-        let run_id = if self.truths[ix].running == Some(task) { task.to_string() } else { String::new() };
-        let report = TaskReport { cluster: ix, task, run_id, outcome, notes: None, checks: Vec::new() };
+        let run_id =
+            if self.truths[ix].running == Some(task) { task.to_string() } else { String::new() };
+        let report =
+            TaskReport { cluster: ix, task, run_id, outcome, notes: None, checks: Vec::new() };
         let entries = self.machine.report(&report, self.now);
-        let repeated = if seconds == 1 { self.machine.report(&report, self.now) } else { Vec::new() };
+        let repeated =
+            if seconds == 1 { self.machine.report(&report, self.now) } else { Vec::new() };
         self.check(repeated.is_empty(), "a repeated report changes nothing");
         self.logged(&entries);
     }
 
     fn step(&mut self) {
-        let failed = [FailedClusters::Unspecified, FailedClusters::Retry, FailedClusters::Skip][self.below(3)];
+        let failed = [FailedClusters::Unspecified, FailedClusters::Retry, FailedClusters::Skip]
+            [self.below(3)];
         match self.below(if self.machine.head.info.busy { 60 } else { 7 }) {
             0 => self.pause_or_repeat(),
             1 => {
                 let ix = self.below(self.truths.len());
                 self.truths[ix].edits += 1;
-                // Nothing can notice what breaks between its recheck and the beginning of the stage.
-                let can_break =
-                    self.machine.clusters[ix].state() == State::Passed && !self.machine.head.has_begun_rechecks;
+                // Nothing can notice what breaks between its recheck and the beginning of the
+                // stage.
+                let can_break = self.machine.clusters[ix].state() == State::Passed
+                    && !self.machine.head.has_begun_rechecks;
                 self.truths[ix].is_broken |= can_break && self.below(2) == 0;
             }
             2 | 3 => _ = self.order(&RolloutCommand::Resume(failed), ""),
@@ -463,14 +558,24 @@ impl World {
             }
         }
         if self.machine.head.info.state() == RolloutState::Paused {
-            self.check(!self.machine.stuck().is_empty(), "an abort pauses only for a cluster that has not gone back");
+            self.check(
+                !self.machine.stuck().is_empty(),
+                "an abort pauses only for a cluster that has not gone back",
+            );
             self.order(&RolloutCommand::Resume(FailedClusters::Skip), "");
         }
-        self.check(is_accepted && self.machine.head.info.state() == RolloutState::Aborted, "an abort ends it");
-        let is_named =
-            |cluster: &RolloutClusterEntry| matches!(cluster.state(), State::NotRolledBack | State::Superseded);
+        self.check(
+            is_accepted && self.machine.head.info.state() == RolloutState::Aborted,
+            "an abort ends it",
+        );
+        let is_named = |cluster: &RolloutClusterEntry| {
+            matches!(cluster.state(), State::NotRolledBack | State::Superseded)
+        };
         let mut all = self.truths.iter().zip(&self.machine.clusters);
-        self.check(stays || all.all(|(truth, cluster)| !truth.has_changes || is_named(cluster)), "an abort rolls back");
+        self.check(
+            stays || all.all(|(truth, cluster)| !truth.has_changes || is_named(cluster)),
+            "an abort rolls back",
+        );
     }
 }
 
@@ -478,7 +583,8 @@ impl World {
 fn rollouts_keep_their_rules_and_can_be_aborted_in_every_state() {
     let mut ends = BTreeMap::<_, u32>::new();
     let mut aborted = BTreeSet::new();
-    let seeds: u32 = if std::env::var_os("SWITCHYARD_EXHAUSTIVE").is_some() { 10_000 } else { 2_000 };
+    let seeds: u32 =
+        if std::env::var_os("SWITCHYARD_EXHAUSTIVE").is_some() { 10_000 } else { 2_000 };
     for seed in 0..seeds.into() {
         let mut world = World::new(seed);
         for step in 0.. {
@@ -500,7 +606,11 @@ fn rollouts_keep_their_rules_and_can_be_aborted_in_every_state() {
         *ends.entry(world.machine.head.info.state()).or_default() += 1;
     }
     assert!(ends.len() == 5 && ends.values().all(|count| *count > seeds / 100), "{ends:?}");
-    assert_eq!(aborted.iter().map(|combination| combination.0).collect::<BTreeSet<_>>().len(), 6, "{aborted:?}");
+    assert_eq!(
+        aborted.iter().map(|combination| combination.0).collect::<BTreeSet<_>>().len(),
+        6,
+        "{aborted:?}"
+    );
     assert!(aborted.contains(&(RolloutState::Paused, StageState::Failed, false)));
 }
 
@@ -517,14 +627,22 @@ fn only_a_rollout_with_checks_has_a_log_that_a56267d_cannot_read() {
         cluster: Option<Vec<u8>>,
     }
     let is_known = |entry: &RolloutLogEntry| {
-        let EntryOfRelease { head, stage, cluster } = EntryOfRelease::decode(&*entry.encode_to_vec()).unwrap();
+        let EntryOfRelease { head, stage, cluster } =
+            EntryOfRelease::decode(&*entry.encode_to_vec()).unwrap();
         head.or(stage).or(cluster).is_some()
     };
     for checks in [Vec::new(), vec![v1::PlannedCheck::default()]] {
         let is_readable = checks.is_empty();
-        let settings = Some(v1::PlannedStage { clusters: vec!["a".into()], checks, ..Default::default() });
+        let settings =
+            Some(v1::PlannedStage { clusters: vec!["a".into()], checks, ..Default::default() });
         let stages = vec![v1::RolloutStage { settings, ..Default::default() }];
-        let (_, entries) = Machine::begin(Default::default(), stages, &BTreeMap::new(), false, SystemTime::UNIX_EPOCH);
+        let (_, entries) = Machine::begin(
+            Default::default(),
+            stages,
+            &BTreeMap::new(),
+            false,
+            SystemTime::UNIX_EPOCH,
+        );
         assert_eq!(entries.iter().all(is_known), is_readable);
     }
 }

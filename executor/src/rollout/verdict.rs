@@ -9,13 +9,19 @@ pub(super) struct StageStop {
     pub(super) stage: usize,
     /// A sentence that names the clusters.
     pub(super) why: String,
-    /// Whether the harm that the version has done would stop the stage by itself. Nothing else starts a rollback.
+    /// Whether the harm that the version has done would stop the stage by itself. Nothing else
+    /// starts a rollback.
     pub(super) is_regression: bool,
 }
 
 impl Machine {
-    /// Returns why a stage cannot go on: more of its clusters have failed than it allows, or none is left that could pass.
-    pub(super) fn stop_of(&self, stage: usize, has_failed: impl Fn(&RolloutClusterEntry) -> bool) -> Option<StageStop> {
+    /// Returns why a stage cannot go on: more of its clusters have failed than it allows, or none
+    /// is left that could pass.
+    pub(super) fn stop_of(
+        &self,
+        stage: usize,
+        has_failed: impl Fn(&RolloutClusterEntry) -> bool,
+    ) -> Option<StageStop> {
         let failed = self.find(only(stage), &has_failed);
         if failed.is_empty() {
             return None;
@@ -33,28 +39,37 @@ impl Machine {
         } else {
             "needs one cluster that passes".into()
         };
-        let with_regression = failed.iter().filter(|ix| self.clusters[**ix].shows_regression()).count();
+        let with_regression =
+            failed.iter().filter(|ix| self.clusters[**ix].shows_regression()).count();
         let why = format!("{}, and stage {name} {rule}", self.failures(failed).join(", "));
         Some(StageStop { stage, why, is_regression: is_too_many(with_regression) })
     }
 
-    /// Names the clusters of a stage whose dry run had a query refused. `max_failures` does not cover that: the query is likely to be
-    /// just as wrong on a cluster whose Prometheus was down.
+    /// Names the clusters of a stage whose dry run had a query refused. `max_failures` does not
+    /// cover that: the query is likely to be just as wrong on a cluster whose Prometheus was down.
     pub(super) fn refusal_of_checks(&self, stage: usize) -> Option<String> {
         let is_refused = |result: &v1::CheckResult| result.state() == v1::CheckState::Refused;
-        let refused = self.find(only(stage), |cluster| cluster.shown.checks_before.iter().any(is_refused));
-        if refused.is_empty() { None } else { Some(format!("a check was refused on {}", self.names(&refused))) }
+        let refused =
+            self.find(only(stage), |cluster| cluster.shown.checks_before.iter().any(is_refused));
+        if refused.is_empty() {
+            None
+        } else {
+            Some(format!("a check was refused on {}", self.names(&refused)))
+        }
     }
 
-    /// Returns why a stage before the current one no longer counts as passed. Harm comes first, since it may start a rollback.
+    /// Returns why a stage before the current one no longer counts as passed. Harm comes first,
+    /// since it may start a rollback.
     pub(super) fn stop_of_earlier_stage(&self) -> Option<StageStop> {
-        let stops = (0..self.current()).filter_map(|stage| self.stop_of(stage, RolloutClusterEntry::counts_as_failed));
+        let stops = (0..self.current())
+            .filter_map(|stage| self.stop_of(stage, RolloutClusterEntry::counts_as_failed));
         stops.min_by_key(|stop| !stop.is_regression)
     }
 
     /// Returns the sentences that name these failed clusters.
     pub(super) fn failures(&self, clusters: Vec<usize>) -> Vec<String> {
-        let (unknown, others) = clusters.into_iter().partition(|ix| self.clusters[*ix].shown.unknown);
+        let (unknown, others) =
+            clusters.into_iter().partition(|ix| self.clusters[*ix].shown.unknown);
         self.sentences([(others, "failed"), (unknown, "could not be judged")])
     }
 }

@@ -1,7 +1,8 @@
 //! Whether an object still is as a rollout has applied it, or somebody has undone that. Pure.
 //!
-//! The values decide. Field managers only excuse a difference: a mutating webhook stores another value than was sent, and leaves the
-//! field ours, while whoever changes the value later takes the field away.
+//! The values decide. Field managers only excuse a difference: a mutating webhook stores another
+//! value than was sent, and leaves the field ours, while whoever changes the value later takes the
+//! field away.
 
 use std::collections::HashMap;
 
@@ -30,7 +31,8 @@ type Digest = [u8; 32];
 /// The objects of a plan, by kind and name.
 pub(crate) struct PlanObjects(HashMap<(String, String), Vec<AppliedVersion>>);
 
-/// What has to be known of an object to tell whether it was undone. Former objects are not kept, since a thousand clusters may soak.
+/// What has to be known of an object to tell whether it was undone. Former objects are not kept,
+/// since a thousand clusters may soak.
 pub(crate) struct AppliedVersion {
     group: String,
     namespace: String,
@@ -70,19 +72,29 @@ impl PlanObjects {
         for (ix, step) in plan.steps.iter_enumerated() {
             let Some(object) = step.first().object() else { continue };
             let former = formers.get(&ix).and_then(|json| serde_json::from_slice(json).ok());
-            let mut applied = AppliedVersion::new(object.manifest.clone(), former.as_ref(), &manager);
+            let mut applied =
+                AppliedVersion::new(object.manifest.clone(), former.as_ref(), &manager);
             applied.namespace = plan.namespace_of(object).to_owned();
             applied.may_be_shared = shares;
-            all.entry((object.head.kind.clone(), object.head.metadata.name.clone())).or_default().push(applied);
+            all.entry((object.head.kind.clone(), object.head.metadata.name.clone()))
+                .or_default()
+                .push(applied);
         }
         Self(all)
     }
 
     /// `namespace` is empty for a cluster-scoped object.
-    pub(crate) fn find(&self, api_version: &str, kind: &str, namespace: &str, name: &str) -> Option<&AppliedVersion> {
+    pub(crate) fn find(
+        &self,
+        api_version: &str,
+        kind: &str,
+        namespace: &str,
+        name: &str,
+    ) -> Option<&AppliedVersion> {
         let namesakes = self.0.get(&(kind.to_owned(), name.to_owned()))?;
         namesakes.iter().find(|applied| {
-            applied.group == group(api_version) && (namespace.is_empty() || applied.namespace == namespace)
+            applied.group == group(api_version)
+                && (namespace.is_empty() || applied.namespace == namespace)
         })
     }
 }
@@ -90,9 +102,14 @@ impl PlanObjects {
 impl AppliedVersion {
     fn new(manifest: Bytes, former: Option<&Value>, manager: &str) -> Self {
         let planned: Value = serde_json::from_slice(&manifest).unwrap_or_default();
-        // The values of a Secret are stored in `data`, also if the managed fields name them in `stringData`.
+        // The values of a Secret are stored in `data`, also if the managed fields name them in
+        // `stringData`.
         let applied_of = |former: &Value| {
-            if planned["kind"] == "Secret" { former.clone() } else { revert::manifest(former, former, manager) }
+            if planned["kind"] == "Secret" {
+                former.clone()
+            } else {
+                revert::manifest(former, former, manager)
+            }
         };
         let applied_before = former.map(applied_of);
         let changes = applied_before.iter().flat_map(|before| differences(&planned, before));
@@ -106,13 +123,17 @@ impl AppliedVersion {
             former_values: changes.map(|change| (change.path, digest(change.found))).collect(),
             former_template: former.and_then(|former| {
                 let (place, template) = template_of(former)?;
-                Some(FormerTemplate { digest: digest(Some(template)), of_others: fields_of_others(former, &place) })
+                Some(FormerTemplate {
+                    digest: digest(Some(template)),
+                    of_others: fields_of_others(former, &place),
+                })
             }),
             manifest,
         }
     }
 
-    /// Reports whether somebody could undo something of the version in this object, short of deleting it.
+    /// Reports whether somebody could undo something of the version in this object, short of
+    /// deleting it.
     pub(crate) fn can_be_undone(&self) -> bool {
         self.has_template || !self.former_values.is_empty()
     }
@@ -120,9 +141,10 @@ impl AppliedVersion {
     pub(crate) fn compare(&self, live: &Value) -> Comparison {
         let policy = Policy::of(&self.manifest);
         let ours = managed_fields::applied_by(live, &self.manager).and_then(|entry| entry.fields());
-        let is_create_only =
-            policy.is_create_only || (fields::create_only_marker(live).is_some() && !fields::is_paused(live));
-        let is_shared = self.may_be_shared && ours.is_none_or(|ours| member::get(ours, "spec").is_none());
+        let is_create_only = policy.is_create_only
+            || (fields::create_only_marker(live).is_some() && !fields::is_paused(live));
+        let is_shared =
+            self.may_be_shared && ours.is_none_or(|ours| member::get(ours, "spec").is_none());
         if is_create_only || is_shared {
             return Comparison::AsApplied;
         }
@@ -136,10 +158,13 @@ impl AppliedVersion {
         let still_ours = ours.and_then(|ours| set::part(ours, &[], &planned)).unwrap_or_default();
         let lost = differences(&planned, &still_ours);
         for change in changes {
-            let is_lost =
-                lost.iter().any(|lost| is_within(&change.path, &lost.path) || is_within(&lost.path, &change.path));
-            let is_of_pods = TEMPLATES.iter().any(|place| is_within(&change.path, &place.join(".")));
-            // Elsewhere a controller may set a value of its own, such as a certificate. Only the former value is an undo.
+            let is_lost = lost.iter().any(|lost| {
+                is_within(&change.path, &lost.path) || is_within(&lost.path, &change.path)
+            });
+            let is_of_pods =
+                TEMPLATES.iter().any(|place| is_within(&change.path, &place.join(".")));
+            // Elsewhere a controller may set a value of its own, such as a certificate. Only the
+            // former value is an undo.
             let is_former = self.former_values.get(&change.path) == Some(&digest(change.found));
             if is_lost && (is_of_pods || is_former) {
                 return Comparison::Undone(change.path);
@@ -148,16 +173,23 @@ impl AppliedVersion {
         self.restored_template(live).map_or(Comparison::AsApplied, Comparison::Undone)
     }
 
-    /// Returns the place of the pod template if somebody has brought back what the version has removed from it. No field of the
-    /// manifest shows that.
+    /// Returns the place of the pod template if somebody has brought back what the version has
+    /// removed from it. No field of the manifest shows that.
     fn restored_template(&self, live: &Value) -> Option<String> {
         let former = self.former_template.as_ref()?;
         let (place, template) = template_of(live)?;
-        // The template is also the former one if the version does not change it. Then nobody has new fields in it.
+        // The template is also the former one if the version does not change it. Then nobody has
+        // new fields in it.
         let mut known = vec![&former.of_others];
-        known.extend(managed_fields::applied_by(live, &self.manager).and_then(|entry| entry.at(&place)));
+        known.extend(
+            managed_fields::applied_by(live, &self.manager).and_then(|entry| entry.at(&place)),
+        );
         let has_new_fields = !set::sole(&fields_of_others(live, &place), &known).is_empty();
-        if has_new_fields && digest(Some(template)) == former.digest { Some(path::name(&place)) } else { None }
+        if has_new_fields && digest(Some(template)) == former.digest {
+            Some(path::name(&place))
+        } else {
+            None
+        }
     }
 }
 
@@ -165,7 +197,8 @@ impl AppliedVersion {
 fn template_of(object: &Value) -> Option<(Vec<String>, &Value)> {
     TEMPLATES.into_iter().find_map(|keys| {
         let place: Vec<_> = keys.iter().map(|key| member::of_key(key)).collect();
-        let template = path::value(object, &place).filter(|template| template["spec"].is_object())?;
+        let template =
+            path::value(object, &place).filter(|template| template["spec"].is_object())?;
         Some((place, template))
     })
 }
@@ -198,14 +231,27 @@ mod tests {
     const US: &str = "switchyard/shop";
 
     fn web(pod: &Value) -> Value {
-        json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": {"template": {"spec": pod}}})
+        json!({
+            "apiVersion": "apps/v1",
+            "kind": "Deployment",
+            "metadata": {"name": "web"},
+            "spec": {"template": {"spec": pod}},
+        })
     }
 
     /// Returns the object with the fields that we and kubectl own, each below the map at `place`.
     fn owned(mut object: Value, place: &[&str], ours: &[&str], theirs: &[&str]) -> Value {
         let entry = |manager, operation, keys: &[&str]| {
-            let fields = set::of_map(place, &keys.iter().map(|key| ((*key).to_owned(), Value::Null)).collect());
-            json!({"manager": manager, "operation": operation, "fieldsType": "FieldsV1", "fieldsV1": fields})
+            let fields = set::of_map(
+                place,
+                &keys.iter().map(|key| ((*key).to_owned(), Value::Null)).collect(),
+            );
+            json!({
+                "manager": manager,
+                "operation": operation,
+                "fieldsType": "FieldsV1",
+                "fieldsV1": fields,
+            })
         };
         let mut entries = vec![entry(US, "Apply", ours)];
         if !theirs.is_empty() {
@@ -228,13 +274,23 @@ mod tests {
         let planned = web(&json!({"image": "2", "added": "x"}));
         let undone = |field: &str| Comparison::Undone(format!("spec.template.spec.{field}"));
         for (found, wanted) in [
-            (live(json!({"image": "2", "added": "x"}), &["image", "added"], &[]), Comparison::AsApplied),
-            (live(json!({"image": "mirror/2"}), &["image", "added"], &[]), Comparison::AsApplied),
             (
-                live(json!({"image": "2", "added": "x", "more": 1}), &["image", "added"], &["more"]),
+                live(json!({"image": "2", "added": "x"}), &["image", "added"], &[]),
                 Comparison::AsApplied,
             ),
-            (live(json!({"image": "2", "added": "x"}), &["added"], &["image"]), Comparison::AsApplied),
+            (live(json!({"image": "mirror/2"}), &["image", "added"], &[]), Comparison::AsApplied),
+            (
+                live(
+                    json!({"image": "2", "added": "x", "more": 1}),
+                    &["image", "added"],
+                    &["more"],
+                ),
+                Comparison::AsApplied,
+            ),
+            (
+                live(json!({"image": "2", "added": "x"}), &["added"], &["image"]),
+                Comparison::AsApplied,
+            ),
             (live(json!({"image": "3", "added": "x"}), &["added"], &["image"]), undone("image")),
             (live(json!({"image": "2"}), &["image"], &[]), undone("added")),
         ] {
@@ -251,7 +307,10 @@ mod tests {
         let pod = || json!({"image": "1", "debug": true});
         let restored = live(pod(), &["image"], &["debug"]);
         let was_ours = live(pod(), &["image", "debug"], &[]);
-        assert_eq!(compare(&planned, Some(&was_ours), &restored), Comparison::Undone("spec.template".into()));
+        assert_eq!(
+            compare(&planned, Some(&was_ours), &restored),
+            Comparison::Undone("spec.template".into())
+        );
         let was_shared = live(pod(), &["image", "debug"], &["debug"]);
         assert_eq!(compare(&planned, Some(&was_shared), &restored), Comparison::AsApplied);
         let is_default = live(pod(), &["image"], &[]);
@@ -260,20 +319,36 @@ mod tests {
 
     #[test]
     fn outside_the_pods_only_the_former_value_is_an_undo() {
-        let settings = |mode: &str| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "settings"}, "data": {"mode": mode, "size": "1"}});
+        let settings = |mode: &str| {
+            json!({
+                "apiVersion": "v1",
+                "kind": "ConfigMap",
+                "metadata": {"name": "settings"},
+                "data": {"mode": mode, "size": "1"},
+            })
+        };
         let former = owned(settings("old"), &["data"], &["mode", "size"], &[]);
-        let after =
-            |mode| compare(&settings("new"), Some(&former), &owned(settings(mode), &["data"], &["size"], &["mode"]));
+        let after = |mode| {
+            compare(
+                &settings("new"),
+                Some(&former),
+                &owned(settings(mode), &["data"], &["size"], &["mode"]),
+            )
+        };
         assert_eq!(after("old"), Comparison::Undone("data.mode".into()));
         assert_eq!(after("generated"), Comparison::AsApplied);
 
         let planned = json!({"kind": "Secret", "stringData": {"key": "new"}});
-        let stored =
-            |value: &str| owned(json!({"kind": "Secret", "data": {"key": value}}), &["stringData"], &["key"], &[]);
+        let stored = |value: &str| {
+            owned(json!({"kind": "Secret", "data": {"key": value}}), &["stringData"], &["key"], &[])
+        };
         assert_eq!(
             compare(&planned, Some(&stored("b2xk")), &stored("b2xk")),
             Comparison::Undone("stringData.key".into())
         );
-        assert_eq!(compare(&planned, Some(&stored("b2xk")), &stored("bmV3")), Comparison::AsApplied);
+        assert_eq!(
+            compare(&planned, Some(&stored("b2xk")), &stored("bmV3")),
+            Comparison::AsApplied
+        );
     }
 }

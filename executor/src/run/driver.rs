@@ -1,12 +1,13 @@
 //! The driver: one loop that owns the schedule, the work in flight and the timers of one run.
 //!
-//! It executes the schedule's commands, feeds results back as events, and reports them. It makes no decisions itself, and never
-//! waits for readers of the journal.
+//! It executes the schedule's commands, feeds results back as events, and reports them. It makes no
+//! decisions itself, and never waits for readers of the journal.
 //!
-//! If a component has failed and the plan asks for it, the same loop then reverts what the run has changed, by further
-//! schedules (L9).
+//! If a component has failed and the plan asks for it, the same loop then reverts what the run has
+//! changed, by further schedules (L9).
 //!
-//! A run that another executor began is first replayed to the schedule from its record, and then goes on like any other.
+//! A run that another executor began is first replayed to the schedule from its record, and then
+//! goes on like any other.
 
 mod cut_short;
 mod hooks;
@@ -38,8 +39,8 @@ use self::{
 };
 use crate::{
     actions::{
-        Actions, AttemptRequest, AttemptResult, LeftOverResults, Moment, Needs, PrerequisiteOutcome, ProgressReporter,
-        Update,
+        Actions, AttemptRequest, AttemptResult, LeftOverResults, Moment, Needs,
+        PrerequisiteOutcome, ProgressReporter, Update,
     },
     kubernetes::objects::lease::KindInventory,
     plan::{
@@ -84,15 +85,17 @@ pub(crate) struct RunEnding {
     pub(crate) none_left: bool,
     pub(crate) left: RemainingObjects,
     pub(crate) states: Clusters<v1::DeploymentState>,
-    /// The steps that an adapter was called for, and whether only its word shows that they have succeeded.
+    /// The steps that an adapter was called for, and whether only its word shows that they have
+    /// succeeded.
     pub(crate) adapter_calls: Clusters<Vec<(StepIx, bool)>>,
     /// What the Leases should record, by the names of their clusters.
     pub(crate) inventories: BTreeMap<String, KindInventory>,
 }
 
-/// Takes the run of `account` to its end, from where earlier owners have left it, and reports every event, the summary last.
-/// `before_summary` is called with the result when all work is done, and completes before the summary is written, so clients that
-/// have read the summary can rely on it. It returns warnings for the summary.
+/// Takes the run of `account` to its end, from where earlier owners have left it, and reports every
+/// event, the summary last. `before_summary` is called with the result when all work is done, and
+/// completes before the summary is written, so clients that have read the summary can rely on it.
+/// It returns warnings for the summary.
 pub(crate) async fn run<F: Actions>(
     account: RunReport,
     actions: Arc<F>,
@@ -101,12 +104,14 @@ pub(crate) async fn run<F: Actions>(
     before_summary: impl AsyncFnOnce(RunEnding) -> Vec<String>,
 ) -> Finished {
     let journal = &*account.journal.clone();
-    // Only work in flight sends updates, and the driver takes all of them before it lets that work go on.
+    // Only work in flight sends updates, and the driver takes all of them before it lets that work
+    // go on.
     let (updates, mut updated) = mpsc::unbounded_channel();
     if actions.is_first_run() && !account.earlier.is_resumed {
         account.recorder.note(|| Checkpoint::FirstRun(()));
     }
-    let own = if account.plan.undeploys() { actions.clone().own_rights().await } else { Arc::default() };
+    let own =
+        if account.plan.undeploys() { actions.clone().own_rights().await } else { Arc::default() };
     let mut driver = Driver::new(actions, limits, account, updates, &own);
     // A cancel that came while the run had no owner comes before any write.
     while driver.account.earlier.is_resumed
@@ -119,7 +124,13 @@ pub(crate) async fn run<F: Actions>(
         driver.hooks(Moment::Start, &mut controls, journal).await;
     }
     if driver.plan.undeploys() && driver.plan.prunes() && driver.account.hooks.have_succeeded() {
-        driver.search(driver.actions.clone().before_steps(driver.stop.clone()), &mut controls, journal).await;
+        driver
+            .search(
+                driver.actions.clone().before_steps(driver.stop.clone()),
+                &mut controls,
+                journal,
+            )
+            .await;
     }
     if driver.cancelled.is_cancelled() {
         driver.feed(ScheduleEvent::Cancel);
@@ -134,7 +145,9 @@ pub(crate) async fn run<F: Actions>(
             driver.abandoned.cancel();
         }
         driver.turn_back(failed);
-        driver.hooks(Moment::BeforeRollback(driver.account.cluster_states()), &mut controls, journal).await;
+        driver
+            .hooks(Moment::BeforeRollback(driver.account.cluster_states()), &mut controls, journal)
+            .await;
         driver.begin_checking().await;
         drive(&mut driver, &mut updated, &mut controls, journal).await;
         driver.begin_restoring();
@@ -145,14 +158,19 @@ pub(crate) async fn run<F: Actions>(
             drive(&mut driver, &mut updated, &mut controls, journal).await;
             driver.last_look(&mut updated, &mut controls, journal).await;
         }
-        driver.hooks(Moment::AfterRollback(driver.account.cluster_states()), &mut controls, journal).await;
+        driver
+            .hooks(Moment::AfterRollback(driver.account.cluster_states()), &mut controls, journal)
+            .await;
         // After a rollback the plan says nothing about what is left over, so there is no search.
         driver.account.pruned_earlier(false);
     } else {
         if !has_steps && verdict::decide(driver.account.facts()) == v1::Verdict::Succeeded {
             driver.hooks(Moment::End, &mut controls, journal).await;
         }
-        let search = driver.actions.clone().left_overs(verdict::decide(driver.account.facts()), driver.stop.clone());
+        let search = driver
+            .actions
+            .clone()
+            .left_overs(verdict::decide(driver.account.facts()), driver.stop.clone());
         driver.search(search, &mut controls, journal).await;
         driver.account.search_ended();
     }
@@ -187,7 +205,8 @@ async fn drive<F: Actions>(
             Some(control) = controls.recv() => driver.control(control),
             Some(update) = updated.recv() => driver.update(update),
             Some(worked) = driver.at_work.next() => {
-                // What the work has reported just before its end comes before its result, which may be the last of the run.
+                // What the work has reported just before its end comes before its result, which may
+                // be the last of the run.
                 while let Ok(update) = updated.try_recv() {
                     if let Some(event) = driver.update(update) {
                         driver.feed(event);
@@ -210,8 +229,8 @@ async fn drive<F: Actions>(
     journal.publish();
 }
 
-/// Publishes new events to the journal's readers. Yields once before, so that the requests that the run has just made are sent first.
-/// Never returns.
+/// Publishes new events to the journal's readers. Yields once before, so that the requests that the
+/// run has just made are sent first. Never returns.
 async fn publish(journal: &Journal) -> Infallible {
     loop {
         if journal.has_unpublished() {
@@ -225,7 +244,10 @@ async fn publish(journal: &Journal) -> Infallible {
 /// Is pending when polled for the first time, and ready afterwards. Does not wake the task.
 async fn pending_once() {
     let mut polled = false;
-    std::future::poll_fn(|_| if std::mem::replace(&mut polled, true) { Poll::Ready(()) } else { Poll::Pending }).await;
+    std::future::poll_fn(|_| {
+        if std::mem::replace(&mut polled, true) { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
 }
 
 async fn sleep_until(timer: Option<&Reverse<Timer>>) {
@@ -293,8 +315,8 @@ struct Driver<F> {
     updates: mpsc::UnboundedSender<Update>,
     schedule: Schedule,
     limits: Targets<Limit>,
-    /// Work in flight, all in the run's task: answers that arrive together lead to requests that are sent together, which is cheaper
-    /// for both sides, and nothing moves between threads.
+    /// Work in flight, all in the run's task: answers that arrive together lead to requests that
+    /// are sent together, which is cheaper for both sides, and nothing moves between threads.
     at_work: Together<AtWork>,
     timers: BinaryHeap<Reverse<Timer>>,
     units: HashMap<(StepIx, Target), RunningUnit>,
@@ -328,9 +350,15 @@ impl<F: Actions> Driver<F> {
         let plan = account.plan.clone();
         let earlier = account.earlier.clone();
         // One call at a time per adapter (D27).
-        let limits = Targets { clusters: limits, adapters: plan.adapters.iter().map(|_| Limit::Fixed(1)).collect() };
-        let schedule = resume::replay(&mut account, &lanes(&plan, &limits), &earlier.in_flight, own);
-        for (step, _) in plan.steps.iter_enumerated().filter(|(step, _)| schedule.is_withheld(*step)) {
+        let limits = Targets {
+            clusters: limits,
+            adapters: plan.adapters.iter().map(|_| Limit::Fixed(1)).collect(),
+        };
+        let schedule =
+            resume::replay(&mut account, &lanes(&plan, &limits), &earlier.in_flight, own);
+        for (step, _) in
+            plan.steps.iter_enumerated().filter(|(step, _)| schedule.is_withheld(*step))
+        {
             withheld(&*actions, &plan, step);
         }
         let stop = CancellationToken::new();
@@ -364,7 +392,9 @@ impl<F: Actions> Driver<F> {
     fn feed(&mut self, event: ScheduleEvent) {
         let now = Instant::now();
         let left = match &event {
-            ScheduleEvent::Written { target, .. } | ScheduleEvent::Ended { target, .. } => Some(*target),
+            ScheduleEvent::Written { target, .. } | ScheduleEvent::Ended { target, .. } => {
+                Some(*target)
+            }
             _ => None,
         };
         let commands = self.schedule.handle(event, now.into_std());
@@ -404,7 +434,8 @@ impl<F: Actions> Driver<F> {
                 }
                 Command::Stop { failed } => {
                     self.account.stopped_by(failed);
-                    // Objects whose deletion was accepted are waited for: that is not worth an unknown outcome.
+                    // Objects whose deletion was accepted are waited for: that is not worth an
+                    // unknown outcome.
                     if self.plan.operation != v1::Operation::Undeploy {
                         self.stop.cancel();
                     }
@@ -417,11 +448,15 @@ impl<F: Actions> Driver<F> {
     fn control(&mut self, control: Control) -> Option<ScheduleEvent> {
         match control {
             // A rollback that is cut short would leave the design in a state that nobody asked for.
-            Control::Cancel { .. } if matches!(self.stage, Stage::Checking | Stage::Restoring | Stage::Deleting) => {
+            Control::Cancel { .. }
+                if matches!(self.stage, Stage::Checking | Stage::Restoring | Stage::Deleting) =>
+            {
                 return None;
             }
             // The other clusters are still waited for.
-            Control::Cancel { by: v1::CancelledBy::LockLost, .. } if self.stage == Stage::AwaitingRestored => {
+            Control::Cancel { by: v1::CancelledBy::LockLost, .. }
+                if self.stage == Stage::AwaitingRestored =>
+            {
                 return None;
             }
             Control::Cancel { .. } if self.stage == Stage::AwaitingRestored => {}
@@ -513,17 +548,27 @@ impl<F: Actions> Driver<F> {
         self.work(step, target, UnitWorkKind::Preparation, work.instrument(span));
     }
 
-    fn start(&mut self, step: StepIx, target: Target, attempt: u32, response_deadline: Instant, deadline: Instant) {
+    fn start(
+        &mut self,
+        step: StepIx,
+        target: Target,
+        attempt: u32,
+        response_deadline: Instant,
+        deadline: Instant,
+    ) {
         let now = Instant::now();
         let Some(errand) = self.errand(step, target) else { return self.pass_over(step, target) };
         let span = match errand {
             Errand::Attempt => self.account.began(step),
             Errand::Check => self.account.span_of_rollback("check rollback of", step, target),
             Errand::Revert => self.account.span_of_rollback("roll back", step, target),
-            Errand::AwaitRestored => self.account.span_of_rollback("wait for restored", step, target),
+            Errand::AwaitRestored => {
+                self.account.span_of_rollback("wait for restored", step, target)
+            }
         };
         let unit = self.units.entry((step, target)).or_insert_with(|| RunningUnit::new(now));
-        // No attempt of a dry run takes effect, so a lost response casts no doubt on the result of the next one.
+        // No attempt of a dry run takes effect, so a lost response casts no doubt on the result of
+        // the next one.
         let may_have_written = unit.lost && !self.plan.dry_run;
         let lost_since = may_have_written.then_some(unit.started);
         unit.wait.attempt(attempt);
@@ -534,11 +579,21 @@ impl<F: Actions> Driver<F> {
         let is_hook = self.stage == Stage::Forward && self.plan.steps[step].is_hook();
         let stop = if is_hook { self.cancelled.clone() } else { self.stop.clone() };
         let ended = progress.clone();
-        let order =
-            AttemptRequest { step, target, attempt, lost_since, response_deadline, deadline, without, progress, stop };
+        let order = AttemptRequest {
+            step,
+            target,
+            attempt,
+            lost_since,
+            response_deadline,
+            deadline,
+            without,
+            progress,
+            stop,
+        };
         let actions = self.actions.clone();
         let cut_short = self.cut_short(step, target);
-        let clears_up = errand == Errand::Attempt && !self.account.earlier.charts.contains_key(&(step, target));
+        let clears_up =
+            errand == Errand::Attempt && !self.account.earlier.charts.contains_key(&(step, target));
         let work = async move {
             let attempt = async {
                 match errand {
@@ -586,13 +641,15 @@ impl<F: Actions> Driver<F> {
 
     /// Returns the steps that had to end before this one and did not succeed on this target.
     fn without(&self, step: StepIx, target: Target) -> Vec<(StepIx, PredecessorState)> {
-        let states =
-            self.plan.steps[step].before().map(|before| (before, self.schedule.predecessor_state(before, target)));
+        let states = self.plan.steps[step]
+            .before()
+            .map(|before| (before, self.schedule.predecessor_state(before, target)));
         states.filter(|(_, state)| *state != PredecessorState::Sound).collect()
     }
 
     fn worked(&mut self, (step, target, work, worked): AtWork) -> ScheduleEvent {
-        let Worked { attempt, began, needs, call } = worked.unwrap_or_else(|| self.panicked(step, target, work));
+        let Worked { attempt, began, needs, call } =
+            worked.unwrap_or_else(|| self.panicked(step, target, work));
         if self.stage == Stage::Forward {
             self.account.needed(step, target, needs);
         }
@@ -605,8 +662,10 @@ impl<F: Actions> Driver<F> {
             self.changed.insert((step, target));
         }
         // A wait that a cancel has ended proves nothing.
-        let holds_back = self.plan.options.require_ready && !self.stop.is_cancelled() && attempt.is_not_ready();
-        let unit = self.units.get_mut(&(step, target)).expect("a unit is known while it is worked on");
+        let holds_back =
+            self.plan.options.require_ready && !self.stop.is_cancelled() && attempt.is_not_ready();
+        let unit =
+            self.units.get_mut(&(step, target)).expect("a unit is known while it is worked on");
         unit.end.sent += attempt.sent;
         for warning in attempt.warnings {
             if !unit.end.warnings.contains(&warning) {
@@ -620,7 +679,10 @@ impl<F: Actions> Driver<F> {
         unit.end.call = call;
         unit.end.changed = unit.end.changed.or(attempt.changed);
         let (last, end) = match attempt.result {
-            Ok(done) => (Ok(done), if holds_back { AttemptOutcome::NotReady } else { AttemptOutcome::Succeeded }),
+            Ok(done) => (
+                Ok(done),
+                if holds_back { AttemptOutcome::NotReady } else { AttemptOutcome::Succeeded },
+            ),
             Err(Verdict::Refused(failure)) => (Err(failure), AttemptOutcome::Failed),
             Err(Verdict::Unknown(failure)) => (Err(failure), AttemptOutcome::Indeterminate),
             Err(Verdict::Again { failure, after, retry_policy, lost }) => {
@@ -633,16 +695,24 @@ impl<F: Actions> Driver<F> {
         ScheduleEvent::Ended { step, target, end }
     }
 
-    /// Returns the result for work that panicked. The panic's message is in the log only, since it may contain secrets.
+    /// Returns the result for work that panicked. The panic's message is in the log only, since it
+    /// may contain secrets.
     fn panicked(&self, step: StepIx, target: Target, work: UnitWorkKind) -> Worked {
-        let failure = |what| Failure::new(Reason::Internal, format!("internal error while working on {what}"));
+        let failure = |what| {
+            Failure::new(Reason::Internal, format!("internal error while working on {what}"))
+        };
         let (attempt, needs) = match work {
-            UnitWorkKind::Attempt => {
-                (Some(AttemptResult::ended(Verdict::Refused(failure("this component")))), Vec::new())
-            }
+            UnitWorkKind::Attempt => (
+                Some(AttemptResult::ended(Verdict::Refused(failure("this component")))),
+                Vec::new(),
+            ),
             UnitWorkKind::Preparation => {
                 let need = |&cluster| {
-                    PrerequisiteOutcome::failed(cluster, UnitOutcome::Failed, failure("this component's chart"))
+                    PrerequisiteOutcome::failed(
+                        cluster,
+                        UnitOutcome::Failed,
+                        failure("this component's chart"),
+                    )
                 };
                 (None, self.plan.clusters_of(step, &target).iter().map(need).collect())
             }
@@ -667,16 +737,26 @@ impl<F: Actions> Driver<F> {
     }
 
     fn conclude(&mut self, step: StepIx, target: Target, outcome: UnitOutcome) {
-        let unit =
-            self.units.remove(&(step, target)).map(|unit| UnitEnd { elapsed: unit.started.elapsed(), ..unit.end });
-        if outcome != UnitOutcome::Succeeded && (self.plan.undeploys() || self.stage == Stage::Deleting) {
-            self.actions.not_removed(step, target, unit.as_ref().and_then(|unit| unit.kept.as_deref()));
+        let unit = self
+            .units
+            .remove(&(step, target))
+            .map(|unit| UnitEnd { elapsed: unit.started.elapsed(), ..unit.end });
+        if outcome != UnitOutcome::Succeeded
+            && (self.plan.undeploys() || self.stage == Stage::Deleting)
+        {
+            self.actions.not_removed(
+                step,
+                target,
+                unit.as_ref().and_then(|unit| unit.kept.as_deref()),
+            );
         }
         if self.stage != Stage::Forward {
             return self.unit_reverted(step, target, outcome, unit);
         }
         if self.plan.rolls_back() && self.changed.contains(&(step, target)) {
-            self.account.recorder.note(|| Checkpoint::Changed(checkpoint::CheckpointUnit::new(step, target)));
+            self.account
+                .recorder
+                .note(|| Checkpoint::Changed(checkpoint::CheckpointUnit::new(step, target)));
         }
         self.account.unit_ended(step, target, outcome, unit);
     }
@@ -685,14 +765,24 @@ impl<F: Actions> Driver<F> {
 /// Tells the actions of an undeploy that a step is withheld, so that its object stays.
 fn withheld(actions: &impl Actions, plan: &Plan, step: StepIx) {
     if plan.undeploys() {
-        plan.targets(&plan.steps[step]).into_iter().for_each(|target| actions.not_removed(step, target, None));
+        plan.targets(&plan.steps[step])
+            .into_iter()
+            .for_each(|target| actions.not_removed(step, target, None));
     }
 }
 
 fn lanes(plan: &Plan, limits: &Targets<Limit>) -> Lanes {
     Targets {
-        clusters: limits.clusters.iter().map(|limit| (limit.bound(), plan.time_on_cluster())).collect(),
-        adapters: limits.adapters.iter().map(|limit| (limit.bound(), plan.time_through_adapter())).collect(),
+        clusters: limits
+            .clusters
+            .iter()
+            .map(|limit| (limit.bound(), plan.time_on_cluster()))
+            .collect(),
+        adapters: limits
+            .adapters
+            .iter()
+            .map(|limit| (limit.bound(), plan.time_through_adapter()))
+            .collect(),
     }
 }
 

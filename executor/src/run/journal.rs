@@ -1,8 +1,10 @@
-//! The events of one run, in order. The run writes them without waiting for readers, of which there can be any number.
+//! The events of one run, in order. The run writes them without waiting for readers, of which there
+//! can be any number.
 //!
-//! All events are kept during the run, so a reader that is slow or reconnects never delays it, and costs memory in proportion to
-//! the plan (cases 115, 117). Events are stored encoded, as they are sent, and counted in the memory budget of all requests. An
-//! event is never refused for lack of memory; new plans find less room instead (case 248).
+//! All events are kept during the run, so a reader that is slow or reconnects never delays it, and
+//! costs memory in proportion to the plan (cases 115, 117). Events are stored encoded, as they are
+//! sent, and counted in the memory budget of all requests. An event is never refused for lack of
+//! memory; new plans find less room instead (case 248).
 //!
 //! The journal of a stored run shows readers only what the store has committed ([`commit`]).
 
@@ -29,7 +31,8 @@ use self::{
     fit::{MAX_EVENT, brief, fit},
 };
 
-/// Maximum number of events in a batch for a reader, and the size in bytes from which no further event is added to it.
+/// Maximum number of events in a batch for a reader, and the size in bytes from which no further
+/// event is added to it.
 pub(crate) const BATCH: usize = 64;
 const BATCH_BYTES: usize = 256 * 1024;
 
@@ -90,7 +93,14 @@ pub(crate) struct JournalReader {
 impl Journal {
     /// Creates a journal whose events take their memory from `share`.
     pub(crate) fn new(share: Share) -> Arc<Self> {
-        let events = JournalEvents { kept: Vec::new(), share, detail: 0, summaries: 0, complete: false, pending: None };
+        let events = JournalEvents {
+            kept: Vec::new(),
+            share,
+            detail: 0,
+            summaries: 0,
+            complete: false,
+            pending: None,
+        };
         Arc::new(Self {
             events: Mutex::new(events),
             progress: watch::Sender::default(),
@@ -99,8 +109,8 @@ impl Journal {
         })
     }
 
-    /// Adds an event, cut to a size that every client accepts. Readers see it after the next [`publish`](Self::publish). Sequence
-    /// numbers start at 1 and have no gaps.
+    /// Adds an event, cut to a size that every client accepts. Readers see it after the next
+    /// [`publish`](Self::publish). Sequence numbers start at 1 and have no gaps.
     pub(crate) fn append(&self, event: Event) {
         let time = Some(Timestamp::from(SystemTime::now()));
         let mut events = self.events();
@@ -122,8 +132,9 @@ impl Journal {
         events.kept.push(kept);
     }
 
-    /// Makes new events visible to readers and wakes them. Separate from [`append`](Self::append), so that events of one moment are
-    /// read as one batch: waking, sending and receiving for each event costs more than the event itself.
+    /// Makes new events visible to readers and wakes them. Separate from [`append`](Self::append),
+    /// so that events of one moment are read as one batch: waking, sending and receiving for each
+    /// event costs more than the event itself.
     pub(crate) fn publish(&self) {
         let mut events = self.events();
         let length = events.kept.len();
@@ -132,14 +143,17 @@ impl Journal {
             return self.offered.notify_one();
         }
         // Sent while the lock is held, so that readers never see the length shrink.
-        self.progress.send_if_modified(|progress| std::mem::replace(&mut progress.length, length) != length);
+        self.progress
+            .send_if_modified(|progress| std::mem::replace(&mut progress.length, length) != length);
     }
 
     /// Reports whether there are events that readers do not see yet.
     pub(crate) fn has_unpublished(&self) -> bool {
         let events = self.events();
-        let published =
-            events.pending.as_ref().map_or_else(|| self.progress.borrow().length, |pending| pending.published);
+        let published = events
+            .pending
+            .as_ref()
+            .map_or_else(|| self.progress.borrow().length, |pending| pending.published);
         published < events.kept.len()
     }
 
@@ -153,10 +167,12 @@ impl Journal {
         self.progress.send_modify(|progress| progress.closed = true);
     }
 
-    /// Returns the sequence number of the newest event, of a stored run the newest committed one, or 0 if there is none.
+    /// Returns the sequence number of the newest event, of a stored run the newest committed one,
+    /// or 0 if there is none.
     pub(crate) fn last_sequence(&self) -> u64 {
         let events = self.events();
-        (if events.pending.is_some() { self.progress.borrow().length } else { events.kept.len() }) as u64
+        (if events.pending.is_some() { self.progress.borrow().length } else { events.kept.len() })
+            as u64
     }
 
     /// Returns the number of events, committed or not.
@@ -169,8 +185,8 @@ impl Journal {
         self.events().share.held()
     }
 
-    /// Returns the summary of a run that has ended. If it takes several messages, only the rows of the first are included, and
-    /// `complete` is false.
+    /// Returns the summary of a run that has ended. If it takes several messages, only the rows of
+    /// the first are included, and `complete` is false.
     pub(crate) fn summary(&self) -> Option<RunSummary> {
         let events = self.events();
         if !events.complete {
@@ -196,8 +212,9 @@ impl Journal {
         self.events().complete
     }
 
-    /// Returns a reader for the events after sequence number `after`, or `None` if the journal has fewer events. At the end of a
-    /// closed journal, the reader returns the last event once more (case 362).
+    /// Returns a reader for the events after sequence number `after`, or `None` if the journal has
+    /// fewer events. At the end of a closed journal, the reader returns the last event once more
+    /// (case 362).
     pub(crate) fn read(self: &Arc<Self>, after: u64) -> Option<JournalReader> {
         let next = usize::try_from(after).ok()?;
         (after <= self.last_sequence()).then(|| JournalReader { next, ..self.read_all() })
@@ -205,7 +222,12 @@ impl Journal {
 
     /// Returns a reader for all events.
     pub(crate) fn read_all(self: &Arc<Self>) -> JournalReader {
-        JournalReader { journal: self.clone(), next: 0, has_read: false, progress: self.progress.subscribe() }
+        JournalReader {
+            journal: self.clone(),
+            next: 0,
+            has_read: false,
+            progress: self.progress.subscribe(),
+        }
     }
 
     fn events(&self) -> MutexGuard<'_, JournalEvents> {
@@ -217,7 +239,11 @@ impl JournalReader {
     /// Returns the next events, at least one, or `None` at the end of the journal. Cancel-safe.
     pub(crate) async fn next(&mut self) -> Option<Vec<Kept<ExecuteResponse>>> {
         let next = self.next;
-        let progress = *self.progress.wait_for(|progress| progress.length > next || progress.closed).await.ok()?;
+        let progress = *self
+            .progress
+            .wait_for(|progress| progress.length > next || progress.closed)
+            .await
+            .ok()?;
         let next = match progress.length {
             length if length > next => next,
             _ if self.has_read || progress.lost => return None,
@@ -233,7 +259,11 @@ impl JournalReader {
         };
         let batch: Vec<_> = {
             let events = self.journal.events();
-            events.kept[next..progress.length.min(next + BATCH)].iter().take_while(fits).cloned().collect()
+            events.kept[next..progress.length.min(next + BATCH)]
+                .iter()
+                .take_while(fits)
+                .cloned()
+                .collect()
         };
         self.next = next + batch.len();
         Some(batch)

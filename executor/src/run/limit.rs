@@ -1,12 +1,14 @@
-//! Adaptive bound of writes in flight on a cluster. It grows while the server answers more because of it, and shrinks when the
-//! server reports overload or answers ever more slowly.
+//! Adaptive bound of writes in flight on a cluster. It grows while the server answers more because
+//! of it, and shrinks when the server reports overload or answers ever more slowly.
 //!
-//! A near server is fastest with [`START`] writes in flight. A distant one needs more, because most of them are on the way: the
-//! rate times the time on the way, as in TCP congestion control (slow start, BBR). So the bound grows fast at first, as long
-//! as answers show no queue, and later only as far as the rate grows with it.
+//! A near server is fastest with [`START`] writes in flight. A distant one needs more, because most
+//! of them are on the way: the rate times the time on the way, as in TCP congestion control (slow
+//! start, BBR). So the bound grows fast at first, as long as answers show no queue, and later only
+//! as far as the rate grows with it.
 //!
-//! The bound belongs to the API server, not to the run. Runs that write to one server at the same time share it evenly,
-//! so that none crowds out the others and none holds a share that it does not use (case 252).
+//! The bound belongs to the API server, not to the run. Runs that write to one server at the same
+//! time share it evenly, so that none crowds out the others and none holds a share that it does not
+//! use (case 252).
 
 use std::{
     sync::{Arc, Mutex, MutexGuard},
@@ -15,22 +17,24 @@ use std::{
 
 use crate::in_use::InUse;
 
-/// Initial value of an adaptive bound. API server and etcd work in batches, so the cost per object falls with the
-/// number in flight, up to about this many. A server with default settings does not refuse requests yet at this level.
+/// Initial value of an adaptive bound. API server and etcd work in batches, so the cost per object
+/// falls with the number in flight, up to about this many. A server with default settings does not
+/// refuse requests yet at this level.
 const START: usize = 64;
 /// Maximum of an adaptive bound: 10,000 writes per second on a server that is 100 ms away.
 const MAX: usize = 1000;
-/// Maximum for all servers together. The executor processes some 10,000 answers per second, so more would only wait in it, at about
-/// 16 KB each. Up to 64 servers can have [`START`] each.
+/// Maximum for all servers together. The executor processes some 10,000 answers per second, so more
+/// would only wait in it, at about 16 KB each. Up to 64 servers can have [`START`] each.
 const TOGETHER: usize = 4096;
 /// Part of [`TOGETHER`] that a server always has.
 const LEAST: usize = 4;
-/// Number of further writes that an answer without a queue permits at the start. The bound triples in each round trip.
+/// Number of further writes that an answer without a queue permits at the start. The bound triples
+/// in each round trip.
 const RISE: usize = 2;
 /// Part of what is above [`START`] that a round adds or takes away after the start.
 const PACE: usize = 8;
-/// Factor between the mean answer time and the best one that indicates an ever-growing queue. Requests in flight always
-/// queue in the server to some extent, so a smaller factor means nothing.
+/// Factor between the mean answer time and the best one that indicates an ever-growing queue.
+/// Requests in flight always queue in the server to some extent, so a smaller factor means nothing.
 const TOO_LONG: u32 = 3;
 
 /// An answer, as far as it matters for the bound.
@@ -82,9 +86,16 @@ pub(crate) struct Share {
 }
 
 impl ServerLimits {
-    /// Returns a share of the bound of `server`, capped at `most`. It ends when the value is dropped.
+    /// Returns a share of the bound of `server`, capped at `most`. It ends when the value is
+    /// dropped.
     pub(crate) fn share(&self, server: &str, most: Option<usize>) -> Limit {
-        let new = || Mutex::new(ServerLimit { adaptive: Adaptive::new(), busy: 0, counted: self.counted.clone() });
+        let new = || {
+            Mutex::new(ServerLimit {
+                adaptive: Adaptive::new(),
+                busy: 0,
+                counted: self.counted.clone(),
+            })
+        };
         let server = self.servers.get(server.to_owned(), new);
         Limit::Shared(Share { server, most, is_busy: false })
     }
@@ -94,7 +105,9 @@ impl Limit {
     pub(crate) fn bound(&self) -> usize {
         match self {
             Self::Fixed(bound) => (*bound).max(1),
-            Self::Shared(share) => share.most.map_or(share.fair(), |most| share.fair().min(most)).max(1),
+            Self::Shared(share) => {
+                share.most.map_or(share.fair(), |most| share.fair().min(most)).max(1)
+            }
         }
     }
 
@@ -113,7 +126,9 @@ impl Limit {
             // A cap of the caller or of the executor says nothing about what the server can handle.
             let is_capped = is_capped || server.portion() < server.adaptive.bound;
             let response = match response {
-                ResponseSample::Served { took, full } => ResponseSample::Served { took, full: full && !is_capped },
+                ResponseSample::Served { took, full } => {
+                    ResponseSample::Served { took, full: full && !is_capped }
+                }
                 overloaded @ ResponseSample::Overloaded { .. } => overloaded,
             };
             server.adaptive.record_response(response, Instant::now());
@@ -122,7 +137,8 @@ impl Limit {
 }
 
 impl Share {
-    /// Returns an equal share of the bound. A run that is not busy yet is counted too, since it is about to be.
+    /// Returns an equal share of the bound. A run that is not busy yet is counted too, since it is
+    /// about to be.
     fn fair(&self) -> usize {
         let server = &*lock(&self.server);
         server.adaptive.bound.min(server.portion()) / (server.busy + usize::from(!self.is_busy))
@@ -157,7 +173,8 @@ struct Adaptive {
     least: Option<Duration>,
     /// Time of the last cut.
     cut: Option<Instant>,
-    /// Number and total time of the answers in the current round. A round has as many answers as the bound.
+    /// Number and total time of the answers in the current round. A round has as many answers as
+    /// the bound.
     round: (u32, Duration),
     /// Mean answer time of the best round. Forgotten slowly, because objects and neighbours change.
     best: Option<Duration>,
@@ -180,7 +197,8 @@ impl Adaptive {
 
     fn record_response(&mut self, response: ResponseSample, now: Instant) {
         match response {
-            // A request sent before the last cut says nothing about the current bound: one cut per burst.
+            // A request sent before the last cut says nothing about the current bound: one cut per
+            // burst.
             ResponseSample::Overloaded { asked } if self.cut.is_none_or(|cut| asked > cut) => {
                 self.bound = (self.bound / 2).max(1);
                 self.rises = false;
@@ -237,8 +255,9 @@ impl Adaptive {
     }
 }
 
-/// Reports whether `size` in flight instead of [`START`] raise the rate by at least three quarters as much as their number, give or
-/// take one. If the additional ones only wait, the rate stays the same.
+/// Reports whether `size` in flight instead of [`START`] raise the rate by at least three quarters
+/// as much as their number, give or take one. If the additional ones only wait, the rate stays the
+/// same.
 fn is_worth_it(size: usize, mean: Duration, at_start: Duration) -> bool {
     let start = START as f64;
     let rate = size as f64 * at_start.as_secs_f64() / mean.as_secs_f64();
@@ -253,8 +272,10 @@ mod tests {
 
     use super::*;
 
-    const QUICK: ResponseSample = ResponseSample::Served { took: Some(Duration::from_millis(20)), full: true };
-    const SLOW: ResponseSample = ResponseSample::Served { took: Some(Duration::from_millis(200)), full: true };
+    const QUICK: ResponseSample =
+        ResponseSample::Served { took: Some(Duration::from_millis(20)), full: true };
+    const SLOW: ResponseSample =
+        ResponseSample::Served { took: Some(Duration::from_millis(200)), full: true };
 
     fn after(adaptive: &mut Adaptive, number: usize, response: ResponseSample) -> usize {
         (0..number).for_each(|_| adaptive.record_response(response, Instant::now()));
@@ -297,13 +318,15 @@ mod tests {
 
         let limits = ServerLimits::default();
         let one = limits.share("east", None);
-        let others: Vec<_> = (1..TOGETHER / START).map(|server| limits.share(&server.to_string(), None)).collect();
+        let others: Vec<_> =
+            (1..TOGETHER / START).map(|server| limits.share(&server.to_string(), None)).collect();
         (0..START).for_each(|_| one.record_response(QUICK));
         drop(others);
         assert!(one.bound() > START);
     }
 
-    /// Returns the mean bound for a server with this maximum rate and round-trip time. Rounds differ by a sixth.
+    /// Returns the mean bound for a server with this maximum rate and round-trip time. Rounds
+    /// differ by a sixth.
     fn settles(rate: f64, away: Duration) -> usize {
         const ROUNDS: usize = 4_000;
         let mut adaptive = Adaptive::new();
@@ -315,7 +338,11 @@ mod tests {
             let queue = Duration::from_secs_f64(adaptive.bound as f64 / rate);
             let took = away.max(queue).mul_f64(differs);
             let bound = adaptive.bound;
-            sum += after(&mut adaptive, bound, ResponseSample::Served { took: Some(took), full: true });
+            sum += after(
+                &mut adaptive,
+                bound,
+                ResponseSample::Served { took: Some(took), full: true },
+            );
         }
         sum / ROUNDS
     }
@@ -328,7 +355,8 @@ mod tests {
         assert!((270..400).contains(&far), "{far}");
     }
 
-    /// A server that works on `at_once` writes at a time, each for `takes`. `away` is the time there and back.
+    /// A server that works on `at_once` writes at a time, each for `takes`. `away` is the time
+    /// there and back.
     #[derive(Clone, Copy, Debug)]
     struct Simulated {
         away: Duration,
@@ -361,7 +389,10 @@ mod tests {
                 let Reverse((responded, asked)) = responses.pop().unwrap();
                 now = responded;
                 if !is_fixed {
-                    adaptive.record_response(ResponseSample::Served { took: Some(now - asked), full }, now);
+                    adaptive.record_response(
+                        ResponseSample::Served { took: Some(now - asked), full },
+                        now,
+                    );
                 }
                 bounds += adaptive.bound;
             }
@@ -377,17 +408,29 @@ mod tests {
         for away in [1, 20, 100].map(Duration::from_millis) {
             for (takes, at_once) in servers {
                 let server = Simulated { away, takes: Duration::from_micros(takes), at_once };
-                let fixed = |bound| server.serve(WRITES, Adaptive { bound, ..Adaptive::new() }, true).0;
-                let best = [32, 64, 96, 128, 192, 256, 384, 512, 768, 1000].map(fixed).into_iter().min().unwrap();
+                let fixed =
+                    |bound| server.serve(WRITES, Adaptive { bound, ..Adaptive::new() }, true).0;
+                let best = [32, 64, 96, 128, 192, 256, 384, 512, 768, 1000]
+                    .map(fixed)
+                    .into_iter()
+                    .min()
+                    .unwrap();
                 let (took, bound) = server.serve(WRITES, Adaptive::new(), false);
-                assert!(took.mul_f64(0.9) <= best, "{server:?}: {took:?} instead of {best:?}, mean bound {bound}");
+                assert!(
+                    took.mul_f64(0.9) <= best,
+                    "{server:?}: {took:?} instead of {best:?}, mean bound {bound}"
+                );
                 let is_near_and_busy = away < Duration::from_millis(20) && takes > 130;
-                assert!(!is_near_and_busy || bound < START + START / 8, "{server:?}: mean bound {bound}");
+                assert!(
+                    !is_near_and_busy || bound < START + START / 8,
+                    "{server:?}: mean bound {bound}"
+                );
             }
         }
     }
 
-    /// Case 265: refusals of requests that were in flight together are one burst, however many they are.
+    /// Case 265: refusals of requests that were in flight together are one burst, however many they
+    /// are.
     #[test]
     fn one_burst_of_complaints_cuts_the_bound_once() {
         let mut adaptive = Adaptive::new();
@@ -401,7 +444,10 @@ mod tests {
             }
             // So does one that was sent at the moment of the cut.
             let cut = adaptive.cut.unwrap();
-            adaptive.record_response(ResponseSample::Overloaded { asked: cut }, cut + Duration::from_millis(5));
+            adaptive.record_response(
+                ResponseSample::Overloaded { asked: cut },
+                cut + Duration::from_millis(5),
+            );
             assert_eq!(adaptive.bound, left);
             asked += Duration::from_secs(1);
         }
@@ -432,7 +478,10 @@ mod tests {
 
     #[test]
     fn time_with_the_initial_bound_is_learned_only_from_rounds_that_can_show_it() {
-        let served = |millis| ResponseSample::Served { took: Some(Duration::from_millis(millis)), full: true };
+        let served = |millis| ResponseSample::Served {
+            took: Some(Duration::from_millis(millis)),
+            full: true,
+        };
         let known = Some(Duration::from_millis(20));
         let with = |bound| Adaptive { bound, rises: false, at_start: known, ..Adaptive::new() };
         // With fewer in flight, answers are faster.
@@ -449,7 +498,11 @@ mod tests {
     fn what_was_not_held_back_by_the_bound_says_nothing_of_it() {
         let mut adaptive = Adaptive::new();
         assert_eq!(
-            after(&mut adaptive, 10_000, ResponseSample::Served { took: Some(Duration::from_millis(1)), full: false }),
+            after(
+                &mut adaptive,
+                10_000,
+                ResponseSample::Served { took: Some(Duration::from_millis(1)), full: false }
+            ),
             START
         );
         // Nor does a single quick answer make a full round look slow.
@@ -468,7 +521,10 @@ mod tests {
         assert_eq!(first.bound(), START);
         let others: Vec<_> = (0..3).map(|_| busy("https://a", None)).collect();
         let elsewhere = busy("https://b", None);
-        assert_eq!((first.bound(), others[0].bound(), elsewhere.bound()), (START / 4, START / 4, START));
+        assert_eq!(
+            (first.bound(), others[0].bound(), elsewhere.bound()),
+            (START / 4, START / 4, START)
+        );
         let crowd: Vec<_> = (0..100).map(|_| busy("https://a", None)).collect();
         assert_eq!(first.bound(), 1);
         drop((others, crowd));
@@ -496,9 +552,11 @@ mod tests {
     fn many_servers_together_have_no_more_in_flight_than_the_executor_can_process() {
         let limits = ServerLimits::default();
         let one = limits.share("one", None);
-        let few: Vec<_> = (1..TOGETHER / START).map(|name| limits.share(&name.to_string(), None)).collect();
+        let few: Vec<_> =
+            (1..TOGETHER / START).map(|name| limits.share(&name.to_string(), None)).collect();
         assert_eq!(one.bound(), START);
-        let many: Vec<_> = (0..TOGETHER / 4).map(|name| limits.share(&format!("many {name}"), None)).collect();
+        let many: Vec<_> =
+            (0..TOGETHER / 4).map(|name| limits.share(&format!("many {name}"), None)).collect();
         assert_eq!((one.bound(), many[0].bound()), (LEAST, LEAST));
         // This says nothing about the server.
         (0..10 * START).for_each(|_| one.record_response(QUICK));
@@ -529,14 +587,21 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_bound_stays_within_its_limits(responses in prop::collection::vec((0u64..500, any::<bool>(), 0u8..10), 0..3_000)) {
+        fn the_bound_stays_within_its_limits(
+            responses in prop::collection::vec((0u64..500, any::<bool>(), 0u8..10), 0..3_000)
+        ) {
             let mut adaptive = Adaptive::new();
             let mut now = Instant::now() + Duration::from_secs(1);
             for (took, full, complains) in responses {
                 let took = Some(Duration::from_millis(took));
                 now += Duration::from_millis(1);
                 let asked = now - Duration::from_millis(complains.into());
-                adaptive.record_response(if complains < 3 { ResponseSample::Overloaded { asked } } else { ResponseSample::Served { took, full } }, now);
+                adaptive.record_response(
+                    if complains < 3 { ResponseSample::Overloaded { asked } } else {
+                        ResponseSample::Served { took, full }
+                    },
+                    now,
+                );
                 prop_assert!((1..=MAX).contains(&adaptive.bound));
             }
         }

@@ -1,4 +1,5 @@
-//! Converts what happened in a run into messages of the contract, spans and log lines. No other module does.
+//! Converts what happened in a run into messages of the contract, spans and log lines. No other
+//! module does.
 
 mod account;
 mod causes;
@@ -66,7 +67,8 @@ fn keep_reason_name(reason: v1::KeepReason) -> &'static str {
     reason.as_str_name().trim_start_matches("KEEP_REASON_")
 }
 
-/// Returns the header of a plan to keep: a copy, or a shortened one if it is larger than [`MAX_HEADER`].
+/// Returns the header of a plan to keep: a copy, or a shortened one if it is larger than
+/// [`MAX_HEADER`].
 pub(crate) fn header(header: &v1::PlanHeader) -> v1::PlanHeader {
     if header.encoded_len() <= MAX_HEADER {
         return header.clone();
@@ -98,7 +100,8 @@ fn first_within<M: Message + Clone>(messages: &[M], bytes: usize) -> Vec<M> {
     messages[..fitting(messages, bytes)].to_vec()
 }
 
-/// Returns a chart without its values, and without the credentials and signatures that its URL may contain.
+/// Returns a chart without its values, and without the credentials and signatures that its URL may
+/// contain.
 pub(crate) fn chart(chart: &v1::Chart) -> v1::Chart {
     let v1::Chart { url, version, namespace, values: _ } = chart;
     let url = switchyard_proto::presentable(url);
@@ -110,10 +113,10 @@ fn prerequisite(plan: &Plan, step: StepIx, need: &PrerequisiteOutcome) -> v1::Pr
     let PrerequisiteOutcome { cluster, namespace, release, result } = need;
     let mut message = v1::PrerequisiteResult {
         cluster: plan.clusters[*cluster].clone(),
-        chart: plan.steps[step]
-            .chart
-            .as_ref()
-            .map(|planned_chart| v1::Chart { namespace: namespace.clone(), ..chart(planned_chart) }),
+        chart: plan.steps[step].chart.as_ref().map(|planned_chart| v1::Chart {
+            namespace: namespace.clone(),
+            ..chart(planned_chart)
+        }),
         release: release.clone(),
         ..Default::default()
     };
@@ -131,7 +134,8 @@ fn prerequisite(plan: &Plan, step: StepIx, need: &PrerequisiteOutcome) -> v1::Pr
     message
 }
 
-/// Returns an addition to the reason of a component that did not succeed, if its chart was not installed either (case 105).
+/// Returns an addition to the reason of a component that did not succeed, if its chart was not
+/// installed either (case 105).
 fn missing(need: &v1::PrerequisiteResult) -> Option<String> {
     let error = need.error.as_ref()?;
     Some(format!("; its chart was not installed on cluster {}: {}", need.cluster, error.message))
@@ -144,13 +148,22 @@ fn object(object: ObjectId) -> v1::ObjectRef {
 /// Returns the name of a target.
 fn named(plan: &Plan, target: Target) -> v1::target_result::Target {
     match target {
-        Target::Cluster(cluster) => v1::target_result::Target::Cluster(plan.clusters[cluster].clone()),
-        Target::Adapter(adapter) => v1::target_result::Target::AdapterAddress(plan.adapters[adapter].clone()),
+        Target::Cluster(cluster) => {
+            v1::target_result::Target::Cluster(plan.clusters[cluster].clone())
+        }
+        Target::Adapter(adapter) => {
+            v1::target_result::Target::AdapterAddress(plan.adapters[adapter].clone())
+        }
     }
 }
 
 /// Returns the result of a step on a target, without details.
-fn target_result(plan: &Plan, step: StepIx, target: Target, outcome: v1::Outcome) -> v1::TargetResult {
+fn target_result(
+    plan: &Plan,
+    step: StepIx,
+    target: Target,
+    outcome: v1::Outcome,
+) -> v1::TargetResult {
     let step_id = plan.steps[step].id.clone();
     let target = Some(named(plan, target));
     v1::TargetResult { step_id, target, outcome: outcome.into(), ..Default::default() }

@@ -1,6 +1,8 @@
-//! Replays the record of a run that has lost its executor to the schedule, to continue the run or to end it.
+//! Replays the record of a run that has lost its executor to the schedule, to continue the run or
+//! to end it.
 //!
-//! The schedule alone knows what a result withholds and when it stops the run, so nothing of that is derived here.
+//! The schedule alone knows what a result withholds and when it stops the run, so nothing of that
+//! is derived here.
 
 use std::{
     collections::HashMap,
@@ -34,7 +36,8 @@ use crate::{
 /// The bound of writes in flight on each target, and the time that a step may take there.
 pub(super) type Lanes = Targets<(usize, Duration)>;
 
-/// Reads the committed events and checkpoints of a run, and finds out what its earlier owners may have done beyond them.
+/// Reads the committed events and checkpoints of a run, and finds out what its earlier owners may
+/// have done beyond them.
 pub(crate) fn load(
     plan: &Plan,
     events: &[Kept<v1::ExecuteResponse>],
@@ -61,24 +64,32 @@ pub(crate) fn load(
         _ = schedule.handle(ScheduleEvent::Recorded { step, target, outcome: unit.outcome }, now);
         // Before a stop, this reason means that the lock was lost, which is a failure.
         let was_cut_short = was_stopped
-            && unit.own().error.as_ref().is_some_and(|failure| Failure::recorded(failure).reason == Reason::Cancelled);
+            && unit
+                .own()
+                .error
+                .as_ref()
+                .is_some_and(|failure| Failure::recorded(failure).reason == Reason::Cancelled);
         if !had_failed && !was_cut_short {
             earlier.failed = schedule.failed();
         }
     }
     if plan.options.require_ready && earlier.stopped.is_none() {
-        earlier.failed = earlier.readiness_losses.first().map(|((step, _), _)| *step).or(earlier.failed);
+        earlier.failed =
+            earlier.readiness_losses.first().map(|((step, _), _)| *step).or(earlier.failed);
     }
     Ok(earlier)
 }
 
-/// Finds the units that may have been written without a result. `schedule` is where the first owner has left it. Only that
-/// rules a write out: the first owner may have got further than a successor that then failed or was stopped.
+/// Finds the units that may have been written without a result. `schedule` is where the first owner
+/// has left it. Only that rules a write out: the first owner may have got further than a successor
+/// that then failed or was stopped.
 fn find_indeterminate_units(plan: &Plan, schedule: &Schedule, earlier: &mut ResumeState) {
     let has_failed = plan.stops_on_failure() && schedule.failed().is_some();
     // The steps that had begun before a stop are recorded before it.
-    let is_stopped = has_failed || earlier.stopped.as_ref().is_some_and(|(stopped, _)| stopped.by_first_owner);
-    let was_attempted: HashMap<_, _> = earlier.units.iter().map(|unit| (unit.at, unit.was_attempted())).collect();
+    let is_stopped =
+        has_failed || earlier.stopped.as_ref().is_some_and(|(stopped, _)| stopped.by_first_owner);
+    let was_attempted: HashMap<_, _> =
+        earlier.units.iter().map(|unit| (unit.at, unit.was_attempted())).collect();
     for (ix, step) in plan.steps.iter_enumerated().filter(|(ix, _)| !schedule.is_withheld(*ix)) {
         let has_begun = earlier.begun.contains_key(&ix);
         for at in plan.targets(step).into_iter().map(|target| (ix, target)) {
@@ -86,23 +97,35 @@ fn find_indeterminate_units(plan: &Plan, schedule: &Schedule, earlier: &mut Resu
             if plan.rolls_back() && is_announced && was_attempted.get(&at) != Some(&true) {
                 earlier.changed.insert(at);
             }
-            let needs_checkpoint = (plan.rolls_back() && !step.is_hook()) || matches!(at.1, Target::Adapter(_));
-            let may_be_written = if needs_checkpoint { is_announced } else { has_begun || !is_stopped };
-            if !may_be_written || was_attempted.contains_key(&at) || earlier.steps.contains_key(&ix) {
+            let needs_checkpoint =
+                (plan.rolls_back() && !step.is_hook()) || matches!(at.1, Target::Adapter(_));
+            let may_be_written =
+                if needs_checkpoint { is_announced } else { has_begun || !is_stopped };
+            if !may_be_written || was_attempted.contains_key(&at) || earlier.steps.contains_key(&ix)
+            {
                 continue;
             }
             earlier.indeterminate.insert(at);
             let is_prepared = !plan.is_prepared(step) || earlier.charts.contains_key(&at);
-            if has_begun && earlier.reverts.is_none() && (is_announced || (has_failed && is_prepared)) {
+            if has_begun
+                && earlier.reverts.is_none()
+                && (is_announced || (has_failed && is_prepared))
+            {
                 earlier.in_flight.push(at);
             }
         }
     }
 }
 
-/// Returns the schedule of a run, which has not begun, and brings it and the account to where earlier owners have left them.
-/// Events that follow from the record and are not in it are written. The units `in_flight` are attempted even after a failure.
-pub(super) fn replay(account: &mut RunReport, lanes: &Lanes, in_flight: &[UnitKey], own: &OwnRights) -> Schedule {
+/// Returns the schedule of a run, which has not begun, and brings it and the account to where
+/// earlier owners have left them. Events that follow from the record and are not in it are written.
+/// The units `in_flight` are attempted even after a failure.
+pub(super) fn replay(
+    account: &mut RunReport,
+    lanes: &Lanes,
+    in_flight: &[UnitKey],
+    own: &OwnRights,
+) -> Schedule {
     let earlier = account.earlier.clone();
     let mut schedule = schedule(&account.plan, &earlier, lanes, in_flight, own);
     keep_deadlines(&mut schedule, &earlier, &earlier.waiting);
@@ -119,18 +142,25 @@ pub(super) fn replay(account: &mut RunReport, lanes: &Lanes, in_flight: &[UnitKe
             follow(account, &mut schedule, ScheduleEvent::Recorded { step, target, outcome });
         }
     }
-    earlier.readiness_losses.iter().for_each(|(unit, result)| account.take_lost_readiness(*unit, result));
+    earlier
+        .readiness_losses
+        .iter()
+        .for_each(|(unit, result)| account.take_lost_readiness(*unit, result));
     schedule
 }
 
 /// Keeps the timeouts of `waits`, which began at these times of the run, from starting again.
-pub(super) fn keep_deadlines(schedule: &mut Schedule, earlier: &ResumeState, waits: &HashMap<UnitKey, Duration>) {
+pub(super) fn keep_deadlines(
+    schedule: &mut Schedule,
+    earlier: &ResumeState,
+    waits: &HashMap<UnitKey, Duration>,
+) {
     let age = earlier.age(SystemTime::now());
     waits.iter().for_each(|(at, began)| schedule.began_earlier(*at, age.saturating_sub(*began)));
 }
 
-/// Ends a run without contacting its clusters. `found` is `None` if it cannot be read. If the run `gives_up`, it has failed
-/// whatever was done.
+/// Ends a run without contacting its clusters. `found` is `None` if it cannot be read. If the run
+/// `gives_up`, it has failed whatever was done.
 pub(crate) fn conclude(
     found: Option<(Arc<Plan>, Arc<ResumeState>)>,
     ids: RunIds,
@@ -139,8 +169,11 @@ pub(crate) fn conclude(
     gives_up: bool,
 ) -> Finished {
     let Some((plan, earlier)) = found else {
-        let verdict =
-            verdict::decide(VerdictFacts { cancelled_indeterminate: true, gives_up, ..VerdictFacts::default() });
+        let verdict = verdict::decide(VerdictFacts {
+            cancelled_indeterminate: true,
+            gives_up,
+            ..VerdictFacts::default()
+        });
         return report::without_rows(ids, &journal, reason, verdict);
     };
     let mut account = RunReport::new(plan.clone(), ids, journal, earlier.clone());
@@ -169,23 +202,41 @@ pub(crate) fn conclude(
     account.run_ended(verdict, false, Vec::new())
 }
 
-fn schedule(plan: &Plan, earlier: &ResumeState, lanes: &Lanes, in_flight: &[UnitKey], own: &OwnRights) -> Schedule {
-    let schedule = Schedule::new(plan.mode(), &plan.nodes(own), lanes).stopping_on_failure(plan.stops_on_failure());
-    if earlier.is_resumed { schedule.resuming(earlier.units.iter().map(|unit| unit.at), in_flight) } else { schedule }
+fn schedule(
+    plan: &Plan,
+    earlier: &ResumeState,
+    lanes: &Lanes,
+    in_flight: &[UnitKey],
+    own: &OwnRights,
+) -> Schedule {
+    let schedule = Schedule::new(plan.mode(), &plan.nodes(own), lanes)
+        .stopping_on_failure(plan.stops_on_failure());
+    if earlier.is_resumed {
+        schedule.resuming(earlier.units.iter().map(|unit| unit.at), in_flight)
+    } else {
+        schedule
+    }
 }
 
 /// Returns lanes for a schedule that never begins.
 fn unused_lanes(plan: &Plan) -> Lanes {
     let lane = |_: &String| (1, Duration::ZERO);
-    Targets { clusters: plan.clusters.iter().map(lane).collect(), adapters: plan.adapters.iter().map(lane).collect() }
+    Targets {
+        clusters: plan.clusters.iter().map(lane).collect(),
+        adapters: plan.adapters.iter().map(lane).collect(),
+    }
 }
 
 /// Passes an event to a schedule that has not begun, and reports what it decides.
 fn follow(account: &mut RunReport, schedule: &mut Schedule, event: ScheduleEvent) {
     for command in schedule.handle(event, Instant::now().into_std()) {
         match command {
-            Command::Conclude { step, target, outcome } => account.unit_ended(step, target, outcome, None),
-            Command::Settle { step, ending, would_be_withheld } => account.step_ended(step, ending, would_be_withheld),
+            Command::Conclude { step, target, outcome } => {
+                account.unit_ended(step, target, outcome, None)
+            }
+            Command::Settle { step, ending, would_be_withheld } => {
+                account.step_ended(step, ending, would_be_withheld)
+            }
             Command::Stop { failed } => account.stopped_by(failed),
             Command::Prepare { .. }
             | Command::Start { .. }

@@ -1,24 +1,28 @@
-//! The state machine at the centre of a run: it decides which steps may start, are withheld, or are done.
+//! The state machine at the centre of a run: it decides which steps may start, are withheld, or are
+//! done.
 //!
-//! Pure: no async, no I/O, no clock. The driver (`run`) performs the commands and reports what happens as the next
-//! event. The driver decides nothing, and the schedule performs nothing.
+//! Pure: no async, no I/O, no clock. The driver (`run`) performs the commands and reports what
+//! happens as the next event. The driver decides nothing, and the schedule performs nothing.
 //!
-//! A step has one *unit* per target. A target's *lane* is its bound of writes in flight, with the units that wait for a
-//! place. Declared dependencies apply between steps, because a step that fails on one cluster has failed (S7, S14).
-//! So does the use of an object by a workload, but that waits only until the object is written, not until it is ready. Other
-//! undeclared order applies between units, so that clusters do not wait for one another (D6). Among the units that may
-//! start, the one with the longest chain behind it goes first, because that chain determines the length of the run.
+//! A step has one *unit* per target. A target's *lane* is its bound of writes in flight, with the
+//! units that wait for a place. Declared dependencies apply between steps, because a step that
+//! fails on one cluster has failed (S7, S14). So does the use of an object by a workload, but that
+//! waits only until the object is written, not until it is ready. Other undeclared order applies
+//! between units, so that clusters do not wait for one another (D6). Among the units that may
+//! start, the one with the longest chain behind it goes first, because that chain determines the
+//! length of the run.
 //!
-//! A unit that needs something first, such as a chart, is *prepared* before it is ready. Preparation begins once
-//! nothing else holds the unit back, and counts neither towards the lane's bound nor towards the step's time. Its
-//! result does not matter to the schedule (S13).
+//! A unit that needs something first, such as a chart, is *prepared* before it is ready.
+//! Preparation begins once nothing else holds the unit back, and counts neither towards the lane's
+//! bound nor towards the step's time. Its result does not matter to the schedule (S13).
 //!
-//! A rehearsal withholds nothing: it also tries the steps that come after a failing one, and reports what the failure
-//! would have held back (D20).
+//! A rehearsal withholds nothing: it also tries the steps that come after a failing one, and
+//! reports what the failure would have held back (D20).
 //!
-//! A schedule can stop at the first step that holds others back (L9). To roll a run back, a second schedule goes through
-//! the same nodes in the inverse order, on each cluster by itself: a unit starts once everything that comes after it has been dealt
-//! with, and stays as it is if something that depends on it or uses it could not be reverted.
+//! A schedule can stop at the first step that holds others back (L9). To roll a run back, a second
+//! schedule goes through the same nodes in the inverse order, on each cluster by itself: a unit
+//! starts once everything that comes after it has been dealt with, and stays as it is if something
+//! that depends on it or uses it could not be reverted.
 
 mod build;
 mod phases;
@@ -41,13 +45,15 @@ use crate::plan::{
 /// Something that happened in the run.
 #[derive(Clone, Debug)]
 pub(crate) enum ScheduleEvent {
-    /// A unit ended under an earlier owner of the run. Sent before `Begin`, in the order of that time.
+    /// A unit ended under an earlier owner of the run. Sent before `Begin`, in the order of that
+    /// time.
     Recorded { step: StepIx, target: Target, outcome: UnitOutcome },
     /// The run begins, or continues. Sent once; only `Recorded` and `Cancel` may come before it.
     Begin,
     /// A preparation ended, successfully or not.
     Prepared { step: StepIx, target: Target },
-    /// An attempt gave up its place among the writes in flight, but continues because it waits for something.
+    /// An attempt gave up its place among the writes in flight, but continues because it waits for
+    /// something.
     Written { step: StepIx, target: Target },
     /// An attempt ended.
     Ended { step: StepIx, target: Target, end: AttemptOutcome },
@@ -83,20 +89,28 @@ pub(crate) enum AttemptOutcome {
 pub(crate) enum Command {
     /// Prepare the unit. Sent once per unit, before its first attempt.
     Prepare { step: StepIx, target: Target },
-    /// Start an attempt. Its answer is due by `response_deadline`, which leaves time, if there is any, to check the result of a
-    /// write whose answer was lost. `deadline` is the end of the step's time on this target.
-    Start { step: StepIx, target: Target, attempt: u32, response_deadline: Instant, deadline: Instant },
+    /// Start an attempt. Its answer is due by `response_deadline`, which leaves time, if there is
+    /// any, to check the result of a write whose answer was lost. `deadline` is the end of the
+    /// step's time on this target.
+    Start {
+        step: StepIx,
+        target: Target,
+        attempt: u32,
+        response_deadline: Instant,
+        deadline: Instant,
+    },
     /// Wake the unit at `until`.
     Pause { step: StepIx, target: Target, until: Instant },
-    /// In the inverse order: the unit is not attempted, because `by` needs it as it is. `Conclude` follows.
+    /// In the inverse order: the unit is not attempted, because `by` needs it as it is. `Conclude`
+    /// follows.
     Keep { step: StepIx, target: Target, by: StepIx },
     /// The unit has ended: report it.
     Conclude { step: StepIx, target: Target, outcome: UnitOutcome },
-    /// The step has ended: report it. Sent once per step. `would_be_withheld` is set in rehearsals: what would have
-    /// held the step back.
+    /// The step has ended: report it. Sent once per step. `would_be_withheld` is set in rehearsals:
+    /// what would have held the step back.
     Settle { step: StepIx, ending: StepOutcome, would_be_withheld: Option<Hold> },
-    /// The run stops because this step did not succeed: preparations and waits are cut short (L9). Sent at most once,
-    /// before the steps are settled that are cancelled for this reason.
+    /// The run stops because this step did not succeed: preparations and waits are cut short (L9).
+    /// Sent at most once, before the steps are settled that are cancelled for this reason.
     Stop { failed: StepIx },
     /// Every step has been settled. Sent once, last.
     Finish,
@@ -169,7 +183,8 @@ struct ScheduledUnit {
     /// The last attempts, if they ended the same way.
     row: Option<RetryStreak>,
     lost: bool,
-    /// Whether an earlier owner of the run had it in flight, so that it gets one attempt even after a stop.
+    /// Whether an earlier owner of the run had it in flight, so that it gets one attempt even after
+    /// a stop.
     is_inherited: bool,
     /// Units that wait for this one.
     followers: Vec<(u32, Edge)>,
@@ -196,10 +211,11 @@ struct RetryStreak {
 #[derive(Debug)]
 struct ScheduledStep {
     units: std::ops::Range<u32>,
-    /// Number of dependencies that have not succeeded yet, and of used steps that are not written yet. Zero in a rehearsal.
+    /// Number of dependencies that have not succeeded yet, and of used steps that are not written
+    /// yet. Zero in a rehearsal.
     waits: u32,
-    /// Dependencies in the plan's order, and how many of them have not been settled. Used in rehearsals only: what
-    /// would have held the step back is known once all are settled.
+    /// Dependencies in the plan's order, and how many of them have not been settled. Used in
+    /// rehearsals only: what would have held the step back is known once all are settled.
     depends_on: Box<[StepIx]>,
     unsettled: u32,
     would_be_withheld: Option<Hold>,
@@ -227,8 +243,8 @@ struct Lane {
     in_flight: usize,
     /// Whether the target is in [`Schedule::open`].
     is_open: bool,
-    /// Units that wait for a place. Retries come first, so that none runs out of time behind others; then come the
-    /// units with the longest chain behind them.
+    /// Units that wait for a place. Retries come first, so that none runs out of time behind
+    /// others; then come the units with the longest chain behind them.
     ready: BinaryHeap<(bool, u32, Reverse<u32>)>,
     phases: Phases,
 }
@@ -240,8 +256,8 @@ pub(crate) struct Schedule {
     steps: Steps<ScheduledStep>,
     units: Vec<ScheduledUnit>,
     lanes: Targets<Lane>,
-    /// Targets where a unit may be able to start, because of a new place or a new unit. A run may have a thousand targets, and an
-    /// event concerns few of them.
+    /// Targets where a unit may be able to start, because of a new place or a new unit. A run may
+    /// have a thousand targets, and an event concerns few of them.
     open: Vec<Target>,
     unsettled: usize,
     /// Whether the run stops once a step holds others back.
@@ -263,8 +279,9 @@ impl Schedule {
         Self { stops_on_failure: stops, ..self }
     }
 
-    /// Prepares the schedule to continue a run. The units that have `ended` follow as [`ScheduleEvent::Recorded`]. Those `in_flight` are
-    /// attempted again even if a failure stops the run. A cancel ends them, but for calls of adapters, which are only checked.
+    /// Prepares the schedule to continue a run. The units that have `ended` follow as
+    /// [`ScheduleEvent::Recorded`]. Those `in_flight` are attempted again even if a failure stops
+    /// the run. A cancel ends them, but for calls of adapters, which are only checked.
     #[must_use]
     pub(crate) fn resuming(
         mut self,
@@ -283,8 +300,8 @@ impl Schedule {
         Self { is_replaying: true, ..self }
     }
 
-    /// Lets the time of a unit count from an earlier owner's first attempt, which was `spent` ago. The unit keeps enough of it to find
-    /// out what has happened meanwhile.
+    /// Lets the time of a unit count from an earlier owner's first attempt, which was `spent` ago.
+    /// The unit keeps enough of it to find out what has happened meanwhile.
     pub(crate) fn began_earlier(&mut self, (step, target): (StepIx, Target), spent: Duration) {
         const LEFT: Duration = Duration::from_secs(10);
         let unit = self.unit(step, target);
@@ -351,7 +368,8 @@ impl Schedule {
         self.lanes[target].limit
     }
 
-    /// Reports whether anything is in flight on the target. If not, nothing waits for a place there.
+    /// Reports whether anything is in flight on the target. If not, nothing waits for a place
+    /// there.
     pub(crate) fn is_busy(&self, target: Target) -> bool {
         self.lanes[target].in_flight > 0
     }
@@ -362,7 +380,8 @@ impl Schedule {
         lane.in_flight >= lane.limit
     }
 
-    /// Returns the first step that failed, has an unknown outcome or is not ready, and not merely because of a cancel.
+    /// Returns the first step that failed, has an unknown outcome or is not ready, and not merely
+    /// because of a cancel.
     pub(crate) fn failed(&self) -> Option<StepIx> {
         self.failed
     }
@@ -379,27 +398,38 @@ impl Schedule {
     /// Returns how a step stands on the target, where a later step has a unit.
     pub(crate) fn predecessor_state(&self, step: StepIx, target: Target) -> PredecessorState {
         let ScheduledStep { units, ending, .. } = &self.steps[step];
-        let outcome = find(&self.units, units, target).and_then(|unit| match self.units[unit as usize].state {
-            UnitState::Ended(outcome) => outcome,
-            _ => None,
+        let outcome = find(&self.units, units, target).and_then(|unit| {
+            match self.units[unit as usize].state {
+                UnitState::Ended(outcome) => outcome,
+                _ => None,
+            }
         });
         match (outcome, ending) {
             (Some(UnitOutcome::Succeeded | UnitOutcome::NotReady), _) => PredecessorState::Sound,
             (Some(UnitOutcome::Failed), _) => PredecessorState::Failed,
-            (Some(UnitOutcome::Indeterminate | UnitOutcome::Cancelled), _) => PredecessorState::Missing,
-            (None, Some(StepOutcome::Withheld(_) | StepOutcome::Cancelled)) => PredecessorState::Missing,
+            (Some(UnitOutcome::Indeterminate | UnitOutcome::Cancelled), _) => {
+                PredecessorState::Missing
+            }
+            (None, Some(StepOutcome::Withheld(_) | StepOutcome::Cancelled)) => {
+                PredecessorState::Missing
+            }
             (None, _) => PredecessorState::Sound,
         }
     }
 
     fn unit(&self, step: StepIx, target: Target) -> u32 {
-        find(&self.units, &self.steps[step].units, target).expect("the driver names only units that were started")
+        find(&self.units, &self.steps[step].units, target)
+            .expect("the driver names only units that were started")
     }
 
     fn make_ready(&mut self, unit: u32, commands: &mut Vec<Command>) {
         let state = &mut self.units[unit as usize];
         let step = &self.steps[state.step];
-        if state.state != UnitState::Blocked || state.waits > 0 || step.waits > 0 || step.ending.is_some() {
+        if state.state != UnitState::Blocked
+            || state.waits > 0
+            || step.waits > 0
+            || step.ending.is_some()
+        {
             return;
         }
         if self.is_replaying {
@@ -472,7 +502,8 @@ impl Schedule {
                 continue;
             }
             state.is_inherited = false;
-            let began = self.spent.get(&unit).and_then(|spent| now.checked_sub(*spent)).unwrap_or(now);
+            let began =
+                self.spent.get(&unit).and_then(|spent| now.checked_sub(*spent)).unwrap_or(now);
             let deadline = *state.first_started.get_or_insert(began) + lane.timeout;
             let left = deadline.saturating_duration_since(now);
             let shortest = shortest_attempt(lane.timeout);
@@ -516,7 +547,8 @@ impl Schedule {
             AttemptOutcome::Succeeded => UnitOutcome::Succeeded,
             AttemptOutcome::NotReady => UnitOutcome::NotReady,
             AttemptOutcome::Failed => {
-                // After a cancel only a refusal counts as a failure: other attempts may have been cut short.
+                // After a cancel only a refusal counts as a failure: other attempts may have been
+                // cut short.
                 self.failed.get_or_insert(state.step);
                 UnitOutcome::Failed
             }
@@ -526,14 +558,17 @@ impl Schedule {
                 let timeout = self.lanes[state.target].timeout;
                 let first = state.first_started.expect("a unit that ran has started");
                 let row = state.count(retry_policy);
-                let latest = (row.since + retry_policy.budget).min(first + timeout - shortest_attempt(timeout));
+                let latest = (row.since + retry_policy.budget)
+                    .min(first + timeout - shortest_attempt(timeout));
                 let until = match after {
                     Some(asked) => Some(now + asked),
                     // If the next pause would exceed the patience, it is shortened,
                     // so that the last attempt comes when patience ends.
-                    None => (now < latest).then(|| (now + backoff(state.step, state.attempts)).min(latest)),
+                    None => (now < latest)
+                        .then(|| (now + backoff(state.step, state.attempts)).min(latest)),
                 };
-                let until = until.filter(|until| *until <= latest && row.tries < retry_policy.tries);
+                let until =
+                    until.filter(|until| *until <= latest && row.tries < retry_policy.tries);
                 if let Some(until) = until.filter(|_| !self.cancelled) {
                     state.state = UnitState::Pausing;
                     commands.push(Command::Pause { step: state.step, target: state.target, until });
@@ -565,7 +600,8 @@ impl Schedule {
         }
         let withholds = self.mode == RunMode::Execute;
         if withholds && outcome.holds_back() {
-            // The step has not succeeded, whatever happens on the other clusters, so its dependents are withheld at once.
+            // The step has not succeeded, whatever happens on the other clusters, so its dependents
+            // are withheld at once.
             self.withhold_dependents(ix, commands);
         }
         self.release(unit, commands);
@@ -596,8 +632,8 @@ impl Schedule {
         commands.push(Command::Settle { step: ix, ending, would_be_withheld: None });
     }
 
-    /// Settles a rehearsed step and reports what would have held it back. Then settles the dependents that have ended
-    /// and only waited for this.
+    /// Settles a rehearsed step and reports what would have held it back. Then settles the
+    /// dependents that have ended and only waited for this.
     fn settle_dry_run(&mut self, ix: StepIx, ending: StepOutcome, commands: &mut Vec<Command>) {
         let mut settling = vec![(ix, ending)];
         while let Some((ix, ending)) = settling.pop() {
@@ -617,7 +653,8 @@ impl Schedule {
         }
     }
 
-    /// Returns the dependency, and the failure at the root, that would have held back a rehearsed step.
+    /// Returns the dependency, and the failure at the root, that would have held back a rehearsed
+    /// step.
     fn would_be_withheld(&self, ix: StepIx) -> Option<Hold> {
         self.steps[ix].depends_on.iter().find_map(|&by| {
             let ScheduledStep { would_be_withheld, worst, .. } = &self.steps[by];
@@ -633,7 +670,9 @@ impl Schedule {
             return;
         }
         let ix = state.step;
-        for (follower, _) in state.followers.extract_if(.., |(_, edge)| *edge == Edge::Write).collect::<Vec<_>>() {
+        for (follower, _) in
+            state.followers.extract_if(.., |(_, edge)| *edge == Edge::Write).collect::<Vec<_>>()
+        {
             self.units[follower as usize].waits_for_writes -= 1;
             self.unblock_unit(follower, commands);
         }
@@ -671,12 +710,15 @@ impl Schedule {
         let mut withheld = Vec::new();
         while let Some(by) = chain.pop() {
             let ScheduledStep { ending, worst, .. } = self.steps[by];
-            let root = if let Some(StepOutcome::Withheld(Hold { root, .. })) = ending { root } else { by };
+            let root =
+                if let Some(StepOutcome::Withheld(Hold { root, .. })) = ending { root } else { by };
             let mut held = std::mem::take(&mut self.steps[by].dependents);
-            // An object that is merely not ready has been written. A user that has begun did so under an earlier owner of the run.
+            // An object that is merely not ready has been written. A user that has begun did so
+            // under an earlier owner of the run.
             if by != failed || worst >= UnitOutcome::Indeterminate {
                 let users = std::mem::take(&mut self.steps[by].users);
-                let (begun, waiting): (Vec<_>, Vec<_>) = users.into_iter().partition(|user| self.has_begun(*user));
+                let (begun, waiting): (Vec<_>, Vec<_>) =
+                    users.into_iter().partition(|user| self.has_begun(*user));
                 self.steps[by].users = begun;
                 held.extend(waiting);
             }
@@ -695,8 +737,9 @@ impl Schedule {
     }
 
     fn has_begun(&self, step: StepIx) -> bool {
-        let is_begun =
-            |unit: &ScheduledUnit| unit.attempts > 0 || unit.is_inherited || unit.state == UnitState::Preparing;
+        let is_begun = |unit: &ScheduledUnit| {
+            unit.attempts > 0 || unit.is_inherited || unit.state == UnitState::Preparing
+        };
         self.steps[step].units.clone().any(|unit| is_begun(&self.units[unit as usize]))
     }
 
@@ -708,7 +751,8 @@ impl Schedule {
         }
     }
 
-    /// Stops the run because of a step that did not succeed, if it is to stop then. Its dependents are withheld as ever.
+    /// Stops the run because of a step that did not succeed, if it is to stop then. Its dependents
+    /// are withheld as ever.
     fn stop(&mut self, failed: StepIx, commands: &mut Vec<Command>) {
         if !self.stops_on_failure || self.mode == RunMode::DryRun {
             return;
@@ -716,14 +760,18 @@ impl Schedule {
         self.cancelled = true;
         commands.push(Command::Stop { failed });
         // A unit that still waits for the end of another cannot have been in flight.
-        self.units.iter_mut().for_each(|unit| unit.is_inherited &= unit.waits == unit.waits_for_writes);
+        self.units
+            .iter_mut()
+            .for_each(|unit| unit.is_inherited &= unit.waits == unit.waits_for_writes);
         self.withhold_dependents(failed, commands);
         self.cancel_the_rest(commands);
     }
 
     fn cancel(&mut self, commands: &mut Vec<Command>) {
-        let writes =
-            self.units.iter_mut().filter(|unit| unit.is_inherited && matches!(unit.target, Target::Cluster(_)));
+        let writes = self
+            .units
+            .iter_mut()
+            .filter(|unit| unit.is_inherited && matches!(unit.target, Target::Cluster(_)));
         let inherited = writes.fold(false, |_, unit| std::mem::take(&mut unit.is_inherited));
         if !std::mem::replace(&mut self.cancelled, true) || inherited {
             self.cancel_the_rest(commands);
@@ -745,7 +793,9 @@ impl Schedule {
             for unit in units {
                 match self.units[unit as usize].state {
                     _ if self.units[unit as usize].is_inherited => {}
-                    UnitState::Blocked | UnitState::Ready if self.units[unit as usize].attempts == 0 => {
+                    UnitState::Blocked | UnitState::Ready
+                        if self.units[unit as usize].attempts == 0 =>
+                    {
                         self.conclude(unit, UnitOutcome::Cancelled, commands);
                     }
                     UnitState::Pausing | UnitState::Ready => {
@@ -753,7 +803,10 @@ impl Schedule {
                         self.conclude(unit, outcome, commands);
                     }
                     // The driver cuts the preparation short; the unit ends when that is done.
-                    UnitState::Blocked | UnitState::Preparing | UnitState::Running { .. } | UnitState::Ended(_) => {}
+                    UnitState::Blocked
+                    | UnitState::Preparing
+                    | UnitState::Running { .. }
+                    | UnitState::Ended(_) => {}
                 }
             }
         }
@@ -765,13 +818,16 @@ impl ScheduledUnit {
     fn count(&mut self, retry_policy: RetryPolicy) -> RetryStreak {
         let since = self.last_started.expect("a unit that ran has started");
         let row = match self.row {
-            Some(row) if row.retry_policy == retry_policy => RetryStreak { tries: row.tries + 1, ..row },
+            Some(row) if row.retry_policy == retry_policy => {
+                RetryStreak { tries: row.tries + 1, ..row }
+            }
             _ => RetryStreak { retry_policy, since, tries: 1 },
         };
         *self.row.insert(row)
     }
 
-    /// Returns the outcome of a unit that is not retried. An attempt whose answer was lost may have taken effect (D8).
+    /// Returns the outcome of a unit that is not retried. An attempt whose answer was lost may have
+    /// taken effect (D8).
     fn given_up(&self) -> UnitOutcome {
         if self.lost { UnitOutcome::Indeterminate } else { UnitOutcome::Failed }
     }
@@ -791,8 +847,8 @@ fn find(units: &[ScheduledUnit], of_step: &std::ops::Range<u32>, target: Target)
     Some(of_step.start + at as u32)
 }
 
-/// Returns the least time that an attempt needs, given the step's time on a target. A shorter attempt would be cut off,
-/// which turns a known failure into an unknown outcome.
+/// Returns the least time that an attempt needs, given the step's time on a target. A shorter
+/// attempt would be cut off, which turns a known failure into an unknown outcome.
 fn shortest_attempt(timeout: Duration) -> Duration {
     timeout / 8
 }
@@ -803,8 +859,10 @@ fn shortest_attempt(timeout: Duration) -> Duration {
 fn backoff(step: StepIx, attempts: u32) -> Duration {
     const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
     let base = BACKOFF.after(attempts.saturating_sub(1)).pause();
-    let spread =
-        (usize::from(step) as u32).wrapping_mul(2_654_435_761).wrapping_add(attempts.wrapping_mul(40_503)) >> 24;
+    let spread = (usize::from(step) as u32)
+        .wrapping_mul(2_654_435_761)
+        .wrapping_add(attempts.wrapping_mul(40_503))
+        >> 24;
     base + base * spread / 1024
 }
 

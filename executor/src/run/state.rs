@@ -1,4 +1,5 @@
-//! The state in which a run has left its design, on each cluster and over all of them: the one place that decides it. Pure.
+//! The state in which a run has left its design, on each cluster and over all of them: the one
+//! place that decides it. Pure.
 
 use switchyard_proto::v1::{self, Change, DeploymentState as State, Outcome};
 
@@ -33,11 +34,14 @@ pub(crate) struct RunFacts {
 impl WorkResult {
     /// Returns the mark of a result.
     pub(crate) fn of(outcome: Outcome, change: Change, error: Option<&v1::Failure>) -> Self {
-        let effect = match (outcome, change, error.map(|failure| Failure::recorded(failure).reason)) {
+        let effect = match (outcome, change, error.map(|failure| Failure::recorded(failure).reason))
+        {
             (Outcome::Indeterminate, ..) => ClusterEffect::Unknown,
-            (_, Change::Created | Change::Configured | Change::Removed | Change::Acknowledged, _) => {
-                ClusterEffect::Changed
-            }
+            (
+                _,
+                Change::Created | Change::Configured | Change::Removed | Change::Acknowledged,
+                _,
+            ) => ClusterEffect::Changed,
             // The deletion has begun.
             (_, _, Some(Reason::FinalizersPending)) => ClusterEffect::Changed,
             // Neither says how far it got.
@@ -51,7 +55,9 @@ impl WorkResult {
     pub(crate) fn reverted(self, result: Option<&v1::TargetResult>) -> Self {
         let effect = match (result.map(|result| (result.outcome(), result.change())), self.effect) {
             // The write was refused, so whatever the rollback has met is not the run's.
-            (Some((Outcome::Succeeded, Change::Unchanged)) | None, ClusterEffect::None) => return self,
+            (Some((Outcome::Succeeded, Change::Unchanged)) | None, ClusterEffect::None) => {
+                return self;
+            }
             (None, ClusterEffect::Unknown) => ClusterEffect::None,
             (Some((Outcome::Succeeded, _)) | None, _) => ClusterEffect::Reverted,
             (Some((Outcome::Indeterminate, _)), ClusterEffect::Changed) => ClusterEffect::Unknown,
@@ -63,18 +69,28 @@ impl WorkResult {
 
     /// Returns the mark of both pieces together.
     pub(crate) fn and(self, other: Self) -> Self {
-        Self { is_reached: self.is_reached && other.is_reached, effect: self.effect.max(other.effect) }
+        Self {
+            is_reached: self.is_reached && other.is_reached,
+            effect: self.effect.max(other.effect),
+        }
     }
 }
 
-/// Returns the state of a cluster from all of its marks together; `None` if the run had nothing to do there.
+/// Returns the state of a cluster from all of its marks together; `None` if the run had nothing to
+/// do there.
 pub(crate) fn of_cluster(work_result: Option<WorkResult>, run: RunFacts) -> State {
     let goal = if run.undeploys { State::Undeployed } else { State::Deployed };
-    match work_result.unwrap_or(WorkResult { is_reached: run.has_succeeded, effect: ClusterEffect::None }) {
+    match work_result
+        .unwrap_or(WorkResult { is_reached: run.has_succeeded, effect: ClusterEffect::None })
+    {
         WorkResult { effect: ClusterEffect::Unknown, .. } => State::Unknown,
         WorkResult { effect: ClusterEffect::Reverted, .. } => State::RolledBack,
         WorkResult { effect: ClusterEffect::Changed, is_reached: false } => State::PartlyChanged,
-        WorkResult { effect: ClusterEffect::None, is_reached } if !is_reached || run.is_rolled_back => State::Untouched,
+        WorkResult { effect: ClusterEffect::None, is_reached }
+            if !is_reached || run.is_rolled_back =>
+        {
+            State::Untouched
+        }
         WorkResult { .. } => goal,
     }
 }
@@ -90,7 +106,8 @@ mod tests {
 
     use super::*;
 
-    const ROLLED_BACK: RunFacts = RunFacts { undeploys: false, has_succeeded: false, is_rolled_back: true };
+    const ROLLED_BACK: RunFacts =
+        RunFacts { undeploys: false, has_succeeded: false, is_rolled_back: true };
 
     fn result(outcome: Outcome, change: Change) -> v1::TargetResult {
         v1::TargetResult { outcome: outcome.into(), change: change.into(), ..Default::default() }
@@ -123,23 +140,40 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+        #![
+            proptest_config(
+                ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() }
+            )
+        ]
 
         #[test]
         fn run_claims_no_more_than_each_of_its_clusters(
             work_results in prop::collection::vec((any::<bool>(), 0..4_usize), 1..5),
             is_rolled_back in any::<bool>(),
         ) {
-            let effects = [ClusterEffect::None, ClusterEffect::Reverted, ClusterEffect::Changed, ClusterEffect::Unknown];
-            let work_result = |(is_reached, ix): (bool, usize)| Some(WorkResult { is_reached: is_reached && ix != 1, effect: effects[ix] });
+            let effects = [
+                ClusterEffect::None,
+                ClusterEffect::Reverted,
+                ClusterEffect::Changed,
+                ClusterEffect::Unknown,
+            ];
+            let work_result = |(is_reached, ix): (bool, usize)| Some(
+                WorkResult { is_reached: is_reached && ix != 1, effect: effects[ix] }
+            );
             let work_results = Vec::from_iter(work_results.into_iter().map(work_result));
             let run = RunFacts { is_rolled_back, ..ROLLED_BACK };
-            let states: Vec<_> = work_results.iter().map(|work_result| of_cluster(*work_result, run)).collect();
-            let remains = work_results.iter().flatten().any(|work_result| work_result.effect >= ClusterEffect::Changed);
+            let states: Vec<_> = work_results.iter().map(
+                |work_result| of_cluster(*work_result, run)
+            ).collect();
+            let remains = work_results.iter().flatten().any(
+                |work_result| work_result.effect >= ClusterEffect::Changed
+            );
             match of_run(&work_results, run) {
                 State::Unknown => prop_assert!(states.contains(&State::Unknown)),
                 _ if states.contains(&State::Unknown) => prop_assert!(false, "{states:?}"),
-                State::Deployed => prop_assert!(work_results.iter().flatten().all(|work_result| work_result.is_reached)),
+                State::Deployed => prop_assert!(
+                    work_results.iter().flatten().all(|work_result| work_result.is_reached)
+                ),
                 State::RolledBack => prop_assert!(!remains && states.contains(&State::RolledBack)),
                 State::Untouched => prop_assert!(!remains && !states.contains(&State::RolledBack)),
                 state => prop_assert!(state == State::PartlyChanged && remains),

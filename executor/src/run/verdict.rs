@@ -8,7 +8,8 @@ pub(crate) struct VerdictFacts {
     pub(crate) steps: Counts,
     /// Who stopped the run, if anybody did.
     pub(crate) stopped_by: Option<CancelledBy>,
-    /// Whether work was cancelled that does not count among the cancelled steps, because an earlier owner may have done it.
+    /// Whether work was cancelled that does not count among the cancelled steps, because an earlier
+    /// owner may have done it.
     pub(crate) cancelled_indeterminate: bool,
     /// Whether a step is not ready although the plan requires that.
     pub(crate) lacks_readiness: bool,
@@ -18,7 +19,8 @@ pub(crate) struct VerdictFacts {
 }
 
 impl VerdictFacts {
-    /// Reports whether the run was stopped from outside before everything was ready. What it has written may still become so.
+    /// Reports whether the run was stopped from outside before everything was ready. What it has
+    /// written may still become so.
     fn has_stopped_waiting(&self) -> bool {
         self.lacks_readiness && self.stopped_by.is_some_and(|by| by != CancelledBy::Failure)
     }
@@ -67,10 +69,19 @@ impl Counts {
 
 /// Returns the verdict on a run. An empty plan succeeds.
 pub(crate) fn decide(facts: VerdictFacts) -> Verdict {
-    let VerdictFacts { steps, stopped_by, cancelled_indeterminate, lacks_readiness, prune, gives_up } = facts;
+    let VerdictFacts {
+        steps,
+        stopped_by,
+        cancelled_indeterminate,
+        lacks_readiness,
+        prune,
+        gives_up,
+    } = facts;
     let Counts { succeeded, failed, withheld, indeterminate, cancelled, rolled_back } = steps;
-    // A pending prune is no flaw unless the run was stopped: it comes last, and depends on the verdict up to then.
-    let lacks_prune = prune == PruneStatus::Failed || (prune == PruneStatus::Pending && stopped_by.is_some());
+    // A pending prune is no flaw unless the run was stopped: it comes last, and depends on the
+    // verdict up to then.
+    let lacks_prune =
+        prune == PruneStatus::Failed || (prune == PruneStatus::Pending && stopped_by.is_some());
     if gives_up {
         Verdict::Failed
     } else if cancelled > 0 || cancelled_indeterminate || facts.has_stopped_waiting() {
@@ -103,17 +114,27 @@ mod tests {
         assert_eq!(decide(of(&[Failed, Withheld])), Verdict::Failed);
         assert_eq!(decide(of(&[Failed, RolledBack])), Verdict::Failed);
         assert_eq!(decide(of(&[Succeeded, Cancelled, Failed])), Verdict::Cancelled);
-        assert_eq!(decide(VerdictFacts { lacks_readiness: true, ..of(&[Succeeded]) }), Verdict::Partial);
+        assert_eq!(
+            decide(VerdictFacts { lacks_readiness: true, ..of(&[Succeeded]) }),
+            Verdict::Partial
+        );
     }
 
     fn runs() -> impl Strategy<Value = (Vec<Outcome>, VerdictFacts)> {
-        let outcome =
-            prop_oneof![Just(Succeeded), select(vec![Failed, Withheld, Indeterminate, Cancelled, RolledBack])];
+        let outcome = prop_oneof![
+            Just(Succeeded),
+            select(vec![Failed, Withheld, Indeterminate, Cancelled, RolledBack])
+        ];
         let by = select(vec![CancelledBy::Caller, CancelledBy::Failure, CancelledBy::ExecutorLost]);
         let prune = select(vec![PruneStatus::AsPlanned, PruneStatus::Pending, PruneStatus::Failed]);
         let flags = [weighted(0.15), weighted(0.15), weighted(0.15)];
         (prop::collection::vec(outcome, 0..4), prop::option::of(by), prune, flags).prop_map(
-            |(outcomes, stopped_by, prune, [cancelled_indeterminate, lacks_readiness, gives_up])| {
+            |(
+                outcomes,
+                stopped_by,
+                prune,
+                [cancelled_indeterminate, lacks_readiness, gives_up],
+            )| {
                 let facts = VerdictFacts {
                     stopped_by,
                     cancelled_indeterminate,
@@ -128,13 +149,29 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { cases: 4096, rng_seed: RngSeed::Fixed(34), failure_persistence: None, ..ProptestConfig::default() })]
+        #![
+            proptest_config(
+                ProptestConfig {
+                    cases: 4096,
+                    rng_seed: RngSeed::Fixed(34),
+                    failure_persistence: None,
+                    ..ProptestConfig::default()
+                }
+            )
+        ]
 
         #[test]
         fn each_verdict_keeps_its_promise((outcomes, facts) in runs()) {
-            let is_interrupted = matches!(facts.stopped_by, Some(CancelledBy::Caller | CancelledBy::ExecutorLost));
-            let is_unfinished = outcomes.contains(&Cancelled) || facts.cancelled_indeterminate || (is_interrupted && facts.lacks_readiness);
-            let is_pruned = facts.prune == PruneStatus::AsPlanned || (facts.prune == PruneStatus::Pending && facts.stopped_by.is_none());
+            let is_interrupted = matches!(
+                facts.stopped_by,
+                Some(CancelledBy::Caller | CancelledBy::ExecutorLost),
+            );
+            let is_unfinished = outcomes.contains(&Cancelled) || facts.cancelled_indeterminate || (
+                is_interrupted && facts.lacks_readiness
+            );
+            let is_pruned = facts.prune == PruneStatus::AsPlanned || (
+                facts.prune == PruneStatus::Pending && facts.stopped_by.is_none()
+            );
             let is_as_planned = outcomes.iter().all(|outcome| *outcome == Succeeded)
                 && is_pruned
                 && !facts.lacks_readiness
@@ -154,12 +191,20 @@ mod tests {
         #[test]
         fn no_further_trouble_turns_a_run_into_a_success((_, facts) in runs()) {
             let worse = [
-                VerdictFacts { steps: Counts { failed: facts.steps.failed + 1, ..facts.steps }, ..facts },
-                VerdictFacts { stopped_by: facts.stopped_by.or(Some(CancelledBy::Caller)), ..facts },
+                VerdictFacts {
+                    steps: Counts { failed: facts.steps.failed + 1, ..facts.steps },
+                    ..facts
+                },
+                VerdictFacts {
+                    stopped_by: facts.stopped_by.or(Some(CancelledBy::Caller)),
+                    ..facts
+                },
                 VerdictFacts { prune: PruneStatus::Failed, ..facts },
             ];
             for worse in worse {
-                prop_assert!(decide(worse) != Verdict::Succeeded || decide(facts) == Verdict::Succeeded);
+                prop_assert!(
+                    decide(worse) != Verdict::Succeeded || decide(facts) == Verdict::Succeeded
+                );
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Who owns a run or a request id, and the cancels that wait for a run's owner. All times are the database's.
+//! Who owns a run or a request id, and the cancels that wait for a run's owner. All times are the
+//! database's.
 
 use std::time::Duration;
 
@@ -15,10 +16,12 @@ use super::{
 };
 
 /// Selects the run of a claim, given [`RunClaim::values`], while the claim is valid.
-const HELD: &str = "number = $1 AND id = $2 AND epoch = $3 AND owner IS NOT NULL AND finished IS NULL";
+const HELD: &str =
+    "number = $1 AND id = $2 AND epoch = $3 AND owner IS NOT NULL AND finished IS NULL";
 
 impl RunClaim {
-    /// The id is checked too: a database that was restored from a backup gives its numbers out again.
+    /// The id is checked too: a database that was restored from a backup gives its numbers out
+    /// again.
     pub(super) fn values(&self) -> [Value<'_>; 3] {
         [Int(self.number), Text(&self.run_id), Int(self.epoch.into())]
     }
@@ -26,11 +29,18 @@ impl RunClaim {
 
 impl Store {
     /// Reserves a request id for `term`. Returns false while it is reserved for another run id.
-    pub(crate) async fn reserve(&self, request_id: &str, run_id: &str, term: Duration) -> Result<bool, Error> {
-        let sql = "INSERT INTO reservations (request, run_id, expires) VALUES ($1, $2, {now} + $3) \
-                   ON CONFLICT (request) DO UPDATE SET run_id = excluded.run_id, expires = excluded.expires \
-                   WHERE reservations.run_id = excluded.run_id OR reservations.expires <= {now}";
-        Ok(self.change(sql, &[Blob(&request(request_id)), Text(run_id), Int(millis(term))]).await? > 0)
+    pub(crate) async fn reserve(
+        &self,
+        request_id: &str,
+        run_id: &str,
+        term: Duration,
+    ) -> Result<bool, Error> {
+        let sql = "INSERT INTO reservations (request, run_id, expires) VALUES ($1, $2, {now} + \
+                   $3) ON CONFLICT (request) DO UPDATE SET run_id = excluded.run_id, expires = \
+                   excluded.expires WHERE reservations.run_id = excluded.run_id OR \
+                   reservations.expires <= {now}";
+        Ok(self.change(sql, &[Blob(&request(request_id)), Text(run_id), Int(millis(term))]).await?
+            > 0)
     }
 
     /// Removes a reservation, if it is that of `run_id`.
@@ -47,41 +57,63 @@ impl Store {
         held(session.execute(&sql, &[number, id, epoch, Int(millis(term))]).await?)
     }
 
-    /// Renews claims in one transaction, and reports for each whether it was renewed. One whose row is being written is left out, so
-    /// that it does not hold up the others.
-    pub(crate) async fn renew_all(&self, claims: &[RunClaim], term: Duration) -> Result<Vec<bool>, Error> {
+    /// Renews claims in one transaction, and reports for each whether it was renewed. One whose row
+    /// is being written is left out, so that it does not hold up the others.
+    pub(crate) async fn renew_all(
+        &self,
+        claims: &[RunClaim],
+        term: Duration,
+    ) -> Result<Vec<bool>, Error> {
         let mut values = SqlParameters(vec![Int(millis(term))]);
         let rows: Vec<_> = claims.iter().map(|claim| values.list(claim.values())).collect();
         let sql = format!(
             "UPDATE runs SET expires = {{now}} + $1 WHERE number IN (SELECT number FROM runs \
-             WHERE (number, id, epoch) IN (VALUES {}) AND owner IS NOT NULL AND finished IS NULL {{skip_updated}}) \
-             RETURNING id, epoch",
+             WHERE (number, id, epoch) IN (VALUES {}) AND owner IS NOT NULL AND finished IS NULL \
+             {{skip_updated}}) RETURNING id, epoch",
             rows.join(", ")
         );
-        let renewed =
-            self.database.session(ConnectionPurpose::Renew).await?.rows::<(String, i64)>(&sql, &values.0).await?;
-        Ok(claims.iter().map(|claim| renewed.contains(&(claim.run_id.clone(), claim.epoch.into()))).collect())
+        let renewed = self
+            .database
+            .session(ConnectionPurpose::Renew)
+            .await?
+            .rows::<(String, i64)>(&sql, &values.0)
+            .await?;
+        Ok(claims
+            .iter()
+            .map(|claim| renewed.contains(&(claim.run_id.clone(), claim.epoch.into())))
+            .collect())
     }
 
-    /// Records that a new owner begins to work on a run, and returns what became of the earlier ones. This is no part of the claim,
-    /// whose response may be lost: its executor would count as lost without ever having known of the run.
+    /// Records that a new owner begins to work on a run, and returns what became of the earlier
+    /// ones. This is no part of the claim, whose response may be lost: its executor would count as
+    /// lost without ever having known of the run.
     pub(crate) async fn enter(&self, claim: &RunClaim) -> Result<FormerOwnerCounts, Error> {
         let mut session = self.database.writer().await?;
-        let sql = format!("INSERT INTO run_owners (run, epoch) SELECT number, epoch FROM runs WHERE {HELD}");
+        let sql = format!(
+            "INSERT INTO run_owners (run, epoch) SELECT number, epoch FROM runs WHERE {HELD}"
+        );
         held(session.execute(&sql, &claim.values()).await?)?;
         let [number, _, epoch] = claim.values();
-        let all =
-            session.numbers("SELECT failed FROM run_owners WHERE run = $1 AND epoch < $2", &[number, epoch]).await?;
-        let count = |failed: i64| all.iter().filter(|owner_failed| **owner_failed == failed).count() as u32;
+        let all = session
+            .numbers(
+                "SELECT failed FROM run_owners WHERE run = $1 AND epoch < $2",
+                &[number, epoch],
+            )
+            .await?;
+        let count =
+            |failed: i64| all.iter().filter(|owner_failed| **owner_failed == failed).count() as u32;
         Ok(FormerOwnerCounts { lost: count(0), failed: count(1) })
     }
 
-    /// Records that an owner has left a run and was not lost, also if another one has it by now. `has_failed` states that it could
-    /// not continue the run.
+    /// Records that an owner has left a run and was not lost, also if another one has it by now.
+    /// `has_failed` states that it could not continue the run.
     pub(crate) async fn abandon(&self, claim: &RunClaim, has_failed: bool) -> Result<(), Error> {
-        let change = if has_failed { "UPDATE run_owners SET failed = 1" } else { "DELETE FROM run_owners" };
-        let sql =
-            format!("{change} WHERE run = (SELECT number FROM runs WHERE number = $1 AND id = $2) AND epoch = $3");
+        let change =
+            if has_failed { "UPDATE run_owners SET failed = 1" } else { "DELETE FROM run_owners" };
+        let sql = format!(
+            "{change} WHERE run = (SELECT number FROM runs WHERE number = $1 AND id = $2) AND \
+             epoch = $3"
+        );
         self.change(&sql, &claim.values()).await.map(drop)
     }
 
@@ -92,19 +124,28 @@ impl Store {
     }
 
     /// Claims one run that is released or whose claim has expired. Only reads if there is none.
-    pub(crate) async fn claim_expired(&self, owner: &str, term: Duration) -> Result<Option<Claimed>, Error> {
-        let whose = if owner.starts_with(COMMAND) { format!("AND owner LIKE '{COMMAND}%'") } else { String::new() };
+    pub(crate) async fn claim_expired(
+        &self,
+        owner: &str,
+        term: Duration,
+    ) -> Result<Option<Claimed>, Error> {
+        let whose = if owner.starts_with(COMMAND) {
+            format!("AND owner LIKE '{COMMAND}%'")
+        } else {
+            String::new()
+        };
         let expired = format!(
-            "SELECT number FROM runs WHERE finished IS NULL AND expires <= {{now}} {whose} ORDER BY expires LIMIT 1"
+            "SELECT number FROM runs WHERE finished IS NULL AND expires <= {{now}} {whose} ORDER \
+             BY expires LIMIT 1"
         );
         if self.database.reader().await?.row::<(i64,)>(&expired, &[]).await?.is_none() {
             return Ok(None);
         }
         // Executors of schema 2 that share the store go by the column `takeovers`.
         let sql = format!(
-            "UPDATE runs SET owner = $1, expires = {{now}} + $2, epoch = epoch + 1, \
-             takeovers = takeovers + CASE WHEN owner IS NULL THEN 0 ELSE 1 END \
-             WHERE number = ({expired} {{skip_locked}}) RETURNING number, id, epoch, cancel"
+            "UPDATE runs SET owner = $1, expires = {{now}} + $2, epoch = epoch + 1, takeovers = \
+             takeovers + CASE WHEN owner IS NULL THEN 0 ELSE 1 END WHERE number = ({expired} \
+             {{skip_locked}}) RETURNING number, id, epoch, cancel"
         );
         let values = [Text(owner), Int(millis(term))];
         let mut session = self.database.writer().await?;
@@ -118,13 +159,15 @@ impl Store {
     /// Asks the owner of a run in progress to cancel it. The first reason stays.
     pub(crate) async fn cancel(&self, run_id: &str, reason: &str) -> Result<(), Error> {
         let reason = self.keys.encrypt(place_of_reason(run_id), reason.as_bytes());
-        let sql = "UPDATE runs SET cancel = $2 WHERE id = $1 AND cancel IS NULL AND finished IS NULL";
+        let sql =
+            "UPDATE runs SET cancel = $2 WHERE id = $1 AND cancel IS NULL AND finished IS NULL";
         self.change(sql, &[Text(run_id), Blob(&reason)]).await.map(drop)
     }
 
     /// Returns all runs in progress, with the cancels for `owner`.
     pub(crate) async fn open_runs(&self, owner: &str) -> Result<Vec<OpenRun>, Error> {
-        let sql = "SELECT id, last_sequence, expires - {now}, CASE WHEN owner = $1 THEN cancel END FROM runs WHERE finished IS NULL";
+        let sql = "SELECT id, last_sequence, expires - {now}, CASE WHEN owner = $1 THEN cancel \
+                   END FROM runs WHERE finished IS NULL";
         let rows: Vec<(String, i64, i64, Option<Vec<u8>>)> =
             self.database.session(ConnectionPurpose::Poll).await?.rows(sql, &[Text(owner)]).await?;
         let runs = rows.into_iter().map(|(run_id, last_sequence, left, cancel)| OpenRun {
@@ -138,7 +181,12 @@ impl Store {
 
     /// Returns id and reason for each run in progress that `owner` is asked to cancel.
     pub(crate) async fn cancels(&self, owner: &str) -> Result<Vec<(String, String)>, Error> {
-        Ok(self.open_runs(owner).await?.into_iter().filter_map(|run| Some((run.run_id, run.cancel?))).collect())
+        Ok(self
+            .open_runs(owner)
+            .await?
+            .into_iter()
+            .filter_map(|run| Some((run.run_id, run.cancel?)))
+            .collect())
     }
 
     /// A cancel counts even if its reason does not decrypt.

@@ -12,16 +12,16 @@ use super::{
 };
 
 /// Steps through the index from one name to the next. DISTINCT would read a row for every run.
-const ALL: &str = "WITH RECURSIVE used (name) AS (\
-                   SELECT (SELECT context FROM run_contexts ORDER BY context LIMIT 1) UNION ALL \
-                   SELECT (SELECT context FROM run_contexts WHERE context > used.name ORDER BY context LIMIT 1) \
-                   FROM used WHERE name IS NOT NULL) \
-                   SELECT name FROM used WHERE name IS NOT NULL";
+const ALL: &str = "WITH RECURSIVE used (name) AS (SELECT (SELECT context FROM run_contexts ORDER \
+                   BY context LIMIT 1) UNION ALL SELECT (SELECT context FROM run_contexts WHERE \
+                   context > used.name ORDER BY context LIMIT 1) FROM used WHERE name IS NOT \
+                   NULL) SELECT name FROM used WHERE name IS NOT NULL";
 
 impl Store {
     /// Returns the contexts of a run; none if they are not recorded.
     pub(crate) async fn contexts_of(&self, run_id: &str) -> Result<BTreeSet<String>, Error> {
-        let sql = "SELECT context FROM run_contexts WHERE run = (SELECT number FROM runs WHERE id = $1)";
+        let sql =
+            "SELECT context FROM run_contexts WHERE run = (SELECT number FROM runs WHERE id = $1)";
         self.names(sql, &[Text(run_id)]).await
     }
 
@@ -32,7 +32,10 @@ impl Store {
 
     async fn names(&self, sql: &str, values: &[Value<'_>]) -> Result<BTreeSet<String>, Error> {
         let rows = self.database.reader().await?.rows::<(Vec<u8>,)>(sql, values).await?;
-        let name = |(name,)| String::from_utf8(name).map_err(|_| self.database.damaged("a context's name is no text"));
+        let name = |(name,)| {
+            String::from_utf8(name)
+                .map_err(|_| self.database.damaged("a context's name is no text"))
+        };
         rows.into_iter().map(name).collect()
     }
 }

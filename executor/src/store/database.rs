@@ -1,4 +1,5 @@
-//! Sessions and transactions for both databases, with their time limits and what differs in their SQL.
+//! Sessions and transactions for both databases, with their time limits and what differs in their
+//! SQL.
 
 use std::{fmt::Display, time::Duration};
 
@@ -41,13 +42,15 @@ static SQLITE: Dialect = Dialect {
     ],
 };
 
-// The server ends the transaction of an executor that has stopped: its locks would prevent the takeover. The setting is repeated
-// here, because behind PgBouncer a transaction may get another session.
+// The server ends the transaction of an executor that has stopped: its locks would prevent the
+// takeover. The setting is repeated here, because behind PgBouncer a transaction may get another
+// session.
 static POSTGRES: Dialect = Dialect {
     limit: Duration::from_secs(10),
-    begin: "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = '10s'",
-    begin_snapshot: "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; \
-                     SET LOCAL idle_in_transaction_session_timeout = '10s'",
+    begin: "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = \
+            '10s'",
+    begin_snapshot: "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL \
+                     idle_in_transaction_session_timeout = '10s'",
     words: [
         ("{now}", "CAST(floor(extract(epoch FROM statement_timestamp()) * 1000) AS BIGINT)"),
         ("{key_share}", "FOR KEY SHARE"),
@@ -65,8 +68,8 @@ pub(super) struct Database {
     pool: Pool,
 }
 
-/// A connection in use. If it is dropped in a statement or a transaction, or after an error, it is closed, which rolls
-/// the transaction back.
+/// A connection in use. If it is dropped in a statement or a transaction, or after an error, it is
+/// closed, which rolls the transaction back.
 pub(super) struct DatabaseSession<'a> {
     database: &'a Database,
     /// Absent only while it is dropped.
@@ -114,7 +117,8 @@ impl Database {
         self.writer().await?.begin(self.dialect.begin).await
     }
 
-    /// Begins a transaction whose statements may take `limit`, and that waits for those of its like in all executors.
+    /// Begins a transaction whose statements may take `limit`, and that waits for those of its like
+    /// in all executors.
     pub(super) async fn maintenance(&self, limit: Duration) -> Result<DatabaseSession<'_>, Error> {
         let mut session = self.transaction().await?;
         session.limit = limit;
@@ -135,13 +139,20 @@ impl Database {
         self.location.damaged(what)
     }
 
-    pub(super) async fn session(&self, work: ConnectionPurpose) -> Result<DatabaseSession<'_>, Error> {
+    pub(super) async fn session(
+        &self,
+        work: ConnectionPurpose,
+    ) -> Result<DatabaseSession<'_>, Error> {
         let location = &self.location;
         let limit = self.dialect.limit;
         let session = async {
             let closed = |_| Error::Unavailable(format!("the store {location} has been closed"));
             let place = self.pool.place(work).await.map_err(closed)?;
-            let taken = self.pool.take(place, location, limit).await.map_err(|failure| failure.explain(location))?;
+            let taken = self
+                .pool
+                .take(place, location, limit)
+                .await
+                .map_err(|failure| failure.explain(location))?;
             Ok(DatabaseSession {
                 database: self,
                 taken: Some(taken),
@@ -157,7 +168,8 @@ impl Database {
         let location = &self.location;
         let seconds = limit.as_secs();
         Error::Unavailable(format!(
-            "the store {location} did not respond within {seconds} s; check that it can be reached and is not overloaded"
+            "the store {location} did not respond within {seconds} s; check that it can be \
+             reached and is not overloaded"
         ))
     }
 }
@@ -169,17 +181,29 @@ impl DatabaseSession<'_> {
     }
 
     /// Runs a statement, and returns its rows.
-    pub(super) async fn rows<T: FromRow>(&mut self, sql: &str, values: &[Value<'_>]) -> Result<Vec<T>, Error> {
+    pub(super) async fn rows<T: FromRow>(
+        &mut self,
+        sql: &str,
+        values: &[Value<'_>],
+    ) -> Result<Vec<T>, Error> {
         self.run(sql, values, |connection, sql| connection.rows(sql, values)).await
     }
 
     /// Runs a statement that returns one row or none.
-    pub(super) async fn row<T: FromRow>(&mut self, sql: &str, values: &[Value<'_>]) -> Result<Option<T>, Error> {
+    pub(super) async fn row<T: FromRow>(
+        &mut self,
+        sql: &str,
+        values: &[Value<'_>],
+    ) -> Result<Option<T>, Error> {
         Ok(self.rows(sql, values).await?.pop())
     }
 
     /// Runs a statement that returns one number in each row.
-    pub(super) async fn numbers(&mut self, sql: &str, values: &[Value<'_>]) -> Result<Vec<i64>, Error> {
+    pub(super) async fn numbers(
+        &mut self,
+        sql: &str,
+        values: &[Value<'_>],
+    ) -> Result<Vec<i64>, Error> {
         Ok(self.rows::<(i64,)>(sql, values).await?.into_iter().map(|(number,)| number).collect())
     }
 
@@ -192,7 +216,8 @@ impl DatabaseSession<'_> {
         self.end("COMMIT").await
     }
 
-    /// Sends a last statement together with the commit, so that the server never waits for us while it holds that statement's locks.
+    /// Sends a last statement together with the commit, so that the server never waits for us while
+    /// it holds that statement's locks.
     pub(super) async fn commit_after(self, sql: &str) -> Result<(), Error> {
         self.end(&format!("{sql}; COMMIT")).await
     }
@@ -229,16 +254,25 @@ impl DatabaseSession<'_> {
         let limit = self.limit;
         let state = &mut self.state;
         let location = &database.location;
-        let lost = move || Error::Unavailable(format!("the connection to the store {location} was lost; try again"));
+        let lost = move || {
+            Error::Unavailable(format!(
+                "the connection to the store {location} was lost; try again"
+            ))
+        };
         let Some(BorrowedConnection { connection, dead, .. }) =
             self.taken.as_mut().filter(|_| *state == SessionState::Ready)
         else {
             return Box::pin(std::future::ready(Err(lost())));
         };
-        let host = if let DatabaseConnection::Postgres(postgres) = connection { postgres.host } else { 0 };
+        let host =
+            if let DatabaseConnection::Postgres(postgres) = connection { postgres.host } else { 0 };
         let statement = statement(
             connection,
-            database.dialect.words.iter().fold(sql.to_owned(), |sql, (name, word)| sql.replace(name, word)),
+            database
+                .dialect
+                .words
+                .iter()
+                .fold(sql.to_owned(), |sql, (name, word)| sql.replace(name, word)),
         );
         *state = SessionState::InStatement;
         Box::pin(async move {

@@ -1,4 +1,5 @@
-//! How far each webhook has got in the log of each rollout. The events themselves are not stored: they follow from the log.
+//! How far each webhook has got in the log of each rollout. The events themselves are not stored:
+//! they follow from the log.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use super::{
     rollouts::RolloutKey,
 };
 
-/// Age up to which an event is sent. A rollout that still has one for a webhook is kept that long, whatever the retention is.
+/// Age up to which an event is sent. A rollout that still has one for a webhook is kept that long,
+/// whatever the retention is.
 pub(crate) const MAX_AGE: Duration = Duration::from_secs(3 * 24 * 3600);
 const OF_DELIVERY: &str = "webhook = $1 AND rollout = $2";
 
@@ -28,38 +30,60 @@ pub(crate) enum DeliveryClaimUpdate {
     /// It lasts for this time from now.
     Renewed(Duration),
     Released,
-    /// It is released, and the other rollouts come first next time. An event that the receiver always refuses must not hold them up.
+    /// It is released, and the other rollouts come first next time. An event that the receiver
+    /// always refuses must not hold them up.
     Failed,
 }
 
 impl Store {
     /// Returns what is due for a webhook, claimed or not, in the order in which it should be tried.
-    pub(crate) async fn due_deliveries(&self, subscriber: Subscriber) -> Result<Vec<Delivery>, Error> {
-        let sql = "SELECT number, id, had.version FROM webhook_deliveries AS had JOIN rollouts ON number = rollout \
-                   WHERE webhook = $1 AND had.version < rollouts.version ORDER BY expires, number";
-        let rows = self.database.session(ConnectionPurpose::Poll).await?.rows(sql, &[Blob(&subscriber)]).await?;
-        let delivery = |(number, id, done)| Delivery { subscriber, rollout: RolloutKey { number, id }, done };
+    pub(crate) async fn due_deliveries(
+        &self,
+        subscriber: Subscriber,
+    ) -> Result<Vec<Delivery>, Error> {
+        let sql = "SELECT number, id, had.version FROM webhook_deliveries AS had JOIN rollouts ON \
+                   number = rollout WHERE webhook = $1 AND had.version < rollouts.version ORDER \
+                   BY expires, number";
+        let rows = self
+            .database
+            .session(ConnectionPurpose::Poll)
+            .await?
+            .rows(sql, &[Blob(&subscriber)])
+            .await?;
+        let delivery =
+            |(number, id, done)| Delivery { subscriber, rollout: RolloutKey { number, id }, done };
         Ok(rows.into_iter().map(delivery).collect())
     }
 
     /// Reports whether a webhook other than the `known` ones has not had all rows of a rollout.
-    pub(crate) async fn is_due_for_others(&self, rollout: i64, known: &[Subscriber]) -> Result<bool, Error> {
-        let sql = "SELECT webhook FROM webhook_deliveries AS had JOIN rollouts ON number = rollout \
-                   WHERE number = $1 AND had.version < rollouts.version";
+    pub(crate) async fn is_due_for_others(
+        &self,
+        rollout: i64,
+        known: &[Subscriber],
+    ) -> Result<bool, Error> {
+        let sql = "SELECT webhook FROM webhook_deliveries AS had JOIN rollouts ON number = \
+                   rollout WHERE number = $1 AND had.version < rollouts.version";
         let due = self.database.reader().await?.rows::<(Vec<u8>,)>(sql, &[Int(rollout)]).await?;
         Ok(due.iter().any(|(subscriber,)| known.iter().all(|own| own != &subscriber[..])))
     }
 
-    /// Returns the number of rows that the webhook has had by now; `None` if another executor has the claim, or has sent the end.
-    pub(crate) async fn claim_delivery(&self, delivery: &Delivery, term: Duration) -> Result<Option<i64>, Error> {
+    /// Returns the number of rows that the webhook has had by now; `None` if another executor has
+    /// the claim, or has sent the end.
+    pub(crate) async fn claim_delivery(
+        &self,
+        delivery: &Delivery,
+        term: Duration,
+    ) -> Result<Option<i64>, Error> {
         let sql = format!(
-            "UPDATE webhook_deliveries SET expires = {{now}} + $3 WHERE {OF_DELIVERY} AND expires <= {{now}} RETURNING version"
+            "UPDATE webhook_deliveries SET expires = {{now}} + $3 WHERE {OF_DELIVERY} AND expires \
+             <= {{now}} RETURNING version"
         );
         let values = [Blob(&delivery.subscriber), Int(delivery.rollout.number), Int(millis(term))];
         Ok(self.database.writer().await?.numbers(&sql, &values).await?.pop())
     }
 
-    /// Notes that the first `done` rows have nothing more for the webhook. Without a `claim`, that of another executor stays as it is.
+    /// Notes that the first `done` rows have nothing more for the webhook. Without a `claim`, that
+    /// of another executor stays as it is.
     pub(crate) async fn advance_delivery(
         &self,
         delivery: &Delivery,
@@ -74,7 +98,10 @@ impl Store {
         };
         // Another executor may have got further meanwhile.
         let version = "CASE WHEN version < $3 THEN $3 ELSE version END";
-        let sql = format!("UPDATE webhook_deliveries SET version = {version}, expires = {expires} WHERE {OF_DELIVERY}");
+        let sql = format!(
+            "UPDATE webhook_deliveries SET version = {version}, expires = {expires} WHERE \
+             {OF_DELIVERY}"
+        );
         let values = [Blob(&delivery.subscriber), Int(delivery.rollout.number), Int(done)];
         self.database.writer().await?.execute(&sql, &values).await.map(drop)
     }

@@ -30,7 +30,8 @@ pub(super) type Filter = Vec<u8>;
 impl Store {
     /// Adds the filters that runs of earlier schemas lack. Only reads if there is no such run.
     pub(crate) async fn complete_index(&self) -> Result<(), Error> {
-        let some = format!("SELECT run FROM unindexed_runs WHERE run > $1 ORDER BY run LIMIT {AT_ONCE}");
+        let some =
+            format!("SELECT run FROM unindexed_runs WHERE run > $1 ORDER BY run LIMIT {AT_ONCE}");
         if self.database.reader().await?.numbers(&some, &[Int(0)]).await?.is_empty() {
             return Ok(());
         }
@@ -53,7 +54,10 @@ async fn complete(session: &mut DatabaseSession<'_>, runs: &[i64]) -> Result<(),
     let sql = format!("SELECT run, info FROM run_infos WHERE run IN {list}");
     for (run, info) in session.rows::<(i64, Vec<u8>)>(&sql, &values).await? {
         rows.extend(
-            v1::RunInfo::decode(&info[..]).ok().and_then(|info| info.design).map(|design| (run, name(&design.name))),
+            v1::RunInfo::decode(&info[..])
+                .ok()
+                .and_then(|info| info.design)
+                .map(|design| (run, name(&design.name))),
         );
     }
     let sql = format!("SELECT run, context FROM run_contexts WHERE run IN {list}");
@@ -63,7 +67,10 @@ async fn complete(session: &mut DatabaseSession<'_>, runs: &[i64]) -> Result<(),
     }
     rows.extend(used.iter().map(|(run, all)| (*run, contexts(all))));
     insert(session, "run_filters (run, digest)", &rows).await?;
-    session.execute(&format!("DELETE FROM unindexed_runs WHERE run IN {list}"), &values).await.map(drop)
+    session
+        .execute(&format!("DELETE FROM unindexed_runs WHERE run IN {list}"), &values)
+        .await
+        .map(drop)
 }
 
 /// Adds a new run.
@@ -84,12 +91,17 @@ pub(super) async fn start(
 }
 
 /// Records that a run has ended.
-pub(super) async fn end(session: &mut DatabaseSession<'_>, run: i64, its: v1::Verdict) -> Result<(), Error> {
+pub(super) async fn end(
+    session: &mut DatabaseSession<'_>,
+    run: i64,
+    its: v1::Verdict,
+) -> Result<(), Error> {
     let sql = "UPDATE run_filters SET digest = $3 WHERE run = $1 AND digest = $2";
     session.execute(sql, &[Int(run), Blob(&going_on()), Blob(&verdict(its.into()))]).await.map(drop)
 }
 
-/// Adds rows of a run's number and a blob, unless they exist. `into` names the table and these two columns.
+/// Adds rows of a run's number and a blob, unless they exist. `into` names the table and these two
+/// columns.
 pub(super) async fn insert(
     session: &mut DatabaseSession<'_>,
     into: &str,
@@ -97,9 +109,13 @@ pub(super) async fn insert(
 ) -> Result<(), Error> {
     for rows in rows.chunks(AT_ONCE) {
         let mut values = SqlParameters::default();
-        let rows: Vec<_> = rows.iter().map(|(run, blob)| values.list([Int(*run), Blob(blob)])).collect();
+        let rows: Vec<_> =
+            rows.iter().map(|(run, blob)| values.list([Int(*run), Blob(blob)])).collect();
         session
-            .execute(&format!("INSERT INTO {into} VALUES {} ON CONFLICT DO NOTHING", rows.join(", ")), &values.0)
+            .execute(
+                &format!("INSERT INTO {into} VALUES {} ON CONFLICT DO NOTHING", rows.join(", ")),
+                &values.0,
+            )
             .await?;
     }
     Ok(())

@@ -1,7 +1,8 @@
 //! The key file, and the encryption of stored values.
 //!
-//! A value is stored as the id of its key, a random nonce, and the AES-256-GCM ciphertext with its tag. Its place in
-//! the store is the associated data, so a value that is copied to another place does not decrypt.
+//! A value is stored as the id of its key, a random nonce, and the AES-256-GCM ciphertext with its
+//! tag. Its place in the store is the associated data, so a value that is copied to another place
+//! does not decrypt.
 
 use std::{
     fs::File,
@@ -55,7 +56,8 @@ impl EncryptionKey {
     fn derive(secret: &[u8]) -> Self {
         let secret = hmac::Key::new(hmac::HMAC_SHA256, secret);
         let derive = |purpose: &str| hmac::sign(&secret, purpose.as_bytes());
-        let cipher = UnboundKey::new(&AES_256_GCM, derive("cipher").as_ref()).expect("SHA-256 gives 256 bits");
+        let cipher = UnboundKey::new(&AES_256_GCM, derive("cipher").as_ref())
+            .expect("SHA-256 gives 256 bits");
         Self {
             id: derive("id").as_ref()[..ID_LEN].to_vec(),
             cipher: LessSafeKey::new(cipher),
@@ -79,13 +81,16 @@ impl Keys {
                 file.display()
             ))
         };
-        let text = lossy_text(file).map_err(|error| unusable(format!("cannot be read: {error}")))?;
+        let text =
+            lossy_text(file).map_err(|error| unusable(format!("cannot be read: {error}")))?;
         let mut keys = Vec::new();
         for (line, number) in text.lines().map(str::trim_ascii).zip(1_u32..) {
             if !line.is_empty() && !line.starts_with('#') {
-                let secret = BASE64_STANDARD.decode(line).ok().filter(|secret| secret.len() == KEY_LEN);
+                let secret =
+                    BASE64_STANDARD.decode(line).ok().filter(|secret| secret.len() == KEY_LEN);
                 keys.push(EncryptionKey::derive(
-                    &secret.ok_or_else(|| unusable(format!("has no valid key in line {number}")))?,
+                    &secret
+                        .ok_or_else(|| unusable(format!("has no valid key in line {number}")))?,
                 ));
             }
         }
@@ -95,7 +100,8 @@ impl Keys {
         Ok(Self { file: file.into(), keys })
     }
 
-    /// Creates a key file with mode 0600, unless it exists. It appears whole, and is on disk when this returns.
+    /// Creates a key file with mode 0600, unless it exists. It appears whole, and is on disk when
+    /// this returns.
     pub(super) fn create(file: &Path) -> io::Result<()> {
         let folder = file.parent().unwrap_or(Path::new("."));
         let mut new = tempfile::NamedTempFile::new_in(folder)?;
@@ -116,7 +122,8 @@ impl Keys {
         self.keys.iter().any(|key| key.id == id)
     }
 
-    /// Returns a digest that depends on the first key, so that it does not help to guess a secret in `bytes`.
+    /// Returns a digest that depends on the first key, so that it does not help to guess a secret
+    /// in `bytes`.
     pub(super) fn digest(&self, bytes: &[u8]) -> Vec<u8> {
         hmac::sign(&self.keys[0].digests, bytes).as_ref().to_vec()
     }
@@ -124,7 +131,8 @@ impl Keys {
     pub(super) fn encrypt(&self, place: ValueLocation<'_>, plain: &[u8]) -> Vec<u8> {
         let key = &self.keys[0];
         let nonce = random::<NONCE_LEN>();
-        let mut value = Vec::with_capacity(ID_LEN + NONCE_LEN + plain.len() + AES_256_GCM.tag_len());
+        let mut value =
+            Vec::with_capacity(ID_LEN + NONCE_LEN + plain.len() + AES_256_GCM.tag_len());
         for part in [key.id.as_slice(), nonce.as_slice(), plain] {
             value.extend_from_slice(part);
         }
@@ -135,8 +143,13 @@ impl Keys {
         value
     }
 
-    pub(super) fn decrypt(&self, place: ValueLocation<'_>, mut value: Vec<u8>) -> Result<Bytes, Undecryptable> {
-        let (front, text) = value.split_at_mut_checked(ID_LEN + NONCE_LEN).ok_or(Undecryptable::Damaged)?;
+    pub(super) fn decrypt(
+        &self,
+        place: ValueLocation<'_>,
+        mut value: Vec<u8>,
+    ) -> Result<Bytes, Undecryptable> {
+        let (front, text) =
+            value.split_at_mut_checked(ID_LEN + NONCE_LEN).ok_or(Undecryptable::Damaged)?;
         let (id, nonce) = front.split_at(ID_LEN);
         let key = self.keys.iter().find(|key| key.id == id).ok_or(Undecryptable::UnknownKey)?;
         let plain = Nonce::try_assume_unique_for_key(nonce)

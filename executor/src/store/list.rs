@@ -1,5 +1,5 @@
-//! Lists runs. The runs that meet the rarest condition are walked in an index, newest first, and the other conditions are looked up
-//! for each, so a page costs the same in any history.
+//! Lists runs. The runs that meet the rarest condition are walked in an index, newest first, and
+//! the other conditions are looked up for each, so a page costs the same in any history.
 //!
 //! The lookups are scalar subqueries, which no planner turns into joins over the whole history.
 
@@ -41,8 +41,8 @@ enum RunListSource<'a> {
 }
 
 impl Store {
-    /// Returns at most `most` runs that match `request` and whose numbers are below `before`, newest first. Without
-    /// `visible`, those of all callers.
+    /// Returns at most `most` runs that match `request` and whose numbers are below `before`,
+    /// newest first. Without `visible`, those of all callers.
     pub(crate) async fn list(
         &self,
         request: &v1::ListRunsRequest,
@@ -60,16 +60,21 @@ impl Store {
             conditions.push(ListCondition::Visible(visible, filters_of(session, visible).await?));
         }
         if !request.before_run_id.is_empty() {
-            let number =
-                session.numbers("SELECT number FROM runs WHERE id = $1", &[Text(&request.before_run_id)]).await?;
+            let number = session
+                .numbers("SELECT number FROM runs WHERE id = $1", &[Text(&request.before_run_id)])
+                .await?;
             before = before.min(number.first().copied().unwrap_or(0));
         }
         let numbers = if let Some(few) = with_rare_prefix(session, &conditions).await? {
             walk(session, RunListSource::Numbers(&few), &conditions, before, most).await?
         } else {
-            let rarest = rarest(session, &conditions, before).await?.map(|position| conditions.remove(position));
-            let source =
-                rarest.as_ref().and_then(ListCondition::filters).map_or(RunListSource::All, RunListSource::Filters);
+            let rarest = rarest(session, &conditions, before)
+                .await?
+                .map(|position| conditions.remove(position));
+            let source = rarest
+                .as_ref()
+                .and_then(ListCondition::filters)
+                .map_or(RunListSource::All, RunListSource::Filters);
             walk(session, source, &conditions, before, most).await?
         };
         let (list, values) = SqlParameters::numbers(&numbers);
@@ -80,15 +85,27 @@ impl Store {
 }
 
 fn conditions(request: &v1::ListRunsRequest) -> Vec<ListCondition<'_>> {
-    let v1::ListRunsRequest { design_id, cluster, labels, verdict, going_on, name, run_id_prefix: prefix, .. } =
-        request;
+    let v1::ListRunsRequest {
+        design_id,
+        cluster,
+        labels,
+        verdict,
+        going_on,
+        name,
+        run_id_prefix: prefix,
+        ..
+    } = request;
     let mut filters: Vec<_> = labels.iter().map(|(key, value)| index::label(key, value)).collect();
     filters.extend((!design_id.is_empty()).then(|| index::design(design_id)));
     filters.extend((!cluster.is_empty()).then(|| index::cluster(cluster)));
     filters.extend((*verdict != 0).then(|| index::verdict(*verdict)));
     filters.extend((*going_on == Some(true)).then(index::going_on));
-    let mut all: Vec<_> = filters.into_iter().map(|filter| ListCondition::Filters(vec![filter])).collect();
-    all.extend((!name.is_empty()).then(|| ListCondition::Filters(vec![index::name(name), index::design(name)])));
+    let mut all: Vec<_> =
+        filters.into_iter().map(|filter| ListCondition::Filters(vec![filter])).collect();
+    all.extend(
+        (!name.is_empty())
+            .then(|| ListCondition::Filters(vec![index::name(name), index::design(name)])),
+    );
     // Ids are in ASCII, and below its last character.
     all.extend((!prefix.is_empty()).then(|| ListCondition::Id(prefix, format!("{prefix}\x7f"))));
     all.extend((*going_on == Some(false)).then_some(ListCondition::Ended));
@@ -117,7 +134,10 @@ impl ListCondition<'_> {
             Self::Id(from, to) => {
                 let from = values.add(Text(from));
                 let to = values.add(Text(to));
-                format!("(SELECT id {{by_bytes}} BETWEEN {from} AND {to} FROM runs WHERE number = {run})")
+                format!(
+                    "(SELECT id {{by_bytes}} BETWEEN {from} AND {to} FROM runs WHERE number = \
+                     {run})"
+                )
             }
             Self::Ended => format!("(SELECT finished FROM runs WHERE number = {run}) IS NOT NULL"),
         }
@@ -127,25 +147,34 @@ impl ListCondition<'_> {
 /// Returns the condition that a run has contexts, and only those that the caller may see.
 fn uses_only<'a>(run: &str, visible: &'a Visible, values: &mut SqlParameters<'a>) -> String {
     let list = values.list(visible.contexts.iter().map(|context| Blob(context.as_bytes())));
-    format!("(SELECT min(CASE WHEN context IN {list} THEN 1 ELSE 0 END) FROM run_contexts WHERE run = {run}) = 1")
+    format!(
+        "(SELECT min(CASE WHEN context IN {list} THEN 1 ELSE 0 END) FROM run_contexts WHERE run = \
+         {run}) = 1"
+    )
 }
 
-/// Returns the filter of the caller, and those of the sets of contexts that it may see. It steps through the index from one set to
-/// the next, and looks at one run of each.
-async fn filters_of(session: &mut DatabaseSession<'_>, visible: &Visible) -> Result<Vec<Filter>, Error> {
+/// Returns the filter of the caller, and those of the sets of contexts that it may see. It steps
+/// through the index from one set to the next, and looks at one run of each.
+async fn filters_of(
+    session: &mut DatabaseSession<'_>,
+    visible: &Visible,
+) -> Result<Vec<Filter>, Error> {
     let mut filters = vec![index::caller(&visible.caller)];
     if visible.contexts.is_empty() {
         return Ok(filters);
     }
     let mut values = SqlParameters(index::OF_CONTEXTS.map(Blob).into());
-    let one_run = "(SELECT run FROM run_filters WHERE digest >= used.found ORDER BY digest, run LIMIT 1)";
+    let one_run =
+        "(SELECT run FROM run_filters WHERE digest >= used.found ORDER BY digest, run LIMIT 1)";
     let sql = format!(
-        "WITH RECURSIVE used (found) AS (SELECT $1 UNION ALL \
-         SELECT (SELECT digest FROM run_filters WHERE digest > used.found ORDER BY digest LIMIT 1) FROM used WHERE found < $2) \
-         SELECT found FROM used WHERE found > $1 AND found < $2 AND {}",
+        "WITH RECURSIVE used (found) AS (SELECT $1 UNION ALL SELECT (SELECT digest FROM \
+         run_filters WHERE digest > used.found ORDER BY digest LIMIT 1) FROM used WHERE found < \
+         $2) SELECT found FROM used WHERE found > $1 AND found < $2 AND {}",
         uses_only(one_run, visible, &mut values)
     );
-    filters.extend(session.rows::<(Filter,)>(&sql, &values.0).await?.into_iter().map(|(filter,)| filter));
+    filters.extend(
+        session.rows::<(Filter,)>(&sql, &values.0).await?.into_iter().map(|(filter,)| filter),
+    );
     Ok(filters)
 }
 
@@ -159,7 +188,8 @@ async fn with_rare_prefix(
     else {
         return Ok(None);
     };
-    let sql = "SELECT number FROM runs WHERE id {by_bytes} BETWEEN $1 AND $2 ORDER BY id {by_bytes} LIMIT $3";
+    let sql = "SELECT number FROM runs WHERE id {by_bytes} BETWEEN $1 AND $2 ORDER BY id \
+               {by_bytes} LIMIT $3";
     Ok(Some(session.numbers(sql, &[Text(from), Text(to), Int(integer(SAMPLE))]).await?)
         .filter(|all| all.len() < SAMPLE))
 }
@@ -188,7 +218,8 @@ async fn rarest(
     Ok(samples.into_iter().min().map(|(.., position)| position))
 }
 
-/// Returns the `most` highest numbers below `before` of the runs of `source` that meet all conditions, the highest first.
+/// Returns the `most` highest numbers below `before` of the runs of `source` that meet all
+/// conditions, the highest first.
 async fn walk(
     session: &mut DatabaseSession<'_>,
     source: RunListSource<'_>,
@@ -197,14 +228,20 @@ async fn walk(
     most: usize,
 ) -> Result<Vec<i64>, Error> {
     let mut values = SqlParameters(vec![Int(before), Int(integer(most))]);
-    let run = if matches!(source, RunListSource::Filters(_)) { "walked.run" } else { "walked.number" };
-    let mut met: String =
-        conditions.iter().flat_map(|condition| [" AND ".to_owned(), condition.sql(run, &mut values)]).collect();
+    let run =
+        if matches!(source, RunListSource::Filters(_)) { "walked.run" } else { "walked.number" };
+    let mut met: String = conditions
+        .iter()
+        .flat_map(|condition| [" AND ".to_owned(), condition.sql(run, &mut values)])
+        .collect();
     if let RunListSource::Numbers(numbers) = source {
         met += &format!(" AND number IN {}", values.list(numbers.iter().copied().map(Int)));
     }
     let RunListSource::Filters(filters) = source else {
-        let sql = format!("SELECT number FROM runs AS walked WHERE number < $1{met} ORDER BY number DESC LIMIT $2");
+        let sql = format!(
+            "SELECT number FROM runs AS walked WHERE number < $1{met} ORDER BY number DESC LIMIT \
+             $2"
+        );
         return session.numbers(&sql, &values.0).await;
     };
     let mut found = Vec::new();
@@ -212,15 +249,22 @@ async fn walk(
         let mut values = SqlParameters(values.0.clone());
         let mut walks = Vec::new();
         for filter in filters {
-            // With an equality, PostgreSQL may take the index by run instead, and read the whole history for a filter of old runs.
+            // With an equality, PostgreSQL may take the index by run instead, and read the whole
+            // history for a filter of old runs.
             let filter = values.add(Blob(filter));
             walks.push(format!(
-                "SELECT run FROM (SELECT run FROM run_filters AS walked WHERE digest >= {filter} AND (digest, run) < ({filter}, $1){met} \
-                 ORDER BY digest DESC, run DESC LIMIT $2) AS newest"
+                "SELECT run FROM (SELECT run FROM run_filters AS walked WHERE digest >= {filter} \
+                 AND (digest, run) < ({filter}, $1){met} ORDER BY digest DESC, run DESC LIMIT $2) \
+                 AS newest"
             ));
         }
         found.extend(
-            session.numbers(&format!("{} ORDER BY run DESC LIMIT $2", walks.join(" UNION ")), &values.0).await?,
+            session
+                .numbers(
+                    &format!("{} ORDER BY run DESC LIMIT $2", walks.join(" UNION ")),
+                    &values.0,
+                )
+                .await?,
         );
         found.sort_unstable_by_key(|number| Reverse(*number));
         found.dedup();

@@ -1,4 +1,5 @@
-//! Reads the URL of a store. No error repeats any of it: in a URL with a mistake, the password can be anywhere.
+//! Reads the URL of a store. No error repeats any of it: in a URL with a mistake, the password can
+//! be anywhere.
 
 use std::{fmt, path::PathBuf};
 
@@ -19,12 +20,15 @@ impl Location {
             }
             _ => Err("write sqlite://PATH or postgres://USER:PASSWORD@HOST:PORT/DATABASE".into()),
         };
-        location.map_err(|advice| Error::Config(format!("the URL of the store is not valid: {advice}")))
+        location
+            .map_err(|advice| Error::Config(format!("the URL of the store is not valid: {advice}")))
     }
 
     /// Returns the error for a stored value that is missing or makes no sense.
     pub(super) fn damaged(&self, what: impl fmt::Display) -> Error {
-        Error::Unreadable(format!("the store {self} is damaged: {what}; restore it from a backup, or use a new one"))
+        Error::Unreadable(format!(
+            "the store {self} is damaged: {what}; restore it from a backup, or use a new one"
+        ))
     }
 }
 
@@ -46,6 +50,7 @@ fn sqlite(path: &str) -> Result<Location, String> {
     let is_file = !last.is_empty() && !last.contains('?') && !first.contains(':');
     // SQLite gives some relative names a meaning of their own.
     let absolute = std::path::absolute(path).ok().filter(|_| is_file);
-    let advice = "sqlite:// takes the path of a file and nothing else, as in sqlite:///var/lib/switchyard/runs.db";
+    let advice = "sqlite:// takes the path of a file and nothing else, as in \
+                  sqlite:///var/lib/switchyard/runs.db";
     absolute.map(Location::Sqlite).ok_or_else(|| advice.into())
 }

@@ -1,4 +1,5 @@
-//! Opens a store: creates its files, migrates its schema and checks its key. Many processes may do so at once.
+//! Opens a store: creates its files, migrates its schema and checks its key. Many processes may do
+//! so at once.
 
 use std::{
     fs::{DirBuilder, OpenOptions},
@@ -21,12 +22,14 @@ use super::{
     sqlite::BUSY_TIMEOUT,
 };
 
-/// A change of the schema. Its version is its position in [`MIGRATIONS`], from 1. A released one is never edited.
+/// A change of the schema. Its version is its position in [`MIGRATIONS`], from 1. A released one is
+/// never edited.
 struct Migration {
     sql: &'static str,
     /// What follows on SQLite, and on PostgreSQL.
     then: Option<[&'static str; 2]>,
-    /// The oldest version whose programs still work afterwards. A migration that only adds repeats the one before.
+    /// The oldest version whose programs still work afterwards. A migration that only adds repeats
+    /// the one before.
     readable_from: i64,
 }
 
@@ -35,7 +38,10 @@ const MIGRATIONS: &[Migration] = &[
     Migration { sql: include_str!("migrations/2.sql"), then: None, readable_from: 1 },
     Migration {
         sql: include_str!("migrations/3.sql"),
-        then: Some([include_str!("migrations/3.sqlite.sql"), include_str!("migrations/3.postgres.sql")]),
+        then: Some([
+            include_str!("migrations/3.sqlite.sql"),
+            include_str!("migrations/3.postgres.sql"),
+        ]),
         readable_from: 1,
     },
     Migration { sql: include_str!("migrations/4.sql"), then: None, readable_from: 1 },
@@ -46,11 +52,16 @@ const MIGRATIONS: &[Migration] = &[
 const MIGRATION_LIMIT: Duration = Duration::from_secs(300);
 
 impl Store {
-    /// Opens the store at `url`. For SQLite, `key_file` defaults to PATH.key, which is created with the database.
+    /// Opens the store at `url`. For SQLite, `key_file` defaults to PATH.key, which is created with
+    /// the database.
     pub(crate) async fn open(url: &str, key_file: Option<&Path>) -> Result<Self, Error> {
         let database = Database::new(Location::parse(url)?);
         match prepare(&database, key_file).await {
-            Ok(keys) => Ok(Self { database: Arc::new(database), keys: Arc::new(keys), indexing: Arc::default() }),
+            Ok(keys) => Ok(Self {
+                database: Arc::new(database),
+                keys: Arc::new(keys),
+                indexing: Arc::default(),
+            }),
             Err(error) => {
                 database.close().await;
                 Err(error)
@@ -75,8 +86,8 @@ async fn prepare(database: &Database, key_file: Option<&Path>) -> Result<Keys, E
         (None, Location::Sqlite(path)) => path.with_added_extension("key"),
         (None, Location::Postgres(_)) => {
             return Err(Error::Config(format!(
-                "the store {location} needs a key: write the output of `openssl rand -base64 32` to a file, and give \
-                 it to every executor with --store-key-file"
+                "the store {location} needs a key: write the output of `openssl rand -base64 32` \
+                 to a file, and give it to every executor with --store-key-file"
             )));
         }
     };
@@ -92,7 +103,9 @@ async fn prepare(database: &Database, key_file: Option<&Path>) -> Result<Keys, E
     if matches!(location, Location::Sqlite(_)) {
         use_wal(database).await?;
     }
-    if let Some(keys) = keys.filter(|keys| version >= MIGRATIONS.len() && ids.iter().any(|id| id == keys.first_id())) {
+    if let Some(keys) = keys
+        .filter(|keys| version >= MIGRATIONS.len() && ids.iter().any(|id| id == keys.first_id()))
+    {
         return Ok(keys);
     }
 
@@ -105,42 +118,57 @@ async fn prepare(database: &Database, key_file: Option<&Path>) -> Result<Keys, E
     for (index, migration) in MIGRATIONS.iter().enumerate().skip(version) {
         session.script(migration.sql).await?;
         if let Some([sqlite, postgres]) = migration.then {
-            session.script(if matches!(location, Location::Sqlite(_)) { sqlite } else { postgres }).await?;
+            session
+                .script(if matches!(location, Location::Sqlite(_)) { sqlite } else { postgres })
+                .await?;
         }
         let sql = "INSERT INTO switchyard_schema (version, readable_from) VALUES ($1, $2)";
         session.execute(sql, &[Int(integer(index + 1)), Int(migration.readable_from)]).await?;
     }
-    session.execute("INSERT INTO key_ids (id) VALUES ($1) ON CONFLICT DO NOTHING", &[Blob(keys.first_id())]).await?;
+    session
+        .execute(
+            "INSERT INTO key_ids (id) VALUES ($1) ON CONFLICT DO NOTHING",
+            &[Blob(keys.first_id())],
+        )
+        .await?;
     session.commit().await?;
     Ok(keys)
 }
 
 /// Returns the version of the schema, 0 for an empty database, and the ids of the database's keys.
-async fn state(database: &Database, session: &mut DatabaseSession<'_>) -> Result<(usize, Vec<Vec<u8>>), Error> {
+async fn state(
+    database: &Database,
+    session: &mut DatabaseSession<'_>,
+) -> Result<(usize, Vec<Vec<u8>>), Error> {
     let location = &database.location;
     // A PostgreSQL database can be shared with other programs.
     let sql = match location {
-        Location::Sqlite(_) => "SELECT count(*), count(*) FILTER (WHERE name = 'switchyard_schema') FROM sqlite_schema",
+        Location::Sqlite(_) => {
+            "SELECT count(*), count(*) FILTER (WHERE name = 'switchyard_schema') FROM sqlite_schema"
+        }
         Location::Postgres(_) => {
-            "SELECT count(*), count(*) FROM pg_catalog.pg_tables \
-             WHERE tablename = 'switchyard_schema' AND schemaname = ANY (current_schemas(false))"
+            "SELECT count(*), count(*) FROM pg_catalog.pg_tables WHERE tablename = \
+             'switchyard_schema' AND schemaname = ANY (current_schemas(false))"
         }
     };
     match session.row::<(i64, i64)>(sql, &[]).await?.unwrap_or_default() {
         (0, _) => return Ok((0, Vec::new())),
         (_, 0) => {
-            return Err(Error::Config(format!("{location} is a database of another program; name another file")));
+            return Err(Error::Config(format!(
+                "{location} is a database of another program; name another file"
+            )));
         }
         _ => {}
     }
     let sql = "SELECT version, readable_from FROM switchyard_schema ORDER BY version DESC LIMIT 1";
     let newest = session.row::<(i64, i64)>(sql, &[]).await?;
-    let (version, readable_from) = newest.ok_or_else(|| database.damaged("its schema has no version"))?;
+    let (version, readable_from) =
+        newest.ok_or_else(|| database.damaged("its schema has no version"))?;
     let known = MIGRATIONS.len();
     if readable_from > integer(known) {
         return Err(Error::Config(format!(
-            "the store {location} has schema version {version}, and this program knows only version {known}; use a \
-             newer release of Switchyard"
+            "the store {location} has schema version {version}, and this program knows only \
+             version {known}; use a newer release of Switchyard"
         )));
     }
     let ids = session.rows::<(Vec<u8>,)>("SELECT id FROM key_ids", &[]).await?;
@@ -153,14 +181,15 @@ fn matching(database: &Database, file: &Path, ids: &[Vec<u8>]) -> Result<Keys, E
     let name = file.display();
     if !ids.is_empty() && matches!(file.try_exists(), Ok(false)) {
         return Err(Error::Config(format!(
-            "the store {location} is encrypted, and its key file {name} is missing; restore that file, or use a new store"
+            "the store {location} is encrypted, and its key file {name} is missing; restore that \
+             file, or use a new store"
         )));
     }
     let keys = Keys::read(file)?;
     if !ids.is_empty() && !ids.iter().any(|id| keys.has(id)) {
         return Err(Error::Config(format!(
-            "the key file {name} has none of the keys that the store {location} is encrypted with; use the right key \
-             file, and to change the key, keep the old one in a later line"
+            "the key file {name} has none of the keys that the store {location} is encrypted \
+             with; use the right key file, and to change the key, keep the old one in a later line"
         )));
     }
     Ok(keys)
@@ -171,7 +200,8 @@ fn create_file(path: &Path) -> io::Result<()> {
     if let Some(folder) = path.parent() {
         DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
     }
-    // An existing file is not opened: closing it would release the locks that this process has on it.
+    // An existing file is not opened: closing it would release the locks that this process has on
+    // it.
     match OpenOptions::new().write(true).create_new(true).mode(0o600).open(path) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
         _ if path.is_dir() => Err(ErrorKind::IsADirectory.into()),
@@ -182,19 +212,24 @@ fn create_file(path: &Path) -> io::Result<()> {
 fn cannot_create(path: &Path, error: &io::Error) -> Error {
     let what = format!("the store's file {} cannot be created: {error}", path.display());
     match error.kind() {
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Error::Unavailable(format!("{what}; free some space")),
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+            Error::Unavailable(format!("{what}; free some space"))
+        }
         _ => Error::Config(format!("{what}; name a file in a folder that this user may write")),
     }
 }
 
-/// Turns on the write-ahead log, with which readers and the writer do not block each other. The file remembers it.
+/// Turns on the write-ahead log, with which readers and the writer do not block each other. The
+/// file remembers it.
 async fn use_wal(database: &Database) -> Result<(), Error> {
     let start = Instant::now();
     loop {
         let result = database.writer().await?.script("PRAGMA journal_mode = WAL").await;
         match result {
             // If two processes change the mode at once, SQLite fails one of them without waiting.
-            Err(Error::Unavailable(cause)) if cause.contains("is locked") && start.elapsed() < BUSY_TIMEOUT => {
+            Err(Error::Unavailable(cause))
+                if cause.contains("is locked") && start.elapsed() < BUSY_TIMEOUT =>
+            {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
             result => return result,

@@ -22,7 +22,8 @@ pub(super) const CHECKPOINTS: &str = "checkpoints";
 
 /// Size from which no further item is added to a row, in bytes.
 const ROW_BYTES: usize = 256 * 1024;
-/// Maximum number of rows in one read, and the size in bytes from which no further row is added to it.
+/// Maximum number of rows in one read, and the size in bytes from which no further row is added to
+/// it.
 const READ_ROWS: i64 = 1024;
 const READ_BYTES: i64 = 768 * 1024;
 
@@ -59,7 +60,11 @@ impl PartRow {
     }
 
     /// Returns the rows that add `items` to a list that has `length` items.
-    pub(super) fn list(kind: &'static str, mut length: i64, items: Vec<Bytes>) -> impl Iterator<Item = Self> + Send {
+    pub(super) fn list(
+        kind: &'static str,
+        mut length: i64,
+        items: Vec<Bytes>,
+    ) -> impl Iterator<Item = Self> + Send {
         let mut items = items.into_iter();
         std::iter::from_fn(move || {
             let mut row = ItemsRow::default();
@@ -71,7 +76,11 @@ impl PartRow {
                 length += 1;
                 row.items.push(item);
             }
-            (!row.items.is_empty()).then(|| Self { kind, position: length, value: row.encode_to_vec().into() })
+            (!row.items.is_empty()).then(|| Self {
+                kind,
+                position: length,
+                value: row.encode_to_vec().into(),
+            })
         })
     }
 }
@@ -91,7 +100,11 @@ impl Store {
                 && let Some(PartRow { kind, position, value }) = parts.next()
             {
                 bytes += value.len();
-                some.push((kind, position, self.keys.encrypt(ValueLocation { of: run.id, kind, position }, &value)));
+                some.push((
+                    kind,
+                    position,
+                    self.keys.encrypt(ValueLocation { of: run.id, kind, position }, &value),
+                ));
             }
             if some.is_empty() {
                 return Ok(());
@@ -103,7 +116,10 @@ impl Store {
                     values.list([Int(run.number), Text(kind), Int(*position), Blob(encrypted)])
                 })
                 .collect();
-            let sql = format!("INSERT INTO run_parts (run, kind, position, encrypted) VALUES {}", rows.join(", "));
+            let sql = format!(
+                "INSERT INTO run_parts (run, kind, position, encrypted) VALUES {}",
+                rows.join(", ")
+            );
             session.execute(&sql, &values.0).await?;
         }
     }
@@ -117,7 +133,10 @@ impl Store {
     ) -> Result<Option<Bytes>, Error> {
         let sql = "SELECT encrypted FROM run_parts WHERE run = $1 AND kind = $2";
         let row = session.row::<(Vec<u8>,)>(sql, &[Int(run.number), Text(kind)]).await?;
-        row.map(|(value,)| self.decrypt(run, ValueLocation { of: run.id, kind, position: 0 }, value)).transpose()
+        row.map(|(value,)| {
+            self.decrypt(run, ValueLocation { of: run.id, kind, position: 0 }, value)
+        })
+        .transpose()
     }
 
     /// Reads at least one of the items after position `after`, of which there must be one.
@@ -128,9 +147,11 @@ impl Store {
         kind: &str,
         after: i64,
     ) -> Result<Vec<Bytes>, Error> {
-        let sql = "SELECT position, CAST(length(encrypted) AS BIGINT) FROM run_parts \
-                   WHERE run = $1 AND kind = $2 AND position > $3 ORDER BY position LIMIT $4";
-        let sizes = session.rows::<(i64, i64)>(sql, &[Int(run.number), Text(kind), Int(after), Int(READ_ROWS)]).await?;
+        let sql = "SELECT position, CAST(length(encrypted) AS BIGINT) FROM run_parts WHERE run = \
+                   $1 AND kind = $2 AND position > $3 ORDER BY position LIMIT $4";
+        let sizes = session
+            .rows::<(i64, i64)>(sql, &[Int(run.number), Text(kind), Int(after), Int(READ_ROWS)])
+            .await?;
         let mut last = after;
         let mut bytes = 0;
         for (position, size) in sizes {
@@ -139,13 +160,18 @@ impl Store {
                 bytes += size;
             }
         }
-        let sql = "SELECT position, encrypted FROM run_parts \
-                   WHERE run = $1 AND kind = $2 AND position > $3 AND position <= $4 ORDER BY position";
-        let rows = session.rows::<(i64, Vec<u8>)>(sql, &[Int(run.number), Text(kind), Int(after), Int(last)]).await?;
+        let sql = "SELECT position, encrypted FROM run_parts WHERE run = $1 AND kind = $2 AND \
+                   position > $3 AND position <= $4 ORDER BY position";
+        let rows = session
+            .rows::<(i64, Vec<u8>)>(sql, &[Int(run.number), Text(kind), Int(after), Int(last)])
+            .await?;
         let mut items = Vec::new();
         for (position, value) in rows {
-            let row: ItemsRow =
-                self.decode(run, kind, self.decrypt(run, ValueLocation { of: run.id, kind, position }, value)?)?;
+            let row: ItemsRow = self.decode(
+                run,
+                kind,
+                self.decrypt(run, ValueLocation { of: run.id, kind, position }, value)?,
+            )?;
             // The first row can begin before `after`. One that has too few items follows a gap.
             let wanted = usize::try_from(position - after - integer(items.len())).ok();
             let skipped = wanted.and_then(|wanted| row.items.len().checked_sub(wanted));
@@ -170,7 +196,12 @@ impl Store {
         Ok(items)
     }
 
-    pub(super) fn decrypt(&self, run: RunRowRef<'_>, place: ValueLocation<'_>, value: Vec<u8>) -> Result<Bytes, Error> {
+    pub(super) fn decrypt(
+        &self,
+        run: RunRowRef<'_>,
+        place: ValueLocation<'_>,
+        value: Vec<u8>,
+    ) -> Result<Bytes, Error> {
         self.keys.decrypt(place, value).map_err(|why| match why {
             Undecryptable::Damaged => self.lost(run, place.kind),
             Undecryptable::UnknownKey => self.lacks_key("run", run.id),
@@ -179,8 +210,8 @@ impl Store {
 
     pub(super) fn lacks_key(&self, what: &str, id: &str) -> Error {
         Error::Unreadable(format!(
-            "{what} {id} in the store {} is encrypted with a key that is not in the key file {}; add that key as a \
-             further line, and restart",
+            "{what} {id} in the store {} is encrypted with a key that is not in the key file {}; \
+             add that key as a further line, and restart",
             self.database.location,
             self.keys.file.display()
         ))

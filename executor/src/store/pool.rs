@@ -1,7 +1,7 @@
 //! The connections to a database: how many there are, and when they are replaced.
 //!
-//! General pools report a refused connection as a timeout, leave an abandoned statement running on the server, and find dead
-//! connections one at a time, which takes longer than a claim lasts.
+//! General pools report a refused connection as a timeout, leave an abandoned statement running on
+//! the server, and find dead connections one at a time, which takes longer than a claim lasts.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard},
@@ -22,7 +22,8 @@ use super::{
 
 /// Time in which an idle connection has to show that it works.
 const PING: Duration = Duration::from_secs(2);
-/// Time after which an idle connection to PostgreSQL is not used again, well before the server ends it.
+/// Time after which an idle connection to PostgreSQL is not used again, well before the server ends
+/// it.
 const IDLE: Duration = Duration::from_secs(40);
 
 /// Kinds of work. Each has connections of its own, so that none waits for another.
@@ -37,7 +38,8 @@ pub(super) enum ConnectionPurpose {
 pub(super) struct Pool {
     /// By [`ConnectionPurpose`], each with its size.
     places: [(Arc<Semaphore>, u32); 4],
-    /// The right to write to a SQLite file, whose own lock is not fair. At most one other write is ahead of a renewal here.
+    /// The right to write to a SQLite file, whose own lock is not fair. At most one other write is
+    /// ahead of a renewal here.
     file: Option<Arc<Semaphore>>,
     state: Mutex<PoolState>,
 }
@@ -66,7 +68,11 @@ impl Pool {
         let is_sqlite = matches!(location, Location::Sqlite(_));
         let sizes: [u32; 4] = if is_sqlite { [4, 1, 1, 1] } else { [3, 4, 2, 1] };
         let places = sizes.map(|size| (Arc::new(Semaphore::new(size as usize)), size));
-        Self { places, file: is_sqlite.then(|| Arc::new(Semaphore::new(1))), state: Mutex::default() }
+        Self {
+            places,
+            file: is_sqlite.then(|| Arc::new(Semaphore::new(1))),
+            state: Mutex::default(),
+        }
     }
 
     /// Waits for a place. Fails once the pool is closed.
@@ -98,7 +104,8 @@ impl Pool {
             let DatabaseConnection::Postgres(postgres) = &connection else {
                 return Ok(BorrowedConnection { connection, dead, place });
             };
-            match timeout(PING, dead.run_until_cancelled(postgres.client.check_connection())).await {
+            match timeout(PING, dead.run_until_cancelled(postgres.client.check_connection())).await
+            {
                 Ok(Some(Ok(()))) => return Ok(BorrowedConnection { connection, dead, place }),
                 response => was_silent = response.is_err(),
             }
@@ -107,15 +114,20 @@ impl Pool {
         let began = Instant::now();
         let connection = DatabaseConnection::open(location, limit).await?;
         let mut state = self.state();
-        // The server is not merely slow, so the statements on the other connections would wait in vain too.
+        // The server is not merely slow, so the statements on the other connections would wait in
+        // vain too.
         if was_silent && began.elapsed() < PING / 4 && !dead.is_cancelled() {
-            tracing::warn!(store = %location, "the connections to the store have fallen silent; replacing all of them");
+            tracing::warn!(store = %location, "the connections to the store have fallen silent; \
+                                               replacing all of them");
             std::mem::take(&mut *state).dead.cancel();
         }
         Ok(BorrowedConnection { connection, dead: state.dead.clone(), place })
     }
 
-    pub(super) fn put_back(&self, BorrowedConnection { connection, dead, place }: BorrowedConnection) {
+    pub(super) fn put_back(
+        &self,
+        BorrowedConnection { connection, dead, place }: BorrowedConnection,
+    ) {
         self.state().idle.extend((!dead.is_cancelled()).then(|| (connection, Instant::now())));
         drop(place);
     }
@@ -124,7 +136,8 @@ impl Pool {
         self.state().idle.clear();
     }
 
-    /// Waits for the connections in use, and closes all. The last one to a SQLite file empties its log.
+    /// Waits for the connections in use, and closes all. The last one to a SQLite file empties its
+    /// log.
     pub(super) async fn close(&self) {
         for (places, size) in &self.places {
             let _all = places.acquire_many(*size).await;
@@ -142,10 +155,13 @@ impl Pool {
 }
 
 impl BorrowedConnection {
-    /// Closes the connection, which rolls its transaction back. Its place is free only then, or connections would pile up on a server
-    /// whose statements hang.
+    /// Closes the connection, which rolls its transaction back. Its place is free only then, or
+    /// connections would pile up on a server whose statements hang.
     pub(super) fn discard(self, is_in_statement: bool) {
-        let Self { connection: DatabaseConnection::Postgres(connection), dead, place } = self else { return };
+        let Self { connection: DatabaseConnection::Postgres(connection), dead, place } = self
+        else {
+            return;
+        };
         let Ok(runtime) = Handle::try_current() else { return };
         // It has a time limit, and `Pool::close` waits for its place.
         runtime.spawn(async move {

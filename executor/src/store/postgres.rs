@@ -1,4 +1,5 @@
-//! Connects to PostgreSQL as psql does with the same URL: which host, with which password, and with or without TLS.
+//! Connects to PostgreSQL as psql does with the same URL: which host, with which password, and with
+//! or without TLS.
 
 mod handshake;
 mod passfile;
@@ -32,12 +33,15 @@ const CLOSING: Duration = Duration::from_secs(1);
 /// Where builds of PostgreSQL put their socket.
 const SOCKETS: [&str; 2] = ["/var/run/postgresql", "/tmp"];
 
-/// Makes the server end what an executor has left behind, whose locks would prevent a takeover. They are not sent with the login,
-/// which PgBouncer refuses, and those that the server does not know are left out.
-const SETTINGS: &str = "SELECT set_config(name, wanted, false) FROM (VALUES \
-    ('statement_timeout', '15s'), ('idle_in_transaction_session_timeout', '10s'), ('idle_session_timeout', '60s'), \
-    ('tcp_keepalives_idle', '10'), ('tcp_keepalives_interval', '5'), ('tcp_keepalives_count', '3'), ('tcp_user_timeout', '25s')\
-    ) AS settings (name, wanted) WHERE current_setting(name, true) IS NOT NULL";
+/// Makes the server end what an executor has left behind, whose locks would prevent a takeover.
+/// They are not sent with the login, which PgBouncer refuses, and those that the server does not
+/// know are left out.
+const SETTINGS: &str = "SELECT set_config(name, wanted, false) FROM (VALUES ('statement_timeout', \
+                        '15s'), ('idle_in_transaction_session_timeout', '10s'), \
+                        ('idle_session_timeout', '60s'), ('tcp_keepalives_idle', '10'), \
+                        ('tcp_keepalives_interval', '5'), ('tcp_keepalives_count', '3'), \
+                        ('tcp_user_timeout', '25s')) AS settings (name, wanted) WHERE \
+                        current_setting(name, true) IS NOT NULL";
 
 /// The hosts of a database, and how to log in there. It is displayed without user and password.
 pub(super) struct PostgresServer {
@@ -74,7 +78,10 @@ pub(super) enum Error {
     /// What is wrong with a file for TLS.
     #[error("{0}")]
     File(String),
-    #[error("the server asks for a password, and the password file is ignored, because others have access to it")]
+    #[error(
+        "the server asks for a password, and the password file is ignored, because others have \
+         access to it"
+    )]
     PasswordFileIgnored,
     #[error("no connection was made within {0:?} (connect_timeout)")]
     Timeout(Duration),
@@ -105,7 +112,10 @@ impl PostgresServer {
             first: AtomicUsize::new(0),
             config: config(&parameters)?,
             tls: Tls::of(&parameters)?,
-            passfile: parameters.get("passfile").map(PathBuf::from).or_else(|| Some(env::home_dir()?.join(".pgpass"))),
+            passfile: parameters
+                .get("passfile")
+                .map(PathBuf::from)
+                .or_else(|| Some(env::home_dir()?.join(".pgpass"))),
             per_host,
             target: parameters.choice("target_session_attrs", &targets)?.flatten(),
         })
@@ -118,7 +128,8 @@ impl PostgresServer {
         let limit = self.per_host.min(limit / count.min(3) as u32);
         let mut last = Error::NotTheTarget;
         for host in (first..count).chain(0..first) {
-            match timeout(limit, self.connect_to(host)).await.unwrap_or(Err(Error::Timeout(limit))) {
+            match timeout(limit, self.connect_to(host)).await.unwrap_or(Err(Error::Timeout(limit)))
+            {
                 Ok(connection) => return Ok(connection),
                 Err(error) if error.is_refusal() => return Err(error),
                 Err(error) => last = error,
@@ -130,14 +141,28 @@ impl PostgresServer {
 
     /// Makes the next connection begin with the host after this one.
     pub(super) fn pass_over(&self, host: usize) {
-        self.first.compare_exchange(host, (host + 1) % self.hosts.len(), Ordering::Relaxed, Ordering::Relaxed).ok();
+        self.first
+            .compare_exchange(
+                host,
+                (host + 1) % self.hosts.len(),
+                Ordering::Relaxed,
+                Ordering::Relaxed,
+            )
+            .ok();
     }
 
     async fn connect_to(&self, host: usize) -> Result<PostgresConnection, Error> {
-        let (first, second) = if self.hosts[host].is_socket() { (SslMode::Disable, None) } else { self.tls.attempts() };
-        // libpq also goes on in plaintext after a failed handshake. It might have encrypted where ours fails, so that is an error.
+        let (first, second) = if self.hosts[host].is_socket() {
+            (SslMode::Disable, None)
+        } else {
+            self.tls.attempts()
+        };
+        // libpq also goes on in plaintext after a failed handshake. It might have encrypted where
+        // ours fails, so that is an error.
         let connection = match (self.log_in(host, first).await, second) {
-            (Err(error), Some(second)) if error.code() == "28000" => self.log_in(host, second).await.or(Err(error))?,
+            (Err(error), Some(second)) if error.code() == "28000" => {
+                self.log_in(host, second).await.or(Err(error))?
+            }
             (connection, _) => connection?,
         };
         connection.client.batch_execute(SETTINGS).await?;
@@ -155,18 +180,22 @@ impl PostgresServer {
         config.host(name).port(*port).ssl_mode(mode);
         address.iter().for_each(|address| _ = config.hostaddr(*address));
         if let (None, Some(file)) = (config.get_password(), &self.passfile) {
-            let [database, user] = [self.config.get_dbname(), self.config.get_user()].map(Option::unwrap_or_default);
-            let mut names = [name.as_str()].into_iter().chain(SOCKETS.contains(&name.as_str()).then_some("localhost"));
-            if let Some(password) =
-                names.find_map(|name| passfile::password(file, [name, &port.to_string(), database, user]))
-            {
+            let [database, user] =
+                [self.config.get_dbname(), self.config.get_user()].map(Option::unwrap_or_default);
+            let mut names = [name.as_str()]
+                .into_iter()
+                .chain(SOCKETS.contains(&name.as_str()).then_some("localhost"));
+            if let Some(password) = names.find_map(|name| {
+                passfile::password(file, [name, &port.to_string(), database, user])
+            }) {
                 config.password(password);
             }
         }
         let tls = MakeRustlsConnect::new(self.tls.config(mode).map_err(Error::File)?);
         let (client, io) = config.connect(tls.clone()).await.map_err(|error| {
             // The driver has no code for this error.
-            let lacks_password = error.source().is_some_and(|cause| cause.to_string() == "password missing");
+            let lacks_password =
+                error.source().is_some_and(|cause| cause.to_string() == "password missing");
             if lacks_password && self.passfile.as_deref().is_some_and(passfile::is_exposed) {
                 Error::PasswordFileIgnored
             } else {
@@ -179,8 +208,11 @@ impl PostgresServer {
 
 fn config(parameters: &Parameters) -> Result<Config, String> {
     let mut config = Config::new();
-    let user =
-        parameters.get("user").map(String::from).or_else(|| whoami::username().ok()).ok_or("it names no user")?;
+    let user = parameters
+        .get("user")
+        .map(String::from)
+        .or_else(|| whoami::username().ok())
+        .ok_or("it names no user")?;
     let name = parameters.get("application_name").or(parameters.get("fallback_application_name"));
     let bindings = [
         ("disable", ChannelBinding::Disable),
@@ -188,13 +220,17 @@ fn config(parameters: &Parameters) -> Result<Config, String> {
         ("require", ChannelBinding::Require),
     ];
     let number = |name, default| {
-        Ok::<_, String>(parameters.number::<u32>(name)?.filter(|number| *number > 0).unwrap_or(default))
+        Ok::<_, String>(
+            parameters.number::<u32>(name)?.filter(|number| *number > 0).unwrap_or(default),
+        )
     };
     config
         .dbname(parameters.get("dbname").unwrap_or(&user))
         .user(user)
         .application_name(name.unwrap_or("switchyard"))
-        .channel_binding(parameters.choice("channel_binding", &bindings)?.unwrap_or(ChannelBinding::Prefer))
+        .channel_binding(
+            parameters.choice("channel_binding", &bindings)?.unwrap_or(ChannelBinding::Prefer),
+        )
         .keepalives(parameters.number::<i32>("keepalives")? != Some(0))
         .keepalives_idle(Duration::from_secs(number("keepalives_idle", 10)?.into()))
         .keepalives_interval(Duration::from_secs(number("keepalives_interval", 5)?.into()))
@@ -214,14 +250,21 @@ fn hosts(parameters: &Parameters) -> Result<Vec<Host>, String> {
         return Err("its lists of hosts, addresses and ports differ in length".into());
     }
     let host = |position: usize| {
-        let [name, address, port] = [&names, &addresses, &ports]
-            .map(|all| all.get(position).or(all.first()).copied().filter(|setting| !setting.is_empty()));
+        let [name, address, port] = [&names, &addresses, &ports].map(|all| {
+            all.get(position).or(all.first()).copied().filter(|setting| !setting.is_empty())
+        });
         let port: u16 = port.map_or(Ok(5432), str::parse).map_err(|_| url::malformed())?;
-        let socket =
-            || SOCKETS.into_iter().find(|directory| Path::new(directory).join(format!(".s.PGSQL.{port}")).exists());
+        let socket = || {
+            SOCKETS
+                .into_iter()
+                .find(|directory| Path::new(directory).join(format!(".s.PGSQL.{port}")).exists())
+        };
         Ok(Host {
             name: name.or(address).or_else(socket).unwrap_or("localhost").to_owned(),
-            address: address.map(str::parse).transpose().map_err(|_| "hostaddr must be an IP address")?,
+            address: address
+                .map(str::parse)
+                .transpose()
+                .map_err(|_| "hostaddr must be an IP address")?,
             port,
         })
     };
@@ -241,16 +284,23 @@ impl fmt::Display for PostgresServer {
             if name.contains(':') { format!("[{name}]:{port}") } else { format!("{name}:{port}") }
         };
         match &self.hosts[..] {
-            [only] if only.is_socket() => write!(formatter, "postgres:///{database}?host={}", only.name),
+            [only] if only.is_socket() => {
+                write!(formatter, "postgres:///{database}?host={}", only.name)
+            }
             all => {
-                write!(formatter, "postgres://{}/{database}", all.iter().map(with_port).collect::<Vec<_>>().join(","))
+                write!(
+                    formatter,
+                    "postgres://{}/{database}",
+                    all.iter().map(with_port).collect::<Vec<_>>().join(",")
+                )
             }
         }
     }
 }
 
 impl PostgresConnection {
-    /// Cancels the statement in progress. A server that waits for a lock or a standby does not notice a closed socket.
+    /// Cancels the statement in progress. A server that waits for a lock or a standby does not
+    /// notice a closed socket.
     pub(super) async fn cancel(&self) {
         timeout(CLOSING, self.client.cancel_token().cancel_query(self.tls.clone())).await.ok();
     }
@@ -261,11 +311,16 @@ impl PostgresConnection {
     }
 }
 
-/// Returns the SQLSTATE that PostgreSQL itself has for an error. PgBouncer reports all its own errors as violations of the protocol, so
-/// a wrong password would look like an outage, and be tried again for ever.
+/// Returns the SQLSTATE that PostgreSQL itself has for an error. PgBouncer reports all its own
+/// errors as violations of the protocol, so a wrong password would look like an outage, and be
+/// tried again for ever.
 fn code<'a>(reported: &'a str, message: &str) -> &'a str {
     match reported {
-        "08P01" if message.contains("authentication failed") || message.starts_with("no such user") => "28P01",
+        "08P01"
+            if message.contains("authentication failed") || message.starts_with("no such user") =>
+        {
+            "28P01"
+        }
         "08P01" if message.starts_with("no such database") => "3D000",
         other => other,
     }
@@ -275,7 +330,9 @@ impl Error {
     /// Returns the SQLSTATE; empty if the error is not the server's.
     pub(super) fn code(&self) -> &str {
         match self {
-            Self::Driver(error) => error.as_db_error().map_or("", |error| code(error.code().code(), error.message())),
+            Self::Driver(error) => {
+                error.as_db_error().map_or("", |error| code(error.code().code(), error.message()))
+            }
             _ => "",
         }
     }
@@ -293,7 +350,8 @@ impl Error {
         matches!(self, Self::File(_)) || self.of_rustls().is_some()
     }
 
-    /// Reports whether the driver has given up because the server lacks what the URL asks for, or asks for what the URL lacks.
+    /// Reports whether the driver has given up because the server lacks what the URL asks for, or
+    /// asks for what the URL lacks.
     pub(super) fn is_mismatch(&self) -> bool {
         self.code().is_empty() && self.source().is_some_and(|cause| !cause.is::<io::Error>())
     }

@@ -27,17 +27,24 @@ impl Store {
     /// Returns the run that a request id has started.
     pub(crate) async fn requested(&self, request_id: &str) -> Result<Option<v1::RunInfo>, Error> {
         let mut session = self.database.reader().await?;
-        Ok(self.infos(&mut session, "request = $1", &[Blob(&request(request_id))]).await?.pop().map(|(_, info)| info))
+        Ok(self
+            .infos(&mut session, "request = $1", &[Blob(&request(request_id))])
+            .await?
+            .pop()
+            .map(|(_, info)| info))
     }
 
     /// Returns a run with its header and summary.
     pub(crate) async fn get(&self, run_id: &str) -> Result<Option<v1::GetRunResponse>, Error> {
         let mut session = self.database.snapshot().await?;
-        let Some((number, info)) = self.infos(&mut session, "id = $1", &[Text(run_id)]).await?.pop() else {
+        let Some((number, info)) =
+            self.infos(&mut session, "id = $1", &[Text(run_id)]).await?.pop()
+        else {
             return session.commit().await.map(|()| None);
         };
         let run = RunRowRef { number, id: run_id };
-        let header = self.part(&mut session, run, HEADER).await?.ok_or_else(|| self.lost(run, HEADER))?;
+        let header =
+            self.part(&mut session, run, HEADER).await?.ok_or_else(|| self.lost(run, HEADER))?;
         let summary = self.part(&mut session, run, SUMMARY).await?;
         session.commit().await?;
         Ok(Some(v1::GetRunResponse {
@@ -48,14 +55,24 @@ impl Store {
     }
 
     /// Returns the next events after sequence number `after`.
-    pub(crate) async fn events(&self, run_id: &str, after: u64) -> Result<Option<EventPage>, Error> {
+    pub(crate) async fn events(
+        &self,
+        run_id: &str,
+        after: u64,
+    ) -> Result<Option<EventPage>, Error> {
         let mut session = self.database.snapshot().await?;
         let sql = "SELECT number, last_sequence, finished, verdict FROM runs WHERE id = $1";
         let row = session.row::<(i64, i64, Option<i64>, i64)>(sql, &[Text(run_id)]).await?;
-        let Some((number, last, finished, verdict)) = row else { return session.commit().await.map(|()| None) };
+        let Some((number, last, finished, verdict)) = row else {
+            return session.commit().await.map(|()| None);
+        };
         let run = RunRowRef { number, id: run_id };
         let after = integer(after);
-        let events = if after < last { self.some_items(&mut session, run, EVENTS, after).await? } else { Vec::new() };
+        let events = if after < last {
+            self.some_items(&mut session, run, EVENTS, after).await?
+        } else {
+            Vec::new()
+        };
         session.commit().await?;
         let verdict = finished.map(|_| v1::Verdict::try_from(verdict as i32).unwrap_or_default());
         Ok(Some(EventPage { events: kept(events), verdict }))
@@ -64,11 +81,13 @@ impl Store {
     /// Returns all that a new owner continues a run from. Fails as fenced if the run has ended.
     pub(crate) async fn progress(&self, run_id: &str) -> Result<StoredProgress, Error> {
         let mut session = self.database.snapshot().await?;
-        let sql = "SELECT number, last_sequence, checkpoints FROM runs WHERE id = $1 AND finished IS NULL";
+        let sql = "SELECT number, last_sequence, checkpoints FROM runs WHERE id = $1 AND finished \
+                   IS NULL";
         let row = session.row::<(i64, i64, i64)>(sql, &[Text(run_id)]).await?;
         let (number, events, checkpoints) = row.ok_or(Error::Fenced)?;
         let run = RunRowRef { number, id: run_id };
-        let secrets = self.part(&mut session, run, SECRETS).await?.ok_or_else(|| self.lost(run, SECRETS))?;
+        let secrets =
+            self.part(&mut session, run, SECRETS).await?.ok_or_else(|| self.lost(run, SECRETS))?;
         let events = kept(self.all_items(&mut session, run, EVENTS, events).await?);
         let checkpoints = self.all_items(&mut session, run, CHECKPOINTS, checkpoints).await?;
         session.commit().await?;
@@ -78,9 +97,14 @@ impl Store {
     /// Returns the checkpoints of a run whose rollout is open.
     pub(crate) async fn checkpoints(&self, run_id: &str) -> Result<Vec<Bytes>, Error> {
         let mut session = self.database.reader().await?;
-        let row =
-            session.row::<(i64, i64)>("SELECT number, checkpoints FROM runs WHERE id = $1", &[Text(run_id)]).await?;
-        let (number, length) = row.ok_or_else(|| self.lost(RunRowRef { number: 0, id: run_id }, CHECKPOINTS))?;
+        let row = session
+            .row::<(i64, i64)>(
+                "SELECT number, checkpoints FROM runs WHERE id = $1",
+                &[Text(run_id)],
+            )
+            .await?;
+        let (number, length) =
+            row.ok_or_else(|| self.lost(RunRowRef { number: 0, id: run_id }, CHECKPOINTS))?;
         self.all_items(&mut session, RunRowRef { number, id: run_id }, CHECKPOINTS, length).await
     }
 
@@ -92,10 +116,12 @@ impl Store {
         values: &[Value<'_>],
     ) -> Result<Vec<(i64, v1::RunInfo)>, Error> {
         let sql = format!(
-            "SELECT number, id, epoch, last_sequence, finished, verdict, \
-             (SELECT info FROM run_infos WHERE run = number) FROM runs WHERE {condition}"
+            "SELECT number, id, epoch, last_sequence, finished, verdict, (SELECT info FROM \
+             run_infos WHERE run = number) FROM runs WHERE {condition}"
         );
-        let rows = session.rows::<(i64, String, i64, i64, Option<i64>, i64, Option<Vec<u8>>)>(&sql, values).await?;
+        let rows = session
+            .rows::<(i64, String, i64, i64, Option<i64>, i64, Option<Vec<u8>>)>(&sql, values)
+            .await?;
         let mut infos = Vec::with_capacity(rows.len());
         for (number, id, epoch, last_sequence, finished, verdict, info) in rows {
             let run = RunRowRef { number, id: &id };

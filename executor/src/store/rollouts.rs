@@ -1,6 +1,8 @@
-//! Rollouts: their logs, what they need until they end, and the deployments that they keep other runs from.
+//! Rollouts: their logs, what they need until they end, and the deployments that they keep other
+//! runs from.
 //!
-//! A rollout has no owner. Whoever changes it locks its row, reads the log to its end, and adds to it.
+//! A rollout has no owner. Whoever changes it locks its row, reads the log to its end, and adds to
+//! it.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -73,25 +75,38 @@ pub(crate) struct RolloutCommit {
 /// Returns the statement that erases the former states which the runs of a rollout have kept.
 fn erase_checkpoints(rollout: i64) -> String {
     format!(
-        "DELETE FROM run_parts WHERE kind = '{CHECKPOINTS}' AND run IN (SELECT run FROM rollout_runs WHERE rollout = {rollout})"
+        "DELETE FROM run_parts WHERE kind = '{CHECKPOINTS}' AND run IN (SELECT run FROM \
+         rollout_runs WHERE rollout = {rollout})"
     )
 }
 
 impl Store {
-    /// Stores a rollout. Returns `None` if another one has its request id or one of its deployments.
-    pub(crate) async fn create_rollout(&self, new: &NewRollout) -> Result<Option<RolloutKey>, Error> {
+    /// Stores a rollout. Returns `None` if another one has its request id or one of its
+    /// deployments.
+    pub(crate) async fn create_rollout(
+        &self,
+        new: &NewRollout,
+    ) -> Result<Option<RolloutKey>, Error> {
         let id = new.first.info.rollout_id.clone();
         let request = request(&new.request_id);
         let design = digest(&[&new.design]);
         let mut session = self.database.transaction().await?;
-        let sql = "INSERT INTO rollouts (id, request, version, info) VALUES ($1, $2, 0, $3) ON CONFLICT DO NOTHING RETURNING number";
-        let values = [Text(&id), if new.request_id.is_empty() { Null } else { Blob(&request) }, Blob(&[0])];
-        let Some((number,)) = session.row(sql, &values).await? else { return session.roll_back().await.map(|()| None) };
+        let sql = "INSERT INTO rollouts (id, request, version, info) VALUES ($1, $2, 0, $3) ON \
+                   CONFLICT DO NOTHING RETURNING number";
+        let values =
+            [Text(&id), if new.request_id.is_empty() { Null } else { Blob(&request) }, Blob(&[0])];
+        let Some((number,)) = session.row(sql, &values).await? else {
+            return session.roll_back().await.map(|()| None);
+        };
         for keys in Vec::from_iter(&new.reserves).chunks(ROWS) {
             let mut values = SqlParameters(vec![Blob(&design)]);
-            let rows: Vec<_> = keys.iter().map(|key| format!("($1, {}, {number})", values.add(Blob(*key)))).collect();
+            let rows: Vec<_> = keys
+                .iter()
+                .map(|key| format!("($1, {}, {number})", values.add(Blob(*key))))
+                .collect();
             let sql = format!(
-                "INSERT INTO rollout_deployments (design, place, rollout) VALUES {} ON CONFLICT DO NOTHING",
+                "INSERT INTO rollout_deployments (design, place, rollout) VALUES {} ON CONFLICT \
+                 DO NOTHING",
                 rows.join(", ")
             );
             if session.execute(&sql, &values.0).await? < keys.len() as u64 {
@@ -102,15 +117,20 @@ impl Store {
         for (kind, value) in &new.parts {
             // The last row is shorter than the others, so a reader knows when it has them all.
             for (position, start) in (1..).zip((0..=value.len()).step_by(CHUNK)) {
-                self.put_row(&mut session, &key, (kind, position), &value[start..value.len().min(start + CHUNK)])
-                    .await?;
+                self.put_row(
+                    &mut session,
+                    &key,
+                    (kind, position),
+                    &value[start..value.len().min(start + CHUNK)],
+                )
+                .await?;
             }
         }
         self.commit_change(session, &key, 1, &new.first).await.map(|()| Some(key))
     }
 
-    /// Adds to the log of a rollout, of which the caller knows `known` rows. `decide` gets the further ones. Fails as fenced if the
-    /// store has fewer.
+    /// Adds to the log of a rollout, of which the caller knows `known` rows. `decide` gets the
+    /// further ones. Fails as fenced if the store has fewer.
     pub(crate) async fn change_rollout(
         &self,
         key: &RolloutKey,
@@ -118,7 +138,8 @@ impl Store {
         decide: impl FnOnce(Vec<Bytes>) -> Result<Option<RolloutCommit>, Error>,
     ) -> Result<(), Error> {
         let mut session = self.database.transaction().await?;
-        let sql = "UPDATE rollouts SET version = version WHERE number = $1 AND id = $2 RETURNING version";
+        let sql =
+            "UPDATE rollouts SET version = version WHERE number = $1 AND id = $2 RETURNING version";
         let (version, newer) = self.read_log(&mut session, sql, key, known).await?;
         match decide(newer)? {
             Some(change) => self.commit_change(session, key, version + 1, &change).await,
@@ -127,7 +148,11 @@ impl Store {
     }
 
     /// Returns the rows of a log after the first `known`. Fails as fenced if the store has fewer.
-    pub(crate) async fn rollout_log(&self, key: &RolloutKey, known: i64) -> Result<Vec<Bytes>, Error> {
+    pub(crate) async fn rollout_log(
+        &self,
+        key: &RolloutKey,
+        known: i64,
+    ) -> Result<Vec<Bytes>, Error> {
         let sql = "SELECT version FROM rollouts WHERE number = $1 AND id = $2";
         Ok(self.read_log(&mut self.database.reader().await?, sql, key, known).await?.1)
     }
@@ -144,7 +169,10 @@ impl Store {
         let version = version.filter(|version| *version >= known).ok_or(Error::Fenced)?;
         let mut rows = Vec::new();
         for first in (known + 1..=version).step_by(ROWS) {
-            rows.extend(self.read_rows(session, key, LOG, (first, version.min(first + integer(ROWS) - 1))).await?);
+            rows.extend(
+                self.read_rows(session, key, LOG, (first, version.min(first + integer(ROWS) - 1)))
+                    .await?,
+            );
         }
         Ok((version, rows))
     }
@@ -159,12 +187,14 @@ impl Store {
         self.put_row(&mut session, key, (LOG, version), &change.entries).await?;
         let number = key.number;
         for subscriber in &change.subscribers {
-            let sql =
-                "INSERT INTO webhook_deliveries (webhook, rollout, version) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING";
+            let sql = "INSERT INTO webhook_deliveries (webhook, rollout, version) VALUES ($1, $2, \
+                       $3) ON CONFLICT DO NOTHING";
             session.execute(sql, &[Blob(subscriber), Int(number), Int(version - 1)]).await?;
         }
-        let info =
-            self.keys.encrypt(ValueLocation { of: &key.id, kind: INFO, position: 0 }, &change.info.encode_to_vec());
+        let info = self.keys.encrypt(
+            ValueLocation { of: &key.id, kind: INFO, position: 0 },
+            &change.info.encode_to_vec(),
+        );
         session
             .execute(
                 "UPDATE rollouts SET version = $2, info = $3 WHERE number = $1",
@@ -176,9 +206,10 @@ impl Store {
         let mut sql = tasks::replace(number, queue, &change.ended, &change.begun);
         if change.info.finished.is_some() {
             sql += &format!(
-                "; {}; DELETE FROM rollout_runs WHERE rollout = {number}; DELETE FROM rollout_deployments WHERE rollout = {number}; \
-                 DELETE FROM rollout_parts WHERE rollout = {number} AND kind NOT IN ('{LOG}', '{SETUP}'); \
-                 UPDATE rollouts SET finished = {{now}} WHERE number = {number}",
+                "; {}; DELETE FROM rollout_runs WHERE rollout = {number}; DELETE FROM \
+                 rollout_deployments WHERE rollout = {number}; DELETE FROM rollout_parts WHERE \
+                 rollout = {number} AND kind NOT IN ('{LOG}', '{SETUP}'); UPDATE rollouts SET \
+                 finished = {{now}} WHERE number = {number}",
                 erase_checkpoints(number)
             );
         }
@@ -186,8 +217,12 @@ impl Store {
     }
 
     /// Deletes a rollout with its tasks and its reservations. Nothing has to be decrypted for that.
-    pub(crate) async fn delete_rollout(&self, RolloutKey { number, .. }: &RolloutKey) -> Result<(), Error> {
-        let sql = format!("{}; DELETE FROM rollouts WHERE number = {number}", erase_checkpoints(*number));
+    pub(crate) async fn delete_rollout(
+        &self,
+        RolloutKey { number, .. }: &RolloutKey,
+    ) -> Result<(), Error> {
+        let sql =
+            format!("{}; DELETE FROM rollouts WHERE number = {number}", erase_checkpoints(*number));
         self.database.transaction().await?.commit_after(&sql).await
     }
 
@@ -198,7 +233,13 @@ impl Store {
             By::Request(id) => ("request", Blob(&request(id))),
         };
         let sql = format!("SELECT number, id FROM rollouts WHERE {column} = $1");
-        Ok(self.database.reader().await?.row(&sql, &[value]).await?.map(|(number, id)| RolloutKey { number, id }))
+        Ok(self
+            .database
+            .reader()
+            .await?
+            .row(&sql, &[value])
+            .await?
+            .map(|(number, id)| RolloutKey { number, id }))
     }
 
     pub(crate) async fn rollout_part(&self, key: &RolloutKey, kind: &str) -> Result<Bytes, Error> {
@@ -207,23 +248,37 @@ impl Store {
         let mut rows = 0;
         while value.len() == rows * CHUNK {
             rows += 1;
-            value.extend(self.read_rows(&mut session, key, kind, (integer(rows), integer(rows))).await?.concat());
+            value.extend(
+                self.read_rows(&mut session, key, kind, (integer(rows), integer(rows)))
+                    .await?
+                    .concat(),
+            );
         }
         Ok(value.into())
     }
 
     /// Returns the number of rows in the logs of these rollouts.
-    pub(crate) async fn rollout_versions(&self, numbers: &[i64]) -> Result<HashMap<i64, i64>, Error> {
+    pub(crate) async fn rollout_versions(
+        &self,
+        numbers: &[i64],
+    ) -> Result<HashMap<i64, i64>, Error> {
         let mut all = HashMap::new();
         for some in numbers.chunks(ROWS) {
             let (list, values) = SqlParameters::numbers(some);
             let sql = format!("SELECT number, version FROM rollouts WHERE number IN {list}");
-            all.extend(self.database.session(ConnectionPurpose::Poll).await?.rows::<(i64, i64)>(&sql, &values).await?);
+            all.extend(
+                self.database
+                    .session(ConnectionPurpose::Poll)
+                    .await?
+                    .rows::<(i64, i64)>(&sql, &values)
+                    .await?,
+            );
         }
         Ok(all)
     }
 
-    /// Returns the newest rollouts with a number below `before`. Of one that does not decrypt, only the id is known.
+    /// Returns the newest rollouts with a number below `before`. Of one that does not decrypt, only
+    /// the id is known.
     pub(crate) async fn list_rollouts(
         &self,
         v1::ListRolloutsRequest { open, rollout_id_prefix, .. }: &v1::ListRolloutsRequest,
@@ -232,7 +287,8 @@ impl Store {
     ) -> Result<Vec<(RolloutKey, v1::RolloutInfo)>, Error> {
         let open = if *open { "AND finished IS NULL" } else { "" };
         let sql = format!(
-            "SELECT number, id, info FROM rollouts WHERE number < $1 AND substr(id, 1, length($2)) = $2 {open} ORDER BY number DESC LIMIT $3"
+            "SELECT number, id, info FROM rollouts WHERE number < $1 AND substr(id, 1, \
+             length($2)) = $2 {open} ORDER BY number DESC LIMIT $3"
         );
         let rows = self
             .database
@@ -241,16 +297,24 @@ impl Store {
             .rows(&sql, &[Int(before), Text(rollout_id_prefix), Int(integer(most))])
             .await?;
         let each = rows.into_iter().map(|(number, id, info): (i64, String, Vec<u8>)| {
-            let info = self.keys.decrypt(ValueLocation { of: &id, kind: INFO, position: 0 }, info).ok();
-            let info = info.and_then(|decrypted| v1::RolloutInfo::decode(decrypted).ok()).unwrap_or_default();
+            let info =
+                self.keys.decrypt(ValueLocation { of: &id, kind: INFO, position: 0 }, info).ok();
+            let info = info
+                .and_then(|decrypted| v1::RolloutInfo::decode(decrypted).ok())
+                .unwrap_or_default();
             (RolloutKey { number, id: id.clone() }, v1::RolloutInfo { rollout_id: id, ..info })
         });
         Ok(each.collect())
     }
 
-    /// Returns the keys of the deployments of a design that open rollouts have, each with the rollout's id.
-    pub(crate) async fn reserved_by_rollouts(&self, design: &str) -> Result<HashMap<Vec<u8>, String>, Error> {
-        let sql = "SELECT place, id FROM rollout_deployments JOIN rollouts ON number = rollout WHERE design = $1";
+    /// Returns the keys of the deployments of a design that open rollouts have, each with the
+    /// rollout's id.
+    pub(crate) async fn reserved_by_rollouts(
+        &self,
+        design: &str,
+    ) -> Result<HashMap<Vec<u8>, String>, Error> {
+        let sql = "SELECT place, id FROM rollout_deployments JOIN rollouts ON number = rollout \
+                   WHERE design = $1";
         Ok(self
             .database
             .reader()
@@ -261,7 +325,8 @@ impl Store {
             .collect())
     }
 
-    /// Reserves a further key for the rollout of a task. Returns the id of another rollout if that has the key.
+    /// Reserves a further key for the rollout of a task. Returns the id of another rollout if that
+    /// has the key.
     pub(crate) async fn reserve_deployment(
         &self,
         task: StoredTask,
@@ -270,13 +335,18 @@ impl Store {
     ) -> Result<Option<String>, Error> {
         let design = digest(&[design]);
         let mut session = self.database.writer().await?;
-        // The task's row shows that the rollout is still open. A key that was added after its end would never be freed.
-        let sql = "INSERT INTO rollout_deployments (design, place, rollout) SELECT $1, $2, rollout FROM rollout_tasks \
-                   WHERE rollout = $3 AND position = $4 {key_share} ON CONFLICT DO NOTHING";
-        session.execute(sql, &[Blob(&design), Blob(key), Int(task.rollout), Int(task.cluster.into())]).await?;
-        let sql = "SELECT id FROM rollout_deployments JOIN rollouts ON number = rollout \
-                   WHERE design = $1 AND place = $2 AND rollout <> $3";
-        let other = session.row::<(String,)>(sql, &[Blob(&design), Blob(key), Int(task.rollout)]).await?;
+        // The task's row shows that the rollout is still open. A key that was added after its end
+        // would never be freed.
+        let sql = "INSERT INTO rollout_deployments (design, place, rollout) SELECT $1, $2, \
+                   rollout FROM rollout_tasks WHERE rollout = $3 AND position = $4 {key_share} ON \
+                   CONFLICT DO NOTHING";
+        session
+            .execute(sql, &[Blob(&design), Blob(key), Int(task.rollout), Int(task.cluster.into())])
+            .await?;
+        let sql = "SELECT id FROM rollout_deployments JOIN rollouts ON number = rollout WHERE \
+                   design = $1 AND place = $2 AND rollout <> $3";
+        let other =
+            session.row::<(String,)>(sql, &[Blob(&design), Blob(key), Int(task.rollout)]).await?;
         Ok(other.map(|(id,)| id))
     }
 
@@ -293,8 +363,12 @@ impl Store {
         value: &[u8],
     ) -> Result<(), Error> {
         let encrypted = self.keys.encrypt(ValueLocation { of: &key.id, kind, position }, value);
-        let sql = "INSERT INTO rollout_parts (rollout, kind, position, encrypted) VALUES ($1, $2, $3, $4)";
-        session.execute(sql, &[Int(key.number), Text(kind), Int(position), Blob(&encrypted)]).await.map(drop)
+        let sql = "INSERT INTO rollout_parts (rollout, kind, position, encrypted) VALUES ($1, $2, \
+                   $3, $4)";
+        session
+            .execute(sql, &[Int(key.number), Text(kind), Int(position), Blob(&encrypted)])
+            .await
+            .map(drop)
     }
 
     async fn read_rows(
@@ -304,9 +378,12 @@ impl Store {
         kind: &str,
         (first, last): (i64, i64),
     ) -> Result<Vec<Bytes>, Error> {
-        let sql = "SELECT encrypted FROM rollout_parts WHERE rollout = $1 AND kind = $2 AND position BETWEEN $3 AND $4 ORDER BY position";
-        let mut rows =
-            session.rows::<(Vec<u8>,)>(sql, &[Int(key.number), Text(kind), Int(first), Int(last)]).await?.into_iter();
+        let sql = "SELECT encrypted FROM rollout_parts WHERE rollout = $1 AND kind = $2 AND \
+                   position BETWEEN $3 AND $4 ORDER BY position";
+        let mut rows = session
+            .rows::<(Vec<u8>,)>(sql, &[Int(key.number), Text(kind), Int(first), Int(last)])
+            .await?
+            .into_iter();
         let each = (first..=last).map(|position| {
             let (value,) = rows.next().ok_or(Undecryptable::Damaged)?;
             self.keys.decrypt(ValueLocation { of: &key.id, kind, position }, value)

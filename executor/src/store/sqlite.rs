@@ -1,19 +1,21 @@
 //! A connection to a SQLite file, on a thread of its own.
 //!
-//! A statement can wait many seconds for another process's lock. On one of tokio's blocking threads, that would hold up the
-//! end of the program.
+//! A statement can wait many seconds for another process's lock. On one of tokio's blocking
+//! threads, that would hold up the end of the program.
 
 use std::{io, path::Path, sync::mpsc, thread, time::Duration};
 
-use rusqlite::{Batch, OpenFlags, Statement, fallible_iterator::FallibleIterator as _, types::Value};
+use rusqlite::{
+    Batch, OpenFlags, Statement, fallible_iterator::FallibleIterator as _, types::Value,
+};
 use tokio::sync::oneshot;
 
 /// How long a statement waits for another process's lock on the file.
 pub(super) const BUSY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Number of prepared statements that a connection keeps.
 const CACHED_STATEMENTS: usize = 100;
-const SETTINGS: &str = "PRAGMA foreign_keys = ON; PRAGMA synchronous = FULL; PRAGMA secure_delete = ON; \
-                        PRAGMA journal_size_limit = 8388608";
+const SETTINGS: &str = "PRAGMA foreign_keys = ON; PRAGMA synchronous = FULL; PRAGMA secure_delete \
+                        = ON; PRAGMA journal_size_limit = 8388608";
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
@@ -31,9 +33,11 @@ pub(super) enum Error {
 
 type Job = Box<dyn FnOnce(&rusqlite::Connection) + Send>;
 
-/// If this is dropped, the thread ends its statement and closes the connection, which rolls a transaction back.
+/// If this is dropped, the thread ends its statement and closes the connection, which rolls a
+/// transaction back.
 pub(super) struct SqliteConnection {
-    /// Holds one job at most, since a connection is dropped when its user stops waiting for a statement.
+    /// Holds one job at most, since a connection is dropped when its user stops waiting for a
+    /// statement.
     jobs: mpsc::Sender<Job>,
     /// Its sender is dropped when the file is closed.
     closed: oneshot::Receiver<()>,
@@ -42,7 +46,9 @@ pub(super) struct SqliteConnection {
 impl From<rusqlite::Error> for Error {
     fn from(error: rusqlite::Error) -> Self {
         let (error, message) = match error {
-            rusqlite::Error::SqliteFailure(error, message) => (error, message.unwrap_or_else(|| error.to_string())),
+            rusqlite::Error::SqliteFailure(error, message) => {
+                (error, message.unwrap_or_else(|| error.to_string()))
+            }
             // The statement is left out, since the message is for users.
             rusqlite::Error::SqlInputError { error, msg, .. } => (error, msg),
             other => return Self::Value(other),
@@ -110,7 +116,8 @@ impl SqliteConnection {
     /// Runs statements without parameters.
     pub(super) async fn script(&mut self, sql: String) -> Result<(), Error> {
         self.on_thread(move |file| {
-            // `execute_batch` stops a statement at its first row, and would miss an error that comes after it.
+            // `execute_batch` stops a statement at its first row, and would miss an error that
+            // comes after it.
             let mut statements = Batch::new(file, &sql);
             while let Some(mut statement) = statements.next()? {
                 run_to_its_end(&mut statement)?;
@@ -146,8 +153,8 @@ fn run_to_its_end(statement: &mut Statement<'_>) -> rusqlite::Result<()> {
     Ok(())
 }
 
-/// Binds `$1` to the first value, and so on, as PostgreSQL does. SQLite takes these for names, and numbers them in the order
-/// in which they appear.
+/// Binds `$1` to the first value, and so on, as PostgreSQL does. SQLite takes these for names, and
+/// numbers them in the order in which they appear.
 fn bind(statement: &mut Statement<'_>, values: &[Value]) -> rusqlite::Result<()> {
     for position in 1..=statement.parameter_count() {
         let name = statement.parameter_name(position).unwrap_or_default();
@@ -173,7 +180,9 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let values = ["a", "b", "c"].map(|text| Value::Text(text.into())).into();
         let mut connection = open(&file).await;
-        let rows = connection.rows("SELECT $3 || $1 || $3".into(), values, |row| row.get::<_, String>(0)).await;
+        let rows = connection
+            .rows("SELECT $3 || $1 || $3".into(), values, |row| row.get::<_, String>(0))
+            .await;
         assert_eq!(rows.unwrap(), ["cac"]);
     }
 
@@ -181,12 +190,16 @@ mod tests {
     async fn dropped_connection_rolls_back_and_frees_the_lock() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let mut first = open(&file).await;
-        first.script("CREATE TABLE t (n); BEGIN IMMEDIATE; INSERT INTO t VALUES (1)".into()).await.unwrap();
+        first
+            .script("CREATE TABLE t (n); BEGIN IMMEDIATE; INSERT INTO t VALUES (1)".into())
+            .await
+            .unwrap();
         drop(first);
 
         let mut second = open(&file).await;
         assert_eq!(second.execute("INSERT INTO t VALUES (2)".into(), Vec::new()).await.unwrap(), 1);
-        let rows = second.rows("SELECT n FROM t".into(), Vec::new(), |row| row.get::<_, i64>(0)).await;
+        let rows =
+            second.rows("SELECT n FROM t".into(), Vec::new(), |row| row.get::<_, i64>(0)).await;
         assert_eq!(rows.unwrap(), [2]);
     }
 }

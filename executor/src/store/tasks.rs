@@ -1,4 +1,5 @@
-//! The queue of what rollouts have to do on their clusters. An executor claims a task as it claims a run.
+//! The queue of what rollouts have to do on their clusters. An executor claims a task as it claims
+//! a run.
 
 use std::time::Duration;
 
@@ -16,13 +17,14 @@ use super::{
 pub(crate) const OF_SERVERS: i64 = 0;
 const KEY: &str = "rollout, position, task";
 
-/// Returns the number under which a queue has the tasks of rollouts with checks. Executors of a56267d do not look there. They cannot
-/// read such a rollout, and would hold its tasks for ever.
+/// Returns the number under which a queue has the tasks of rollouts with checks. Executors of
+/// a56267d do not look there. They cannot read such a rollout, and would hold its tasks for ever.
 pub(super) fn with_checks(queue: i64) -> i64 {
     -1 - queue
 }
 
-/// How an executor performs a task. Each kind has a limit of its own, so that long soaks cannot keep runs waiting.
+/// How an executor performs a task. Each kind has a limit of its own, so that long soaks cannot
+/// keep runs waiting.
 ///
 /// The numbers are stored, in the column `is_soak`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,36 +81,56 @@ type TaskRow = (i64, i64, i64, i64);
 
 impl StoredTask {
     fn of_row((rollout, cluster, number, kind): TaskRow) -> Option<Self> {
-        Some(Self { rollout, cluster: cluster as u32, number: number as u32, kind: TaskKind::of_stored(kind)? })
+        Some(Self {
+            rollout,
+            cluster: cluster as u32,
+            number: number as u32,
+            kind: TaskKind::of_stored(kind)?,
+        })
     }
 
-    /// Adds a new run to the rollout. Fails as fenced unless `owner` still has the task: another executor may have found that it has
-    /// no run, and reported the cluster as untouched.
-    pub(super) async fn add_run(self, session: &mut DatabaseSession<'_>, run: i64, owner: &str) -> Result<(), Error> {
+    /// Adds a new run to the rollout. Fails as fenced unless `owner` still has the task: another
+    /// executor may have found that it has no run, and reported the cluster as untouched.
+    pub(super) async fn add_run(
+        self,
+        session: &mut DatabaseSession<'_>,
+        run: i64,
+        owner: &str,
+    ) -> Result<(), Error> {
         let sql = "INSERT INTO rollout_runs (run, rollout) SELECT $1, rollout FROM rollout_tasks \
                    WHERE rollout = $2 AND position = $3 AND task = $4 AND owner = $5 {key_share}";
-        let values = [Int(run), Int(self.rollout), Int(self.cluster.into()), Int(self.number.into()), Text(owner)];
+        let values = [
+            Int(run),
+            Int(self.rollout),
+            Int(self.cluster.into()),
+            Int(self.number.into()),
+            Text(owner),
+        ];
         if session.execute(sql, &values).await? == 0 { Err(Error::Fenced) } else { Ok(()) }
     }
 }
 
-/// Returns the statements that end the tasks of some clusters and begin others. They have only numbers in them.
+/// Returns the statements that end the tasks of some clusters and begin others. They have only
+/// numbers in them.
 pub(super) fn replace(rollout: i64, queue: i64, ended: &[u32], begun: &[NewTask]) -> String {
     let mut statements = Vec::new();
     if !ended.is_empty() {
         let clusters = ended.iter().map(u32::to_string).collect::<Vec<_>>().join(", ");
-        statements.push(format!("DELETE FROM rollout_tasks WHERE rollout = {rollout} AND position IN ({clusters})"));
+        statements.push(format!(
+            "DELETE FROM rollout_tasks WHERE rollout = {rollout} AND position IN ({clusters})"
+        ));
     }
     for is_urgent in [true, false] {
         let tasks = begun.iter().filter(|task| task.is_urgent == is_urgent);
-        let rows: Vec<_> =
-            tasks.map(|task| format!("({}, {}, {})", task.cluster, task.number, task.kind.stored())).collect();
+        let rows: Vec<_> = tasks
+            .map(|task| format!("({}, {}, {})", task.cluster, task.number, task.kind.stored()))
+            .collect();
         // Tasks are claimed in the order of `turn`, the time since which they wait.
         let turn = if is_urgent { "0" } else { "{now}" };
         if !rows.is_empty() {
             statements.push(format!(
-                "INSERT INTO rollout_tasks ({KEY}, queue, is_soak, turn) \
-                 SELECT {rollout}, column1, column2, {queue}, column3, {turn} FROM (VALUES {}) AS begun",
+                "INSERT INTO rollout_tasks ({KEY}, queue, is_soak, turn) SELECT {rollout}, \
+                 column1, column2, {queue}, column3, {turn} FROM (VALUES {}) AS begun",
                 rows.join(", ")
             ));
         }
@@ -116,13 +138,18 @@ pub(super) fn replace(rollout: i64, queue: i64, ended: &[u32], begun: &[NewTask]
     statements.join("; ")
 }
 
-/// Returns the end of a query for the tasks of a kind that can be claimed. `$2` and `$3` are the numbers of their queue.
+/// Returns the end of a query for the tasks of a kind that can be claimed. `$2` and `$3` are the
+/// numbers of their queue.
 fn claimable(kind: TaskKind) -> String {
-    format!("FROM rollout_tasks WHERE queue IN ($2, $3) AND is_soak = {} AND expires <= {{now}}", kind.stored())
+    format!(
+        "FROM rollout_tasks WHERE queue IN ($2, $3) AND is_soak = {} AND expires <= {{now}}",
+        kind.stored()
+    )
 }
 
 impl Store {
-    /// Returns the tasks of `owner`, after claiming further ones up to the `limit` of each kind. Only reads if there is none to claim.
+    /// Returns the tasks of `owner`, after claiming further ones up to the `limit` of each kind.
+    /// Only reads if there is none to claim.
     pub(crate) async fn claim_tasks(
         &self,
         owner: &str,
@@ -138,12 +165,18 @@ impl Store {
                 continue;
             }
             let sql = format!(
-                "WITH due AS MATERIALIZED (SELECT {KEY} {} ORDER BY turn, position LIMIT $4 {{skip_locked}}) \
-                 UPDATE rollout_tasks SET owner = $1, turn = 0, expires = {{now}} + $5 WHERE ({KEY}) IN (SELECT * FROM due) \
-                 RETURNING {KEY}, is_soak",
+                "WITH due AS MATERIALIZED (SELECT {KEY} {} ORDER BY turn, position LIMIT $4 \
+                 {{skip_locked}}) UPDATE rollout_tasks SET owner = $1, turn = 0, expires = \
+                 {{now}} + $5 WHERE ({KEY}) IN (SELECT * FROM due) RETURNING {KEY}, is_soak",
                 claimable(kind)
             );
-            let values = [Text(owner), Int(queue), Int(with_checks(queue)), Int(integer(room)), Int(millis(term))];
+            let values = [
+                Text(owner),
+                Int(queue),
+                Int(with_checks(queue)),
+                Int(integer(room)),
+                Int(millis(term)),
+            ];
             let claimed = self.database.writer().await?.rows::<TaskRow>(&sql, &values).await?;
             own.extend(claimed.into_iter().filter_map(StoredTask::of_row));
         }
@@ -151,17 +184,28 @@ impl Store {
     }
 
     /// Returns the tasks of `owner`, and the kinds of which a task can be claimed.
-    async fn look_at_queue(&self, owner: &str, queue: i64) -> Result<(Vec<StoredTask>, Vec<TaskKind>), Error> {
-        // Every executor asks this several times a second, so one statement answers both questions. It adds a row for each kind
-        // that can be claimed, with a number that no rollout has.
+    async fn look_at_queue(
+        &self,
+        owner: &str,
+        queue: i64,
+    ) -> Result<(Vec<StoredTask>, Vec<TaskKind>), Error> {
+        // Every executor asks this several times a second, so one statement answers both questions.
+        // It adds a row for each kind that can be claimed, with a number that no rollout has.
         const NO_ROLLOUT: i64 = 0;
-        let mut sql = format!("SELECT {KEY}, is_soak FROM rollout_tasks WHERE owner = $1 AND queue IN ($2, $3)");
+        let mut sql = format!(
+            "SELECT {KEY}, is_soak FROM rollout_tasks WHERE owner = $1 AND queue IN ($2, $3)"
+        );
         for kind in TaskKind::ALL {
             let row = format!("{NO_ROLLOUT}, 0, 0, {}", kind.stored());
             sql += &format!(" UNION ALL SELECT {row} WHERE EXISTS (SELECT 1 {})", claimable(kind));
         }
         let values = [Text(owner), Int(queue), Int(with_checks(queue))];
-        let rows = self.database.session(ConnectionPurpose::Poll).await?.rows::<TaskRow>(&sql, &values).await?;
+        let rows = self
+            .database
+            .session(ConnectionPurpose::Poll)
+            .await?
+            .rows::<TaskRow>(&sql, &values)
+            .await?;
         let tasks = rows.into_iter().filter_map(StoredTask::of_row);
         let (own, added): (Vec<_>, Vec<_>) = tasks.partition(|task| task.rollout != NO_ROLLOUT);
         Ok((own, added.into_iter().map(|row| row.kind).collect()))
@@ -170,8 +214,8 @@ impl Store {
     /// Lets the claims of `owner` expire `term` from now.
     pub(crate) async fn renew_tasks(&self, owner: &str, term: Duration) -> Result<(), Error> {
         let sql = format!(
-            "UPDATE rollout_tasks SET expires = {{now}} + $2 WHERE ({KEY}) IN \
-             (SELECT {KEY} FROM rollout_tasks WHERE owner = $1 {{skip_updated}})"
+            "UPDATE rollout_tasks SET expires = {{now}} + $2 WHERE ({KEY}) IN (SELECT {KEY} FROM \
+             rollout_tasks WHERE owner = $1 {{skip_updated}})"
         );
         self.database
             .session(ConnectionPurpose::Renew)
@@ -191,21 +235,30 @@ impl Store {
     ) -> Result<(), Error> {
         let others = match whom {
             Deferred::Task => String::new(),
-            Deferred::Rollout => format!("OR (is_soak = {} AND expires <= {{now}})", task.kind.stored()),
+            Deferred::Rollout => {
+                format!("OR (is_soak = {} AND expires <= {{now}})", task.kind.stored())
+            }
         };
         let sql = format!(
-            "UPDATE rollout_tasks SET owner = NULL, turn = {{now}}, expires = {{now}} + $5 WHERE ({KEY}) IN (SELECT {KEY} FROM \
-             rollout_tasks WHERE rollout = $2 AND ((owner = $1 AND position = $3 AND task = $4) {others}) {{skip_updated}})"
+            "UPDATE rollout_tasks SET owner = NULL, turn = {{now}}, expires = {{now}} + $5 WHERE \
+             ({KEY}) IN (SELECT {KEY} FROM rollout_tasks WHERE rollout = $2 AND ((owner = $1 AND \
+             position = $3 AND task = $4) {others}) {{skip_updated}})"
         );
-        let values =
-            [Text(owner), Int(task.rollout), Int(task.cluster.into()), Int(task.number.into()), Int(millis(pause))];
+        let values = [
+            Text(owner),
+            Int(task.rollout),
+            Int(task.cluster.into()),
+            Int(task.number.into()),
+            Int(millis(pause)),
+        ];
         self.database.writer().await?.execute(&sql, &values).await.map(drop)
     }
 
     /// Reports whether a rollout has tasks, and no executor has had one of them for this time.
     pub(crate) async fn is_unattended(&self, rollout: i64, time: Duration) -> Result<bool, Error> {
         let sql = "SELECT max(expires) - {now} FROM rollout_tasks WHERE rollout = $1";
-        let left = self.database.reader().await?.row::<(Option<i64>,)>(sql, &[Int(rollout)]).await?;
+        let left =
+            self.database.reader().await?.row::<(Option<i64>,)>(sql, &[Int(rollout)]).await?;
         Ok(left.and_then(|(left,)| left).is_some_and(|left| left <= -millis(time)))
     }
 }

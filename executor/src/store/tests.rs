@@ -42,11 +42,18 @@ impl Files {
 fn new_run(id: &str) -> NewRun {
     NewRun {
         parent: None,
-        info: v1::RunInfo { run_id: id.into(), started: Some(SystemTime::now().into()), ..Default::default() },
+        info: v1::RunInfo {
+            run_id: id.into(),
+            started: Some(SystemTime::now().into()),
+            ..Default::default()
+        },
         request_id: String::new(),
         contexts: BTreeSet::new(),
         header: v1::PlanHeader { clusters: vec!["planted header".into()], ..Default::default() },
-        plan: EncodedPlan { head: format!("planted head of {id}").into(), steps: "planted steps".into() },
+        plan: EncodedPlan {
+            head: format!("planted head of {id}").into(),
+            steps: "planted steps".into(),
+        },
         secrets: "planted secrets".into(),
     }
 }
@@ -58,7 +65,8 @@ fn event(sequence: u64, size: usize) -> Kept<v1::ExecuteResponse> {
 }
 
 fn batch(first_sequence: u64, events: u64) -> CommitBatch {
-    let events = (first_sequence..first_sequence + events).map(|sequence| event(sequence, 0)).collect();
+    let events =
+        (first_sequence..first_sequence + events).map(|sequence| event(sequence, 0)).collect();
     CommitBatch { first_sequence, events, first_checkpoint: 0, checkpoints: Vec::new(), end: None }
 }
 
@@ -73,7 +81,10 @@ async fn start(store: &Store, run: &NewRun) -> RunClaim {
 
 /// Stores a run that has succeeded with two events.
 async fn finish(store: &Store, run: &NewRun) {
-    store.append(&start(store, run).await, &ending(batch(1, 2), v1::Verdict::Succeeded)).await.unwrap();
+    store
+        .append(&start(store, run).await, &ending(batch(1, 2), v1::Verdict::Succeeded))
+        .await
+        .unwrap();
 }
 
 async fn count(store: &Store, rows: &str) -> i64 {
@@ -93,7 +104,10 @@ async fn a_run_is_read_as_it_was_written_by_another_process() {
     let mut run = new_run("a");
     run.plan.steps = (0..2_500_000_u32).map(|index| (index % 251) as u8).collect();
     let claim = start(&writer, &run).await;
-    writer.append(&claim, &CommitBatch { checkpoints: vec!["one".into(), "".into()], ..batch(1, 3) }).await.unwrap();
+    writer
+        .append(&claim, &CommitBatch { checkpoints: vec!["one".into(), "".into()], ..batch(1, 3) })
+        .await
+        .unwrap();
 
     let info = v1::RunInfo { epoch: 1, last_sequence: 3, ..run.info.clone() };
     assert_eq!(reader.find("a").await.unwrap(), Some(info));
@@ -110,14 +124,22 @@ async fn a_run_is_read_as_it_was_written_by_another_process() {
     writer.append(&claim, &last).await.unwrap();
     let got = reader.get("a").await.unwrap().unwrap();
     assert_eq!((got.header, got.summary), (Some(run.header), last.end.unwrap().summary));
-    assert!(got.run.is_some_and(|run| run.finished.is_some() && run.verdict() == v1::Verdict::Failed));
+    assert!(
+        got.run.is_some_and(|run| run.finished.is_some() && run.verdict() == v1::Verdict::Failed)
+    );
     let none = reader.events("a", u64::MAX).await.unwrap().unwrap();
     assert_eq!((none.events, none.verdict), (Vec::new(), Some(v1::Verdict::Failed)));
     assert_eq!(count(&reader, "run_parts WHERE kind IN ('secrets', 'checkpoints')").await, 0);
 
     for unknown in ["b", "", "a\0", "' OR 1 = 1 --"] {
-        assert!(reader.find(unknown).await.unwrap().is_none() && reader.get(unknown).await.unwrap().is_none());
-        assert!(reader.plan(unknown).await.unwrap().is_none() && reader.events(unknown, 0).await.unwrap().is_none());
+        assert!(
+            reader.find(unknown).await.unwrap().is_none()
+                && reader.get(unknown).await.unwrap().is_none()
+        );
+        assert!(
+            reader.plan(unknown).await.unwrap().is_none()
+                && reader.events(unknown, 0).await.unwrap().is_none()
+        );
     }
 }
 
@@ -127,7 +149,10 @@ async fn a_large_batch_is_read_in_bounded_pieces() {
     let store = files.open().await;
     let events: Vec<_> = (1..=40).map(|sequence| event(sequence, 100_000)).collect();
     store
-        .append(&start(&store, &new_run("a")).await, &CommitBatch { events: events.clone(), ..batch(1, 0) })
+        .append(
+            &start(&store, &new_run("a")).await,
+            &CommitBatch { events: events.clone(), ..batch(1, 0) },
+        )
         .await
         .unwrap();
     let mut read = Vec::new();
@@ -142,11 +167,22 @@ async fn a_large_batch_is_read_in_bounded_pieces() {
 #[tokio::test]
 async fn the_files_show_nothing_of_a_run_and_lose_what_is_erased() {
     let files = Files::new();
-    let stored = || ["runs.db", "runs.db-wal"].map(|name| std::fs::read(files.path(name)).unwrap_or_default()).concat();
+    let stored = || {
+        ["runs.db", "runs.db-wal"]
+            .map(|name| std::fs::read(files.path(name)).unwrap_or_default())
+            .concat()
+    };
     let has = |stored: &[u8], part: &[u8]| stored.windows(part.len()).any(|window| window == part);
     let store = files.open().await;
-    let claim = start(&store, &NewRun { request_id: "planted request".into(), ..new_run("the run") }).await;
-    store.append(&claim, &CommitBatch { checkpoints: vec!["planted checkpoint".into()], ..batch(1, 1) }).await.unwrap();
+    let claim =
+        start(&store, &NewRun { request_id: "planted request".into(), ..new_run("the run") }).await;
+    store
+        .append(
+            &claim,
+            &CommitBatch { checkpoints: vec!["planted checkpoint".into()], ..batch(1, 1) },
+        )
+        .await
+        .unwrap();
     store.cancel("the run", "planted reason").await.unwrap();
     let sql = "SELECT encrypted FROM run_parts WHERE kind IN ('secrets', 'checkpoints')";
     let erased = store.database.reader().await.unwrap().rows::<(Vec<u8>,)>(sql, &[]).await.unwrap();
@@ -163,15 +199,25 @@ async fn a_request_id_has_one_reservation_and_one_run() {
     let files = Files::new();
     let store = files.open().await;
     assert!(store.reserve("request", "gone", OVER).await.unwrap());
-    assert!(store.reserve("request", "b", LONG).await.unwrap() && store.reserve("request", "b", LONG).await.unwrap());
+    assert!(
+        store.reserve("request", "b", LONG).await.unwrap()
+            && store.reserve("request", "b", LONG).await.unwrap()
+    );
     store.unreserve("request", "a").await.unwrap();
-    assert!(!store.reserve("request", "a", LONG).await.unwrap() && store.reserve("other", "c", LONG).await.unwrap());
+    assert!(
+        !store.reserve("request", "a", LONG).await.unwrap()
+            && store.reserve("other", "c", LONG).await.unwrap()
+    );
     store.unreserve("request", "b").await.unwrap();
     assert!(store.reserve("request", "a", LONG).await.unwrap());
 
     let requested = |id| NewRun { request_id: "request".into(), ..new_run(id) };
     let first = start(&store, &requested("a")).await;
-    assert_eq!(start(&store, &requested("a")).await.number, first.number, "a lost response is made up for");
+    assert_eq!(
+        start(&store, &requested("a")).await.number,
+        first.number,
+        "a lost response is made up for"
+    );
     assert!(store.create(&requested("b"), "two", LONG).await.unwrap().is_none());
     assert_eq!(store.requested("request").await.unwrap().unwrap().run_id, "a");
     assert_eq!((count(&store, "reservations").await, count(&store, "runs").await), (1, 1));
@@ -209,7 +255,9 @@ async fn a_command_claims_only_the_runs_of_commands() {
     for (id, owner) in [("of a server", "server"), ("of a command", &*one)] {
         store.create(&new_run(id), owner, Duration::ZERO).await.unwrap().unwrap();
     }
-    for (owner, wanted) in [(&*other, &["of a command"][..]), ("next", &["released", "of a server"])] {
+    for (owner, wanted) in
+        [(&*other, &["of a command"][..]), ("next", &["released", "of a server"])]
+    {
         let mut claimed = Vec::new();
         while let Some(run) = store.claim_expired(owner, LONG).await.unwrap() {
             claimed.push(run.claim.run_id);
@@ -225,21 +273,29 @@ async fn lists_have_the_runs_that_match_all_filters() {
     let mut all = Vec::new();
     for index in 0..24 {
         let mut run = new_run(&index.to_string());
-        run.info.design = Some(v1::DesignRef { id: format!("d{}", index % 2), ..Default::default() });
+        run.info.design =
+            Some(v1::DesignRef { id: format!("d{}", index % 2), ..Default::default() });
         run.info.clusters = (0..=index % 3 * 150).map(|cluster| format!("c{cluster}")).collect();
-        run.info.labels = [("a".into(), format!("b{}", index % 5)), ("run".into(), index.to_string())].into();
+        run.info.labels =
+            [("a".into(), format!("b{}", index % 5)), ("run".into(), index.to_string())].into();
         let claim = start(&store, &run).await;
-        if let Some(verdict) = [v1::Verdict::Succeeded, v1::Verdict::Failed, v1::Verdict::Unspecified].get(index / 6) {
+        if let Some(verdict) =
+            [v1::Verdict::Succeeded, v1::Verdict::Failed, v1::Verdict::Unspecified].get(index / 6)
+        {
             store.append(&claim, &ending(batch(1, 1), *verdict)).await.unwrap();
         }
         all.insert(0, store.find(&run.info.run_id).await.unwrap().unwrap());
     }
-    let labels: [&[(&str, &str)]; 4] = [&[], &[("a", "b1")], &[("a", "b1"), ("run", "6")], &[("ab", "1")]];
+    let labels: [&[(&str, &str)]; 4] =
+        [&[], &[("a", "b1")], &[("a", "b1"), ("run", "6")], &[("ab", "1")]];
     for choice in 0..2 * 2 * 4 * 2 * 3 {
         let filters = v1::ListRunsRequest {
             design_id: ["", "d0"][choice % 2].into(),
             cluster: ["", "c300"][choice / 2 % 2].into(),
-            labels: labels[choice / 4 % 4].iter().map(|&(key, value)| (key.into(), value.into())).collect(),
+            labels: labels[choice / 4 % 4]
+                .iter()
+                .map(|&(key, value)| (key.into(), value.into()))
+                .collect(),
             verdict: [v1::Verdict::Unspecified, v1::Verdict::Failed][choice / 16 % 2].into(),
             going_on: [None, Some(true), Some(false)][choice / 32],
             ..Default::default()
@@ -280,7 +336,8 @@ async fn a_caller_gets_full_pages_of_the_runs_that_it_may_see() {
         let mut run = new_run(&index.to_string());
         run.info.caller = ["ann", "bob", ""][index % 3].into();
         run.info.clusters = vec![format!("c{}", index / 12)];
-        run.contexts = if run.info.caller.is_empty() { BTreeSet::new() } else { set(used[index % 4]) };
+        run.contexts =
+            if run.info.caller.is_empty() { BTreeSet::new() } else { set(used[index % 4]) };
         start(&store, &run).await;
         assert_eq!(store.contexts_of(&run.info.run_id).await.unwrap(), run.contexts);
         all.insert(0, run);
@@ -290,9 +347,11 @@ async fn a_caller_gets_full_pages_of_the_runs_that_it_may_see() {
         let contexts = set(&["east", "west"][..choice / 2 % 3]);
         let visible = Visible { caller: ["ann", "nobody"][choice % 2].into(), contexts };
         let (cluster, going_on) = [("", None), ("c1", None), ("c0", Some(true))][choice / 6];
-        let filters = v1::ListRunsRequest { cluster: cluster.into(), going_on, ..Default::default() };
+        let filters =
+            v1::ListRunsRequest { cluster: cluster.into(), going_on, ..Default::default() };
         let seen = all.iter().filter(|NewRun { info, contexts, .. }| {
-            (info.caller == visible.caller || (!contexts.is_empty() && contexts.is_subset(&visible.contexts)))
+            (info.caller == visible.caller
+                || (!contexts.is_empty() && contexts.is_subset(&visible.contexts)))
                 && (cluster.is_empty() || info.clusters == [cluster])
         });
         let seen: Vec<_> = seen.map(|run| run.info.run_id.clone()).collect();
@@ -300,7 +359,11 @@ async fn a_caller_gets_full_pages_of_the_runs_that_it_may_see() {
         for wanted in seen.chunks(3).chain([&[][..]]) {
             let page = store.list(&filters, Some(&visible), before, 3).await.unwrap();
             before = page.last().map_or(0, |(number, _)| *number);
-            assert_eq!(page.into_iter().map(|(_, run)| run.run_id).collect::<Vec<_>>(), wanted, "{choice}");
+            assert_eq!(
+                page.into_iter().map(|(_, run)| run.run_id).collect::<Vec<_>>(),
+                wanted,
+                "{choice}"
+            );
         }
     }
 }
@@ -313,7 +376,10 @@ async fn ended_runs_expire_and_a_plan_with_its_last_run() {
         finish(&store, &new_run(&index.to_string())).await;
     }
     let going = start(&store, &new_run("going")).await;
-    assert!(store.reserve("old", "a", OVER).await.unwrap() && store.reserve("new", "b", LONG).await.unwrap());
+    assert!(
+        store.reserve("old", "a", OVER).await.unwrap()
+            && store.reserve("new", "b", LONG).await.unwrap()
+    );
     assert_eq!((store.expire(LONG).await, store.expire(Duration::MAX).await), (Ok(0), Ok(0)));
     assert_eq!((count(&store, "plans").await, count(&store, "reservations").await), (1, 1));
     assert_eq!(store.expire(OVER).await, Ok(40));
@@ -324,7 +390,10 @@ async fn ended_runs_expire_and_a_plan_with_its_last_run() {
     for table in ["runs", "run_infos", "run_filters", "run_parts", "plans", "plan_chunks"] {
         assert_eq!(count(&store, table).await, 0, "{table}");
     }
-    assert!(start(&store, &new_run("next")).await.number > going.number, "page tokens keep their meaning");
+    assert!(
+        start(&store, &new_run("next")).await.number > going.number,
+        "page tokens keep their meaning"
+    );
 }
 
 #[tokio::test]
@@ -350,7 +419,9 @@ enum Action {
 fn action() -> impl Strategy<Value = (Action, usize)> {
     let append = (0..4_u64, 0..3_u64, 1..3_usize, prop::bool::weighted(0.1));
     let action = prop_oneof![
-        4 => append.prop_map(|(events, checkpoints, times, ends)| Action::Append { events, checkpoints, times, ends }),
+        4 => append.prop_map(
+            |(events, checkpoints, times, ends)| Action::Append { events, checkpoints, times, ends }
+        ),
         2 => prop::sample::select(vec![OVER, OVER, LONG]).prop_map(Action::Renew),
         1 => Just(Action::Release),
         3 => Just(Action::Claim),
@@ -378,10 +449,14 @@ async fn compare_with_model(actions: Vec<(Action, usize)>) {
             Action::Append { events: 0, checkpoints: 0, ends: true, .. } if ended && is_newest => {}
             Action::Append { events: count, checkpoints: more, times, ends } => {
                 let first_checkpoint = checkpoints.len() as u64;
-                let more =
-                    (0..more).map(|index| format!("{} {first_checkpoint} {index}", claim.epoch).into()).collect();
-                let batch =
-                    CommitBatch { first_checkpoint, checkpoints: more, ..batch(events.len() as u64 + 1, count) };
+                let more = (0..more)
+                    .map(|index| format!("{} {first_checkpoint} {index}", claim.epoch).into())
+                    .collect();
+                let batch = CommitBatch {
+                    first_checkpoint,
+                    checkpoints: more,
+                    ..batch(events.len() as u64 + 1, count)
+                };
                 let batch = if ends { ending(batch, v1::Verdict::Succeeded) } else { batch };
                 for _ in 0..times {
                     assert_eq!(store.append(&claim, &batch).await, expected);
@@ -393,7 +468,10 @@ async fn compare_with_model(actions: Vec<(Action, usize)>) {
                 }
             }
             Action::Renew(term) => {
-                assert_eq!(store.renew_all(std::slice::from_ref(&claim), term).await, Ok(vec![holds]));
+                assert_eq!(
+                    store.renew_all(std::slice::from_ref(&claim), term).await,
+                    Ok(vec![holds])
+                );
                 assert_eq!(store.renew(&claim, term).await, expected);
                 expired = if holds { term == OVER } else { expired };
             }
@@ -425,10 +503,21 @@ async fn compare_with_model(actions: Vec<(Action, usize)>) {
 }
 
 proptest! {
-    #![proptest_config(Config { cases: 48, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() })]
+    #![
+        proptest_config(
+            Config {
+                cases: 48,
+                rng_seed: RngSeed::Fixed(1),
+                failure_persistence: None,
+                ..Config::default()
+            }
+        )
+    ]
 
     #[test]
-    fn only_the_newest_claim_writes_and_each_batch_counts_once(actions in prop::collection::vec(action(), 1..30)) {
+    fn only_the_newest_claim_writes_and_each_batch_counts_once(
+        actions in prop::collection::vec(action(), 1..30)
+    ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(compare_with_model(actions));
     }

@@ -1,5 +1,5 @@
-//! Names of the span attributes that only the executor uses. The `k8s.*` names follow the OpenTelemetry semantic conventions
-//! where these define one.
+//! Names of the span attributes that only the executor uses. The `k8s.*` names follow the
+//! OpenTelemetry semantic conventions where these define one.
 
 pub(crate) const CLUSTER: &str = "k8s.cluster.name";
 pub(crate) const NAMESPACE: &str = "k8s.namespace.name";
@@ -11,7 +11,8 @@ pub(crate) const METHOD: &str = "http.request.method";
 pub(crate) const STATUS_CODE: &str = "http.response.status_code";
 pub(crate) const RESEND_COUNT: &str = "http.request.resend_count";
 pub(crate) const AUDIT_ID: &str = "k8s.audit.id";
-/// UIDs of the flow schema and the priority level that an API server put a request into (API priority and fairness).
+/// UIDs of the flow schema and the priority level that an API server put a request into (API
+/// priority and fairness).
 pub(crate) const FLOW_SCHEMA: &str = "k8s.apf.flow_schema.uid";
 pub(crate) const PRIORITY_LEVEL: &str = "k8s.apf.priority_level.uid";
 pub(crate) const RUN_ID: &str = "switchyard.run.id";

@@ -1,7 +1,8 @@
 //! Which spans are errors, and so red in Jaeger.
 //!
-//! A request without a success is often part of one: a 404 proves that an object is new, and a 429 is followed by another attempt. So
-//! its span stays open, with the time of its end, until it is known whether the work that sent it has failed.
+//! A request without a success is often part of one: a 404 proves that an object is new, and a 429
+//! is followed by another attempt. So its span stays open, with the time of its end, until it is
+//! known whether the work that sent it has failed.
 
 use std::cell::Cell;
 
@@ -20,7 +21,8 @@ pub(crate) async fn with_last_call<T>(work: impl Future<Output = T>) -> (T, Opti
     LAST.scope(Cell::new(None), async { (work.await, LAST.with(Cell::take)) }).await
 }
 
-/// Notes that a call which can decide the current work has ended. `error` is the type of its error, if it has one.
+/// Notes that a call which can decide the current work has ended. `error` is the type of its error,
+/// if it has one.
 pub(crate) fn call_ended(span: &Span, error: Option<&str>) {
     span.record(common::ERROR_TYPE, error);
     // A span ends when it was last left, however long it is kept.

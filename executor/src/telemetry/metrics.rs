@@ -1,4 +1,5 @@
-//! Metrics of runs, for Prometheus (`switchyard_service::metrics`). Labels take values from closed sets only (case 139).
+//! Metrics of runs, for Prometheus (`switchyard_service::metrics`). Labels take values from closed
+//! sets only (case 139).
 
 use std::{sync::LazyLock, time::Duration};
 
@@ -125,7 +126,8 @@ impl OfStore {
     }
 
     pub(crate) fn taken_over(&self, continued: bool) {
-        self.taken_over.add(1, &[KeyValue::new("result", if continued { "continued" } else { "ended" })]);
+        self.taken_over
+            .add(1, &[KeyValue::new("result", if continued { "continued" } else { "ended" })]);
     }
 }
 
@@ -155,11 +157,22 @@ impl Drop for ActiveRun {
 }
 
 /// Records a run that has ended. `verdict` is `None` if it ended without one.
-pub(crate) fn run_ended(verdict: Option<v1::Verdict>, operation: v1::Operation, dry_run: bool, took: Duration) {
+pub(crate) fn run_ended(
+    verdict: Option<v1::Verdict>,
+    operation: v1::Operation,
+    dry_run: bool,
+    took: Duration,
+) {
     let verdict = verdict.unwrap_or_default();
     let labels = [
-        KeyValue::new("verdict", verdict.as_str_name().trim_start_matches("VERDICT_").to_lowercase()),
-        KeyValue::new("operation", operation.as_str_name().trim_start_matches("OPERATION_").to_lowercase()),
+        KeyValue::new(
+            "verdict",
+            verdict.as_str_name().trim_start_matches("VERDICT_").to_lowercase(),
+        ),
+        KeyValue::new(
+            "operation",
+            operation.as_str_name().trim_start_matches("OPERATION_").to_lowercase(),
+        ),
         KeyValue::new("dry_run", dry_run),
     ];
     INSTRUMENTS.runs.record(took.as_secs_f64(), &labels);
@@ -175,12 +188,14 @@ pub(crate) fn step_ended(outcome: &'static str, path: &'static str) {
     INSTRUMENTS.steps.add(1, &[KeyValue::new("outcome", outcome), KeyValue::new("path", path)]);
 }
 
-/// Counts an attempt that is retried. The reason `THROTTLED` means that an API server asked to slow down.
+/// Counts an attempt that is retried. The reason `THROTTLED` means that an API server asked to slow
+/// down.
 pub(crate) fn attempt_repeated(reason: &'static str) {
     INSTRUMENTS.repeated.add(1, &[KeyValue::new("reason", reason)]);
 }
 
-/// A request to an API server, from sending it until its answer arrives or nobody waits for it any more.
+/// A request to an API server, from sending it until its answer arrives or nobody waits for it any
+/// more.
 pub(crate) struct RequestTimer {
     /// Method and cluster, see [`crate::kubernetes::client::access::Way::known_as`].
     labels: [KeyValue; 2],
@@ -189,7 +204,8 @@ pub(crate) struct RequestTimer {
 
 impl RequestTimer {
     pub(crate) fn begin(method: &'static str, cluster: &KeyValue) -> Self {
-        let labels = [KeyValue::new(attributes::METHOD, attributes::method(method)), cluster.clone()];
+        let labels =
+            [KeyValue::new(attributes::METHOD, attributes::method(method)), cluster.clone()];
         INSTRUMENTS.in_flight.add(1, &labels);
         Self { labels, began: tokio::time::Instant::now() }
     }

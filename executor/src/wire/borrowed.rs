@@ -1,4 +1,5 @@
-//! The answer to a PATCH, borrowed where it is only compared. One is read for each write, so copies would show.
+//! The answer to a PATCH, borrowed where it is only compared. One is read for each write, so copies
+//! would show.
 
 use std::{borrow::Cow, ops::Deref};
 
@@ -16,7 +17,8 @@ pub(crate) struct BorrowedObject<'a> {
     pub(crate) metadata: BorrowedMetadata<'a>,
 }
 
-/// Like [`BorrowedMetadata`](super::BorrowedMetadata), with the fields that show what a write has changed.
+/// Like [`BorrowedMetadata`](super::BorrowedMetadata), with the fields that show what a write has
+/// changed.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct BorrowedMetadata<'a> {
@@ -32,7 +34,8 @@ pub(crate) struct BorrowedMetadata<'a> {
     pub(crate) managed_fields: Vec<ManagedFields<Text<'a>>>,
 }
 
-/// A string that is borrowed unless it has escapes. As a type parameter, a bare `Cow` would always be copied.
+/// A string that is borrowed unless it has escapes. As a type parameter, a bare `Cow` would always
+/// be copied.
 #[derive(Default, Deserialize)]
 pub(crate) struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
 

@@ -4,8 +4,8 @@ use serde::Deserialize;
 
 use super::{Conditions, Metadata, null_as_default};
 
-/// A definition whose objects are listed before it is removed with all of them. If anything is missing that names them, it cannot
-/// be read, so that they are not taken for none.
+/// A definition whose objects are listed before it is removed with all of them. If anything is
+/// missing that names them, it cannot be read, so that they are not taken for none.
 #[derive(Deserialize)]
 pub(crate) struct StoredCrd {
     pub(crate) spec: Spec,
@@ -39,7 +39,8 @@ pub(crate) struct CrdVersionEntry {
     pub(crate) storage: bool,
 }
 
-/// A definition that was just written, and may be incomplete. It is read again until its kind is served.
+/// A definition that was just written, and may be incomplete. It is read again until its kind is
+/// served.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct New {

@@ -1,4 +1,5 @@
-//! What an API server serves: its version, groups and kinds. The names in parentheses are those of the Kubernetes API.
+//! What an API server serves: its version, groups and kinds. The names in parentheses are those of
+//! the Kubernetes API.
 
 use std::collections::BTreeMap;
 

@@ -35,7 +35,8 @@ pub(crate) struct StatusCause {
     pub(crate) message: Unmasked,
 }
 
-/// The `ApiStatus` that answers a DELETE. It proves that an object is gone, so no field may be missing.
+/// The `ApiStatus` that answers a DELETE. It proves that an object is gone, so no field may be
+/// missing.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Confirmation {
@@ -55,20 +56,24 @@ pub(crate) struct Confirmed {
 impl ApiStatus {
     /// Parses an answer. A body that is not a `ApiStatus` becomes the message.
     pub(crate) fn read(body: &[u8]) -> Self {
-        serde_json::from_slice(body)
-            .unwrap_or_else(|_| Self { message: String::from_utf8_lossy(body).into_owned().into(), ..Self::default() })
+        serde_json::from_slice(body).unwrap_or_else(|_| Self {
+            message: String::from_utf8_lossy(body).into_owned().into(),
+            ..Self::default()
+        })
     }
 
     /// Returns the object that the API server names in an answer.
     /// `None` if something else answered, or if no object is named.
     pub(crate) fn subject_of(body: &[u8]) -> Option<Details> {
-        let status: Self = serde_json::from_slice(body).ok().filter(|status: &Self| status.kind == "Status")?;
+        let status: Self =
+            serde_json::from_slice(body).ok().filter(|status: &Self| status.kind == "Status")?;
         status.details.filter(|details| !details.name.is_empty())
     }
 
     /// Returns the object that the API server reports as not found. `None` for any other answer.
     pub(crate) fn not_found(body: &[u8]) -> Option<Details> {
-        let status: Self = serde_json::from_slice(body).ok().filter(|status: &Self| status.kind == "Status")?;
+        let status: Self =
+            serde_json::from_slice(body).ok().filter(|status: &Self| status.kind == "Status")?;
         status.details.filter(|_| status.reason.is("NotFound"))
     }
 }

@@ -33,13 +33,16 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     read(&with_checksums(bytes));
     let Ok(text) = decode(bytes) else { return };
     for unit in [u16::to_le_bytes, u16::to_be_bytes] {
-        let encoded: Vec<u8> = [0xfeff].into_iter().chain(text.encode_utf16()).flat_map(unit).collect();
+        let encoded: Vec<u8> =
+            [0xfeff].into_iter().chain(text.encode_utf16()).flat_map(unit).collect();
         assert_eq!(decode(&encoded).as_ref(), Ok(&text));
     }
     if bytes.len() < 256 && unpack(bytes, MAX_BYTES) == Ok(None) {
         let mut packed = GzEncoder::new(Vec::new(), Compression::none());
         packed.write_all(bytes).expect("memory");
-        let entries = unpack(&packed.finish().expect("memory"), MAX_BYTES).expect("valid").expect("an archive");
+        let entries = unpack(&packed.finish().expect("memory"), MAX_BYTES)
+            .expect("valid")
+            .expect("an archive");
         assert_eq!(entries[0].content, bytes);
     }
 });

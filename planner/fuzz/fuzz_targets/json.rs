@@ -10,13 +10,20 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
     let (ours, problems) = fuzz::json(text);
     match (ours, theirs) {
         (Some(ours), Ok(theirs)) if problems.is_empty() => {
-            assert_eq!(serde_json::from_str::<Value>(&to_json(&ours)).expect("JSON is written"), theirs);
+            assert_eq!(
+                serde_json::from_str::<Value>(&to_json(&ours)).expect("JSON is written"),
+                theirs
+            );
         }
         // Duplicate keys, of which serde_json keeps the last.
         (Some(_), Ok(_)) => {}
         // Our reader keeps numbers as text, so they have no range.
-        (Some(_), Err(error)) => assert!(error.to_string().starts_with("number out of range"), "{error}"),
-        (None, Ok(_)) => assert_eq!(problems.last().map(|problem| problem.kind), Some(Kind::LimitExceeded)),
+        (Some(_), Err(error)) => {
+            assert!(error.to_string().starts_with("number out of range"), "{error}")
+        }
+        (None, Ok(_)) => {
+            assert_eq!(problems.last().map(|problem| problem.kind), Some(Kind::LimitExceeded))
+        }
         (None, Err(_)) => assert!(!problems.is_empty()),
     }
 });

@@ -1,4 +1,5 @@
-//! Plans the input as a design, as a value that may be a reference, and as the key that a reference points to.
+//! Plans the input as a design, as a value that may be a reference, and as the key that a reference
+//! points to.
 #![no_main]
 
 use serde_json::{Value, json};
@@ -37,7 +38,8 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
     let _ = plan(&design("a.b", text));
     // Brackets cannot quote these.
     if (1..100).contains(&text.len()) && !text.contains([']', ')']) && !text.contains("$(#") {
-        let plan = plan(&design(text, &format!("$(#ref.metadata.vars.[{text}])"))).expect("the reference resolves");
+        let plan = plan(&design(text, &format!("$(#ref.metadata.vars.[{text}])")))
+            .expect("the reference resolves");
         let object: Value = serde_json::from_str(&plan.steps[0].payload.0).expect("an object");
         assert_eq!(object["data"]["value"], "found");
     }

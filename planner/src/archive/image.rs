@@ -1,7 +1,8 @@
 //! Finds the layers of an image in a tar file.
 //!
-//! Meshery writes the format of `docker save`, in which `manifest.json` names the files of the layers. Registry clients write
-//! the OCI image layout, in which `index.json` leads to them by digest.
+//! Meshery writes the format of `docker save`, in which `manifest.json` names the files of the
+//! layers. Registry clients write the OCI image layout, in which `index.json` leads to them by
+//! digest.
 
 use super::{Error, Files, MAX_DEPTH, base_name};
 use crate::document::{self, Limits, Node, Text};
@@ -32,7 +33,9 @@ fn docker<'a>(files: &Files<'a>) -> Result<Option<Vec<Layer<'a>>>, Error> {
     // A Kubernetes manifest may have this name too.
     let Ok(manifest) = json(files, "manifest.json") else { return Ok(None) };
     let images = manifest.as_list().unwrap_or_default();
-    let Some(paths) = images.first().and_then(|image| image.get(&["Layers"])?.as_list()) else { return Ok(None) };
+    let Some(paths) = images.first().and_then(|image| image.get(&["Layers"])?.as_list()) else {
+        return Ok(None);
+    };
     if images.len() > 1 {
         return Err(SEVERAL);
     }
@@ -56,12 +59,15 @@ fn oci<'a>(files: &Files<'a>, folder: &str) -> Result<Vec<Layer<'a>>, Error> {
             let layers = descriptors.iter().map(|descriptor| {
                 let path = blob(descriptor);
                 let content = file(files, &format!("{folder}{path}"))?;
-                let title = descriptor.get(&["annotations", "org.opencontainers.image.title"]).and_then(Node::as_str);
+                let title = descriptor
+                    .get(&["annotations", "org.opencontainers.image.title"])
+                    .and_then(Node::as_str);
                 Ok(Layer { name: title.map_or(path, str::to_owned), content })
             });
             return layers.collect();
         }
-        let mut paths = node.get(&["manifests"]).and_then(Node::as_list).unwrap_or_default().iter().map(blob);
+        let mut paths =
+            node.get(&["manifests"]).and_then(Node::as_list).unwrap_or_default().iter().map(blob);
         path = paths.next().ok_or(Error::Empty)?;
         // An image is listed once for each of its tags.
         if paths.any(|other| other != path) {
@@ -72,7 +78,11 @@ fn oci<'a>(files: &Files<'a>, folder: &str) -> Result<Vec<Layer<'a>>, Error> {
 }
 
 fn file<'a>(files: &Files<'a>, path: &str) -> Result<&'a [u8], Error> {
-    files.get(path).copied().flatten().ok_or_else(|| Error::Damaged(format!("{} is missing", quoted(path))))
+    files
+        .get(path)
+        .copied()
+        .flatten()
+        .ok_or_else(|| Error::Damaged(format!("{} is missing", quoted(path))))
 }
 
 fn json<'a>(files: &Files<'a>, path: &str) -> Result<Node<'a>, Error> {

@@ -16,7 +16,10 @@ pub(crate) struct FilesByCluster {
 }
 
 impl FilesByCluster {
-    pub(crate) fn new(v1::FilesByCluster { groups }: v1::FilesByCluster, clusters: &[String]) -> Result<Self, Unfit> {
+    pub(crate) fn new(
+        v1::FilesByCluster { groups }: v1::FilesByCluster,
+        clusters: &[String],
+    ) -> Result<Self, Unfit> {
         let own = clusters.iter().map(|cluster| (cluster.clone(), Vec::new())).collect();
         let mut all = Self { groups: Vec::new(), common: Vec::new(), own };
         let mut mistakes = Mistakes::default();
@@ -25,11 +28,14 @@ impl FilesByCluster {
                 all.common.push(position);
             }
             for (index, cluster) in group.clusters.iter().enumerate() {
-                let field = || format!("design.files_by_cluster.groups[{position}].clusters[{index}]");
+                let field =
+                    || format!("design.files_by_cluster.groups[{position}].clusters[{index}]");
                 match all.own.get_mut(cluster) {
-                    None => mistakes.add(field(), format!("cluster {} is not in `clusters`", quoted(cluster))),
+                    None => mistakes
+                        .add(field(), format!("cluster {} is not in `clusters`", quoted(cluster))),
                     Some(own) if own.last() == Some(&position) => {
-                        mistakes.add(field(), format!("cluster {} is named twice", quoted(cluster)));
+                        mistakes
+                            .add(field(), format!("cluster {} is named twice", quoted(cluster)));
                     }
                     Some(own) => own.push(position),
                 }
@@ -37,11 +43,15 @@ impl FilesByCluster {
             all.groups.push(group.files);
         }
         // A plan without files would make a left-over of everything that the cluster has.
-        let has_files = |positions: &[usize]| positions.iter().any(|&position| !all.groups[position].is_empty());
+        let has_files = |positions: &[usize]| {
+            positions.iter().any(|&position| !all.groups[position].is_empty())
+        };
         if !has_files(&all.common) {
             for cluster in clusters.iter().filter(|cluster| !has_files(&all.own[*cluster])) {
-                let message =
-                    format!("cluster {} gets no file; add one for it, or leave it out of `clusters`", quoted(cluster));
+                let message = format!(
+                    "cluster {} gets no file; add one for it, or leave it out of `clusters`",
+                    quoted(cluster)
+                );
                 mistakes.add("design.files_by_cluster.groups", message);
             }
         }
@@ -63,7 +73,8 @@ impl FilesByCluster {
     pub(crate) fn design_of(&self, cluster: &str) -> v1::Design {
         let mut positions = [&self.common[..], &self.own[cluster]].concat();
         positions.sort_unstable();
-        let files = positions.into_iter().flat_map(|position| self.groups[position].clone()).collect();
+        let files =
+            positions.into_iter().flat_map(|position| self.groups[position].clone()).collect();
         v1::Design { source: Some(v1::design::Source::Files(v1::Files { files })) }
     }
 }

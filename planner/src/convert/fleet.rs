@@ -21,14 +21,18 @@ pub(crate) fn fleet(source: Option<Source>, budget: &Budget) -> Result<Fleet, In
         Some(Source::Structured(fleet)) => fleet,
         None => v1::Fleet::default(),
     };
-    let clusters: Value =
-        clusters.into_iter().map(|v1::FleetCluster { name, labels }| json!({"name": name, "labels": labels})).collect();
-    let overrides = overrides.into_iter().map(|v1::Override { select, patches, values, images }| {
-        let patches: Value = patches.into_iter().map(patch_as_json).collect();
-        let images: Value = images.into_iter().map(image_as_json).collect();
-        json!({"select": select, "patches": patches, "images": images, "values": values})
-    });
-    let stages = (!stages.is_empty()).then(|| stages.into_iter().map(stage_as_json).collect::<Value>());
+    let clusters: Value = clusters
+        .into_iter()
+        .map(|v1::FleetCluster { name, labels }| json!({"name": name, "labels": labels}))
+        .collect();
+    let overrides =
+        overrides.into_iter().map(|v1::Override { select, patches, values, images }| {
+            let patches: Value = patches.into_iter().map(patch_as_json).collect();
+            let images: Value = images.into_iter().map(image_as_json).collect();
+            json!({"select": select, "patches": patches, "images": images, "values": values})
+        });
+    let stages =
+        (!stages.is_empty()).then(|| stages.into_iter().map(stage_as_json).collect::<Value>());
     let fields = [
         ("clusters", clusters),
         ("overrides", overrides.collect()),
@@ -40,27 +44,58 @@ pub(crate) fn fleet(source: Option<Source>, budget: &Budget) -> Result<Fleet, In
 }
 
 fn patch_as_json(v1::Patch { target, merge, label_selector }: v1::Patch) -> Value {
-    without_nulls(json!({"target": set(target), "labelSelector": set(label_selector), "merge": merge}))
+    without_nulls(
+        json!({"target": set(target), "labelSelector": set(label_selector), "merge": merge}),
+    )
 }
 
 fn image_as_json(v1::Image { name, new_name, new_tag, digest }: v1::Image) -> Value {
-    without_nulls(json!({"name": set(name), "newName": set(new_name), "newTag": set(new_tag), "digest": set(digest)}))
+    without_nulls(json!({
+        "name": set(name),
+        "newName": set(new_name),
+        "newTag": set(new_tag),
+        "digest": set(digest),
+    }))
 }
 
 fn stage_as_json(stage: v1::Stage) -> Value {
-    let v1::Stage { name, select, at_once, max_failures, soak, run_tests, approval, separate_approver, checks } = stage;
+    let v1::Stage {
+        name,
+        select,
+        at_once,
+        max_failures,
+        soak,
+        run_tests,
+        approval,
+        separate_approver,
+        checks,
+    } = stage;
     without_nulls(json!({
-        "name": name, "select": set(select), "atOnce": set(at_once), "maxFailures": set(max_failures), "soak": set(soak),
-        "runTests": run_tests, "approval": approval, "separateApprover": separate_approver,
+        "name": name,
+        "select": set(select),
+        "atOnce": set(at_once),
+        "maxFailures": set(max_failures),
+        "soak": set(soak),
+        "runTests": run_tests,
+        "approval": approval,
+        "separateApprover": separate_approver,
         "checks": Value::from_iter(checks.into_iter().map(check_as_json)),
     }))
 }
 
-fn check_as_json(v1::Check { name, query, min, max, on_no_data, max_failures, after }: v1::Check) -> Value {
-    // JSON has no NaN or infinity. As text they are refused, instead of leaving the check without that bound.
+fn check_as_json(
+    v1::Check { name, query, min, max, on_no_data, max_failures, after }: v1::Check,
+) -> Value {
+    // JSON has no NaN or infinity. As text they are refused, instead of leaving the check without
+    // that bound.
     let [min, max] = [min, max].map(|bound| bound.map(|number| number.to_string()));
     without_nulls(json!({
-        "name": set(name), "query": set(query), "min": min, "max": max, "onNoData": set(on_no_data), "maxFailures": max_failures,
+        "name": set(name),
+        "query": set(query),
+        "min": min,
+        "max": max,
+        "onNoData": set(on_no_data),
+        "maxFailures": max_failures,
         "after": set(after),
     }))
 }
@@ -80,7 +115,10 @@ fn without_nulls(mut map: Value) -> Value {
 
 impl Invalid {
     pub(crate) fn into_refusal(self) -> (Refusal, Origins) {
-        (Refusal::Design { problems: self.problems, left_out: 0, addresses: Vec::new() }, self.origins)
+        (
+            Refusal::Design { problems: self.problems, left_out: 0, addresses: Vec::new() },
+            self.origins,
+        )
     }
 
     /// Returns the problems as a response has them.
@@ -90,7 +128,8 @@ impl Invalid {
     }
 }
 
-/// Returns the request for some of its clusters. Components that are placed on none of them are left out.
+/// Returns the request for some of its clusters. Components that are placed on none of them are
+/// left out.
 #[doc(hidden)]
 pub fn on_clusters(all: &PlanRequest, clusters: Vec<String>) -> PlanRequest {
     let mut request = PlanRequest { clusters, ..all.clone() };
@@ -122,11 +161,20 @@ mod tests {
             };
             let structured = v1::Fleet {
                 clusters: vec![v1::FleetCluster { name: "a".into(), ..Default::default() }],
-                stages: vec![v1::Stage { name: "all".into(), checks: vec![check], ..Default::default() }],
-                prometheus: Some(v1::Prometheus { service: "m/p:9090".into(), ..Default::default() }),
+                stages: vec![v1::Stage {
+                    name: "all".into(),
+                    checks: vec![check],
+                    ..Default::default()
+                }],
+                prometheus: Some(v1::Prometheus {
+                    service: "m/p:9090".into(),
+                    ..Default::default()
+                }),
                 ..Default::default()
             };
-            fleet(Some(Source::Structured(structured)), &Budget::of_document(0)).ok()?.strategy(&["a".into()])
+            fleet(Some(Source::Structured(structured)), &Budget::of_document(0))
+                .ok()?
+                .strategy(&["a".into()])
         };
         let stage = strategy(0.0).unwrap().stages.remove(0);
         let check = &stage.checks[0];

@@ -8,14 +8,17 @@ use crate::plan::{BadAddress, Refusal};
 use crate::problem::{Problem, Subject, quoted};
 use crate::route::Unusable;
 
-/// Returns the problems of a refusal in document order, then invalid addresses of registrants, and last the number of
-/// problems that are not listed.
+/// Returns the problems of a refusal in document order, then invalid addresses of registrants, and
+/// last the number of problems that are not listed.
 pub fn problems(refusal: Refusal) -> Box<dyn Iterator<Item = v1::Problem> + Send> {
     problems_in(refusal, Origins::default())
 }
 
 /// Does the same as [`problems`], and names the files.
-pub(crate) fn problems_in(refusal: Refusal, origins: Origins) -> Box<dyn Iterator<Item = v1::Problem> + Send> {
+pub(crate) fn problems_in(
+    refusal: Refusal,
+    origins: Origins,
+) -> Box<dyn Iterator<Item = v1::Problem> + Send> {
     let (problems, left_out, addresses) = match refusal {
         Refusal::Design { problems, left_out, addresses } => (problems, left_out, addresses),
         Refusal::Addresses(addresses) => (Vec::new(), 0, addresses),
@@ -40,7 +43,8 @@ pub(crate) fn problems_in(refusal: Refusal, origins: Origins) -> Box<dyn Iterato
 fn problem(problem: Problem, origins: &Origins) -> v1::Problem {
     let (code, hint) = problem.code_and_hint();
     let Problem { component, field, at, place, earlier, message, .. } = problem;
-    let (component_id, component) = component.map(|Subject { id, name }| (id, name)).unwrap_or_default();
+    let (component_id, component) =
+        component.map(|Subject { id, name }| (id, name)).unwrap_or_default();
     let places = place
         .map(|place| (at, place))
         .into_iter()
@@ -121,7 +125,8 @@ mod tests {
         );
         assert_eq!(sorted(kinds), sorted(of_problems.collect()));
         let of_warnings = (1..).map_while(|value| WarningCode::try_from(value).ok());
-        let of_warnings = of_warnings.map(|code| code.as_str_name().trim_start_matches("WARNING_CODE_").to_owned());
+        let of_warnings = of_warnings
+            .map(|code| code.as_str_name().trim_start_matches("WARNING_CODE_").to_owned());
         let codes = Code::ALL
             .iter()
             .map(|code| code.as_str())

@@ -9,10 +9,16 @@ use crate::registry::form::{Form, Model};
 use crate::registry::{Address, Chart, ModelValues, Port, Protocol, Registrant, values};
 
 /// Reads the values of the registry's charts.
-pub(super) fn values(registry: &v1::Registry, mistakes: &mut Mistakes, budget: &Budget) -> ModelValues {
+pub(super) fn values(
+    registry: &v1::Registry,
+    mistakes: &mut Mistakes,
+    budget: &Budget,
+) -> ModelValues {
     let mut all = ModelValues::default();
     for (index, model) in registry.models.iter().enumerate() {
-        let Some(chart) = model.chart.as_ref().filter(|chart| !chart.values.is_empty()) else { continue };
+        let Some(chart) = model.chart.as_ref().filter(|chart| !chart.values.is_empty()) else {
+            continue;
+        };
         match values::of_text(&chart.values, budget) {
             Ok(Some(json)) => all.insert(&model.name, &model.version, json),
             Ok(None) => {}
@@ -43,7 +49,11 @@ pub(super) fn form(registry: v1::Registry, mistakes: &mut Mistakes) -> Form {
     let registrants = registrants.collect();
     let models = models.into_iter().map(|model| {
         let v1::Model { name, version, registrant, chart, is_annotation } = model;
-        let chart = chart.map(|v1::Chart { url, version, namespace, values: _ }| Chart { url, version, namespace });
+        let chart = chart.map(|v1::Chart { url, version, namespace, values: _ }| Chart {
+            url,
+            version,
+            namespace,
+        });
         Model { name, version, registrant, chart, is_annotation }
     });
     Form { registrants, models: models.collect(), default_registrant }

@@ -1,5 +1,5 @@
-//! Converts a `google.protobuf.Struct` to a document tree. It has no lines, so its values are numbered to keep problems in
-//! order.
+//! Converts a `google.protobuf.Struct` to a document tree. It has no lines, so its values are
+//! numbered to keep problems in order.
 
 use prost_types::value::Kind as Proto;
 use prost_types::{ListValue, Struct, Value as ProtoValue};
@@ -8,7 +8,10 @@ use crate::document::{At, Doubt, Entry, Limits, Map, Node, Path, Value};
 use crate::problem::{Kind, Problem};
 
 /// Returns the tree, and a doubt for each number that a double may not represent exactly.
-pub(super) fn tree(structured: Struct, limits: &Limits) -> Result<(Node<'static>, Vec<Doubt>), Box<Problem>> {
+pub(super) fn tree(
+    structured: Struct,
+    limits: &Limits,
+) -> Result<(Node<'static>, Vec<Doubt>), Box<Problem>> {
     let mut reader = StructReader { limits, next: 0, doubts: Vec::new() };
     let node = reader.map(structured, 1, &Path::root)?;
     Ok((node, reader.doubts))
@@ -42,8 +45,8 @@ impl StructReader<'_> {
                 Some(text) => {
                     if number.abs() >= EXACT && self.doubts.len() < MOST_DOUBTS {
                         let message = format!(
-                            "structured data holds integers exactly only below {EXACT}, so {text} may have been \
-                             rounded; send the design as text, in `design.document`"
+                            "structured data holds integers exactly only below {EXACT}, so {text} \
+                             may have been rounded; send the design as text, in `design.document`"
                         );
                         self.doubts.push(Doubt { at, field: path().into(), message });
                     }
@@ -58,7 +61,8 @@ impl StructReader<'_> {
             Some(Proto::ListValue(ListValue { values })) => {
                 self.check_depth(depth + 1, at, path)?;
                 let items = values.into_iter().enumerate();
-                let list = items.map(|(index, value)| self.node(value, depth + 1, &|| path().index(index)));
+                let list = items
+                    .map(|(index, value)| self.node(value, depth + 1, &|| path().index(index)));
                 Value::List(list.collect::<Result<_, _>>()?)
             }
         };
@@ -76,7 +80,11 @@ impl StructReader<'_> {
         let mut entries = Vec::with_capacity(structured.fields.len());
         for (key, value) in structured.fields {
             if key.len() > self.limits.key_bytes {
-                let message = format!("a key has {} bytes; the limit is {}", key.len(), self.limits.key_bytes);
+                let message = format!(
+                    "a key has {} bytes; the limit is {}",
+                    key.len(),
+                    self.limits.key_bytes
+                );
                 return Err(Box::new(Problem::new(Kind::LimitExceeded, path(), at, message)));
             }
             let node = self.node(value, depth, &|| path().key(&key))?;
@@ -90,11 +98,17 @@ impl StructReader<'_> {
         At::new(self.next)
     }
 
-    fn check_depth(&self, depth: usize, at: At, path: &dyn Fn() -> Path) -> Result<(), Box<Problem>> {
+    fn check_depth(
+        &self,
+        depth: usize,
+        at: At,
+        path: &dyn Fn() -> Path,
+    ) -> Result<(), Box<Problem>> {
         if depth <= self.limits.depth {
             return Ok(());
         }
-        let message = format!("maps and lists are nested more than {} levels deep", self.limits.depth);
+        let message =
+            format!("maps and lists are nested more than {} levels deep", self.limits.depth);
         Err(Box::new(Problem::new(Kind::LimitExceeded, path(), at, message)))
     }
 }
@@ -107,7 +121,8 @@ fn number_text(number: f64) -> Option<String> {
     if number.fract() == 0.0 && number.abs() <= EXACT {
         return Some(format!("{}", number as i64));
     }
-    // `{:?}` writes the shortest digits that are read back as the same double, with an exponent for very large or small ones.
+    // `{:?}` writes the shortest digits that are read back as the same double, with an exponent for
+    // very large or small ones.
     Some(format!("{number:?}"))
 }
 
@@ -134,9 +149,12 @@ mod tests {
     #[test]
     fn numbers_that_a_double_cannot_hold_get_a_warning_by_name() {
         let number = |number| ProtoValue { kind: Some(Proto::NumberValue(number)) };
-        let fields =
-            [("a".to_owned(), number(9_007_199_254_740_993.0)), ("b".to_owned(), number(-9_007_199_254_740_991.0))];
-        let (_, doubts) = tree(Struct { fields: fields.into() }, &Limits::default()).expect("a tree");
+        let fields = [
+            ("a".to_owned(), number(9_007_199_254_740_993.0)),
+            ("b".to_owned(), number(-9_007_199_254_740_991.0)),
+        ];
+        let (_, doubts) =
+            tree(Struct { fields: fields.into() }, &Limits::default()).expect("a tree");
         let fields: Vec<_> = doubts.iter().map(|doubt| doubt.field.as_str()).collect();
         assert_eq!(fields, ["a"]);
     }
@@ -154,10 +172,15 @@ mod tests {
 
     #[test]
     fn maps_and_lists_are_kept() {
-        let list =
-            ListValue { values: vec![ProtoValue { kind: Some(Proto::BoolValue(true)) }, ProtoValue { kind: None }] };
-        let structured =
-            Struct { fields: [("a".to_owned(), ProtoValue { kind: Some(Proto::ListValue(list)) })].into() };
+        let list = ListValue {
+            values: vec![
+                ProtoValue { kind: Some(Proto::BoolValue(true)) },
+                ProtoValue { kind: None },
+            ],
+        };
+        let structured = Struct {
+            fields: [("a".to_owned(), ProtoValue { kind: Some(Proto::ListValue(list)) })].into(),
+        };
         let (node, doubts) = tree(structured, &Limits::default()).expect("a tree");
         assert_eq!(doubts, []);
         assert_eq!(to_json(&node), r#"{"a":[true,null]}"#);

@@ -1,4 +1,5 @@
-//! Reads the current generation: `components`, `designs.meshery.io/v1beta1` and all later versions. Their structure is the same.
+//! Reads the current generation: `components`, `designs.meshery.io/v1beta1` and all later versions.
+//! Their structure is the same.
 
 use std::borrow::Cow;
 
@@ -29,7 +30,8 @@ pub(super) fn read<'t>(
             match scalar(node, source) {
                 Some(found) => text = found,
                 None => {
-                    let message = format!("`{key}` is {}; it must be a string", node.value.type_name());
+                    let message =
+                        format!("`{key}` is {}; it must be a string", node.value.type_name());
                     problems.push(Problem::new(Kind::WrongType, key, node.at, message));
                 }
             }
@@ -39,8 +41,10 @@ pub(super) fn read<'t>(
     let id = top("id");
     let name = top("name");
     let version = top("version");
-    let ignored = map.get("services").and_then(Node::as_map).filter(|services| !services.is_empty());
-    let ignored = ignored.map(|services| Ignored { field: "services", count: services.iter().count() });
+    let ignored =
+        map.get("services").and_then(Node::as_map).filter(|services| !services.is_empty());
+    let ignored =
+        ignored.map(|services| Ignored { field: "services", count: services.iter().count() });
     let id = if is_no_id(&id) { Cow::Borrowed("") } else { id };
     let list = match components {
         None => Vec::new(),
@@ -75,7 +79,8 @@ pub(super) fn component<'t>(
     let given_id = context.plain(map.get("id"));
     let id = context.id(&given_id, &position);
     let name = context.plain(map.get("displayName"));
-    let mut reader = ComponentReader { context, position: &position, id, name, problems, is_lenient: false };
+    let mut reader =
+        ComponentReader { context, position: &position, id, name, problems, is_lenient: false };
 
     let id = reader.id(&map, &given_id);
     let name = reader.text(&map, &["displayName"]);
@@ -91,8 +96,9 @@ pub(super) fn component<'t>(
     reader.check_map(&map, &["model"]);
     reader.check_map(&map, &["modelReference"]);
     let model = reader.first(&map, [&["model", "name"], &["modelReference", "name"]]).of_its_map();
-    let model_version =
-        reader.first(&map, [&["model", "model", "version"], &["modelReference", "model", "version"]]).into_text();
+    let model_version = reader
+        .first(&map, [&["model", "model", "version"], &["modelReference", "model", "version"]])
+        .into_text();
     let (configuration, renamed, rest) = match annotation {
         true => Default::default(),
         false => {
@@ -121,7 +127,8 @@ pub(super) fn component<'t>(
     })
 }
 
-/// Drops the registrant's metadata, in which whole kubeconfigs with private keys have been found (D25).
+/// Drops the registrant's metadata, in which whole kubeconfigs with private keys have been found
+/// (D25).
 fn forget_registrant(map: &mut Map<'_>, model: &str) {
     let model = map.get_mut(model).map(|node| &mut node.value);
     if let Some(Value::Map(model)) = model {

@@ -138,7 +138,8 @@ impl<'t> Context<'t> {
         node.and_then(|node| scalar(node, self.source)).unwrap_or_default()
     }
 
-    /// Returns the id of a component: the given one if it can be used, else one derived from the component's position.
+    /// Returns the id of a component: the given one if it can be used, else one derived from the
+    /// component's position.
     pub(super) fn id(&self, given: &Cow<'t, str>, position: &Position<'_>) -> Cow<'t, str> {
         if is_no_id(given) || given.len() > MOST_ID {
             return Cow::Owned(derived_id(&self.design, &position.path().to_string()));
@@ -155,40 +156,46 @@ pub(super) struct ComponentReader<'r, 't> {
     pub(super) id: Cow<'t, str>,
     pub(super) name: Cow<'t, str>,
     pub(super) problems: &'r mut Problems,
-    /// Set for drawings: they are never sent anywhere, so most mistakes in them do no harm and are not reported.
+    /// Set for drawings: they are never sent anywhere, so most mistakes in them do no harm and are
+    /// not reported.
     pub(super) is_lenient: bool,
 }
 
 impl<'t> ComponentReader<'_, 't> {
     /// Reports a problem of the component.
     fn report(&mut self, kind: Kind, field: impl Into<String>, at: At, message: impl Into<String>) {
-        self.problems.push(Problem::new(kind, field, at, message).of(Subject::new(&self.id, &self.name)));
+        self.problems
+            .push(Problem::new(kind, field, at, message).of(Subject::new(&self.id, &self.name)));
     }
 
     /// Checks the id as it was given. Returns the one that is used.
     pub(super) fn id(&mut self, map: &Map<'t>, given: &str) -> Field<'t> {
         let Field { location, .. } = self.text(map, &["id"]);
         if given.len() > MOST_ID {
-            let message = format!("the id has {} bytes; the limit for an id is {MOST_ID}", given.len());
+            let message =
+                format!("the id has {} bytes; the limit for an id is {MOST_ID}", given.len());
             let path = self.position.field(location.keys);
             self.report(Kind::LimitExceeded, path, location.at.unwrap_or(At::START), message);
         }
         Field::new(location, self.id.clone())
     }
 
-    /// Reads a string and resolves references. A number or boolean is read as its text, as Meshery's YAML reader does.
+    /// Reads a string and resolves references. A number or boolean is read as its text, as
+    /// Meshery's YAML reader does.
     pub(super) fn text(&mut self, map: &Map<'t>, keys: Keys) -> Field<'t> {
         self.text_of(find(map, keys), keys)
     }
 
     fn text_of(&mut self, node: Option<&Node<'t>>, keys: Keys) -> Field<'t> {
-        let Some(node) = node else { return Field { location: keys.into(), text: FieldText::Missing } };
+        let Some(node) = node else {
+            return Field { location: keys.into(), text: FieldText::Missing };
+        };
         let position = self.position;
         let text = match scalar(node, self.context.source) {
             Some(text) if self.is_lenient => text.into(),
-            Some(text) => {
-                self.resolved(text, node.at, || position.field(keys)).map_or(FieldText::Reported, FieldText::from)
-            }
+            Some(text) => self
+                .resolved(text, node.at, || position.field(keys))
+                .map_or(FieldText::Reported, FieldText::from),
             None if self.is_lenient => FieldText::Missing,
             None => {
                 self.wrong_type(node, position.field(keys), "a string");
@@ -200,7 +207,8 @@ impl<'t> ComponentReader<'_, 't> {
 
     /// Reads the first of two fields that is not empty.
     pub(super) fn first(&mut self, map: &Map<'t>, [one, other]: [Keys; 2]) -> Field<'t> {
-        let given = |keys| find(map, keys).filter(|node| !node.is_null() && node.as_str() != Some(""));
+        let given =
+            |keys| find(map, keys).filter(|node| !node.is_null() && node.as_str() != Some(""));
         if let Some(node) = given(one) {
             return self.text_of(Some(node), one);
         }
@@ -208,20 +216,28 @@ impl<'t> ComponentReader<'_, 't> {
             return self.text_of(Some(node), other);
         }
         // Problems refer to the one whose map is there.
-        let is_there = |keys: Keys| find(map, &keys[..1]).is_some_and(|node| node.as_map().is_some());
+        let is_there =
+            |keys: Keys| find(map, &keys[..1]).is_some_and(|node| node.as_map().is_some());
         let keys = if !is_there(one) && is_there(other) { other } else { one };
         Field { location: keys.into(), text: FieldText::Missing }
     }
 
-    /// Returns the text that `text` refers to, or `text` itself if it is not a reference. `None` if the reference is invalid, which
-    /// is reported.
-    fn resolved(&mut self, text: Cow<'t, str>, at: At, path: impl FnOnce() -> Path) -> Option<Cow<'t, str>> {
+    /// Returns the text that `text` refers to, or `text` itself if it is not a reference. `None` if
+    /// the reference is invalid, which is reported.
+    fn resolved(
+        &mut self,
+        text: Cow<'t, str>,
+        at: At,
+        path: impl FnOnce() -> Path,
+    ) -> Option<Cow<'t, str>> {
         match self.context.references.get(&text) {
             None => Some(text),
             Some(Ok(resolved)) => Some(Cow::Owned(resolved.to_owned())),
             Some(Err(why)) => {
                 let Self { id, name, problems, .. } = self;
-                problems.add(|| Problem::new(why.kind(), path(), at, why.message()).of(Subject::new(id, name)));
+                problems.add(|| {
+                    Problem::new(why.kind(), path(), at, why.message()).of(Subject::new(id, name))
+                });
                 None
             }
         }
@@ -235,9 +251,10 @@ impl<'t> ComponentReader<'_, 't> {
             Some((_, node)) => {
                 let wanted = match node.as_str() {
                     Some("true" | "false") => "true or false, without quotes",
-                    Some("yes" | "no" | "on" | "off" | "Yes" | "No" | "On" | "Off" | "YES" | "NO" | "ON" | "OFF") => {
-                        "true or false; yes, no, on and off are strings here"
-                    }
+                    Some(
+                        "yes" | "no" | "on" | "off" | "Yes" | "No" | "On" | "Off" | "YES" | "NO"
+                        | "ON" | "OFF",
+                    ) => "true or false; yes, no, on and off are strings here",
                     _ => "true or false",
                 };
                 self.wrong_type(node, self.position.field(keys), wanted);
@@ -248,7 +265,8 @@ impl<'t> ComponentReader<'_, 't> {
 
     /// Reports a value that is neither a map nor `null`.
     pub(super) fn check_map(&mut self, map: &Map<'t>, keys: Keys) {
-        let node = find(map, keys).filter(|node| !matches!(node.value, Value::Map(_) | Value::Null));
+        let node =
+            find(map, keys).filter(|node| !matches!(node.value, Value::Map(_) | Value::Null));
         if let Some(node) = node.filter(|_| !self.is_lenient) {
             self.wrong_type(node, self.position.field(keys), "a map");
         }
@@ -267,8 +285,14 @@ impl<'t> ComponentReader<'_, 't> {
         }
     }
 
-    /// Takes the configuration of a component of this kind, resolves its references, and removes spaces from its keys.
-    pub(super) fn configuration(&mut self, node: Option<Node<'t>>, keys: Keys, kind: &str) -> (Map<'t>, Renamed) {
+    /// Takes the configuration of a component of this kind, resolves its references, and removes
+    /// spaces from its keys.
+    pub(super) fn configuration(
+        &mut self,
+        node: Option<Node<'t>>,
+        keys: Keys,
+        kind: &str,
+    ) -> (Map<'t>, Renamed) {
         let mut configuration = self.map(node, keys);
         self.resolve(&mut configuration, keys);
         let renamed = self.tidy(&mut configuration, kind, keys);
@@ -283,11 +307,14 @@ impl<'t> ComponentReader<'_, 't> {
         keys::tidy(configuration, kind, &mut |finding| {
             let Clash { below, key, at, earlier } = match finding {
                 KeyFinding::Clash(clash) => clash,
-                KeyFinding::Renamed { below, key } => return renamed.add(|| (path(&below()), key.into())),
+                KeyFinding::Renamed { below, key } => {
+                    return renamed.add(|| (path(&below()), key.into()));
+                }
             };
             problems.add(|| {
                 let message = format!(
-                    "the key {} appears twice once spaces are removed from keys; remove one of the two",
+                    "the key {} appears twice once spaces are removed from keys; remove one of \
+                     the two",
                     crate::problem::quoted(key)
                 );
                 let problem = Problem::new(Kind::DuplicateKey, path(&below()), at, message);
@@ -335,8 +362,13 @@ impl<'t> ComponentReader<'_, 't> {
         self.report(Kind::WrongType, path, node.at, message);
     }
 
-    /// Reads `dependsOn`, which is missing, `null` or a list of names. Anything else is refused (S10).
-    pub(super) fn depends_on(&mut self, node: Option<&Node<'t>>, keys: Keys) -> Vec<Dependency<'t>> {
+    /// Reads `dependsOn`, which is missing, `null` or a list of names. Anything else is refused
+    /// (S10).
+    pub(super) fn depends_on(
+        &mut self,
+        node: Option<&Node<'t>>,
+        keys: Keys,
+    ) -> Vec<Dependency<'t>> {
         let position = self.position;
         let path = || position.field(keys);
         let list = match node.map(|node| (&node.value, node)) {
@@ -347,8 +379,10 @@ impl<'t> ComponentReader<'_, 't> {
                     Value::String(name) => format!("; write [{}]", crate::problem::quoted(name)),
                     _ => String::new(),
                 };
-                let message =
-                    format!("`dependsOn` is {}; it must be a list of component names{hint}", value.type_name());
+                let message = format!(
+                    "`dependsOn` is {}; it must be a list of component names{hint}",
+                    value.type_name()
+                );
                 self.report(Kind::InvalidDependency, path(), node.at, message);
                 return Vec::new();
             }
@@ -363,14 +397,25 @@ impl<'t> ComponentReader<'_, 't> {
                 value => {
                     let found = match value {
                         Value::String(_) => "an empty name",
-                        Value::Number(number) => &*format!("the number {}", crate::problem::quoted(number)),
+                        Value::Number(number) => {
+                            &*format!("the number {}", crate::problem::quoted(number))
+                        }
                         value => value.type_name(),
                     };
-                    let message =
-                        || format!("`dependsOn` contains {found}; every entry must be the name of a component");
+                    let message = || {
+                        format!(
+                            "`dependsOn` contains {found}; every entry must be the name of a \
+                             component"
+                        )
+                    };
                     let Self { id, name, problems, .. } = self;
                     problems.add(|| {
-                        let problem = Problem::new(Kind::InvalidDependency, path().index(index), item.at, message());
+                        let problem = Problem::new(
+                            Kind::InvalidDependency,
+                            path().index(index),
+                            item.at,
+                            message(),
+                        );
                         problem.of(Subject::new(id, name))
                     });
                 }
@@ -386,13 +431,15 @@ pub(super) fn find<'n, 't>(map: &'n Map<'t>, keys: &[&str]) -> Option<&'n Node<'
     map.get(first)?.get(below)
 }
 
-/// Returns a scalar as text; `null` is empty. Where a string is expected, `0777` and `True` keep their spelling and are not
-/// converted from their value as a number or boolean.
+/// Returns a scalar as text; `null` is empty. Where a string is expected, `0777` and `True` keep
+/// their spelling and are not converted from their value as a number or boolean.
 pub(super) fn scalar<'t>(node: &Node<'t>, source: Option<Text<'t>>) -> Option<Cow<'t, str>> {
     let as_written = || source.and_then(|source| written(source, node)).map(Cow::Borrowed);
     match &node.value {
         Value::Null => Some(Cow::Borrowed("")),
-        Value::Bool(value) => Some(as_written().unwrap_or(Cow::Borrowed(if *value { "true" } else { "false" }))),
+        Value::Bool(value) => {
+            Some(as_written().unwrap_or(Cow::Borrowed(if *value { "true" } else { "false" })))
+        }
         Value::Number(text) => Some(as_written().unwrap_or_else(|| text.clone())),
         Value::String(text) => Some(text.clone()),
         Value::List(_) | Value::Map(_) => None,

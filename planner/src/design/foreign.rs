@@ -1,13 +1,18 @@
-//! Recognises documents that are easily taken for a design or a manifest, and says what to do with them.
+//! Recognises documents that are easily taken for a design or a manifest, and says what to do with
+//! them.
 
 use crate::document::{Node, Value};
 
 /// Keys under which Meshery's API has the text of a design.
-pub(crate) const WRAPPERS: [&[&str]; 4] =
-    [&["patternFile"], &["pattern_file"], &["patternData", "patternFile"], &["pattern_data", "pattern_file"]];
+pub(crate) const WRAPPERS: [&[&str]; 4] = [
+    &["patternFile"],
+    &["pattern_file"],
+    &["patternData", "patternFile"],
+    &["pattern_data", "pattern_file"],
+];
 
-pub(super) const COMPOSE: &str = "this is a Docker Compose file; convert it to Kubernetes manifests first, for example \
-                                  with `kompose convert`";
+pub(super) const COMPOSE: &str = "this is a Docker Compose file; convert it to Kubernetes \
+                                  manifests first, for example with `kompose convert`";
 
 /// Reports whether a document has the keys of a Meshery design, or of a response that contains one.
 pub(crate) fn is_design(node: &Node<'_>) -> bool {
@@ -23,7 +28,8 @@ pub(crate) fn search_results<'n, 't>(node: &'n Node<'t>) -> Option<&'n [Node<'t>
     ["patterns", "designs"].into_iter().find_map(|key| node.get(&[key])?.as_list())
 }
 
-/// Reports whether the `services` of a document are those of Docker Compose. Those of a design have a `type`.
+/// Reports whether the `services` of a document are those of Docker Compose. Those of a design have
+/// a `type`.
 pub(super) fn is_compose(node: &Node<'_>) -> bool {
     let Some(services) = node.get(&["services"]).and_then(Node::as_map) else { return false };
     let any_has = |key| services.iter().any(|service| service.node.get(&[key]).is_some());
@@ -46,12 +52,21 @@ pub(crate) fn of_other_tool(node: &Node<'_>, file: &str) -> Option<&'static str>
     let is_chart = matches!(node.get(&["apiVersion"]).and_then(Node::as_str), Some("v1" | "v2"))
         && (has("name") && has("version") && !has("kind"));
     if is_kustomization(node) || (!is_object && stem.eq_ignore_ascii_case("kustomization")) {
-        Some("this is a kustomization, not an object; run `kustomize build` on its folder and use the output instead")
-    } else if is_chart || (!is_object && stem == "Chart") {
-        Some("this describes a Helm chart, not an object; run `helm template` on its folder and use the output instead")
-    } else if !is_object && (stem == "values" || stem.starts_with("values-") || stem.ends_with("-values")) {
         Some(
-            "these are values for a Helm chart, not an object; pass them to `helm template` and use the output instead",
+            "this is a kustomization, not an object; run `kustomize build` on its folder and use \
+             the output instead",
+        )
+    } else if is_chart || (!is_object && stem == "Chart") {
+        Some(
+            "this describes a Helm chart, not an object; run `helm template` on its folder and \
+             use the output instead",
+        )
+    } else if !is_object
+        && (stem == "values" || stem.starts_with("values-") || stem.ends_with("-values"))
+    {
+        Some(
+            "these are values for a Helm chart, not an object; pass them to `helm template` and \
+             use the output instead",
         )
     } else {
         None
@@ -75,17 +90,21 @@ pub(super) fn among_manifests(node: &Node<'_>, file: &str) -> Option<&'static st
             _ if is_manifest(node) => return None,
             _ if is_compose(node) => COMPOSE,
             _ if is_design(node) => {
-                "this is a Meshery design, which cannot be combined with manifests or other designs; plan it by itself"
+                "this is a Meshery design, which cannot be combined with manifests or other \
+                 designs; plan it by itself"
             }
             Value::Map(_) => {
-                "this document has neither `apiVersion` nor `kind`, so it is not a Kubernetes object; add them, or \
-                 leave the document out"
+                "this document has neither `apiVersion` nor `kind`, so it is not a Kubernetes \
+                 object; add them, or leave the document out"
             }
             Value::List(_) => {
-                "this document is a list, not a Kubernetes object; put `---` between objects, or make them the \
-                 `items` of a `kind: List`"
+                "this document is a list, not a Kubernetes object; put `---` between objects, or \
+                 make them the `items` of a `kind: List`"
             }
-            _ => "this document is a single value, not a Kubernetes object; remove it, or make it a comment",
+            _ => {
+                "this document is a single value, not a Kubernetes object; remove it, or make it a \
+                 comment"
+            }
         })
     })
 }

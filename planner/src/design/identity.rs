@@ -6,7 +6,8 @@ use std::collections::{HashMap, HashSet};
 use super::Component;
 use crate::document::{Node, Value};
 
-/// Identity of an object (D15). It does not include the API version, nor the namespace of kinds known to be cluster-scoped.
+/// Identity of an object (D15). It does not include the API version, nor the namespace of kinds
+/// known to be cluster-scoped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Identity<'a> {
     /// The API group; empty for the core group.
@@ -25,7 +26,8 @@ pub(crate) struct Scopes(HashMap<String, HashSet<String>>);
 impl Scopes {
     pub(crate) fn of<'c, 't: 'c>(components: impl Iterator<Item = &'c Component<'t>>) -> Self {
         let defined = |Component { kind, api_version, configuration, .. }: &Component<'_>| {
-            if &**kind != "CustomResourceDefinition" || group(api_version) != "apiextensions.k8s.io" {
+            if &**kind != "CustomResourceDefinition" || group(api_version) != "apiextensions.k8s.io"
+            {
                 return None;
             }
             let spec = configuration.get("spec")?;

@@ -1,9 +1,9 @@
 //! Removes the spaces that Meshery's editor inserts into keys (`image Pull Policy`).
 //!
-//! No Kubernetes field has a space in its name. Keys that users choose are never changed: those in `data`, `stringData` and
-//! `binaryData` of ConfigMaps and Secrets, in `metadata.labels` and `metadata.annotations` at any depth, in `matchLabels` and
-//! in `nodeSelector`. Under `properties` these words are field names of a schema, and the keys below them are changed like
-//! all others.
+//! No Kubernetes field has a space in its name. Keys that users choose are never changed: those in
+//! `data`, `stringData` and `binaryData` of ConfigMaps and Secrets, in `metadata.labels` and
+//! `metadata.annotations` at any depth, in `matchLabels` and in `nodeSelector`. Under `properties`
+//! these words are field names of a schema, and the keys below them are changed like all others.
 
 use std::borrow::Cow;
 
@@ -21,7 +21,8 @@ pub(super) struct Clash<'a> {
     pub(super) earlier: At,
 }
 
-/// Current place of the walk, linked back to the configuration. It becomes a path only when there is something to report.
+/// Current place of the walk, linked back to the configuration. It becomes a path only when there
+/// is something to report.
 #[derive(Clone, Copy)]
 struct Trail<'a> {
     parent: Option<&'a Trail<'a>>,
@@ -67,12 +68,18 @@ pub(super) enum KeyFinding<'a> {
 /// Receives the findings.
 type FindingCallback<'a> = &'a mut dyn FnMut(KeyFinding<'_>);
 
-/// Removes spaces from the keys of a configuration and reports each change. Of keys that become equal, the first is kept.
+/// Removes spaces from the keys of a configuration and reports each change. Of keys that become
+/// equal, the first is kept.
 pub(super) fn tidy(configuration: &mut Map<'_>, kind: &str, report: FindingCallback<'_>) {
     tidy_map(configuration, matches!(kind, "ConfigMap" | "Secret"), None, report);
 }
 
-fn tidy_map<'t>(map: &mut Map<'t>, holds_data: bool, trail: Option<&Trail<'_>>, report: FindingCallback<'_>) {
+fn tidy_map<'t>(
+    map: &mut Map<'t>,
+    holds_data: bool,
+    trail: Option<&Trail<'_>>,
+    report: FindingCallback<'_>,
+) {
     if map.iter().any(|entry| entry.key.contains(' ')) {
         join_keys(map, trail, report);
     }
@@ -90,7 +97,11 @@ fn tidy_node(node: &mut Node<'_>, trail: &Trail<'_>, report: FindingCallback<'_>
         Value::List(list) => {
             for (index, item) in list.iter_mut().enumerate() {
                 if matches!(item.value, Value::Map(_) | Value::List(_)) {
-                    tidy_node(item, &Trail { parent: Some(trail), key: KeyPathSegment::Index(index) }, report);
+                    tidy_node(
+                        item,
+                        &Trail { parent: Some(trail), key: KeyPathSegment::Index(index) },
+                        report,
+                    );
                 }
             }
         }
@@ -160,25 +171,35 @@ mod tests {
 
     #[test]
     fn fields_are_put_together_at_any_depth() {
-        let (json, clashes) =
-            tidied("Deployment", r#"{"spec":{"a b":[{"image Pull Policy":"Always X"},[{"c d":1}]]},"CA Bundle":""}"#);
-        assert_eq!(json, r#"{"spec":{"ab":[{"imagePullPolicy":"Always X"},[{"cd":1}]]},"caBundle":""}"#);
+        let (json, clashes) = tidied(
+            "Deployment",
+            r#"{"spec":{"a b":[{"image Pull Policy":"Always X"},[{"c d":1}]]},"CA Bundle":""}"#,
+        );
+        assert_eq!(
+            json,
+            r#"{"spec":{"ab":[{"imagePullPolicy":"Always X"},[{"cd":1}]]},"caBundle":""}"#
+        );
         assert!(clashes.is_empty());
     }
 
     #[test]
     fn names_that_the_user_chose_are_left_alone() {
-        let mine = r#"{"metadata":{"labels":{"a b":"1"},"annotations":{"c d":"2"}},"data":{"e f":"3"}}"#;
+        let mine =
+            r#"{"metadata":{"labels":{"a b":"1"},"annotations":{"c d":"2"}},"data":{"e f":"3"}}"#;
         assert_eq!(tidied("ConfigMap", mine).0, mine);
-        let (json, _) =
-            tidied("Deployment", r#"{"data":{"e f":"3"},"spec":{"selector":{"match Labels":{"g h":"4"}}}}"#);
+        let (json, _) = tidied(
+            "Deployment",
+            r#"{"data":{"e f":"3"},"spec":{"selector":{"match Labels":{"g h":"4"}}}}"#,
+        );
         assert_eq!(json, r#"{"data":{"ef":"3"},"spec":{"selector":{"matchLabels":{"g h":"4"}}}}"#);
     }
 
     #[test]
     fn in_a_schema_the_same_words_are_fields() {
-        let (json, _) =
-            tidied("CustomResourceDefinition", r#"{"properties":{"nodeSelector":{"additional Properties":{}}}}"#);
+        let (json, _) = tidied(
+            "CustomResourceDefinition",
+            r#"{"properties":{"nodeSelector":{"additional Properties":{}}}}"#,
+        );
         assert_eq!(json, r#"{"properties":{"nodeSelector":{"additionalProperties":{}}}}"#);
     }
 

@@ -1,5 +1,5 @@
-//! Facts about Kubernetes' own kinds, as of 1.37. The planner sees no cluster, so it knows no other kinds; the executor asks
-//! each cluster.
+//! Facts about Kubernetes' own kinds, as of 1.37. The planner sees no cluster, so it knows no other
+//! kinds; the executor asks each cluster.
 
 /// Reports whether a kind is one of Kubernetes' own cluster-scoped kinds.
 pub fn is_cluster_scoped(group: &str, kind: &str) -> bool {
@@ -18,29 +18,45 @@ pub fn is_cluster_scoped(group: &str, kind: &str) -> bool {
         "apiregistration.k8s.io" => kind == "APIService",
         "authentication.k8s.io" => matches!(kind, "SelfSubjectReview" | "TokenReview"),
         "authorization.k8s.io" => {
-            matches!(kind, "SelfSubjectAccessReview" | "SelfSubjectRulesReview" | "SubjectAccessReview")
+            matches!(
+                kind,
+                "SelfSubjectAccessReview" | "SelfSubjectRulesReview" | "SubjectAccessReview"
+            )
         }
         "certificates.k8s.io" => matches!(kind, "CertificateSigningRequest" | "ClusterTrustBundle"),
-        "flowcontrol.apiserver.k8s.io" => matches!(kind, "FlowSchema" | "PriorityLevelConfiguration"),
+        "flowcontrol.apiserver.k8s.io" => {
+            matches!(kind, "FlowSchema" | "PriorityLevelConfiguration")
+        }
         "gateway.networking.k8s.io" => kind == "GatewayClass",
         "internal.apiserver.k8s.io" => kind == "StorageVersion",
         "networking.k8s.io" => matches!(kind, "IPAddress" | "IngressClass" | "ServiceCIDR"),
         "node.k8s.io" => kind == "RuntimeClass",
         "rbac.authorization.k8s.io" => matches!(kind, "ClusterRole" | "ClusterRoleBinding"),
         "resource.k8s.io" => {
-            matches!(kind, "DeviceClass" | "DeviceTaintRule" | "ResourcePoolStatusRequest" | "ResourceSlice")
+            matches!(
+                kind,
+                "DeviceClass" | "DeviceTaintRule" | "ResourcePoolStatusRequest" | "ResourceSlice"
+            )
         }
         "scheduling.k8s.io" => kind == "PriorityClass",
         "storage.k8s.io" => {
-            matches!(kind, "CSIDriver" | "CSINode" | "StorageClass" | "VolumeAttachment" | "VolumeAttributesClass")
+            matches!(
+                kind,
+                "CSIDriver"
+                    | "CSINode"
+                    | "StorageClass"
+                    | "VolumeAttachment"
+                    | "VolumeAttributesClass"
+            )
         }
         "storagemigration.k8s.io" => kind == "StorageVersionMigration",
         _ => false,
     }
 }
 
-/// Reports whether a kind is a list of objects, which API servers return but do not accept. In Kubernetes' own groups every
-/// kind whose name ends in `List` is one. In other groups it need not be: `AllowList` can be an ordinary kind.
+/// Reports whether a kind is a list of objects, which API servers return but do not accept. In
+/// Kubernetes' own groups every kind whose name ends in `List` is one. In other groups it need not
+/// be: `AllowList` can be an ordinary kind.
 pub fn is_list(group: &str, kind: &str) -> bool {
     let own = matches!(
         group,
@@ -79,14 +95,20 @@ mod tests {
         assert!(is_cluster_scoped("", "Namespace"));
         assert!(!is_cluster_scoped("apps", "Namespace"));
         assert!(is_cluster_scoped("storage.k8s.io", "VolumeAttributesClass"));
-        assert!(is_cluster_scoped("admissionregistration.k8s.io", "MutatingAdmissionPolicyBinding"));
+        assert!(is_cluster_scoped(
+            "admissionregistration.k8s.io",
+            "MutatingAdmissionPolicyBinding"
+        ));
     }
 
     #[test]
     fn lists_are_those_of_known_kinds() {
-        for (group, kind) in
-            [("", "List"), ("", "PodList"), ("apps", "DeploymentList"), ("storage.k8s.io", "CSINodeList")]
-        {
+        for (group, kind) in [
+            ("", "List"),
+            ("", "PodList"),
+            ("apps", "DeploymentList"),
+            ("storage.k8s.io", "CSINodeList"),
+        ] {
             assert!(is_list(group, kind), "{kind}");
         }
         for (group, kind) in [("ex.io", "AllowList"), ("ex.io", "List"), ("", "Pod")] {

@@ -1,14 +1,18 @@
 //! Reads the legacy generation, used until 2024: a map of `services`.
 //!
-//! Services are converted as Meshery does it, with three differences. Dependencies refer to the *keys* of services, so the key
-//! is kept beside the name (Meshery loses it, and with it the order). `isAnnotation` of the service counts as well as the one
-//! in `traits.meshmap`. Traits that do not describe a drawing are kept for adapters.
+//! Services are converted as Meshery does it, with three differences. Dependencies refer to the
+//! *keys* of services, so the key is kept beside the name (Meshery loses it, and with it the
+//! order). `isAnnotation` of the service counts as well as the one in `traits.meshmap`. Traits that
+//! do not describe a drawing are kept for adapters.
 
 use std::borrow::Cow;
 
 use super::fields::{ComponentReader, Context, Field, find, scalar};
 use super::reference::References;
-use super::{Component, Components, Design, Ignored, Layout, Position, Unread, derived_id, is_group, is_no_id};
+use super::{
+    Component, Components, Design, Ignored, Layout, Position, Unread, derived_id, is_group,
+    is_no_id,
+};
 use crate::document::{At, Entry, Map, Node, Text, Value};
 use crate::problem::{Kind, Problem, Problems, Subject};
 
@@ -33,8 +37,10 @@ pub(super) fn read<'t>(
     let version = text("version");
     let id = if is_no_id(&id) { text("id") } else { id };
     let id = if is_no_id(&id) { Cow::Borrowed("") } else { id };
-    let ignored = map.get("components").and_then(Node::as_list).filter(|components| !components.is_empty());
-    let ignored = ignored.map(|components| Ignored { field: "components", count: components.len() });
+    let ignored =
+        map.get("components").and_then(Node::as_list).filter(|components| !components.is_empty());
+    let ignored =
+        ignored.map(|components| Ignored { field: "components", count: components.len() });
     let services = match map.remove("services") {
         Some(Node { value: Value::Map(services), .. }) => services.0,
         Some(node) => {
@@ -65,19 +71,27 @@ pub(super) fn component<'t>(
         return None;
     };
     let drawn_id = find(&map, &["traits", "meshmap", "id"]).and_then(Node::as_str);
-    let drawn_id = drawn_id.filter(|id| uuid::Uuid::try_parse(id).is_ok() && !is_no_id(id)).map(str::to_owned);
+    let drawn_id =
+        drawn_id.filter(|id| uuid::Uuid::try_parse(id).is_ok() && !is_no_id(id)).map(str::to_owned);
     let given_id = drawn_id.map_or_else(|| context.plain(map.get("id")), Cow::Owned);
     let name = Some(context.plain(map.get("name"))).filter(|name| !name.is_empty()).unwrap_or(key);
     let id = context.id(&given_id, &position);
-    let mut reader =
-        ComponentReader { context, position: &position, id, name: name.clone(), problems, is_lenient: false };
+    let mut reader = ComponentReader {
+        context,
+        position: &position,
+        id,
+        name: name.clone(),
+        problems,
+        is_lenient: false,
+    };
 
     let id = reader.id(&map, &given_id);
     let name = Field::new(reader.text(&map, &["name"]).location, name);
     reader.check_map(&map, &["traits", "meshmap"]);
     let drawn = reader.flag(&map, &["traits", "meshmap", "meshmodel-metadata", "isAnnotation"]);
     let annotation = reader.flag(&map, &["isAnnotation"]) || drawn;
-    let depends_on = reader.depends_on(map.get("dependsOn").or_else(|| map.get("depends On")), LAYOUT.depends_on);
+    let depends_on = reader
+        .depends_on(map.get("dependsOn").or_else(|| map.get("depends On")), LAYOUT.depends_on);
     reader.is_lenient = annotation;
     let kind = reader.text(&map, &["type"]).map(without_suffix);
     let api_version = reader.text(&map, &["apiVersion"]);
@@ -116,7 +130,8 @@ pub(super) fn component<'t>(
     })
 }
 
-/// Removes the suffix of a kind such as `Deployment.K8s`. References were resolved before, so this never cuts a path.
+/// Removes the suffix of a kind such as `Deployment.K8s`. References were resolved before, so this
+/// never cuts a path.
 fn without_suffix(kind: Cow<'_, str>) -> Cow<'_, str> {
     match kind {
         Cow::Borrowed(kind) => Cow::Borrowed(kind.split('.').next().unwrap_or(kind)),
@@ -127,9 +142,13 @@ fn without_suffix(kind: Cow<'_, str>) -> Cow<'_, str> {
     }
 }
 
-/// Moves the service's namespace, labels and annotations to where the current generation has them. They replace the values
-/// in the settings; the rest of `settings.metadata` is kept.
-fn metadata<'t>(reader: &mut ComponentReader<'_, 't>, map: &mut Map<'t>, configuration: &mut Map<'t>) {
+/// Moves the service's namespace, labels and annotations to where the current generation has them.
+/// They replace the values in the settings; the rest of `settings.metadata` is kept.
+fn metadata<'t>(
+    reader: &mut ComponentReader<'_, 't>,
+    map: &mut Map<'t>,
+    configuration: &mut Map<'t>,
+) {
     let namespace = reader.text(map, LAYOUT.namespace);
     let mut parts = Vec::new();
     if !namespace.is_empty() {

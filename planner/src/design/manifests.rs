@@ -1,4 +1,5 @@
-//! Reads Kubernetes manifests as the components of a design. Nothing in them is resolved or renamed.
+//! Reads Kubernetes manifests as the components of a design. Nothing in them is resolved or
+//! renamed.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
@@ -9,7 +10,10 @@ use super::fields::{Context, Field, Location};
 use super::identity::{self, Identity};
 use super::kinds;
 use super::same::is_same_object;
-use super::{Component, Components, Dependency, Design, Keys, Layout, MOST_ID, Position, Renamed, Unread, foreign};
+use super::{
+    Component, Components, Dependency, Design, Keys, Layout, MOST_ID, Position, Renamed, Unread,
+    foreign,
+};
 use crate::budget::{Budget, Spent};
 use crate::document::{At, Map, Node, Path, Text, Value};
 use crate::files::Origins;
@@ -21,7 +25,8 @@ pub(crate) const DEPENDS_ON: &str = "config.kubernetes.io/depends-on";
 pub(crate) const HOOKS: [Keys; 2] =
     [&["metadata", "annotations", hooks::HELM], &["metadata", "annotations", hooks::ARGO_CD]];
 
-/// Number of hooks with one name that are numbered in their ids. Further ones have their position there.
+/// Number of hooks with one name that are numbered in their ids. Further ones have their position
+/// there.
 const MOST_OF_ONE_NAME: usize = 20;
 
 pub(super) const LAYOUT: Layout = Layout {
@@ -50,12 +55,19 @@ pub(crate) struct LeftOut<'t> {
 }
 
 impl<'t> ManifestReader<'_, 't> {
-    /// Returns the objects as a design without id and name. `name` is the one that the request gives it.
-    pub(crate) fn read(&mut self, documents: Vec<Node<'t>>, name: &str) -> Result<(Design<'t>, LeftOut<'t>), Spent> {
+    /// Returns the objects as a design without id and name. `name` is the one that the request
+    /// gives it.
+    pub(crate) fn read(
+        &mut self,
+        documents: Vec<Node<'t>>,
+        name: &str,
+    ) -> Result<(Design<'t>, LeftOut<'t>), Spent> {
         let mut objects = Vec::new();
         for document in documents {
             match foreign::among_manifests(&document, self.origins.name(document.at)) {
-                Some(message) => self.problems.push(Problem::new(Kind::NotADesign, "", document.at, message)),
+                Some(message) => {
+                    self.problems.push(Problem::new(Kind::NotADesign, "", document.at, message))
+                }
                 None => self.flatten(document, &mut objects)?,
             }
         }
@@ -68,7 +80,12 @@ impl<'t> ManifestReader<'_, 't> {
             if handling.is_of_helm_release && role(object) == Role::Ordinary {
                 add_metadata(object, "labels", "app.kubernetes.io/managed-by", "Helm");
                 add_metadata(object, "annotations", "meta.helm.sh/release-name", name);
-                add_metadata(object, "annotations", "meta.helm.sh/release-namespace", self.default_namespace);
+                add_metadata(
+                    object,
+                    "annotations",
+                    "meta.helm.sh/release-namespace",
+                    self.default_namespace,
+                );
             }
         }
         self.identify(&mut objects);
@@ -78,19 +95,26 @@ impl<'t> ManifestReader<'_, 't> {
         for object in &objects {
             *ids.entry(object.id.text()).or_default() |= role(object) == Role::Ordinary;
         }
-        let never_run = objects.extract_if(.., |object| matches!(role(object), Role::LeftOut(_))).collect();
+        let never_run =
+            objects.extract_if(.., |object| matches!(role(object), Role::LeftOut(_))).collect();
         let mut taken = HashSet::new();
         for object in &mut objects {
             object.depends_on = self.dependencies(object, &ids)?;
             if let Role::Hook(hook) = role(object) {
                 // Helm runs any number of hooks with one name.
-                let numbered = (1..).map(|n| if n == 1 { object.id.to_string() } else { format!("{}#{n}", object.id) });
+                let numbered = (1..).map(|n| {
+                    if n == 1 { object.id.to_string() } else { format!("{}#{n}", object.id) }
+                });
                 let id = numbered.take(MOST_OF_ONE_NAME).find(|id| taken.insert(id.clone()));
                 let id = id.unwrap_or_else(|| format!("{}#{}", object.id, object.at.offset()));
                 object.id.set(hooks::step_id(&hook.events, &id).into());
             }
         }
-        let context = Context { design: Cow::Borrowed(""), references: Default::default(), source: self.source };
+        let context = Context {
+            design: Cow::Borrowed(""),
+            references: Default::default(),
+            source: self.source,
+        };
         let components = Components::new(Unread::Manifests(objects.into_iter()), context);
         let none = || Cow::Borrowed("");
         Ok((
@@ -99,7 +123,8 @@ impl<'t> ManifestReader<'_, 't> {
         ))
     }
 
-    /// Takes out the objects in the `crds` folders of a chart that differ from an earlier one with their name, as those of subcharts may.
+    /// Takes out the objects in the `crds` folders of a chart that differ from an earlier one with
+    /// their name, as those of subcharts may.
     fn take_repeated(&self, objects: &mut Vec<Component<'t>>) -> Vec<Component<'t>> {
         let mut first = HashMap::new();
         let mut differing = HashSet::new();
@@ -107,7 +132,9 @@ impl<'t> ManifestReader<'_, 't> {
             let handling = self.origins.handling(object.at);
             if handling.keeps && handling.is_rendered && !object.name.is_missing() {
                 let earlier = &objects[*first.entry(object.id.text()).or_insert(position)];
-                if earlier.at != object.at && !is_same_object(&earlier.configuration, &object.configuration) {
+                if earlier.at != object.at
+                    && !is_same_object(&earlier.configuration, &object.configuration)
+                {
                     differing.insert(object.at.offset());
                 }
             }
@@ -116,9 +143,18 @@ impl<'t> ManifestReader<'_, 't> {
     }
 
     /// Adds an object, or the items of a list.
-    fn flatten(&mut self, Node { at, value }: Node<'t>, objects: &mut Vec<Component<'t>>) -> Result<(), Spent> {
+    fn flatten(
+        &mut self,
+        Node { at, value }: Node<'t>,
+        objects: &mut Vec<Component<'t>>,
+    ) -> Result<(), Spent> {
         let Value::Map(mut map) = value else {
-            let message = || format!("an item of the list is {}; it must be a Kubernetes object", value.type_name());
+            let message = || {
+                format!(
+                    "an item of the list is {}; it must be a Kubernetes object",
+                    value.type_name()
+                )
+            };
             self.problems.add(|| Problem::new(Kind::WrongType, "items", at, message()));
             return Ok(());
         };
@@ -141,7 +177,10 @@ impl<'t> ManifestReader<'_, 't> {
             if let (Value::Map(object), false) = (&mut item.value, item_kind.is_empty()) {
                 let version = map.get("apiVersion").and_then(Node::as_str).unwrap_or_default();
                 for (key, text) in [("kind", item_kind.as_str()), ("apiVersion", version)] {
-                    if object.get(key).is_none_or(|node| node.is_null() || node.as_str() == Some("")) {
+                    if object
+                        .get(key)
+                        .is_none_or(|node| node.is_null() || node.as_str() == Some(""))
+                    {
                         self.budget.spend(2 * text.len())?;
                         object.set(key, Node::string(item.at, text.to_owned()));
                     }
@@ -163,7 +202,9 @@ impl<'t> ManifestReader<'_, 't> {
         let kind = map.remove("kind");
         let api_version = map.remove("apiVersion");
         for (key, node) in [("kind", &kind), ("apiVersion", &api_version)] {
-            if let Some(node) = node.as_ref().filter(|node| !node.is_null() && node.as_str().is_none()) {
+            if let Some(node) =
+                node.as_ref().filter(|node| !node.is_null() && node.as_str().is_none())
+            {
                 let message = format!("`{key}` is {}; it must be a string", node.value.type_name());
                 self.problems.push(Problem::new(Kind::WrongType, key, node.at, message));
                 return None;
@@ -172,7 +213,9 @@ impl<'t> ManifestReader<'_, 't> {
         let name = map.get("metadata").and_then(|metadata| metadata.get(&["name"]));
         let name = match name.filter(|name| !name.is_null() && name.as_str().is_none()) {
             // Its type is reported with the other fields of `metadata`.
-            Some(node) => Field::reported(Location { keys: &["metadata", "name"], at: Some(node.at) }),
+            Some(node) => {
+                Field::reported(Location { keys: &["metadata", "name"], at: Some(node.at) })
+            }
             None => field(&["metadata", "name"], name),
         };
         Some(Component {
@@ -199,7 +242,9 @@ impl<'t> ManifestReader<'_, 't> {
             let group = identity::group(&object.api_version);
             let kind = &*object.kind;
             let given = identity::namespace(object);
-            let namespace = match kinds::is_cluster_scoped(group, kind) || scopes.is_cluster_scoped(group, kind) {
+            let namespace = match kinds::is_cluster_scoped(group, kind)
+                || scopes.is_cluster_scoped(group, kind)
+            {
                 true => "",
                 false => given.as_deref().unwrap_or(self.default_namespace),
             };
@@ -215,40 +260,60 @@ impl<'t> ManifestReader<'_, 't> {
         ids: &HashMap<Cow<'t, str>, bool>,
     ) -> Result<Vec<Dependency<'t>>, Spent> {
         let mut found = Vec::new();
-        let Some(node) = super::fields::find(&object.configuration, LAYOUT.depends_on) else { return Ok(found) };
-        let problem = |kind, message: String| {
-            Problem::new(kind, Path::root().keys(LAYOUT.depends_on), node.at, message).of(object.subject())
+        let Some(node) = super::fields::find(&object.configuration, LAYOUT.depends_on) else {
+            return Ok(found);
         };
-        const FORMS: &str = "write GROUP/namespaces/NAMESPACE/KIND/NAME, or GROUP/KIND/NAME for a cluster-scoped object, \
-                             with commas between several; the core group is empty, as in /namespaces/shop/Secret/db";
+        let problem = |kind, message: String| {
+            Problem::new(kind, Path::root().keys(LAYOUT.depends_on), node.at, message)
+                .of(object.subject())
+        };
+        const FORMS: &str = "write GROUP/namespaces/NAMESPACE/KIND/NAME, or GROUP/KIND/NAME for a \
+                             cluster-scoped object, with commas between several; the core group \
+                             is empty, as in /namespaces/shop/Secret/db";
         if !node.is_null() && node.as_str().is_none() {
-            let message = format!("`{DEPENDS_ON}` is {} and must be a string; {FORMS}", node.value.type_name());
+            let message = format!(
+                "`{DEPENDS_ON}` is {} and must be a string; {FORMS}",
+                node.value.type_name()
+            );
             self.problems.push(problem(Kind::InvalidDependency, message));
         }
         let own = identity::namespace(object);
-        let entries = node.as_str().unwrap_or_default().split(',').map(str::trim).filter(|entry| !entry.is_empty());
+        let entries = node
+            .as_str()
+            .unwrap_or_default()
+            .split(',')
+            .map(str::trim)
+            .filter(|entry| !entry.is_empty());
         for (index, entry) in entries.enumerate() {
             self.budget.spend(2 * size_of::<Dependency<'_>>() + entry.len())?;
-            let (group, kind, name, namespaces) = match entry.splitn(6, '/').collect::<Vec<_>>()[..] {
-                [group, "namespaces", namespace, kind, name] => (group, kind, name, vec![namespace]),
-                // An object without a namespace in its manifest can only be named in this way.
-                [group, kind, name] => {
-                    (group, kind, name, vec!["", own.as_deref().unwrap_or_default(), self.default_namespace])
+            let (group, kind, name, namespaces) = match entry.splitn(6, '/').collect::<Vec<_>>()[..]
+            {
+                [group, "namespaces", namespace, kind, name] => {
+                    (group, kind, name, vec![namespace])
                 }
+                // An object without a namespace in its manifest can only be named in this way.
+                [group, kind, name] => (
+                    group,
+                    kind,
+                    name,
+                    vec!["", own.as_deref().unwrap_or_default(), self.default_namespace],
+                ),
                 _ => {
                     let message = || format!("{} does not name an object; {FORMS}", quoted(entry));
                     self.problems.add(|| problem(Kind::InvalidDependency, message()));
                     continue;
                 }
             };
-            let mut meant = namespaces.into_iter().map(|namespace| id(Identity { group, kind, namespace, name }));
+            let mut meant = namespaces
+                .into_iter()
+                .map(|namespace| id(Identity { group, kind, namespace, name }));
             match meant.find_map(|id| Some((*ids.get(id.as_str())?, id))) {
                 Some((true, id)) => found.push(Dependency { name: id.into(), index, at: node.at }),
                 Some((false, _)) => {}
                 None => self.problems.add(|| {
                     let message = format!(
-                        "depends on {}, which is not among the manifests; correct the entry, add the object, or \
-                         remove the entry if the object is deployed separately",
+                        "depends on {}, which is not among the manifests; correct the entry, add \
+                         the object, or remove the entry if the object is deployed separately",
                         quoted(entry)
                     );
                     problem(Kind::UnknownDependency, message)
@@ -259,14 +324,15 @@ impl<'t> ManifestReader<'_, 't> {
     }
 }
 
-/// Returns the kind of the items if the map is a list of objects; empty for `List`. A custom kind such as `AllowList` may have
-/// `items` too, but then it has a name.
+/// Returns the kind of the items if the map is a list of objects; empty for `List`. A custom kind
+/// such as `AllowList` may have `items` too, but then it has a name.
 fn item_kind(map: &Map<'_>) -> Option<String> {
     let kind = map.get("kind")?.as_str()?;
     let item = kind.strip_suffix("List")?;
     let group = identity::group(map.get("apiVersion").and_then(Node::as_str).unwrap_or_default());
     let is_named = map.get("metadata").and_then(|metadata| metadata.get(&["name"])).is_some();
-    (map.get("items").is_some() && (!is_named || kinds::is_list(group, kind))).then(|| item.to_owned())
+    (map.get("items").is_some() && (!is_named || kinds::is_list(group, kind)))
+        .then(|| item.to_owned())
 }
 
 /// Returns an annotation of an object, if it is a string.
@@ -274,29 +340,43 @@ pub(crate) fn annotation<'c>(object: &'c Component<'_>, key: &str) -> Option<&'c
     super::fields::find(&object.configuration, &["metadata", "annotations", key])?.as_str()
 }
 
-/// Returns whether an object is a hook. The components of a Meshery design never are, as in Meshery.
+/// Returns whether an object is a hook. The components of a Meshery design never are, as in
+/// Meshery.
 pub(crate) fn role(object: &Component<'_>) -> Role {
     if object.is_manifest() { Role::of(|key| annotation(object, key)) } else { Role::Ordinary }
 }
 
-/// Adds a label or an annotation, unless the object has its own. Malformed metadata is left for its own problem.
+/// Adds a label or an annotation, unless the object has its own. Malformed metadata is left for its
+/// own problem.
 fn add_metadata(object: &mut Component<'_>, map: &'static str, key: &'static str, value: &str) {
-    let Some(metadata) = object.configuration.get("metadata").and_then(Node::as_map) else { return };
+    let Some(metadata) = object.configuration.get("metadata").and_then(Node::as_map) else {
+        return;
+    };
     let lacks_key = |entries: &Node<'_>| {
-        entries.is_null() || entries.as_map().is_some_and(|entries| entries.get(key).and_then(Node::as_str).is_none())
+        entries.is_null()
+            || entries
+                .as_map()
+                .is_some_and(|entries| entries.get(key).and_then(Node::as_str).is_none())
     };
     if metadata.get(map).is_none_or(lacks_key) {
-        object.configuration.map_mut("metadata").map_mut(map).set(key, Node::string(At::START, value.to_owned()));
+        object
+            .configuration
+            .map_mut("metadata")
+            .map_mut(map)
+            .set(key, Node::string(At::START, value.to_owned()));
     }
 }
 
-/// Gives a hook that has only `generateName` a placeholder as its name. The executor replaces that in each run.
+/// Gives a hook that has only `generateName` a placeholder as its name. The executor replaces that
+/// in each run.
 fn name_if_generated(object: &mut Component<'_>) {
     if !object.name.is_missing() || role(object) == Role::Ordinary {
         return;
     }
     let metadata = object.configuration.map_mut("metadata");
-    let Some(prefix) = metadata.get("generateName").and_then(Node::as_str).filter(|prefix| !prefix.is_empty()) else {
+    let Some(prefix) =
+        metadata.get("generateName").and_then(Node::as_str).filter(|prefix| !prefix.is_empty())
+    else {
         return;
     };
     // API servers cut the prefix like this, so that the name fits into a label.

@@ -1,10 +1,12 @@
-//! Resolves references `$(#ref.<path>)`. A string that contains one is replaced, as a whole, by the string at that path.
+//! Resolves references `$(#ref.<path>)`. A string that contains one is replaced, as a whole, by the
+//! string at that path.
 //!
-//! Paths refer to positions in the whole document as it was written, so every reference is looked up before anything is
-//! read, moved or set aside (D5). In legacy files a path may start at the services. A key with dots is written in brackets:
-//! `$(#ref.services.[a.b].name)`.
+//! Paths refer to positions in the whole document as it was written, so every reference is looked
+//! up before anything is read, moved or set aside (D5). In legacy files a path may start at the
+//! services. A key with dots is written in brackets: `$(#ref.services.[a.b].name)`.
 //!
-//! The bytes that references add to a document count against the same limit as those that YAML aliases add.
+//! The bytes that references add to a document count against the same limit as those that YAML
+//! aliases add.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -62,33 +64,45 @@ pub(super) enum Unresolved<'a> {
 impl Unresolved<'_> {
     pub(super) fn kind(&self) -> Kind {
         match self {
-            Self::Import | Self::Broken | Self::Several | Self::Dead(..) => Kind::UnresolvedReference,
+            Self::Import | Self::Broken | Self::Several | Self::Dead(..) => {
+                Kind::UnresolvedReference
+            }
             Self::TooMuch(_) => Kind::LimitExceeded,
         }
     }
 
-    /// Returns the message for a person. It quotes only the path, because the text around it may be a secret.
+    /// Returns the message for a person. It quotes only the path, because the text around it may be
+    /// a secret.
     pub(super) fn message(&self) -> String {
         match self {
-            Self::Import => "`$(#use …)` is not supported; copy the imported content into the design".into(),
-            Self::Broken => {
-                "the path of a reference contains an invalid character; write keys that contain anything but letters, \
-                 digits, `_`, `-` and `/` in brackets, such as $(#ref.vars.[my key])"
-                    .into()
+            Self::Import => {
+                "`$(#use …)` is not supported; copy the imported content into the design".into()
             }
-            Self::Several => "a string can contain only one reference, which replaces the whole string".into(),
+            Self::Broken => "the path of a reference contains an invalid character; write keys \
+                             that contain anything but letters, digits, `_`, `-` and `/` in \
+                             brackets, such as $(#ref.vars.[my key])"
+                .into(),
+            Self::Several => {
+                "a string can contain only one reference, which replaces the whole string".into()
+            }
             Self::TooMuch(limit) => {
-                format!("references add more than {limit} bytes to the document; write the values out instead")
+                format!(
+                    "references add more than {limit} bytes to the document; write the values out \
+                     instead"
+                )
             }
             Self::Dead(path, Dead::Reference) => {
-                format!("reference {} points to another reference, which is not supported", quoted(path))
+                format!(
+                    "reference {} points to another reference, which is not supported",
+                    quoted(path)
+                )
             }
             Self::Dead(path, Dead::Other(found)) => {
                 format!("reference {} points to {found}; it must point to a string", quoted(path))
             }
             Self::Dead(path, Dead::Nothing) => format!(
-                "reference {} points to nothing in this document; a path consists of keys and positions, such as \
-                 components.0.displayName",
+                "reference {} points to nothing in this document; a path consists of keys and \
+                 positions, such as components.0.displayName",
                 quoted(path)
             ),
         }
@@ -112,11 +126,15 @@ impl References {
                     if found.contains_key(path) {
                         continue;
                     }
-                    if budget.spend(2 * size_of::<(String, Result<String, Dead>)>() + path.len()).is_err() {
+                    if budget
+                        .spend(2 * size_of::<(String, Result<String, Dead>)>() + path.len())
+                        .is_err()
+                    {
                         break;
                     }
                     let text = document.look_up(path).map(|text| {
-                        // Many paths may point to one large text, which is then stored as many times.
+                        // Many paths may point to one large text, which is then stored as many
+                        // times.
                         left = left.saturating_sub(text.len());
                         if left == 0 { String::new() } else { text.to_owned() }
                     });
@@ -127,15 +145,16 @@ impl References {
                 _ => {}
             }
         }
-        // Pays for the copies stored here and for those put into the document. Planning ends if there is no room for them.
+        // Pays for the copies stored here and for those put into the document. Planning ends if
+        // there is no room for them.
         if !found.is_empty() {
             let _ = budget.spend(2 * limits.expanded_bytes);
         }
         Self { found, any, left: Cell::new(left), limit: limits.expanded_bytes }
     }
 
-    /// Returns the text that `text` refers to, or the reason why it cannot be resolved. Returns `None` if `text` is not a
-    /// reference. The result counts as added to the document.
+    /// Returns the text that `text` refers to, or the reason why it cannot be resolved. Returns
+    /// `None` if `text` is not a reference. The result counts as added to the document.
     pub(super) fn get<'a>(&'a self, text: &'a str) -> Option<Result<&'a str, Unresolved<'a>>> {
         if !self.any || !text.contains("$(#") {
             return None;
@@ -180,8 +199,9 @@ fn path(text: &str) -> Option<Result<&str, Unresolved<'_>>> {
     })
 }
 
-/// Returns the length in bytes of the path at the start of `text`. The path ends at the first character that is not allowed
-/// in one. The text after it is not part of the reference, and may be a password (D25).
+/// Returns the length in bytes of the path at the start of `text`. The path ends at the first
+/// character that is not allowed in one. The text after it is not part of the reference, and may be
+/// a password (D25).
 fn path_length(text: &str) -> usize {
     let is_plain = |c: char| c.is_alphanumeric() || ['_', '-', '/'].contains(&c);
     let mut at = 0;
@@ -215,16 +235,23 @@ impl<'n, 't> ReferencedDocument<'n, 't> {
     /// Returns the string at a path.
     fn look_up<'p: 'n>(&mut self, path: &'p str) -> Result<&'n str, Dead> {
         let keys = keys(path);
-        let node =
-            self.walk(self.root, &keys).or_else(|| self.services.and_then(|services| self.walk(services, &keys)));
+        let node = self
+            .walk(self.root, &keys)
+            .or_else(|| self.services.and_then(|services| self.walk(services, &keys)));
         match node.map(|node| &node.value) {
-            Some(Value::String(found)) if found.contains(REF) || found.contains(USE) => Err(Dead::Reference),
+            Some(Value::String(found)) if found.contains(REF) || found.contains(USE) => {
+                Err(Dead::Reference)
+            }
             Some(Value::String(found))
-                if !(self.services.is_some() && found.is_empty() && keys.last() == Some(&"name")) =>
+                if !(self.services.is_some()
+                    && found.is_empty()
+                    && keys.last() == Some(&"name")) =>
             {
                 Ok(found)
             }
-            Some(value) if !matches!(value, Value::Null | Value::String(_)) => Err(Dead::Other(value.type_name())),
+            Some(value) if !matches!(value, Value::Null | Value::String(_)) => {
+                Err(Dead::Other(value.type_name()))
+            }
             _ => self.service_key(&keys).ok_or(Dead::Nothing),
         }
     }
@@ -232,9 +259,15 @@ impl<'n, 't> ReferencedDocument<'n, 't> {
     fn walk(&mut self, start: &'n Node<'t>, keys: &[&str]) -> Option<&'n Node<'t>> {
         let mut node = start;
         for (depth, key) in keys.iter().enumerate() {
-            // Registrant metadata must not be readable (D25), unless it belongs to the user's own settings.
-            let settings = keys[..depth].iter().any(|key| matches!(*key, "configuration" | "settings"));
-            if *key == "metadata" && !settings && depth > 0 && matches!(keys[depth - 1], "registrant" | "connection") {
+            // Registrant metadata must not be readable (D25), unless it belongs to the user's own
+            // settings.
+            let settings =
+                keys[..depth].iter().any(|key| matches!(*key, "configuration" | "settings"));
+            if *key == "metadata"
+                && !settings
+                && depth > 0
+                && matches!(keys[depth - 1], "registrant" | "connection")
+            {
                 return None;
             }
             node = match &node.value {
@@ -298,11 +331,13 @@ mod tests {
     fn resolve(document: &str, text: &str, legacy: bool) -> Option<Result<String, String>> {
         let (root, _) = read(Text::new(document), &Limits::default());
         let root = root.expect("a document");
-        let whole = Node::new(crate::document::At::START, Value::List(vec![Node::string(root.at, text)]));
+        let whole =
+            Node::new(crate::document::At::START, Value::List(vec![Node::string(root.at, text)]));
         let Value::Map(mut map) = root.value else { panic!("a map") };
         map.set("zzz", whole);
         let root = Node::new(root.at, Value::Map(map));
-        let references = References::collect(&root, legacy, &Limits::default(), &Budget::unlimited());
+        let references =
+            References::collect(&root, legacy, &Limits::default(), &Budget::unlimited());
         Some(references.get(text)?.map(str::to_owned).map_err(|why| why.message()))
     }
 
@@ -316,7 +351,12 @@ mod tests {
 
     #[test]
     fn an_escaped_reference_is_not_overlooked() {
-        for text in ["[\"$(#ref.a)\"]", "[\"\\u0024(#ref.a)\"]", "- \"\\x24(#ref.a)\"", "- \"$(\\\n  #ref.a)\""] {
+        for text in [
+            "[\"$(#ref.a)\"]",
+            "[\"\\u0024(#ref.a)\"]",
+            "- \"\\x24(#ref.a)\"",
+            "- \"$(\\\n  #ref.a)\"",
+        ] {
             assert!(!is_without(&Text::new(text)), "{text}");
         }
         assert!(is_without(&Text::new("[\"$(HOME) \\n #ref.a\"]")));
@@ -339,7 +379,9 @@ mod tests {
     #[test]
     fn only_the_path_is_quoted_and_it_ends_where_no_path_goes_on() {
         let document = r#"{"vars": {"host": {}, "name": "db", "my key": "x"}}"#;
-        let refused = |text| resolve(document, text, false).expect("a reference").expect_err("leads to no text");
+        let refused = |text| {
+            resolve(document, text, false).expect("a reference").expect_err("leads to no text")
+        };
         for text in [
             "https://$(#ref.vars.host)/?password=canary-7&x=(y)",
             "$(#ref.vars.host?password=canary-7)",
@@ -350,7 +392,9 @@ mod tests {
             let why = refused(text);
             assert!(!why.contains("canary-7"), "{why}");
         }
-        assert!(refused("https://$(#ref.vars.host)/?password=canary-7&x=(y)").contains("\"vars.host\""));
+        assert!(
+            refused("https://$(#ref.vars.host)/?password=canary-7&x=(y)").contains("\"vars.host\"")
+        );
         let resolved = |text| resolve(document, text, false).expect("a reference").expect("text");
         assert_eq!(resolved("https://$(#ref.vars.name)/?x=(y)"), "db");
         assert_eq!(resolved("$(#ref.vars.[my key])"), "x");
@@ -370,7 +414,9 @@ mod tests {
     fn what_a_registrant_carries_cannot_be_referred_to() {
         let document = r#"{"components": [{"model": {"registrant": {"metadata": {"key": "canary"}}},
             "configuration": {"registrant": {"metadata": {"key": "mine"}}}}]}"#;
-        let at = |path: &str| resolve(document, &format!("$(#ref.components.0.{path})"), false).expect("a reference");
+        let at = |path: &str| {
+            resolve(document, &format!("$(#ref.components.0.{path})"), false).expect("a reference")
+        };
         assert!(at("model.registrant.metadata.key").is_err());
         assert_eq!(at("configuration.registrant.metadata.key"), Ok("mine".into()));
     }

@@ -2,12 +2,15 @@
 
 use crate::document::{Entry, Map, Node, Value};
 
-/// Reports whether two configurations with the same identity give the same object. The order of keys plays no part, nor does
-/// whether name and namespace are written out, or whether `metadata`, labels and annotations are empty or missing.
+/// Reports whether two configurations with the same identity give the same object. The order of
+/// keys plays no part, nor does whether name and namespace are written out, or whether `metadata`,
+/// labels and annotations are empty or missing.
 pub(crate) fn is_same_object(one: &Map<'_>, other: &Map<'_>) -> bool {
     let of_metadata = |entry: &Entry<'_>| match entry.key.as_ref() {
         "name" | "namespace" => false,
-        "labels" | "annotations" => !entry.node.is_null() && !entry.node.as_map().is_some_and(Map::is_empty),
+        "labels" | "annotations" => {
+            !entry.node.is_null() && !entry.node.as_map().is_some_and(Map::is_empty)
+        }
         _ => true,
     };
     let none = Map::default();
@@ -23,13 +26,15 @@ fn same_entries(one: &Map<'_>, other: &Map<'_>, counts: fn(&Entry<'_>) -> bool) 
         entries.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         entries
     }
-    // Checked first, so that many small components are not each compared at the cost of sorting a large one.
+    // Checked first, so that many small components are not each compared at the cost of sorting a
+    // large one.
     if one.0.len().abs_diff(other.0.len()) > 4 {
         return false;
     }
     let one = sorted(one, counts);
     let other = sorted(other, counts);
-    one.len() == other.len() && one.iter().zip(other).all(|(a, b)| a.key == b.key && same(&a.node, &b.node))
+    one.len() == other.len()
+        && one.iter().zip(other).all(|(a, b)| a.key == b.key && same(&a.node, &b.node))
 }
 
 fn same(one: &Node<'_>, other: &Node<'_>) -> bool {

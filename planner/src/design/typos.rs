@@ -1,7 +1,8 @@
 //! Finds keys that are most likely misspelled or misplaced.
 //!
-//! Designs have many keys that the planner does not read, so an unknown key is no mistake by itself. It is reported only if it
-//! resembles a key that is read, or is one that is read elsewhere, and if it has a value that would be lost.
+//! Designs have many keys that the planner does not read, so an unknown key is no mistake by
+//! itself. It is reported only if it resembles a key that is read, or is one that is read
+//! elsewhere, and if it has a value that would be lost.
 
 use super::Keys;
 use super::fields::find;
@@ -41,15 +42,33 @@ struct Rules {
 }
 
 /// Fields at the top of Kubernetes objects that hold their content.
-const CONTENT: Keys = &["spec", "data", "stringData", "binaryData", "rules", "subjects", "roleRef", "webhooks"];
+const CONTENT: Keys =
+    &["spec", "data", "stringData", "binaryData", "rules", "subjects", "roleRef", "webhooks"];
 const FOR_DEPENDS_ON: Keys = &["dependsOn", "depends", "dependencies", "needs", "requires"];
 const OBJECT_METADATA: Keys = &["name", "namespace", "labels", "annotations"];
 
 const CURRENT: &[Rules] = &[
     Rules {
         within: &[],
-        read: &["id", "displayName", "component", "model", "modelReference", "metadata", "configuration"],
-        usual: &["schemaVersion", "version", "description", "format", "status", "styles", "capabilities", "modelId"],
+        read: &[
+            "id",
+            "displayName",
+            "component",
+            "model",
+            "modelReference",
+            "metadata",
+            "configuration",
+        ],
+        usual: &[
+            "schemaVersion",
+            "version",
+            "description",
+            "format",
+            "status",
+            "styles",
+            "capabilities",
+            "modelId",
+        ],
         belongs: &[
             (&["config", "conf", "settings"], &["configuration"]),
             (CONTENT, &["configuration"]),
@@ -119,7 +138,10 @@ const CURRENT: &[Rules] = &[
             "components_count",
             "relationships_count",
         ],
-        belongs: &[(&["configuration"], &["configuration"]), (&["dependsOn"], &["metadata", "dependsOn"])],
+        belongs: &[
+            (&["configuration"], &["configuration"]),
+            (&["dependsOn"], &["metadata", "dependsOn"]),
+        ],
     },
     Rules {
         within: &["configuration"],
@@ -170,7 +192,12 @@ const LEGACY: &[Rules] = &[
         usual: &[],
         belongs: &[(&["dependsOn"], &["dependsOn"]), (&["namespace"], &["namespace"])],
     },
-    Rules { within: &["settings"], read: &["metadata"], usual: CONTENT, belongs: &[(&["dependsOn"], &["dependsOn"])] },
+    Rules {
+        within: &["settings"],
+        read: &["metadata"],
+        usual: CONTENT,
+        belongs: &[(&["dependsOn"], &["dependsOn"])],
+    },
     Rules { within: &["settings", "metadata"], read: OBJECT_METADATA, usual: &[], belongs: &[] },
 ];
 
@@ -204,7 +231,11 @@ pub(super) enum ComponentFormat {
 }
 
 /// Returns the typos in a component, with paths relative to it.
-pub(super) fn of_component(component: &Map<'_>, format: ComponentFormat, source: Option<Text<'_>>) -> Vec<Typo> {
+pub(super) fn of_component(
+    component: &Map<'_>,
+    format: ComponentFormat,
+    source: Option<Text<'_>>,
+) -> Vec<Typo> {
     let all = match format {
         ComponentFormat::Current => CURRENT,
         ComponentFormat::Legacy => LEGACY,
@@ -242,8 +273,10 @@ impl Rules {
             return Some((advice, TypoImpact::Empties));
         }
         // Spaces in the keys of a configuration are removed.
-        let is_tidied = self.within.first().is_some_and(|first| WHOLE.contains(first)) && key.contains(' ');
-        if is_empty(Some(node)) || (is_tidied && self.read.contains(&key.replace(' ', "").as_str())) {
+        let is_tidied =
+            self.within.first().is_some_and(|first| WHOLE.contains(first)) && key.contains(' ');
+        if is_empty(Some(node)) || (is_tidied && self.read.contains(&key.replace(' ', "").as_str()))
+        {
             return None;
         }
         let folded = fold(key);
@@ -251,13 +284,20 @@ impl Rules {
             Some(right) => [self.within, &[*right]].concat(),
             None => {
                 // Content is matched exactly, because its short names resemble many words.
-                let is_meant = |name: &&str| key == *name || (name.len() > 8 && resembles(&folded, name));
+                let is_meant =
+                    |name: &&str| key == *name || (name.len() > 8 && resembles(&folded, name));
                 let known = self.belongs.iter().find(|(names, _)| names.iter().any(is_meant));
-                let holds_content = || self.within.is_empty() && CONTENT.iter().any(|key| node.get(&[*key]).is_some());
+                let holds_content = || {
+                    self.within.is_empty() && CONTENT.iter().any(|key| node.get(&[*key]).is_some())
+                };
                 match (known, format) {
-                    (Some((_, place)), _) if CONTENT.contains(&key) => [*place, [key].as_slice()].concat(),
+                    (Some((_, place)), _) if CONTENT.contains(&key) => {
+                        [*place, [key].as_slice()].concat()
+                    }
                     (Some((_, place)), _) => place.to_vec(),
-                    (None, ComponentFormat::Current) if holds_content() && is_empty(component.get(WHOLE[0])) => {
+                    (None, ComponentFormat::Current)
+                        if holds_content() && is_empty(component.get(WHOLE[0])) =>
+                    {
                         vec![WHOLE[0]]
                     }
                     (None, _) => return None,
@@ -266,16 +306,20 @@ impl Rules {
         };
         let (right, parent) = place.split_last()?;
         let there = find(component, &place);
-        let is_single = matches!(*right, "id" | "name" | "displayName" | "kind" | "type" | "model" | "version");
+        let is_single =
+            matches!(*right, "id" | "name" | "displayName" | "kind" | "type" | "model" | "version");
         if there.is_some_and(|there| there.same_as(node)) || (is_single && !is_empty(there)) {
             return None;
         }
-        let has_content =
-            |node: &Node<'_>| node.as_map().is_some_and(|map| map.iter().any(|entry| entry.key != "metadata"));
+        let has_content = |node: &Node<'_>| {
+            node.as_map().is_some_and(|map| map.iter().any(|entry| entry.key != "metadata"))
+        };
         let impact = match *right {
             _ if WHOLE.contains(right) && !there.is_some_and(has_content) => TypoImpact::Empties,
             _ if CONTENT.contains(right) && is_empty(there) => TypoImpact::Empties,
-            "namespace" if key == "namespace" && self.within == ["configuration"] => TypoImpact::Reported,
+            "namespace" if key == "namespace" && self.within == ["configuration"] => {
+                TypoImpact::Reported
+            }
             _ => TypoImpact::Loses,
         };
         let advice = match parent == self.within {
@@ -288,8 +332,10 @@ impl Rules {
 
 /// Returns the typos at the top of a design.
 pub(super) fn of_design(design: &Map<'_>, source: Option<Text<'_>>) -> Vec<Typo> {
-    const READ: Keys = &["id", "patternID", "name", "version", "schemaVersion", "components", "services"];
-    let is_without_components = is_empty(design.get("components")) && is_empty(design.get("services"));
+    const READ: Keys =
+        &["id", "patternID", "name", "version", "schemaVersion", "components", "services"];
+    let is_without_components =
+        is_empty(design.get("components")) && is_empty(design.get("services"));
     let has_id = !is_empty(design.get("id")) || !is_empty(design.get("patternID"));
     let absent = ["name", "version"].map(|key| design.get(key).is_none().then_some(key));
     let check = |Entry { key, node }: &Entry<'_>| {
@@ -303,16 +349,26 @@ pub(super) fn of_design(design: &Map<'_>, source: Option<Text<'_>>) -> Vec<Typo>
         let is_component = |item: &Node<'_>| item.get(&["component", "kind"]).is_some();
         let are_components = node.as_list().is_some_and(|list| list.iter().any(is_component));
         let (right, impact) = match &node.value {
-            Value::List(_) if is_without_components && (are_components || resembles(&folded, "components")) => {
+            Value::List(_)
+                if is_without_components
+                    && (are_components || resembles(&folded, "components")) =>
+            {
                 ("components", TypoImpact::Empties)
             }
-            Value::List(_) if are_components && resembles(&folded, "components") => ("components", TypoImpact::Loses),
+            Value::List(_) if are_components && resembles(&folded, "components") => {
+                ("components", TypoImpact::Loses)
+            }
             Value::Map(_) if is_without_components && resembles(&folded, "services") => {
                 ("services", TypoImpact::Empties)
             }
             Value::List(_) | Value::Map(_) => return None,
-            _ if !has_id && matches!(folded.as_str(), "id" | "designid" | "patternid") => ("id", TypoImpact::Loses),
-            _ => (absent.into_iter().flatten().find(|right| resembles(&folded, right))?, TypoImpact::Loses),
+            _ if !has_id && matches!(folded.as_str(), "id" | "designid" | "patternid") => {
+                ("id", TypoImpact::Loses)
+            }
+            _ => (
+                absent.into_iter().flatten().find(|right| resembles(&folded, right))?,
+                TypoImpact::Loses,
+            ),
         };
         Some((format!("did you mean `{right}`?"), impact))
     };
@@ -323,8 +379,8 @@ pub(super) fn of_design(design: &Map<'_>, source: Option<Text<'_>>) -> Vec<Typo>
     found.take(MOST).collect()
 }
 
-/// Returns what to do about a key whose line is indented with characters that are not spaces. It has ended the map that it was
-/// meant to be in.
+/// Returns what to do about a key whose line is indented with characters that are not spaces. It
+/// has ended the map that it was meant to be in.
 fn of_false_space(key: &str) -> Option<String> {
     key.chars().next().filter(|first| is_false_space(*first)).map(false_space)
 }
@@ -336,11 +392,15 @@ fn typo(
     impact: TypoImpact,
     source: Option<Text<'_>>,
 ) -> Typo {
-    // The tree has the positions of values only. The key is shortly before its value, unless it was written with escapes.
+    // The tree has the positions of values only. The key is shortly before its value, unless it was
+    // written with escapes.
     let end = node.at.offset();
-    let before = source.and_then(|source| source.as_str().as_bytes().get(end.saturating_sub(key.len() + 500)..end));
-    let back =
-        before.and_then(|before| before.windows(key.len().max(1)).rev().position(|window| window == key.as_bytes()));
+    let before = source.and_then(|source| {
+        source.as_str().as_bytes().get(end.saturating_sub(key.len() + 500)..end)
+    });
+    let back = before.and_then(|before| {
+        before.windows(key.len().max(1)).rev().position(|window| window == key.as_bytes())
+    });
     let at = back.map_or(node.at, |back| At::new(end - back - key.len()));
     let message = Subcode::UnknownKey.message(format_args!("{}; {advice}", quoted(key)));
     Typo { field: Path::root().keys(within).key(key), at, message, impact }
@@ -365,7 +425,8 @@ fn letters(key: &str) -> impl Iterator<Item = char> {
     key.chars().filter(|c| c.is_alphanumeric()).map(|c| c.to_ascii_lowercase())
 }
 
-/// Reports whether a folded key is within a slip of the hand of `right`; within two if that is long.
+/// Reports whether a folded key is within a slip of the hand of `right`; within two if that is
+/// long.
 fn resembles(folded: &str, right: &str) -> bool {
     let length = letters(right).count();
     let reach = match length {

@@ -1,8 +1,10 @@
-//! A fast YAML reader for designs and manifests written by programs: block maps and lists of scalars.
+//! A fast YAML reader for designs and manifests written by programs: block maps and lists of
+//! scalars.
 //!
-//! It supports only the part of YAML that nearly all large documents use. At anything else, including a mistake, it gives up
-//! without a message and [`super::yaml`] reads the text from the start, so that all problems are reported there. A tree that
-//! this reader returns is identical to the one that the other reader builds, positions included.
+//! It supports only the part of YAML that nearly all large documents use. At anything else,
+//! including a mistake, it gives up without a message and [`super::yaml`] reads the text from the
+//! start, so that all problems are reported there. A tree that this reader returns is identical to
+//! the one that the other reader builds, positions included.
 
 use std::borrow::Cow;
 
@@ -18,8 +20,15 @@ use crate::text::{At, Text, printable_except};
 pub(super) fn read<'t>(text: Text<'t>, limits: &Limits, budget: &Budget) -> Option<Node<'t>> {
     let text = text.as_str();
     let builder = Builder::new(limits, budget, text.len());
-    let mut reader =
-        BlockYamlReader { text, bytes: text.as_bytes(), pos: 0, builder, open: Vec::new(), due: None, root: None };
+    let mut reader = BlockYamlReader {
+        text,
+        bytes: text.as_bytes(),
+        pos: 0,
+        builder,
+        open: Vec::new(),
+        due: None,
+        root: None,
+    };
     reader.document().ok()?;
     reader.root.filter(|_| reader.builder.problems.is_empty())
 }
@@ -42,7 +51,8 @@ struct BlockYamlReader<'t, 'l> {
     builder: Builder<'t, 'l>,
     /// The maps and lists that are not yet complete, outermost first.
     open: Vec<OpenBlock>,
-    /// Set while the last key or dash of the innermost one has no value: the position of the null if none follows.
+    /// Set while the last key or dash of the innermost one has no value: the position of the null
+    /// if none follows.
     due: Option<At>,
     root: Option<Node<'t>>,
 }
@@ -72,14 +82,16 @@ impl<'t> BlockYamlReader<'t, '_> {
         Ok(())
     }
 
-    /// Moves to the next line with content and returns its column, or `None` at the end of the text.
+    /// Moves to the next line with content and returns its column, or `None` at the end of the
+    /// text.
     fn next_line(&mut self) -> Result<Option<usize>> {
         loop {
             let start = self.pos;
             self.blanks();
             let column = self.pos - start;
             if !self.line_ends(start)? {
-                let marker = column == 0 && [b"---", b"..."].iter().any(|m| self.bytes[start..].starts_with(*m));
+                let marker = column == 0
+                    && [b"---", b"..."].iter().any(|m| self.bytes[start..].starts_with(*m));
                 return if marker { Err(Other) } else { Ok(Some(column)) };
             }
             if self.pos == self.bytes.len() {
@@ -97,7 +109,10 @@ impl<'t> BlockYamlReader<'t, '_> {
                 self.blanks();
                 let in_column_of_key = self.open.last() == Some(&OpenBlock { column, map: true });
                 // The other reader gives such a list the position after its first dash.
-                self.begin(if in_column_of_key { self.pos } else { start }, OpenBlock { column, map: false })?;
+                self.begin(
+                    if in_column_of_key { self.pos } else { start },
+                    OpenBlock { column, map: false },
+                )?;
                 self.due = Some(At::new(self.pos));
                 if self.peek() == Some(b'#') {
                     return Err(Other);
@@ -132,8 +147,8 @@ impl<'t> BlockYamlReader<'t, '_> {
         }
     }
 
-    /// Continues the innermost open map or list if it is the wanted one, or opens the wanted one if a value is due. The key or
-    /// dash is at `start`.
+    /// Continues the innermost open map or list if it is the wanted one, or opens the wanted one if
+    /// a value is due. The key or dash is at `start`.
     fn begin(&mut self, start: usize, wanted: OpenBlock) -> Result<()> {
         match self.open.last() {
             Some(&innermost) if innermost == wanted => return self.fill(),
@@ -172,8 +187,8 @@ impl<'t> BlockYamlReader<'t, '_> {
         }
     }
 
-    /// Reads the value that is due, to the end of its last line. A value on a line of its own must be indented more than what it
-    /// belongs to; one on the line of its key may be in any column.
+    /// Reads the value that is due, to the end of its last line. A value on a line of its own must
+    /// be indented more than what it belongs to; one on the line of its key may be in any column.
     fn value(&mut self, column: usize) -> Result<()> {
         let start = self.pos;
         let node = match (self.peek(), self.bytes.get(start + 1)) {
@@ -196,11 +211,18 @@ impl<'t> BlockYamlReader<'t, '_> {
         Ok(self.builder.close())
     }
 
-    fn scalar_value(&mut self, start: usize, column: usize, mut text: Cow<'t, str>, plain: bool) -> Result<()> {
+    fn scalar_value(
+        &mut self,
+        start: usize,
+        column: usize,
+        mut text: Cow<'t, str>,
+        plain: bool,
+    ) -> Result<()> {
         if plain {
             self.plain_lines(&mut text)?;
         }
-        let value = if plain { scalar::plain(text).map_err(|_| Other)? } else { Value::String(text) };
+        let value =
+            if plain { scalar::plain(text).map_err(|_| Other)? } else { Value::String(text) };
         self.take(column, Node::new(At::new(start), value))?;
         // If a second colon follows, it is refused here.
         if self.line_ends(start)? { Ok(()) } else { Err(Other) }
@@ -299,7 +321,11 @@ impl<'t> BlockYamlReader<'t, '_> {
                 // A key has one line.
                 (_, byte, next) if byte == quote && (is_one_line || next != Some(&b':')) => {
                     self.pos += 1;
-                    return Ok(if from == start { Cow::Borrowed(part) } else { Cow::Owned(out + part) });
+                    return Ok(if from == start {
+                        Cow::Borrowed(part)
+                    } else {
+                        Cow::Owned(out + part)
+                    });
                 }
                 (b'"', b'\\', Some(b'\n')) => {
                     out.push_str(part);
@@ -337,14 +363,16 @@ impl<'t> BlockYamlReader<'t, '_> {
             b'u' => {
                 let mut digits = self.text.get(self.pos..self.pos + 4)?.chars();
                 self.pos += 4;
-                char::from_u32(digits.try_fold(0, |code, digit| Some(16 * code + digit.to_digit(16)?))?)
+                char::from_u32(
+                    digits.try_fold(0, |code, digit| Some(16 * code + digit.to_digit(16)?))?,
+                )
             }
             _ => None,
         }
     }
 
-    /// Moves from the end of a line to the content of the next, if that is indented at least `by` more than the innermost map or
-    /// list. Returns the number of empty lines in between.
+    /// Moves from the end of a line to the content of the next, if that is indented at least `by`
+    /// more than the innermost map or list. Returns the number of empty lines in between.
     fn continuation(&mut self, by: usize) -> Option<usize> {
         let least = self.open.last()?.column + by;
         let before = self.pos;
@@ -368,8 +396,8 @@ impl<'t> BlockYamlReader<'t, '_> {
         let next = self.bytes.get(self.pos + 1).copied();
         match self.bytes[self.pos] {
             b'-' | b':' if !is_blank(next) => self.plain_line(),
-            b'-' | b'?' | b':' | b',' | b'[' | b']' | b'{' | b'}' | b'#' | b'&' | b'*' | b'!' | b'|' | b'>' | b'\''
-            | b'"' | b'%' | b'@' | b'`' => Err(Other),
+            b'-' | b'?' | b':' | b',' | b'[' | b']' | b'{' | b'}' | b'#' | b'&' | b'*' | b'!'
+            | b'|' | b'>' | b'\'' | b'"' | b'%' | b'@' | b'`' => Err(Other),
             _ => self.plain_line(),
         }
     }
@@ -408,8 +436,8 @@ impl<'t> BlockYamlReader<'t, '_> {
         }
     }
 
-    /// Moves past the end of the line. Returns false, having skipped only spaces, if there is more on it. `start` is where the
-    /// line, or the part of it being read, starts.
+    /// Moves past the end of the line. Returns false, having skipped only spaces, if there is more
+    /// on it. `start` is where the line, or the part of it being read, starts.
     fn line_ends(&mut self, start: usize) -> Result<bool> {
         self.blanks();
         if self.peek() == Some(b'#') && (self.pos == start || self.bytes[self.pos - 1] == b' ') {
@@ -419,7 +447,9 @@ impl<'t> BlockYamlReader<'t, '_> {
             (None, _) => {}
             (Some(b'\n'), _) => self.pos += 1,
             (Some(b'\r'), Some(b'\n')) => self.pos += 2,
-            (Some(byte), _) if !TEXT[usize::from(byte)] && self.run(&TEXT) == self.pos => return Err(Other),
+            (Some(byte), _) if !TEXT[usize::from(byte)] && self.run(&TEXT) == self.pos => {
+                return Err(Other);
+            }
             _ => return Ok(false),
         }
         Ok(true)
@@ -447,7 +477,8 @@ impl<'t> BlockYamlReader<'t, '_> {
         loop {
             let rest = &self.bytes[end..];
             end += rest.iter().position(|&byte| !class[usize::from(byte)]).unwrap_or(rest.len());
-            // Characters such as `µ` start with the same byte as control characters, and belong to every class.
+            // Characters such as `µ` start with the same byte as control characters, and belong to
+            // every class.
             let [0xc2, 0xa0..=0xbf, ..] = self.bytes[end..] else { return end };
             end += 2;
         }
@@ -475,8 +506,8 @@ fn is_blank(byte: Option<u8>) -> bool {
     matches!(byte, None | Some(b' ' | b'\n' | b'\r' | b'\t'))
 }
 
-/// Bytes of a line that need no special handling. Excluded are tabs, and first bytes of characters that are special in YAML:
-/// control characters beyond ASCII and the byte-order mark.
+/// Bytes of a line that need no special handling. Excluded are tabs, and first bytes of characters
+/// that are special in YAML: control characters beyond ASCII and the byte-order mark.
 const TEXT: [bool; 256] = printable_except(&[0x7f, 0xc2, 0xef]);
 
 /// Bytes of a line that do not end a plain scalar.
@@ -534,7 +565,8 @@ mod tests {
         }
     }
 
-    /// Reports whether this reader supports the text. If so, it must build the same tree as the other one.
+    /// Reports whether this reader supports the text. If so, it must build the same tree as the
+    /// other one.
     fn agree(text: &str) -> bool {
         let limits = Limits::default();
         let budget = Budget::unlimited();
@@ -561,7 +593,8 @@ mod tests {
             "- - a\n  - b\n-\n  k: v\n- -\n- - -\n",
             "'a': \"b\"\n\"c\": d\ne: 'it''s'\nf: ''\ng: \"\"\nh: '\\d'\n",
             "- -   a\n  -   b\n",
-            "a: |\n  x\n\n  y: z\n   # no comment\n# a comment\nb: |-\n   z\n\n\nc: |  # comment\n x\n",
+            "a: |\n  x\n\n  y: z\n   # no comment\n# a comment\nb: |-\n   z\n\n\n\
+             c: |  # comment\n x\n",
             "- |\n x\n- |-\n  y\n- a: |\n    z\n",
             "a:\n- |\n x\n",
             "a:\n  |\n  x\nb: 1\n",
@@ -653,7 +686,10 @@ mod tests {
             "true: a\n",
             "~: a\n",
         ] {
-            assert!(read(Text::new(text), &Limits::default(), &Budget::unlimited()).is_none(), "{text:?}");
+            assert!(
+                read(Text::new(text), &Limits::default(), &Budget::unlimited()).is_none(),
+                "{text:?}"
+            );
         }
     }
 
@@ -666,7 +702,11 @@ mod tests {
             ("a: 1\nb: 2\nc: 3\n", false),
             ("abcd: 1\n", false),
         ] {
-            assert_eq!(read(Text::new(text), &limits, &Budget::unlimited()).is_some(), read_here, "{text}");
+            assert_eq!(
+                read(Text::new(text), &limits, &Budget::unlimited()).is_some(),
+                read_here,
+                "{text}"
+            );
         }
     }
 
@@ -691,14 +731,16 @@ mod tests {
     #[test]
     #[ignore = "needs the public corpus, in the folder that SWITCHYARD_CORPUS names"]
     fn both_readers_agree_on_every_design_of_the_corpus() {
-        let corpus = std::env::var("SWITCHYARD_CORPUS").expect("SWITCHYARD_CORPUS names the folder of the corpus");
+        let corpus = std::env::var("SWITCHYARD_CORPUS")
+            .expect("SWITCHYARD_CORPUS names the folder of the corpus");
         agree_on_designs(&format!("{corpus}/designs"));
     }
 
     #[test]
     #[ignore = "needs the public corpus, in the folder that SWITCHYARD_CORPUS names"]
     fn large_manifests_of_the_corpus_are_read_here() {
-        let corpus = std::env::var("SWITCHYARD_CORPUS").expect("SWITCHYARD_CORPUS names the folder of the corpus");
+        let corpus = std::env::var("SWITCHYARD_CORPUS")
+            .expect("SWITCHYARD_CORPUS names the folder of the corpus");
         let mut paths = vec![std::path::Path::new(&corpus).join("manifests")];
         let mut large = 0;
         while let Some(path) = paths.pop() {
@@ -706,9 +748,14 @@ mod tests {
                 paths.extend(entries.map(|entry| entry.expect("a file").path()));
                 continue;
             }
-            for document in std::fs::read_to_string(&path).expect("text").split_inclusive("\n---\n") {
+            for document in std::fs::read_to_string(&path).expect("text").split_inclusive("\n---\n")
+            {
                 let is_large = document.len() > 50_000;
-                assert!(agree(document.trim_end_matches("---\n")) || !is_large, "not read here: {}", path.display());
+                assert!(
+                    agree(document.trim_end_matches("---\n")) || !is_large,
+                    "not read here: {}",
+                    path.display()
+                );
                 large += usize::from(is_large);
             }
         }
@@ -716,12 +763,17 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+        #![
+            proptest_config(
+                ProptestConfig { failure_persistence: None, ..ProptestConfig::default() }
+            )
+        ]
 
         #[test]
         fn any_lines_are_read_as_over_there_or_not_at_all(
             lines in prop::collection::vec(
-                " {0,4}(- {1,3}){0,2}(([a-m]|[n-p] |'q'|\"r\"): {0,2})?(x|y z|'u''v'|\"w\"|\\||\\|-|\\{\\}|\\[\\]|1|~|:|-|ä)?( {0,2}# s)?\r?",
+                " {0,4}(- {1,3}){0,2}(([a-m]|[n-p] |'q'|\"r\"): {0,2})?(x|y \
+                 z|'u''v'|\"w\"|\\||\\|-|\\{\\}|\\[\\]|1|~|:|-|ä)?( {0,2}# s)?\r?",
                 0..7,
             ),
         ) {
@@ -731,18 +783,30 @@ mod tests {
 
         #[test]
         fn any_scalar_of_several_lines_is_read_as_over_there_or_not_at_all(
-            before in prop::sample::select(&["a: ", "- ", "a:\n- ", "a:\n  ", "- a: ", "a:\n b: ", "- - "][..]),
+            before in prop::sample::select(
+                &["a: ", "- ", "a:\n- ", "a:\n  ", "- a: ", "a:\n b: ", "- - "][..]
+            ),
             text in r#"([ab1µ]| |[ab] [ab]|\n {2,5}|\n {4}|\n {4}|\n\n {4}|\\[n \\"]|''|[-:#'"\\\t\n]){0,8}"#,
-            after in prop::sample::select(&["", "\n", "\nc: 1\n", "\n- c\n", " # c\n", ": c\n", "\n\n # c\n"][..]),
+            after in prop::sample::select(
+                &["", "\n", "\nc: 1\n", "\n- c\n", " # c\n", ": c\n", "\n\n # c\n"][..]
+            ),
         ) {
-            for (open, close) in [("x", ""), ("'", "'"), ("\"", "\""), ("|\n    x", ""), (">\n    x", ""), (">-\n  ", "")] {
+            for (open, close) in [
+                ("x", ""),
+                ("'", "'"),
+                ("\"", "\""),
+                ("|\n    x", ""),
+                (">\n    x", ""),
+                (">-\n  ", ""),
+            ] {
                 agree(&[before, open, &text, close, after].concat());
             }
         }
 
         #[test]
         fn any_text_is_read_as_over_there_or_not_at_all(
-            text in "([ab'\"#:|>\\\\&-]|[ab]: |- |  |\n|\n  |\n- |: \n|\\{\\}|\r\n|1|~|ä| #|\n# b\n){0,24}",
+            text in "([ab'\"#:|>\\\\&-]|[ab]: |- |  |\n|\n  |\n- |: \n|\\{\\}|\r\n|1|~|ä| #|\n# b\n\
+                     ){0,24}",
         ) {
             agree(&text);
         }

@@ -1,4 +1,5 @@
-//! Builds the tree from opening and closing brackets, keys and values, and enforces the limits. Both readers use it.
+//! Builds the tree from opening and closing brackets, keys and values, and enforces the limits.
+//! Both readers use it.
 
 use std::borrow::Cow;
 
@@ -15,8 +16,8 @@ pub(super) type Result<T> = std::result::Result<T, Box<Problem>>;
 
 /// The unfinished part of a tree.
 ///
-/// Values of unfinished lists are on one stack and entries of unfinished maps on another. When a list or map ends, it takes
-/// its own from there, so no vector has more capacity than it needs.
+/// Values of unfinished lists are on one stack and entries of unfinished maps on another. When a
+/// list or map ends, it takes its own from there, so no vector has more capacity than it needs.
 pub(super) struct Builder<'t, 'l> {
     limits: &'l Limits,
     budget: &'l Budget,
@@ -56,16 +57,19 @@ struct Frame {
 /// Maximum number of duplicate keys reported for one document.
 const MOST_DUPLICATES: usize = 1_000;
 
-/// Limit for the texts of these problems in bytes: a path can be as long as a hundred of the longest keys.
+/// Limit for the texts of these problems in bytes: a path can be as long as a hundred of the
+/// longest keys.
 const MOST_REPORTED_BYTES: usize = 1 << 20;
 
 /// Number of values whose memory is drawn from the budget at once, before they are created.
 const BLOCK: usize = 1_024;
 
-/// Memory of a value: itself and its key, and half as much again while a stack that has just grown has spare room.
+/// Memory of a value: itself and its key, and half as much again while a stack that has just grown
+/// has spare room.
 const VALUE: usize = 3 * size_of::<Entry<'static>>() / 2;
 
-/// Reports whether a key has at most `most` bytes as JSON, where no character has more than six times its bytes.
+/// Reports whether a key has at most `most` bytes as JSON, where no character has more than six
+/// times its bytes.
 fn fits(key: &str, most: usize) -> bool {
     const LONGEST: usize = "\\u0085".len();
     key.len() <= most / LONGEST || (key.len() <= most && write::string_length(key) <= most)
@@ -107,7 +111,8 @@ impl<'t, 'l> Builder<'t, 'l> {
 
     pub(super) fn open(&mut self, at: At, map: bool) -> Result<()> {
         if self.frames.len() >= self.limits.depth {
-            let message = format!("maps and lists are nested more than {} levels deep", self.limits.depth);
+            let message =
+                format!("maps and lists are nested more than {} levels deep", self.limits.depth);
             return Err(self.limit(at, message));
         }
         let first = if map { self.entries.len() } else { self.items.len() };
@@ -118,7 +123,10 @@ impl<'t, 'l> Builder<'t, 'l> {
     pub(super) fn key(&mut self, key: Cow<'t, str>, at: At) -> Result<()> {
         if !fits(&key, self.limits.key_bytes) {
             let limit = self.limits.key_bytes;
-            let message = format!("a key has {} bytes, or more as JSON; the limit for a key is {limit}", key.len());
+            let message = format!(
+                "a key has {} bytes, or more as JSON; the limit for a key is {limit}",
+                key.len()
+            );
             return Err(self.limit(at, message));
         }
         let frame = self.frames.last_mut().expect("a key is inside a map");
@@ -139,8 +147,10 @@ impl<'t, 'l> Builder<'t, 'l> {
                 self.values_left = left;
             }
             None => {
-                let message =
-                    format!("the document has more than {} values, too many for its size", self.values_allowed);
+                let message = format!(
+                    "the document has more than {} values, too many for its size",
+                    self.values_allowed
+                );
                 return Err(self.limit(node.at, message));
             }
         }
@@ -172,8 +182,8 @@ impl<'t, 'l> Builder<'t, 'l> {
             }
             return Node::new(frame.at, Value::Map(Map(slots.into_iter().flatten().collect())));
         }
-        // In reverse, so that the remaining indexes stay valid. The first of equal keys is kept, unless it is empty: then readers
-        // would report a missing value too.
+        // In reverse, so that the remaining indexes stay valid. The first of equal keys is kept,
+        // unless it is empty: then readers would report a missing value too.
         for (first, second) in doubled.into_iter().rev() {
             let other = entries.remove(second);
             let kept = &mut entries[first];
@@ -184,10 +194,12 @@ impl<'t, 'l> Builder<'t, 'l> {
         Node::new(frame.at, Value::Map(Map(entries)))
     }
 
-    /// Reports duplicate keys of the innermost map. Returns the indexes of the first entry and of the one that repeats it.
+    /// Reports duplicate keys of the innermost map. Returns the indexes of the first entry and of
+    /// the one that repeats it.
     fn doubled(&mut self) -> Vec<(usize, usize)> {
         const FEW: usize = 16;
-        let Some(first) = self.frames.last().filter(|frame| frame.map).map(|frame| frame.first) else {
+        let Some(first) = self.frames.last().filter(|frame| frame.map).map(|frame| frame.first)
+        else {
             return Vec::new();
         };
         let entries = &self.entries[first..];
@@ -215,7 +227,8 @@ impl<'t, 'l> Builder<'t, 'l> {
                 break;
             }
             let Entry { key, node } = &self.entries[first + second];
-            if self.repeats == Repeats::IfEqual && node.same_as(&self.entries[first + earlier].node) {
+            if self.repeats == Repeats::IfEqual && node.same_as(&self.entries[first + earlier].node)
+            {
                 continue;
             }
             let earlier = self.places[first + earlier];
@@ -239,9 +252,11 @@ impl<'t, 'l> Builder<'t, 'l> {
         let mut keys = self.keys.iter();
         for (index, frame) in self.frames.iter().enumerate() {
             if !frame.map {
-                // Counts the complete items of this list; the items after them belong to lists inside it.
+                // Counts the complete items of this list; the items after them belong to lists
+                // inside it.
                 let within = self.frames[index + 1..].iter().find(|inner| !inner.map);
-                path = path.index(within.map_or(self.items.len(), |inner| inner.first) - frame.first);
+                path =
+                    path.index(within.map_or(self.items.len(), |inner| inner.first) - frame.first);
                 continue;
             }
             match keys.next().filter(|_| frame.key) {

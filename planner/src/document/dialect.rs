@@ -1,7 +1,8 @@
 //! Refuses YAML that Go reads differently from YAML 1.2, or not at all.
 //!
-//! Go's reader (`sigs.k8s.io/yaml`) follows YAML 1.1. Where the two versions read one text as different values, the meaning is
-//! ambiguous and the text is refused. Text that Go refuses is refused too, because nothing else could read the design.
+//! Go's reader (`sigs.k8s.io/yaml`) follows YAML 1.1. Where the two versions read one text as
+//! different values, the meaning is ambiguous and the text is refused. Text that Go refuses is
+//! refused too, because nothing else could read the design.
 
 use granit_parser::{ErrorKind, Parser};
 
@@ -58,11 +59,15 @@ pub(super) fn prologue(source: &str) -> Option<(usize, &'static str)> {
         match (words.next(), words.next()) {
             (None, _) | (Some("%YAML"), Some("1.1" | "1.2")) => {}
             (Some(word), _) if word.starts_with('#') => {}
-            _ if line.starts_with('%') => return Some((offset, "the only supported directive is `%YAML 1.1`")),
+            _ if line.starts_with('%') => {
+                return Some((offset, "the only supported directive is `%YAML 1.1`"));
+            }
             (Some("..."), _) if line.starts_with("...") => {
                 return Some((offset, "`...` ends a document, but none has started"));
             }
-            _ if line.starts_with(BOM) => return Some((offset, "a byte-order mark must be at the start of the text")),
+            _ if line.starts_with(BOM) => {
+                return Some((offset, "a byte-order mark must be at the start of the text"));
+            }
             _ => return None,
         }
         offset += line.len();
@@ -73,7 +78,8 @@ pub(super) fn prologue(source: &str) -> Option<(usize, &'static str)> {
 /// Reports whether Go accepts an anchor with this name, followed by `rest`.
 pub(super) fn is_anchor(name: &str, rest: &str) -> bool {
     let known = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-    name.bytes().all(known) && (rest.is_empty() || rest.starts_with([' ', '\t', '\r', '\n', ',', ']', '}']))
+    name.bytes().all(known)
+        && (rest.is_empty() || rest.starts_with([' ', '\t', '\r', '\n', ',', ']', '}']))
 }
 
 /// Reports whether a text may have a comment without a space before it, as in `"x"# note`.
@@ -82,13 +88,18 @@ pub(super) fn may_have_attached_comment(source: &str) -> bool {
         .any(|at| source[..at].ends_with(['"', '\'', ']', '}', '|', '>', '-', '+']))
 }
 
-/// Returns the text with spaces in place of such comments, which Go accepts and the parser does not; `None` if it has none.
+/// Returns the text with spaces in place of such comments, which Go accepts and the parser does
+/// not; `None` if it has none.
 pub(super) fn without_attached_comments(source: &str) -> Option<String> {
-    /// Bytes that are parsed at most. The parser stops at each such comment, and has to start again.
+    /// Bytes that are parsed at most. The parser stops at each such comment, and has to start
+    /// again.
     const EFFORT: usize = 4 << 20;
     let first = |text: &str| {
         let error = Parser::new_from_str(text).find_map(Result::err)?;
-        let at = error.marker().byte_offset().filter(|_| matches!(error.kind(), ErrorKind::CommentNotSeparated))?;
+        let at = error
+            .marker()
+            .byte_offset()
+            .filter(|_| matches!(error.kind(), ErrorKind::CommentNotSeparated))?;
         let start = at + text.get(at..)?.find('#')?;
         Some(start..text[start..].find(['\r', '\n']).map_or(text.len(), |length| start + length))
     };
@@ -96,7 +107,8 @@ pub(super) fn without_attached_comments(source: &str) -> Option<String> {
     for _ in 0..=EFFORT / source.len().max(1 << 10) {
         let text = copy.as_deref().or(may_have_attached_comment(source).then_some(source));
         let Some(comment) = text.and_then(first) else { break };
-        copy.get_or_insert_with(|| source.into()).replace_range(comment.clone(), &" ".repeat(comment.len()));
+        copy.get_or_insert_with(|| source.into())
+            .replace_range(comment.clone(), &" ".repeat(comment.len()));
     }
     copy
 }
@@ -157,7 +169,12 @@ mod tests {
 
     #[test]
     fn names_of_anchors_end_where_go_ends_them() {
-        assert!(is_anchor("a-b_1", "") && is_anchor("a", " x") && is_anchor("a", "\nx") && is_anchor("a", ", b]"));
+        assert!(
+            is_anchor("a-b_1", "")
+                && is_anchor("a", " x")
+                && is_anchor("a", "\nx")
+                && is_anchor("a", ", b]")
+        );
         assert!(!is_anchor("a:", " x") && !is_anchor("a", "[1]") && !is_anchor("é", ""));
     }
 }

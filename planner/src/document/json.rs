@@ -1,6 +1,8 @@
-//! A strict JSON reader (RFC 8259). It is iterative, borrows from the text and records the position of every value.
+//! A strict JSON reader (RFC 8259). It is iterative, borrows from the text and records the position
+//! of every value.
 //!
-//! serde_json is not used, because it keeps the last of two equal keys, recurses, and gives visitors no positions.
+//! serde_json is not used, because it keeps the last of two equal keys, recurses, and gives
+//! visitors no positions.
 
 use std::borrow::Cow;
 
@@ -17,14 +19,18 @@ fn is_plain(byte: u8) -> bool {
     PLAIN[usize::from(byte)]
 }
 
-/// Reports whether a comment begins at a position. A text that fails there must not be read as YAML, where the comment would
-/// become a part of the next key or value.
+/// Reports whether a comment begins at a position. A text that fails there must not be read as
+/// YAML, where the comment would become a part of the next key or value.
 pub(super) fn is_comment(text: &str, at: At) -> bool {
     matches!(text.as_bytes().get(at.offset()..), Some([b'/', b'/' | b'*', ..]))
 }
 
 /// Reads one JSON document.
-pub(super) fn read<'t>(text: Text<'t>, limits: &Limits, budget: &Budget) -> (Option<Node<'t>>, Vec<Problem>) {
+pub(super) fn read<'t>(
+    text: Text<'t>,
+    limits: &Limits,
+    budget: &Budget,
+) -> (Option<Node<'t>>, Vec<Problem>) {
     let source = text.as_str();
     let mut reader = JsonReader {
         text: source,
@@ -116,7 +122,11 @@ impl<'t> JsonReader<'t, '_> {
                         self.pos += 1;
                         node = self.builder.close();
                     }
-                    (None, _) => return Err(self.wrong("the text ends inside a map or list; a bracket is missing")),
+                    (None, _) => {
+                        return Err(
+                            self.wrong("the text ends inside a map or list; a bracket is missing")
+                        );
+                    }
                     (_, true) => return Err(self.wrong("expected `,` or `}`")),
                     (_, false) => return Err(self.wrong("expected `,` or `]`")),
                 }
@@ -151,7 +161,9 @@ impl<'t> JsonReader<'t, '_> {
             b'\\' => return self.escaped(start, end).map(Cow::Owned),
             _ => {
                 self.pos = end;
-                return Err(self.wrong("a line break or control character inside a string must be escaped"));
+                return Err(
+                    self.wrong("a line break or control character inside a string must be escaped")
+                );
             }
         }
         self.pos = end + 1;
@@ -175,7 +187,9 @@ impl<'t> JsonReader<'t, '_> {
                 }
                 Some(b'\\') => out.push(self.escape()?),
                 Some(_) => {
-                    return Err(self.wrong("a line break or control character inside a string must be escaped"));
+                    return Err(self.wrong(
+                        "a line break or control character inside a string must be escaped",
+                    ));
                 }
                 None => {
                     self.pos = start - 1;
@@ -211,7 +225,8 @@ impl<'t> JsonReader<'t, '_> {
                     }
                     code => code,
                 };
-                let c = char::from_u32(code).ok_or_else(|| self.wrong("half of a surrogate pair is missing"))?;
+                let c = char::from_u32(code)
+                    .ok_or_else(|| self.wrong("half of a surrogate pair is missing"))?;
                 self.pos += 6;
                 return Ok(c);
             }
@@ -222,7 +237,10 @@ impl<'t> JsonReader<'t, '_> {
     }
 
     fn hex(&self, start: usize) -> Result<u32> {
-        let digits = self.bytes.get(start..start + 4).filter(|digits| digits.iter().all(u8::is_ascii_hexdigit));
+        let digits = self
+            .bytes
+            .get(start..start + 4)
+            .filter(|digits| digits.iter().all(u8::is_ascii_hexdigit));
         digits
             .and_then(|digits| std::str::from_utf8(digits).ok())
             .and_then(|digits| u32::from_str_radix(digits, 16).ok())
@@ -290,8 +308,17 @@ impl<'t> JsonReader<'t, '_> {
 
     fn wrong(&self, what: &str) -> Box<Problem> {
         let at = At::new(self.pos);
-        let what = if is_comment(self.text, at) { "comments are not allowed; remove this one" } else { what };
-        Box::new(Problem::new(Kind::Syntax, self.builder.path(), at, format!("not valid JSON: {what}")))
+        let what = if is_comment(self.text, at) {
+            "comments are not allowed; remove this one"
+        } else {
+            what
+        };
+        Box::new(Problem::new(
+            Kind::Syntax,
+            self.builder.path(),
+            at,
+            format!("not valid JSON: {what}"),
+        ))
     }
 }
 
@@ -376,7 +403,11 @@ mod tests {
         settle(&mut problems, Some(&Text::new(text)));
         assert_eq!(problems.len(), 1);
         assert_eq!(problems[0].field, "a.x");
-        assert!(problems[0].to_string().ends_with("(first at line 1, column 8; again at line 3, column 2)"));
+        assert!(
+            problems[0]
+                .to_string()
+                .ends_with("(first at line 1, column 8; again at line 3, column 2)")
+        );
     }
 
     #[test]
@@ -402,7 +433,10 @@ mod tests {
             settle(&mut problems, Some(&Text::new(text)));
             assert!(node.is_none() && problems.len() == 1, "{text}");
             let message = problems[0].to_string();
-            assert!(message.contains("comments are not allowed") && message.contains(place), "{message}");
+            assert!(
+                message.contains("comments are not allowed") && message.contains(place),
+                "{message}"
+            );
         }
         for text in [r#"{"a": "//b /* c */"}"#, "{a: http://b}", "// a: b\nc: d\n"] {
             let (node, problems) = crate::document::read(Text::new(text), &Limits::default());
@@ -412,7 +446,8 @@ mod tests {
 
     #[test]
     fn a_syntax_error_says_where_it_is() {
-        let problems = parse(r#"{"components": [{"a": 1}, {"b": [true, x]}]}"#).expect_err("no JSON");
+        let problems =
+            parse(r#"{"components": [{"a": 1}, {"b": [true, x]}]}"#).expect_err("no JSON");
         assert_eq!(problems[0].field, "components[1].b[1]");
         assert_eq!(problems[0].at, At::new(39));
     }

@@ -1,6 +1,7 @@
 //! Limits for the size, depth and density of a document.
 
-/// Limits for documents. A document that exceeds one of them is refused with a message that names the limit.
+/// Limits for documents. A document that exceeds one of them is refused with a message that names
+/// the limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Size of the text in bytes.
@@ -22,11 +23,13 @@ impl Limits {
     pub const fn for_bytes(bytes: usize) -> Self {
         Self {
             bytes,
-            // The deepest of the 1,093 known designs has 29 levels (a CRD's schema), and prost reads at most 33 levels of a
-            // Struct. 100 leaves room, and every recursive walk over a tree still fits a small stack.
+            // The deepest of the 1,093 known designs has 29 levels (a CRD's schema), and prost
+            // reads at most 33 levels of a Struct. 100 leaves room, and every recursive walk over a
+            // tree still fits a small stack.
             depth: 100,
-            // The longest key in those designs has 146 bytes; the longest that Kubernetes accepts (an annotation) has 317.
-            // API servers read the body of an apply as YAML, where a key with its quotes has at most 1,024 characters.
+            // The longest key in those designs has 146 bytes; the longest that Kubernetes accepts
+            // (an annotation) has 317. API servers read the body of an apply as YAML, where a key
+            // with its quotes has at most 1,024 characters.
             key_bytes: 1_022,
             keys: 200_000,
             aliased_values: 200_000,
@@ -34,8 +37,9 @@ impl Limits {
         }
     }
 
-    /// Returns the number of values that a text of `bytes` bytes may contain. Designs have about 20 bytes per value. A text like
-    /// `[0,0,0…` has two, and would take a hundred times its size in memory.
+    /// Returns the number of values that a text of `bytes` bytes may contain. Designs have about 20
+    /// bytes per value. A text like `[0,0,0…` has two, and would take a hundred times its size in
+    /// memory.
     pub fn values(&self, bytes: usize) -> usize {
         (bytes / 6).max(100_000)
     }

@@ -15,7 +15,8 @@ impl Path {
     /// Returns the path of `key` in the map at this path.
     #[must_use]
     pub fn key(mut self, key: &str) -> Self {
-        let plain = !key.is_empty() && key.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-'));
+        let plain = !key.is_empty()
+            && key.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-'));
         if !plain {
             let mut quoted = String::new();
             super::write::write_string(&mut quoted, key);

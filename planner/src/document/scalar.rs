@@ -1,8 +1,9 @@
 //! Converts YAML scalars to values.
 //!
-//! The rules are those of Go's reader (`sigs.k8s.io/yaml`), which Meshery and Kubernetes use: `0644` is octal, `1_000` is a
-//! number, and a number that fits neither 64 bits nor a double is text. Deliberate differences (`docs/meshery/yaml.md`): `yes`, `no`,
-//! `on` and `off` are text, and decimal numbers keep their digits. Dates stay text, as Kubernetes expects.
+//! The rules are those of Go's reader (`sigs.k8s.io/yaml`), which Meshery and Kubernetes use:
+//! `0644` is octal, `1_000` is a number, and a number that fits neither 64 bits nor a double is
+//! text. Deliberate differences (`docs/meshery/yaml.md`): `yes`, `no`, `on` and `off` are text, and
+//! decimal numbers keep their digits. Dates stay text, as Kubernetes expects.
 
 use std::borrow::Cow;
 
@@ -13,14 +14,15 @@ use crate::text::Text;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct NoJson;
 
-/// Returns the value of an unquoted scalar without a tag. Fails for infinities and `.nan`, which JSON does not have.
+/// Returns the value of an unquoted scalar without a tag. Fails for infinities and `.nan`, which
+/// JSON does not have.
 pub(super) fn plain(text: Cow<'_, str>) -> Result<Value<'_>, NoJson> {
     let value = match text.as_ref() {
         "" | "~" | "null" | "Null" | "NULL" => Value::Null,
         "true" | "True" | "TRUE" => Value::Bool(true),
         "false" | "False" | "FALSE" => Value::Bool(false),
-        ".inf" | ".Inf" | ".INF" | "+.inf" | "+.Inf" | "+.INF" | "-.inf" | "-.Inf" | "-.INF" | ".nan" | ".NaN"
-        | ".NAN" => return Err(NoJson),
+        ".inf" | ".Inf" | ".INF" | "+.inf" | "+.Inf" | "+.INF" | "-.inf" | "-.Inf" | "-.INF"
+        | ".nan" | ".NaN" | ".NAN" => return Err(NoJson),
         other => match number(other) {
             Some(Number::AsWritten) => Value::Number(text),
             Some(Number::As(number)) => Value::Number(Cow::Owned(number)),
@@ -71,7 +73,9 @@ fn number(text: &str) -> Option<Number> {
     }
     let parts = Decimal::parse(digits)?;
     // A double has fewer than 310 digits before the point; a larger number is text.
-    if (parts.exponent.is_some() || digits.len() > 300) && digits.parse::<f64>().is_ok_and(f64::is_infinite) {
+    if (parts.exponent.is_some() || digits.len() > 300)
+        && digits.parse::<f64>().is_ok_and(f64::is_infinite)
+    {
         return None;
     }
     if first != b'+' && parts.is_json(digits) {
@@ -80,8 +84,8 @@ fn number(text: &str) -> Option<Number> {
     Some(Number::As(format!("{sign}{}", parts.to_json())))
 }
 
-/// Reads hexadecimal, binary and octal numbers; octal may also have just a leading zero. Only what fits 64 bits is a number: a
-/// trace id of 32 hexadecimal digits is text.
+/// Reads hexadecimal, binary and octal numbers; octal may also have just a leading zero. Only what
+/// fits 64 bits is a number: a trace id of 32 hexadecimal digits is text.
 fn other_base(negative: bool, digits: &str) -> Option<u64> {
     let rest = digits.strip_prefix('0')?;
     let (radix, rest) = match rest.as_bytes().first()? {
@@ -121,15 +125,13 @@ impl<'a> Decimal<'a> {
             !digits.is_empty() && all_digits(digits)
         });
         let some = !whole.is_empty() || fraction.is_some_and(|fraction| !fraction.is_empty());
-        (all_digits(whole) && fraction.is_none_or(all_digits) && exponent_ok && some).then_some(Self {
-            whole,
-            fraction,
-            exponent,
-        })
+        (all_digits(whole) && fraction.is_none_or(all_digits) && exponent_ok && some)
+            .then_some(Self { whole, fraction, exponent })
     }
 
     fn is_json(&self, digits: &str) -> bool {
-        let plain_whole = !self.whole.is_empty() && (self.whole.len() == 1 || !self.whole.starts_with('0'));
+        let plain_whole =
+            !self.whole.is_empty() && (self.whole.len() == 1 || !self.whole.starts_with('0'));
         plain_whole && self.fraction != Some("") && !digits.is_empty()
     }
 
@@ -148,15 +150,18 @@ impl<'a> Decimal<'a> {
     }
 }
 
-/// Returns a number or boolean as it is written in the source text, or `None` if it is not written there literally.
+/// Returns a number or boolean as it is written in the source text, or `None` if it is not written
+/// there literally.
 pub fn written<'t>(text: Text<'t>, node: &Node<'_>) -> Option<&'t str> {
     let rest = text.as_str().get(node.at.offset()..)?;
-    let end = rest.find(|c: char| !(c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '+' | '-')));
+    let end =
+        rest.find(|c: char| !(c.is_ascii_alphanumeric() || matches!(c, '_' | '.' | '+' | '-')));
     let written = &rest[..end.unwrap_or(rest.len())];
     plain(written.into()).is_ok_and(|value| value == node.value).then_some(written)
 }
 
-/// Returns a key as text, with numbers and booleans written as Go does. Returns `None` for values that cannot be keys.
+/// Returns a key as text, with numbers and booleans written as Go does. Returns `None` for values
+/// that cannot be keys.
 pub(super) fn key(value: Value<'_>) -> Option<Cow<'_, str>> {
     match value {
         Value::String(text) => Some(text),
@@ -179,7 +184,8 @@ fn number_key(text: Cow<'_, str>) -> Option<Cow<'_, str>> {
     if number.is_infinite() {
         return Some(Cow::Borrowed(if number > 0.0 { ".inf" } else { "-.inf" }));
     }
-    // It writes the shortest digits, and uses an exponent of at least two digits below -4 and from 6 on.
+    // It writes the shortest digits, and uses an exponent of at least two digits below -4 and from
+    // 6 on.
     let digits = format!("{number:e}");
     let (mantissa, exponent) = digits.split_once('e')?;
     let exponent: i32 = exponent.parse().ok()?;

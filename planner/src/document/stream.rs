@@ -1,7 +1,8 @@
-//! Reads a text with any number of documents: YAML documents between `---`, or JSON values one after the other.
+//! Reads a text with any number of documents: YAML documents between `---`, or JSON values one
+//! after the other.
 //!
-//! The text is split first, as kubectl does it. Each document then gets the fastest reader that supports it, and a mistake in
-//! one does not hide those in the others.
+//! The text is split first, as kubectl does it. Each document then gets the fastest reader that
+//! supports it, and a mistake in one does not hide those in the others.
 
 use std::ops::Range;
 
@@ -25,13 +26,15 @@ pub(crate) struct Stream<'t> {
 
 type ParsedDocument<'t> = (Option<Node<'t>>, Vec<Problem>, Option<Doubt>);
 
-/// Memory of a document and its first values. Readers draw from the budget only once in a thousand values.
+/// Memory of a document and its first values. Readers draw from the budget only once in a thousand
+/// values.
 fn uncharged(values: usize) -> usize {
     (4 + values.min(1_024)) * size_of::<Entry<'static>>()
 }
 
 impl<'t> Stream<'t> {
-    /// Reads the documents in a range of `text`. Those for which `is_manifest` holds are read as kubectl reads them.
+    /// Reads the documents in a range of `text`. Those for which `is_manifest` holds are read as
+    /// kubectl reads them.
     pub(crate) fn read(
         &mut self,
         text: &'t str,
@@ -49,17 +52,25 @@ impl<'t> Stream<'t> {
                 true => as_yaml(part, Dialect::Design, limits, budget),
                 false => read_within(Text::new(part), limits, budget),
             };
-            if read.0.is_none() && looks_like_json && !is_flow && json_values(part).nth(1).is_some() {
+            if read.0.is_none() && looks_like_json && !is_flow && json_values(part).nth(1).is_some()
+            {
                 budget.rewind(before);
                 for (offset, value) in json_values(part) {
-                    self.add(read_within(Text::new(value), limits, budget), start + offset, budget)?;
+                    self.add(
+                        read_within(Text::new(value), limits, budget),
+                        start + offset,
+                        budget,
+                    )?;
                 }
                 self.is_whole = false;
                 continue;
             }
             let is_yaml = !looks_like_json || is_flow || read.2.is_some();
             let differs = match &read.0 {
-                Some(node) => is_manifest(node) && (!read.1.is_empty() || has_word(node, part) || has_sign(part)),
+                Some(node) => {
+                    is_manifest(node)
+                        && (!read.1.is_empty() || has_word(node, part) || has_sign(part))
+                }
                 None => dialect::may_have_attached_comment(part),
             };
             let mut read = read;
@@ -79,7 +90,12 @@ impl<'t> Stream<'t> {
     }
 
     /// Adds a document whose positions count from `start`.
-    fn add(&mut self, (node, problems, doubt): ParsedDocument<'t>, start: usize, budget: &Budget) -> Result<(), Spent> {
+    fn add(
+        &mut self,
+        (node, problems, doubt): ParsedDocument<'t>,
+        start: usize,
+        budget: &Budget,
+    ) -> Result<(), Spent> {
         let moved = |at: At| At::new(start + at.offset());
         for mut problem in problems {
             problem.at = moved(problem.at);
@@ -97,7 +113,12 @@ impl<'t> Stream<'t> {
     }
 }
 
-fn as_yaml<'t>(text: &'t str, dialect: Dialect, limits: &Limits, budget: &Budget) -> ParsedDocument<'t> {
+fn as_yaml<'t>(
+    text: &'t str,
+    dialect: Dialect,
+    limits: &Limits,
+    budget: &Budget,
+) -> ParsedDocument<'t> {
     let (node, problems) = yaml::read_as(Text::new(text), dialect, limits, budget);
     (node, problems, None)
 }
@@ -116,10 +137,13 @@ fn shift(node: &mut Node<'_>, by: usize) -> usize {
 fn has_word(node: &Node<'_>, source: &str) -> bool {
     match &node.value {
         Value::String(text) => {
-            scalar::word(text).is_some() && !matches!(source.as_bytes().get(node.at.offset()), Some(b'"' | b'\''))
+            scalar::word(text).is_some()
+                && !matches!(source.as_bytes().get(node.at.offset()), Some(b'"' | b'\''))
         }
         Value::List(list) => list.iter().any(|item| has_word(item, source)),
-        Value::Map(map) => map.iter().any(|entry| scalar::word(&entry.key).is_some() || has_word(&entry.node, source)),
+        Value::Map(map) => map
+            .iter()
+            .any(|entry| scalar::word(&entry.key).is_some() || has_word(&entry.node, source)),
         _ => false,
     }
 }
@@ -131,17 +155,21 @@ fn has_sign(source: &str) -> bool {
         || (!source.ends_with('\n') && source.contains(['|', '>']))
 }
 
-/// Reports whether the first key of a text that starts with a bracket has double quotes, unlike most YAML in flow style.
+/// Reports whether the first key of a text that starts with a bracket has double quotes, unlike
+/// most YAML in flow style.
 fn starts_as_json(text: &str) -> bool {
-    let mut content = text.chars().filter(|c| !c.is_whitespace() && !matches!(c, '\u{feff}' | '{' | '['));
+    let mut content =
+        text.chars().filter(|c| !c.is_whitespace() && !matches!(c, '\u{feff}' | '{' | '['));
     !content.next().is_some_and(char::is_alphabetic)
 }
 
 /// Splits a text at the lines that start a YAML document. Returns the parts with their offsets.
 fn yaml_documents(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let is_comment = |line: &str| line.trim_ascii().is_empty() || line.trim_ascii().starts_with('#');
+    let is_comment =
+        |line: &str| line.trim_ascii().is_empty() || line.trim_ascii().starts_with('#');
     let mut markers = memchr::memmem::find_iter(text.as_bytes(), "---").filter(move |&at| {
-        (at == 0 || text.as_bytes()[at - 1] == b'\n') && text.as_bytes().get(at + 3).is_none_or(u8::is_ascii_whitespace)
+        (at == 0 || text.as_bytes()[at - 1] == b'\n')
+            && text.as_bytes().get(at + 3).is_none_or(u8::is_ascii_whitespace)
     });
     let mut next = Some(0_usize);
     std::iter::from_fn(move || {
@@ -159,7 +187,8 @@ fn yaml_documents(text: &str) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-/// Splits a text before each JSON object that follows a complete value. Returns the parts with their offsets.
+/// Splits a text before each JSON object that follows a complete value. Returns the parts with
+/// their offsets.
 fn json_values(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut next = Some(0_usize);
     std::iter::from_fn(move || {
@@ -199,7 +228,9 @@ mod tests {
 
     fn read(text: &str) -> Stream<'_> {
         let mut stream = Stream::default();
-        stream.read(text, 0..text.len(), |_| true, &Limits::default(), &Budget::unlimited()).expect("no limit");
+        stream
+            .read(text, 0..text.len(), |_| true, &Limits::default(), &Budget::unlimited())
+            .expect("no limit");
         stream
     }
 
@@ -217,7 +248,11 @@ mod tests {
             "{\"a\": 1}\n---\nnull\n---\n{\"b\": 2}\n",
         ] {
             let stream = read(text);
-            assert!(stream.problems.is_empty() && stream.doubts.is_empty(), "{text:?}: {:?}", stream.problems);
+            assert!(
+                stream.problems.is_empty() && stream.doubts.is_empty(),
+                "{text:?}: {:?}",
+                stream.problems
+            );
             let found: Vec<_> = stream.documents.iter().map(to_json).collect();
             assert_eq!(found, [r#"{"a":1}"#, r#"{"b":2}"#], "{text:?}");
             let second = stream.documents[1].get(&["b"]).expect("the key");
@@ -228,15 +263,24 @@ mod tests {
     #[test]
     fn markers_and_brackets_in_values_split_nothing() {
         let found = |text| read(text).documents.iter().map(to_json).collect::<Vec<_>>();
-        assert_eq!(found("a: |\n  ---\n  x\nb: --- c\n---d: 1\n"), [r#"{"a":"---\nx\n","b":"--- c","---d":1}"#]);
+        assert_eq!(
+            found("a: |\n  ---\n  x\nb: --- c\n---d: 1\n"),
+            [r#"{"a":"---\nx\n","b":"--- c","---d":1}"#]
+        );
         assert_eq!(found(r#"{"a": "}{\"}{"} {}"#), [r#"{"a":"}{\"}{"}"#, "{}"]);
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+        #![
+            proptest_config(
+                ProptestConfig { failure_persistence: None, ..ProptestConfig::default() }
+            )
+        ]
 
         #[test]
-        fn positions_stay_inside_any_text(text in "(---|\n|\n---\n|\r|%| |#|a: |ä|\\{|\\}|\"|\\\\|\\.\\.\\.|no){0,16}") {
+        fn positions_stay_inside_any_text(text in "(---|\n|\n---\n\
+                                                   |\r|%| |#|a: \
+                                                   |ä|\\{|\\}|\"|\\\\|\\.\\.\\.|no){0,16}") {
             let stream = read(&text);
             let problems = stream.problems.kept().iter().map(|problem| problem.at);
             for at in problems.chain(stream.documents.iter().map(|node| node.at)) {

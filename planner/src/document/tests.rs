@@ -3,8 +3,14 @@
 use super::*;
 
 /// Small enough that every limit is reached by a line of text.
-const SMALL: Limits =
-    Limits { bytes: 1 << 20, depth: 4, key_bytes: 12, keys: 20, aliased_values: 6, expanded_bytes: 40 };
+const SMALL: Limits = Limits {
+    bytes: 1 << 20,
+    depth: 4,
+    key_bytes: 12,
+    keys: 20,
+    aliased_values: 6,
+    expanded_bytes: 40,
+};
 
 /// Returns the document as JSON, or its problems as kind, path and offset.
 fn parse_within(text: &str, limits: &Limits) -> Result<String, Vec<String>> {
@@ -93,11 +99,17 @@ fn limits_are_exact() {
         ("a: &x [1, 2]\nb: *x".into(), "a: &x [1, 2, 3]\nb: *x".into()),
         ("a: &x [1]\nb: *x\nc: *x".into(), "a: &x [1]\nb: *x\nc: *x\nd: *x".into()),
         (format!("a: &x {}\nb: *x", "y".repeat(20)), format!("a: &x {}\nb: *x", "y".repeat(21))),
-        (format!("a: &x {{{}: 1}}\nb: *x", "yyyyyyyyyy"), format!("a: &x {{yyyyyyyyyy: {}}}\nb: *x", "y".repeat(11))),
+        (
+            format!("a: &x {{{}: 1}}\nb: *x", "yyyyyyyyyy"),
+            format!("a: &x {{yyyyyyyyyy: {}}}\nb: *x", "y".repeat(11)),
+        ),
     ] {
         assert!(parse_within(&fits, &SMALL).is_ok(), "{fits}: {:?}", parse_within(&fits, &SMALL));
         let problems = parse_within(&exceeds, &SMALL).expect_err(&exceeds);
-        assert!(problems.len() == 1 && problems[0].starts_with("LimitExceeded"), "{exceeds}: {problems:?}");
+        assert!(
+            problems.len() == 1 && problems[0].starts_with("LimitExceeded"),
+            "{exceeds}: {problems:?}"
+        );
     }
     // The keys of other maps do not count.
     let nested = keys(15).replace(":0}", &format!(":{}}}", keys(10)));
@@ -110,7 +122,10 @@ fn limits_are_exact() {
     assert!(parse_within(&merge(19), &SMALL).is_err());
 
     let limits = Limits::default();
-    assert_eq!([6, 600_006, 1_200_000].map(|bytes| limits.values(bytes)), [100_000, 100_001, 200_000]);
+    assert_eq!(
+        [6, 600_006, 1_200_000].map(|bytes| limits.values(bytes)),
+        [100_000, 100_001, 200_000]
+    );
 }
 
 #[test]
@@ -172,14 +187,23 @@ fn large_maps_are_written_within_their_budget() {
 #[test]
 fn equal_maps_have_equal_entries_in_the_same_order() {
     let same = |one: &str, other: &str| {
-        let [one, other] = [one, other].map(|text| read(Text::new(text), &Limits::default()).0.unwrap());
+        let [one, other] =
+            [one, other].map(|text| read(Text::new(text), &Limits::default()).0.unwrap());
         one.as_map().unwrap().same_as(other.as_map().unwrap())
     };
     assert!(same(r#"{"a":[1,{"b":2}]}"#, "a: [1, {b: 2}]"));
-    for other in [r#"{"a":[1]}"#, r#"{"a":[1,{"b":3}]}"#, r#"{"a":[1,{"b":2},3]}"#, r#"{"a":[1,{"b":2}],"c":1}"#] {
+    for other in [
+        r#"{"a":[1]}"#,
+        r#"{"a":[1,{"b":3}]}"#,
+        r#"{"a":[1,{"b":2},3]}"#,
+        r#"{"a":[1,{"b":2}],"c":1}"#,
+    ] {
         assert!(!same(r#"{"a":[1,{"b":2}]}"#, other), "{other}");
     }
-    assert!(Map::default().is_empty() && !read(Text::new("{a: 1}"), &SMALL).0.unwrap().as_map().unwrap().is_empty());
+    assert!(
+        Map::default().is_empty()
+            && !read(Text::new("{a: 1}"), &SMALL).0.unwrap().as_map().unwrap().is_empty()
+    );
 }
 
 #[test]

@@ -14,7 +14,8 @@ pub struct Node<'t> {
     pub value: Value<'t>,
 }
 
-/// A JSON value. Numbers are kept as they were written, so that nothing is lost on the way to a manifest.
+/// A JSON value. Numbers are kept as they were written, so that nothing is lost on the way to a
+/// manifest.
 #[derive(Clone, PartialEq)]
 pub enum Value<'t> {
     /// `null`.
@@ -54,7 +55,10 @@ impl fmt::Debug for Node<'_> {
 impl<'t> Node<'t> {
     /// Returns a copy that does not borrow from its text, with each position `moved`.
     pub(crate) fn owned(&self, moved: &dyn Fn(At) -> At) -> Node<'static> {
-        let entry = |entry: &Entry<'_>| Entry { key: entry.key.to_string().into(), node: entry.node.owned(moved) };
+        let entry = |entry: &Entry<'_>| Entry {
+            key: entry.key.to_string().into(),
+            node: entry.node.owned(moved),
+        };
         let value = match &self.value {
             Value::Null => Value::Null,
             Value::Bool(boolean) => Value::Bool(*boolean),
@@ -73,7 +77,9 @@ impl<'t> Node<'t> {
                 Value::Null | Value::Bool(_) => 0,
                 Value::Number(text) | Value::String(text) => text.len(),
                 Value::List(list) => list.iter().map(Self::bytes).sum(),
-                Value::Map(map) => map.iter().map(|entry| entry.key.len() + entry.node.bytes()).sum(),
+                Value::Map(map) => {
+                    map.iter().map(|entry| entry.key.len() + entry.node.bytes()).sum()
+                }
             }
     }
 
@@ -120,7 +126,8 @@ impl<'t> Node<'t> {
     pub(crate) fn same_as(&self, other: &Node<'_>) -> bool {
         match (&self.value, &other.value) {
             (Value::List(one), Value::List(other)) => {
-                one.len() == other.len() && one.iter().zip(other).all(|(one, other)| one.same_as(other))
+                one.len() == other.len()
+                    && one.iter().zip(other).all(|(one, other)| one.same_as(other))
             }
             (Value::Map(one), Value::Map(other)) => one.same_as(other),
             (one, other) => one == other,
@@ -183,7 +190,10 @@ impl<'t> Map<'t> {
         let index = match self.0.iter().position(|entry| entry.key == key) {
             Some(index) => index,
             None => {
-                self.0.push(Entry { key: key.into(), node: Node::new(At::START, Value::Map(Map::default())) });
+                self.0.push(Entry {
+                    key: key.into(),
+                    node: Node::new(At::START, Value::Map(Map::default())),
+                });
                 self.0.len() - 1
             }
         };
@@ -197,7 +207,8 @@ impl<'t> Map<'t> {
         }
     }
 
-    /// Reports whether two maps have the same entries in the same order, regardless of their positions.
+    /// Reports whether two maps have the same entries in the same order, regardless of their
+    /// positions.
     pub fn same_as(&self, other: &Map<'_>) -> bool {
         self.same_except(other, &[])
     }
@@ -210,7 +221,8 @@ impl<'t> Map<'t> {
         loop {
             match (ours.next(), theirs.next()) {
                 (None, None) => return true,
-                (Some(one), Some(other)) if one.key == other.key && one.node.same_as(&other.node) => {}
+                (Some(one), Some(other))
+                    if one.key == other.key && one.node.same_as(&other.node) => {}
                 _ => return false,
             }
         }

@@ -64,11 +64,13 @@ impl Sink for Length {
 /// Size in bytes from which on the length of a text is computed before it is written.
 const LARGE: usize = 1 << 20;
 
-/// Writes a map of these entries as compact JSON. Draws twice its size from `budget`, because it is kept and sent.
+/// Writes a map of these entries as compact JSON. Draws twice its size from `budget`, because it is
+/// kept and sent.
 ///
 /// # Errors
 ///
-/// Fails if there is no room for it. Escapes and repeated aliases can make it many times larger than its source.
+/// Fails if there is no room for it. Escapes and repeated aliases can make it many times larger
+/// than its source.
 pub fn entries_to_json<'n, 't: 'n>(
     entries: impl Iterator<Item = &'n Entry<'t>> + Clone,
     budget: &Budget,
@@ -78,7 +80,8 @@ pub fn entries_to_json<'n, 't: 'n>(
         static SCRATCH: RefCell<String> = const { RefCell::new(String::new()) };
     }
     SCRATCH.with_borrow_mut(|scratch| {
-        // Frees the memory of an earlier large value, instead of keeping it as long as the thread lives.
+        // Frees the memory of an earlier large value, instead of keeping it as long as the thread
+        // lives.
         scratch.clear();
         scratch.shrink_to(LARGE);
         write_entries(scratch, entries.clone(), LARGE);
@@ -120,7 +123,11 @@ fn write_node(out: &mut impl Sink, node: &Node<'_>, most: usize) {
     }
 }
 
-fn write_entries<'n, 't: 'n>(out: &mut impl Sink, entries: impl Iterator<Item = &'n Entry<'t>>, most: usize) {
+fn write_entries<'n, 't: 'n>(
+    out: &mut impl Sink,
+    entries: impl Iterator<Item = &'n Entry<'t>>,
+    most: usize,
+) {
     out.push('{');
     for (index, entry) in entries.enumerate() {
         if out.written() > most {
@@ -136,15 +143,16 @@ fn write_entries<'n, 't: 'n>(out: &mut impl Sink, entries: impl Iterator<Item = 
     out.push('}');
 }
 
-/// Bytes that never need escaping and do not start a character that may need it.
-/// The others are quote, backslash, DEL, and the first bytes of U+0080–00BF, U+2000–2FFF and U+F000–FFFF.
+/// Bytes that never need escaping and do not start a character that may need it. The others are
+/// quote, backslash, DEL, and the first bytes of U+0080–00BF, U+2000–2FFF and U+F000–FFFF.
 const PLAIN: [bool; 256] = printable_except(&[b'"', b'\\', 0x7f, 0xc2, 0xe2, 0xef]);
 
 /// Writes a string in quotes, escaped so that JSON and YAML readers read the same.
 ///
-/// API servers read the body of an apply as YAML. In YAML, line separators inside quotes (U+0085, U+2028, U+2029) are folded
-/// into a space, and other control characters, the byte-order mark, U+FFFE and U+FFFF are refused. Escaped, each means the
-/// same character in both formats. Characters beyond U+FFFF are not escaped, because YAML has no surrogate pairs.
+/// API servers read the body of an apply as YAML. In YAML, line separators inside quotes (U+0085,
+/// U+2028, U+2029) are folded into a space, and other control characters, the byte-order mark,
+/// U+FFFE and U+FFFF are refused. Escaped, each means the same character in both formats.
+/// Characters beyond U+FFFF are not escaped, because YAML has no surrogate pairs.
 pub(super) fn write_string(out: &mut impl Sink, text: &str) {
     out.push('"');
     let mut rest = text;
@@ -176,7 +184,10 @@ pub(super) fn string_length(text: &str) -> usize {
 
 /// Reports whether YAML treats a character differently from JSON.
 fn is_special(c: char) -> bool {
-    matches!(c, '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
+    matches!(
+        c,
+        '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}'
+    )
 }
 
 #[cfg(test)]
@@ -192,7 +203,8 @@ mod tests {
         };
         let text = "a\u{7f}b\u{85}c\u{9b}d\u{2028}e\u{2029}f\u{feff}g\u{fffe}h\u{ffff}";
         assert_eq!(written(text), r#""a\u007fb\u0085c\u009bd\u2028e\u2029f\ufeffg\ufffeh\uffff""#);
-        for text in ["é\u{a0}ß", "“quoted” – …", "\u{2027}\u{202a}", "ﬁ\u{fffd}", "😀\u{1fffe}"] {
+        for text in ["é\u{a0}ß", "“quoted” – …", "\u{2027}\u{202a}", "ﬁ\u{fffd}", "😀\u{1fffe}"]
+        {
             assert_eq!(written(text), format!("\"{text}\""));
         }
         assert_eq!(written("\"\\\n\r\t\u{1}"), r#""\"\\\n\r\t\u0001""#);

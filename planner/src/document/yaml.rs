@@ -1,5 +1,5 @@
-//! A YAML reader based on the events of granit-parser. It is iterative, borrows from the text and records the position of every
-//! value.
+//! A YAML reader based on the events of granit-parser. It is iterative, borrows from the text and
+//! records the position of every value.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -21,15 +21,20 @@ use crate::text::{At, Text};
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Dialect {
     Design,
-    /// `yes`, `no`, `on` and `off` are booleans, and a key may be repeated with the same value, as Helm charts often do. `<<`
-    /// overwrites the keys before it and may be repeated, a comment needs no space before it, and the last line has a line break.
+    /// `yes`, `no`, `on` and `off` are booleans, and a key may be repeated with the same value, as
+    /// Helm charts often do. `<<` overwrites the keys before it and may be repeated, a comment
+    /// needs no space before it, and the last line has a line break.
     Kubectl,
     /// The same, and a key may be repeated with any value. The last one counts.
     Helm,
 }
 
 /// Reads a text with a single YAML document. Empty documents are skipped.
-pub(super) fn read<'t>(text: Text<'t>, limits: &Limits, budget: &Budget) -> (Option<Node<'t>>, Vec<Problem>) {
+pub(super) fn read<'t>(
+    text: Text<'t>,
+    limits: &Limits,
+    budget: &Budget,
+) -> (Option<Node<'t>>, Vec<Problem>) {
     read_as(text, Dialect::Design, limits, budget)
 }
 
@@ -56,10 +61,14 @@ pub(super) fn read_as<'t>(
         Dialect::Helm => Repeats::LastCounts,
     };
     let end = match dialect {
-        Dialect::Kubectl | Dialect::Helm if let Some(copy) = dialect::without_attached_comments(text.as_str()) => {
+        Dialect::Kubectl | Dialect::Helm
+            if let Some(copy) = dialect::without_attached_comments(text.as_str()) =>
+        {
             reader.run(&copy, |text| Cow::Owned(text.into_owned()))
         }
-        Dialect::Kubectl | Dialect::Helm | Dialect::Design => reader.run(text.as_str(), |text| text),
+        Dialect::Kubectl | Dialect::Helm | Dialect::Design => {
+            reader.run(text.as_str(), |text| text)
+        }
     };
     let mut problems = reader.builder.problems;
     match end {
@@ -111,16 +120,19 @@ struct Size {
 
 /// The merge key.
 const MERGE: &str = "<<";
-/// Start of the numbered keys that stand for further merge keys of a map, since a tree has each key once.
+/// Start of the numbered keys that stand for further merge keys of a map, since a tree has each key
+/// once.
 const FURTHER_MERGE: &str = "<< <<";
 
 impl<'t> YamlReader<'t, '_> {
     /// `keep` makes a part of `source` last as long as the tree.
     fn run<'s>(&mut self, source: &'s str, keep: fn(Cow<'s, str>) -> Cow<'t, str>) -> Result<()> {
-        // The builder checks the depth itself and has the better message. The parser's limits are a safety net.
+        // The builder checks the depth itself and has the better message. The parser's limits are a
+        // safety net.
         let options = granit_parser::options! {
             emit_comments: false,
-            // Both as in Go's reader. kubectl ends each line with a line break before that reader gets it.
+            // Both as in Go's reader. kubectl ends each line with a line break before that reader
+            // gets it.
             block_scalar_eof_without_line_feed: self.dialect == Dialect::Design,
             bom_inside_document_as_content: true,
             // Needed to check their names.
@@ -139,8 +151,10 @@ impl<'t> YamlReader<'t, '_> {
                     let key = self.builder.key_is_due();
                     let mut text = keep(text);
                     if key && style == ScalarStyle::Plain && tag.is_none() && text == MERGE {
-                        // A quoted `<<` is an ordinary key. Maps that contain both are not distinguished.
-                        let merges = &mut self.open.last_mut().expect("a key is inside a map").merges;
+                        // A quoted `<<` is an ordinary key. Maps that contain both are not
+                        // distinguished.
+                        let merges =
+                            &mut self.open.last_mut().expect("a key is inside a map").merges;
                         if *merges > 0 && self.dialect != Dialect::Design {
                             text = format!("{FURTHER_MERGE}{merges}").into();
                         }
@@ -149,7 +163,8 @@ impl<'t> YamlReader<'t, '_> {
                     if self.in_brackets() {
                         let end = self::at(&span.end).offset();
                         let plain = style == ScalarStyle::Plain;
-                        let flow = Flow { key, plain, tagged: tag.is_some(), anchored: anchor != 0 };
+                        let flow =
+                            Flow { key, plain, tagged: tag.is_some(), anchored: anchor != 0 };
                         if let Some(what) = flow.objection(source, at.offset(), end) {
                             return Err(self.wrong(at, what));
                         }
@@ -169,7 +184,8 @@ impl<'t> YamlReader<'t, '_> {
                     let key = self.builder.key_is_due();
                     let node = self.alias(anchor, at)?;
                     match (key, node.value) {
-                        // Keeps the position of the anchor, so that the original spelling is found there (case 214).
+                        // Keeps the position of the anchor, so that the original spelling is found
+                        // there (case 214).
                         (false, value @ (Value::Number(_) | Value::Bool(_))) => {
                             self.finished(Node::new(node.at, value), 0)?;
                         }
@@ -185,7 +201,8 @@ impl<'t> YamlReader<'t, '_> {
                 Event::Anchor(_, name) => {
                     let rest = source.get(self::at(&span.end).offset()..).unwrap_or_default();
                     if !dialect::is_anchor(&name, rest) {
-                        let what = "an anchor name has only letters, digits, `-` and `_`, and a space after it";
+                        let what = "an anchor name has only letters, digits, `-` and `_`, and a \
+                                    space after it";
                         return Err(self.wrong(at, what));
                     }
                 }
@@ -211,18 +228,31 @@ impl<'t> YamlReader<'t, '_> {
             return Err(self.wrong(at, "a key must be a string, not a map or a list"));
         }
         self.builder.open(at, map)?;
-        let flow = self.in_brackets() || matches!(source.as_bytes().get(at.offset()), Some(b'{' | b'['));
+        let flow =
+            self.in_brackets() || matches!(source.as_bytes().get(at.offset()), Some(b'{' | b'['));
         self.open.push(OpenCollection { anchor, merges: 0, flow });
         Ok(())
     }
 
-    fn scalar(&self, text: Cow<'t, str>, style: ScalarStyle, tag: Option<&Tag>, at: At) -> Result<Value<'t>> {
-        // As in Go's reader, quotes make a string, and so does any tag except those of numbers, booleans and null.
+    fn scalar(
+        &self,
+        text: Cow<'t, str>,
+        style: ScalarStyle,
+        tag: Option<&Tag>,
+        at: At,
+    ) -> Result<Value<'t>> {
+        // As in Go's reader, quotes make a string, and so does any tag except those of numbers,
+        // booleans and null.
         let tag = tag.map(full);
-        let core = tag.as_deref().map(|tag| tag.strip_prefix("tag:yaml.org,2002:").unwrap_or_default());
+        let core =
+            tag.as_deref().map(|tag| tag.strip_prefix("tag:yaml.org,2002:").unwrap_or_default());
         let plain = match core {
             Some("binary") => {
-                return match STANDARD.decode(text.as_bytes()).ok().and_then(|bytes| String::from_utf8(bytes).ok()) {
+                return match STANDARD
+                    .decode(text.as_bytes())
+                    .ok()
+                    .and_then(|bytes| String::from_utf8(bytes).ok())
+                {
                     Some(text) => Ok(Value::String(text.into())),
                     None => Err(self.wrong(at, "a value tagged as binary must be text in base64")),
                 };
@@ -233,10 +263,13 @@ impl<'t> YamlReader<'t, '_> {
         if !plain {
             return Ok(Value::String(text));
         }
-        if let (Some(value), Dialect::Kubectl | Dialect::Helm, None) = (scalar::word(&text), self.dialect, core) {
+        if let (Some(value), Dialect::Kubectl | Dialect::Helm, None) =
+            (scalar::word(&text), self.dialect, core)
+        {
             return Ok(Value::Bool(value));
         }
-        let infinite = "infinity and NaN cannot be sent to Kubernetes; put the value in quotes if it is meant as text";
+        let infinite = "infinity and NaN cannot be sent to Kubernetes; put the value in quotes if \
+                        it is meant as text";
         let value = scalar::plain(text).map_err(|_| self.wrong(at, infinite))?;
         match core.is_none_or(|tag| is_of_type(&value, tag)) {
             true => Ok(value),
@@ -253,8 +286,8 @@ impl<'t> YamlReader<'t, '_> {
             return Ok(());
         }
         if self.document.is_some() {
-            let message =
-                "a second YAML document starts here; a design is one document, and manifests need `---` between them";
+            let message = "a second YAML document starts here; a design is one document, and \
+                           manifests need `---` between them";
             return Err(Box::new(Problem::new(Kind::NotADesign, "", node.at, message)));
         }
         self.document = Some(node);
@@ -277,9 +310,16 @@ impl<'t> YamlReader<'t, '_> {
         };
         let size = *size;
         if self.builder.depth() + size.height > self.limits.depth {
-            let message =
-                format!("with aliases expanded, maps and lists are nested more than {} levels deep", self.limits.depth);
-            return Err(Box::new(Problem::new(Kind::LimitExceeded, self.builder.path(), at, message)));
+            let message = format!(
+                "with aliases expanded, maps and lists are nested more than {} levels deep",
+                self.limits.depth
+            );
+            return Err(Box::new(Problem::new(
+                Kind::LimitExceeded,
+                self.builder.path(),
+                at,
+                message,
+            )));
         }
         self.pay(size, at)?;
         Ok(self.anchors[&anchor].node.clone())
@@ -289,13 +329,14 @@ impl<'t> YamlReader<'t, '_> {
     fn pay(&mut self, size: Size, at: At) -> Result<()> {
         self.aliased_values += size.values;
         let Limits { aliased_values, expanded_bytes, .. } = *self.limits;
-        let fits = self.aliased_values <= aliased_values && self.budget.expand(size.bytes, expanded_bytes);
+        let fits =
+            self.aliased_values <= aliased_values && self.budget.expand(size.bytes, expanded_bytes);
         if fits && self.budget.spend(size.values * size_of::<Entry<'t>>()).is_ok() {
             return Ok(());
         }
         let message = format!(
-            "YAML aliases add more than {aliased_values} values or {expanded_bytes} bytes to the document; write the \
-             values out instead"
+            "YAML aliases add more than {aliased_values} values or {expanded_bytes} bytes to the \
+             document; write the values out instead"
         );
         Err(Box::new(Problem::new(Kind::LimitExceeded, self.builder.path(), at, message)))
     }
@@ -329,11 +370,12 @@ impl<'t> YamlReader<'t, '_> {
         size
     }
 
-    /// Merges the maps under `<<` into the map that contains it. Its own entries take precedence, then those of the first map. For
-    /// kubectl, only the entries after `<<` take precedence.
+    /// Merges the maps under `<<` into the map that contains it. Its own entries take precedence,
+    /// then those of the first map. For kubectl, only the entries after `<<` take precedence.
     fn merged(&self, node: Node<'t>) -> Result<Node<'t>> {
         let Value::Map(Map(written)) = node.value else { return Ok(node) };
-        let is_merge = |entry: &Entry<'_>| entry.key == MERGE || entry.key.starts_with(FURTHER_MERGE);
+        let is_merge =
+            |entry: &Entry<'_>| entry.key == MERGE || entry.key.starts_with(FURTHER_MERGE);
         let (merges, mut map): (Vec<_>, Vec<_>) =
             written.into_iter().enumerate().partition(|(_, entry)| is_merge(entry));
         let mut held: HashMap<Cow<'t, str>, usize> =
@@ -348,13 +390,21 @@ impl<'t> YamlReader<'t, '_> {
                     return Err(self.wrong(source.at, "`<<` takes a map or a list of maps"));
                 };
                 if map.len() + entries.len() > self.limits.keys {
-                    let message = format!("with `<<` merged, a map has more than {} keys", self.limits.keys);
-                    return Err(Box::new(Problem::new(Kind::LimitExceeded, self.builder.path(), source.at, message)));
+                    let message =
+                        format!("with `<<` merged, a map has more than {} keys", self.limits.keys);
+                    return Err(Box::new(Problem::new(
+                        Kind::LimitExceeded,
+                        self.builder.path(),
+                        source.at,
+                        message,
+                    )));
                 }
                 for entry in entries {
                     match *held.entry(entry.key.clone()).or_insert(map.len()) {
                         index if index == map.len() => map.push((place, entry)),
-                        index if self.dialect != Dialect::Design && map[index].0 < place => map[index] = (place, entry),
+                        index if self.dialect != Dialect::Design && map[index].0 < place => {
+                            map[index] = (place, entry)
+                        }
                         _ => {}
                     }
                 }
@@ -364,19 +414,34 @@ impl<'t> YamlReader<'t, '_> {
     }
 
     fn wrong(&self, at: At, what: &str) -> Box<Problem> {
-        Box::new(Problem::new(Kind::Syntax, self.builder.path(), at, format!("cannot be read as YAML: {what}")))
+        Box::new(Problem::new(
+            Kind::Syntax,
+            self.builder.path(),
+            at,
+            format!("cannot be read as YAML: {what}"),
+        ))
     }
 
-    /// Converts an error of the parser. Its messages contain nothing of the document except single characters.
+    /// Converts an error of the parser. Its messages contain nothing of the document except single
+    /// characters.
     fn refused(&self, kind: &ErrorKind, marker: &Marker) -> Box<Problem> {
         match kind {
             ErrorKind::RecursionLimitExceeded => {
-                let message = format!("maps and lists are nested more than {} levels deep", self.limits.depth);
-                Box::new(Problem::new(Kind::LimitExceeded, self.builder.path(), at(marker), message))
+                let message = format!(
+                    "maps and lists are nested more than {} levels deep",
+                    self.limits.depth
+                );
+                Box::new(Problem::new(
+                    Kind::LimitExceeded,
+                    self.builder.path(),
+                    at(marker),
+                    message,
+                ))
             }
-            ErrorKind::UnknownAnchor => {
-                self.wrong(at(marker), "this alias has no anchor before it; put text that starts with `*` in quotes")
-            }
+            ErrorKind::UnknownAnchor => self.wrong(
+                at(marker),
+                "this alias has no anchor before it; put text that starts with `*` in quotes",
+            ),
             kind => self.wrong(at(marker), &kind.to_string()),
         }
     }

@@ -1,4 +1,5 @@
-//! Applies the patches and images of a variant to the components of its design, and finds those that change nothing.
+//! Applies the patches and images of a variant to the components of its design, and finds those
+//! that change nothing.
 
 use std::collections::{HashMap, HashSet};
 
@@ -55,7 +56,10 @@ pub(crate) struct Changes<'f> {
 
 impl<'f> Changes<'f> {
     /// `warnings` are those about the files that have the changes.
-    pub(super) fn new(changes: impl Iterator<Item = &'f OverrideChange>, warnings: Vec<Problem>) -> Self {
+    pub(super) fn new(
+        changes: impl Iterator<Item = &'f OverrideChange>,
+        warnings: Vec<Problem>,
+    ) -> Self {
         let mut new = Self { warnings, ..Self::default() };
         for change in changes {
             let name = match &change.what {
@@ -72,7 +76,8 @@ impl<'f> Changes<'f> {
         self.all.is_empty()
     }
 
-    /// Applies those that hit an object. One that is dropped gets them too, so that a change for all clusters still hits something.
+    /// Applies those that hit an object. One that is dropped gets them too, so that a change for
+    /// all clusters still hits something.
     pub(crate) fn apply(
         &mut self,
         mut object: PatchObject<'_, '_>,
@@ -88,7 +93,9 @@ impl<'f> Changes<'f> {
             let tried = &mut self.all[position];
             let change = tried.change;
             match &change.what {
-                What::Image(image) => budget.spend(change.bytes * tried.replace(image, &mut object))?,
+                What::Image(image) => {
+                    budget.spend(change.bytes * tried.replace(image, &mut object))?
+                }
                 What::Patch(patch) if patch.target.hits(&object) => {
                     tried.has_hit = true;
                     budget.spend(change.bytes)?;
@@ -112,7 +119,12 @@ impl<'f> Changes<'f> {
     ) {
         let warnings = match result {
             Ok(warnings) => warnings,
-            Err(mistake) => return self.once(change, mistake).into_iter().for_each(|problem| problems.push(problem)),
+            Err(mistake) => {
+                return self
+                    .once(change, mistake)
+                    .into_iter()
+                    .for_each(|problem| problems.push(problem));
+            }
         };
         for warning in warnings.into_iter().take(MAX_PROBLEMS.saturating_sub(self.warnings.len())) {
             let mistake = match warning {
@@ -126,7 +138,11 @@ impl<'f> Changes<'f> {
     }
 
     /// Returns `None` if another object has shown the same mistake.
-    fn once(&mut self, change: &OverrideChange, PatchError { at, message }: PatchError) -> Option<Problem> {
+    fn once(
+        &mut self,
+        change: &OverrideChange,
+        PatchError { at, message }: PatchError,
+    ) -> Option<Problem> {
         if self.reported.insert((at, message.clone())) {
             Some(problem(change.path("merge"), at, message))
         } else {
@@ -134,7 +150,8 @@ impl<'f> Changes<'f> {
         }
     }
 
-    /// Reports the changes that have hit nothing, and returns what is most likely a mistake in the others.
+    /// Reports the changes that have hit nothing, and returns what is most likely a mistake in the
+    /// others.
     pub(crate) fn finish(self, problems: &mut Problems) -> Vec<Problem> {
         // A file that cannot be read may have their objects.
         if !problems.is_empty() {
@@ -143,14 +160,21 @@ impl<'f> Changes<'f> {
         for Tried { change, advice, .. } in self.all.into_iter().filter(|tried| !tried.has_hit) {
             problems.push(match &change.what {
                 What::Patch(patch) => {
-                    let advice = advice.as_deref().unwrap_or("correct its `target`, which is KIND/NAME or a kind");
-                    let message = format!("the patch for {} hits no object; {advice}", patch.target.describe());
+                    let advice = advice
+                        .as_deref()
+                        .unwrap_or("correct its `target`, which is KIND/NAME or a kind");
+                    let message = format!(
+                        "the patch for {} hits no object; {advice}",
+                        patch.target.describe()
+                    );
                     problem(change.path("target"), change.at, message)
                 }
                 What::Image(image) => {
-                    let advice =
-                        advice.as_deref().unwrap_or("write its name as the manifests have it, without the tag");
-                    let message = format!("no container has the image {}; {advice}", quoted(&image.name));
+                    let advice = advice
+                        .as_deref()
+                        .unwrap_or("write its name as the manifests have it, without the tag");
+                    let message =
+                        format!("no container has the image {}; {advice}", quoted(&image.name));
                     problem(&change.field, change.at, message)
                 }
             });
@@ -190,13 +214,21 @@ impl Tried<'_> {
     fn missed(&mut self, patch: &Patch, object: &PatchObject<'_, '_>) {
         let target = &patch.target;
         if target.labels.is_some() {
-            self.advice.get_or_insert_with(|| "compare its `labelSelector` with the labels of the objects".into());
+            self.advice.get_or_insert_with(|| {
+                "compare its `labelSelector` with the labels of the objects".into()
+            });
         } else if target.name.is_some() && target.is_of_kind(object) {
             let has_namespace = manifest::namespace(object.component).is_some();
-            let why = if has_namespace { "" } else { " Its manifest has no namespace, so it gets the default one" };
+            let why = if has_namespace {
+                ""
+            } else {
+                " Its manifest has no namespace, so it gets the default one"
+            };
             self.advice = Some(format!("did you mean {}?{why}", object.describe()));
         } else if target.name.is_some() || target.kind.as_deref() == Some(object.name) {
-            self.advice.get_or_insert_with(|| format!("write KIND/NAME; did you mean {}?", object.describe()));
+            self.advice.get_or_insert_with(|| {
+                format!("write KIND/NAME; did you mean {}?", object.describe())
+            });
         }
     }
 }

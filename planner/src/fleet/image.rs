@@ -16,12 +16,14 @@ impl<'t> Reference<'t> {
     pub(super) fn parse(text: &'t str) -> Self {
         let (rest, digest) = text.split_once('@').unwrap_or((text, ""));
         // A colon before a slash is that of the registry's port.
-        let (name, tag) = rest.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((rest, ""));
+        let (name, tag) =
+            rest.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((rest, ""));
         Self { name, tag, digest }
     }
 }
 
-/// Reads `NAME:TAG`, `NAME@DIGEST` or `NAME=IMAGE`, as `kustomize edit set image` does. The error says what is wrong.
+/// Reads `NAME:TAG`, `NAME@DIGEST` or `NAME=IMAGE`, as `kustomize edit set image` does. The error
+/// says what is wrong.
 #[doc(hidden)]
 pub fn parse_image(text: &str) -> Result<v1::Image, String> {
     let (name, new) = match text.split_once('=') {
@@ -36,22 +38,41 @@ pub fn parse_image(text: &str) -> Result<v1::Image, String> {
         return Err(format!("{} has an empty tag or digest", quoted(text)));
     }
     let new_name = if new.name == "*" { "" } else { new.name };
-    let image =
-        v1::Image { name: name.into(), new_name: new_name.into(), new_tag: new.tag.into(), digest: new.digest.into() };
+    let image = v1::Image {
+        name: name.into(),
+        new_name: new_name.into(),
+        new_tag: new.tag.into(),
+        digest: new.digest.into(),
+    };
     check(&image).map(|()| image)
 }
 
 /// Returns an error that says why an override would do nothing, or would make an invalid image.
-pub(super) fn check(v1::Image { name, new_name, new_tag, digest }: &v1::Image) -> Result<(), String> {
-    let is_of = |text: &str, others: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || others.contains(c));
+pub(super) fn check(
+    v1::Image { name, new_name, new_tag, digest }: &v1::Image,
+) -> Result<(), String> {
+    let is_of = |text: &str, others: &str| {
+        text.chars().all(|c| c.is_ascii_alphanumeric() || others.contains(c))
+    };
     if name.is_empty() {
-        Err("the image to replace has no name; write the name that the manifests have, without its tag".into())
+        Err("the image to replace has no name; write the name that the manifests have, without \
+             its tag"
+            .into())
     } else if new_name.is_empty() && new_tag.is_empty() && digest.is_empty() {
-        Err(format!("the image {} gets no new name, tag or digest; give it one, as in web:1.4.2", quoted(name)))
+        Err(format!(
+            "the image {} gets no new name, tag or digest; give it one, as in web:1.4.2",
+            quoted(name)
+        ))
     } else if Reference::parse(new_name).name != new_name || !is_of(new_name, "_.-/:[]") {
-        Err(format!("{} is not the name of an image without its tag, such as registry.example/web", quoted(new_name)))
+        Err(format!(
+            "{} is not the name of an image without its tag, such as registry.example/web",
+            quoted(new_name)
+        ))
     } else if !is_of(new_tag, "_.-") || new_tag.len() > 128 {
-        Err(format!("{} is not a tag, which has at most 128 letters, digits and `_.-`", quoted(new_tag)))
+        Err(format!(
+            "{} is not a tag, which has at most 128 letters, digits and `_.-`",
+            quoted(new_tag)
+        ))
     } else if !is_of(digest, ":") || (!digest.is_empty() && !digest.contains(':')) {
         Err(format!("{} is not a digest, which is `sha256:` and a hash", quoted(digest)))
     } else {
@@ -70,7 +91,9 @@ pub(super) fn replaced(image: &str, by: &v1::Image) -> Option<String> {
     // An old digest beside a new tag would still pull the old image.
     let keeps_version = by.new_tag.is_empty() && by.digest.is_empty();
     let version = if keeps_version { [old.tag, old.digest] } else { [&*by.new_tag, &*by.digest] };
-    for (separator, part) in [':', '@'].into_iter().zip(version).filter(|(_, part)| !part.is_empty()) {
+    for (separator, part) in
+        [':', '@'].into_iter().zip(version).filter(|(_, part)| !part.is_empty())
+    {
         text.push(separator);
         text.push_str(part);
     }
@@ -128,8 +151,18 @@ mod tests {
 
     #[test]
     fn what_an_unset_variable_leaves_is_refused() {
-        for text in ["", "web", "web=", "web:", "web=mirror/web:", "web:2@", "web:@sha256:a", "=web:2", ":2", "web:a b"]
-        {
+        for text in [
+            "",
+            "web",
+            "web=",
+            "web:",
+            "web=mirror/web:",
+            "web:2@",
+            "web:@sha256:a",
+            "=web:2",
+            ":2",
+            "web:a b",
+        ] {
             assert!(parse_image(text).is_err(), "{text}");
         }
     }

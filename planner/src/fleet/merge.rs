@@ -1,5 +1,5 @@
-//! Merges a patch into an object, as `kubectl patch` does. A JSON merge patch would replace `containers`, and so drop everything but
-//! the image that its author meant to change.
+//! Merges a patch into an object, as `kubectl patch` does. A JSON merge patch would replace
+//! `containers`, and so drop everything but the image that its author meant to change.
 
 mod list;
 #[cfg(test)]
@@ -17,7 +17,8 @@ pub(super) const RETAIN_KEYS: &str = "$retainKeys";
 const SET_ORDER: &str = "$setElementOrder/";
 const DELETE_VALUES: &str = "$deleteFromPrimitiveList/";
 
-/// What is wrong with a patch, and where. The message has no value of a field, which may be a secret.
+/// What is wrong with a patch, and where. The message has no value of a field, which may be a
+/// secret.
 pub(super) struct PatchError {
     pub(super) at: At,
     pub(super) message: String,
@@ -60,14 +61,18 @@ fn mistake<T>(at: At, message: impl Into<String>) -> Result<T, PatchError> {
 }
 
 fn is_directive(key: &str) -> bool {
-    [DIRECTIVE, RETAIN_KEYS].contains(&key) || key.starts_with(SET_ORDER) || key.starts_with(DELETE_VALUES)
+    [DIRECTIVE, RETAIN_KEYS].contains(&key)
+        || key.starts_with(SET_ORDER)
+        || key.starts_with(DELETE_VALUES)
 }
 
 fn deletes(patch: &Node<'_>) -> bool {
     patch.get(&[DIRECTIVE]).and_then(Node::as_str) == Some("delete")
 }
 
-fn items_of<'n>(Entry { key, node }: &'n Entry<'static>) -> Result<&'n [Node<'static>], PatchError> {
+fn items_of<'n>(
+    Entry { key, node }: &'n Entry<'static>,
+) -> Result<&'n [Node<'static>], PatchError> {
     node.as_list().map_or_else(|| mistake(node.at, format!("{} must be a list", quoted(key))), Ok)
 }
 
@@ -82,15 +87,24 @@ impl<'p> SchemaPosition<'p> {
 }
 
 impl Merging {
-    fn map(&mut self, object: &mut Map<'_>, patch: &Map<'static>, place: SchemaPosition<'_>) -> Result<(), PatchError> {
+    fn map(
+        &mut self,
+        object: &mut Map<'_>,
+        patch: &Map<'static>,
+        place: SchemaPosition<'_>,
+    ) -> Result<(), PatchError> {
         match patch.get(DIRECTIVE).map(|directive| (directive.at, directive.as_str())) {
             Some((_, Some("delete"))) => {
                 object.0.clear();
                 return Ok(());
             }
             Some((_, Some("replace"))) => object.0.clear(),
-            Some((at, _)) => return mistake(at, format!("`{DIRECTIVE}` is only for `delete` and `replace`")),
-            None if place.schema.is_some_and(|schema| schema.has_strategy("replace")) => object.0.clear(),
+            Some((at, _)) => {
+                return mistake(at, format!("`{DIRECTIVE}` is only for `delete` and `replace`"));
+            }
+            None if place.schema.is_some_and(|schema| schema.has_strategy("replace")) => {
+                object.0.clear()
+            }
             None => retain_keys(object, patch)?,
         }
         let mut orders = HashMap::new();
@@ -99,7 +113,8 @@ impl Merging {
                 orders.insert(name, items_of(entry)?);
             }
         }
-        let mut positions: HashMap<_, _> = object.iter().map(|entry| entry.key.clone()).zip(0..).collect();
+        let mut positions: HashMap<_, _> =
+            object.iter().map(|entry| entry.key.clone()).zip(0..).collect();
         let mut removed = HashSet::new();
         for Entry { key, node } in patch.iter().filter(|entry| !is_directive(&entry.key)) {
             let known = positions.get(key.as_ref()).copied();
@@ -111,11 +126,17 @@ impl Merging {
             if known.is_none() {
                 object.0.push(Entry { key: key.clone(), node: Node::new(node.at, Value::Null) });
             }
-            self.value(&mut object.0[position].node, node, orders.remove(key.as_ref()), place.field(key))?;
+            self.value(
+                &mut object.0[position].node,
+                node,
+                orders.remove(key.as_ref()),
+                place.field(key),
+            )?;
         }
         for entry in patch.iter().filter(|entry| is_directive(&entry.key)) {
             let name = entry.key.split_once('/').map_or("", |(_, name)| name);
-            let Some(Value::List(list)) = positions.get(name).map(|&position| &mut object.0[position].node.value)
+            let Some(Value::List(list)) =
+                positions.get(name).map(|&position| &mut object.0[position].node.value)
             else {
                 continue;
             };
@@ -153,7 +174,9 @@ impl Merging {
 }
 
 fn retain_keys(object: &mut Map<'_>, patch: &Map<'static>) -> Result<(), PatchError> {
-    let Some(directive) = patch.iter().find(|entry| entry.key == RETAIN_KEYS) else { return Ok(()) };
+    let Some(directive) = patch.iter().find(|entry| entry.key == RETAIN_KEYS) else {
+        return Ok(());
+    };
     let kept: HashSet<_> = items_of(directive)?.iter().filter_map(Node::as_str).collect();
     let mut set = patch.iter().filter(|entry| !is_directive(&entry.key) && !entry.node.is_null());
     if let Some(Entry { key, node }) = set.find(|entry| !kept.contains(entry.key.as_ref())) {

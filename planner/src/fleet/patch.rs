@@ -11,8 +11,10 @@ use crate::document::{At, Map, Node, Value};
 use crate::manifest;
 use crate::problem::quoted;
 
-/// The fields that say which object a manifest is. A patch may repeat them, as those for kustomize do.
-const HEAD: [&[&str]; 4] = [&["apiVersion"], &["kind"], &["metadata", "name"], &["metadata", "namespace"]];
+/// The fields that say which object a manifest is. A patch may repeat them, as those for kustomize
+/// do.
+const HEAD: [&[&str]; 4] =
+    [&["apiVersion"], &["kind"], &["metadata", "name"], &["metadata", "namespace"]];
 
 pub(super) struct Patch {
     pub(super) target: PatchTarget,
@@ -50,13 +52,15 @@ impl PatchTarget {
             [kind, namespace, name] => (kind, Some(namespace.into()), Some(name.into())),
             _ => return None,
         };
-        let (kind, group) = kind.split_once('.').map_or((kind, None), |(kind, group)| (kind, Some(group.into())));
+        let (kind, group) =
+            kind.split_once('.').map_or((kind, None), |(kind, group)| (kind, Some(group.into())));
         Some(Self { kind: Some(kind.into()), group, namespace, name, labels: None })
     }
 
     /// Returns the object that a patch names itself; `None` if it lacks the kind or the name.
     pub(super) fn of_head(patch: &Node<'_>) -> Option<Self> {
-        let [api_version, kind, name, namespace] = HEAD.map(|keys| patch.get(keys)?.as_str().map(str::to_owned));
+        let [api_version, kind, name, namespace] =
+            HEAD.map(|keys| patch.get(keys)?.as_str().map(str::to_owned));
         let group = api_version.map(|api_version| manifest::group(&api_version).to_owned());
         Some(Self { kind: Some(kind?), group, namespace, name: Some(name?), labels: None })
     }
@@ -66,20 +70,39 @@ impl PatchTarget {
     }
 
     pub(super) fn hits(&self, object: &PatchObject<'_, '_>) -> bool {
-        let label = |key: &str| object.component.configuration.get("metadata")?.get(&["labels", key])?.as_str();
+        let label = |key: &str| {
+            object.component.configuration.get("metadata")?.get(&["labels", key])?.as_str()
+        };
         self.is_of_kind(object)
             && self.name.as_ref().is_none_or(|name| name == object.name)
-            && self.group.as_ref().is_none_or(|group| group == manifest::group(&object.component.api_version))
-            && self.namespace.as_ref().is_none_or(|namespace| object.is_namespaced() && namespace == object.namespace)
-            && self.labels.as_deref().and_then(Selector::parse).is_none_or(|selector| selector.matches(label))
+            && self
+                .group
+                .as_ref()
+                .is_none_or(|group| group == manifest::group(&object.component.api_version))
+            && self
+                .namespace
+                .as_ref()
+                .is_none_or(|namespace| object.is_namespaced() && namespace == object.namespace)
+            && self
+                .labels
+                .as_deref()
+                .and_then(Selector::parse)
+                .is_none_or(|selector| selector.matches(label))
     }
 
     /// Returns it as a message names it.
     pub(super) fn describe(&self) -> String {
         let group = self.group.as_ref().filter(|group| !group.is_empty());
         let kind = self.kind.iter().chain(group).cloned().collect::<Vec<_>>().join(".");
-        let path =
-            quoted(&[kind].iter().chain(&self.namespace).chain(&self.name).cloned().collect::<Vec<_>>().join("/"));
+        let path = quoted(
+            &[kind]
+                .iter()
+                .chain(&self.namespace)
+                .chain(&self.name)
+                .cloned()
+                .collect::<Vec<_>>()
+                .join("/"),
+        );
         match (&self.kind, &self.labels) {
             (_, None) => path,
             (None, Some(labels)) => format!("the labels {}", quoted(labels)),
@@ -90,14 +113,21 @@ impl PatchTarget {
 
 impl PatchObject<'_, '_> {
     fn is_namespaced(&self) -> bool {
-        !manifest::is_cluster_scoped(manifest::group(&self.component.api_version), &self.component.kind)
+        !manifest::is_cluster_scoped(
+            manifest::group(&self.component.api_version),
+            &self.component.kind,
+        )
     }
 
     /// Returns it as a target names it.
     pub(super) fn describe(&self) -> String {
         let kind = &*self.component.kind;
         let Self { name, namespace, .. } = self;
-        quoted(&if self.is_namespaced() { format!("{kind}/{namespace}/{name}") } else { format!("{kind}/{name}") })
+        quoted(&if self.is_namespaced() {
+            format!("{kind}/{namespace}/{name}")
+        } else {
+            format!("{kind}/{name}")
+        })
     }
 }
 
@@ -123,11 +153,15 @@ impl Patch {
     }
 
     /// Applies it to an object that it hits.
-    pub(super) fn apply(&self, object: &mut PatchObject<'_, '_>) -> Result<Vec<MergeWarning>, PatchError> {
+    pub(super) fn apply(
+        &self,
+        object: &mut PatchObject<'_, '_>,
+    ) -> Result<Vec<MergeWarning>, PatchError> {
         let Component { api_version, kind, configuration, .. } = &mut *object.component;
         let own = [&**api_version, &**kind, object.name, object.namespace];
         for ((keys, repeated), own) in HEAD.iter().zip(&self.head).zip(own) {
-            if let Some(other) = repeated.as_ref().filter(|repeated| repeated.as_str() != Some(own)) {
+            if let Some(other) = repeated.as_ref().filter(|repeated| repeated.as_str() != Some(own))
+            {
                 return Err(cannot_replace(&keys.join("."), other.at));
             }
         }
@@ -141,12 +175,15 @@ impl Patch {
     }
 }
 
-/// Removes the keys that a patch has in one of two maps from the other one. The API server takes both as one, and a password that
-/// is left in `stringData` would win over that in the patch's `data`.
+/// Removes the keys that a patch has in one of two maps from the other one. The API server takes
+/// both as one, and a password that is left in `stringData` would win over that in the patch's
+/// `data`.
 fn remove_other_form(object: &mut Map<'_>, patch: &Map<'_>, [one, other]: [&str; 2]) {
     for (of_patch, of_object) in [(one, other), (other, one)] {
         let Some(patched) = patch.get(of_patch).and_then(Node::as_map) else { continue };
-        let Some(Node { value: Value::Map(values), .. }) = object.get_mut(of_object) else { continue };
+        let Some(Node { value: Value::Map(values), .. }) = object.get_mut(of_object) else {
+            continue;
+        };
         let keys: HashSet<_> = patched.iter().map(|entry| &*entry.key).collect();
         values.0.retain(|entry| !keys.contains(&*entry.key));
     }
@@ -157,10 +194,11 @@ fn cannot_replace(key: &str, at: At) -> PatchError {
     PatchError { at, message: format!("a patch cannot replace {}, {why}", quoted(key)) }
 }
 
-/// Returns what would change the annotations for hooks and dependencies, which are settled before any patch, or would take away all
-/// of the metadata.
+/// Returns what would change the annotations for hooks and dependencies, which are settled before
+/// any patch, or would take away all of the metadata.
 fn fixed_field(patch: &Map<'_>) -> Option<(String, At)> {
-    let directive = |map: &Map<'_>| [DIRECTIVE, RETAIN_KEYS].into_iter().find_map(|key| Some(map.get(key)?.at));
+    let directive =
+        |map: &Map<'_>| [DIRECTIVE, RETAIN_KEYS].into_iter().find_map(|key| Some(map.get(key)?.at));
     if let Some(at) = directive(patch) {
         return Some(("metadata".into(), at));
     }
@@ -173,7 +211,12 @@ fn fixed_field(patch: &Map<'_>) -> Option<(String, At)> {
         }
         map = inner;
     }
-    let is_of_order =
-        |key: &str| [hooks::HELM, hooks::ARGO_CD, manifests::DEPENDS_ON].iter().any(|fixed| key.starts_with(fixed));
-    map.iter().find(|entry| is_of_order(&entry.key)).map(|entry| (entry.key.to_string(), entry.node.at))
+    let is_of_order = |key: &str| {
+        [hooks::HELM, hooks::ARGO_CD, manifests::DEPENDS_ON]
+            .iter()
+            .any(|fixed| key.starts_with(fixed))
+    };
+    map.iter()
+        .find(|entry| is_of_order(&entry.key))
+        .map(|entry| (entry.key.to_string(), entry.node.at))
 }

@@ -1,4 +1,5 @@
-//! Reads the JSON form of `switchyard.v1.Fleet`, written as JSON or YAML, and finds all its problems.
+//! Reads the JSON form of `switchyard.v1.Fleet`, written as JSON or YAML, and finds all its
+//! problems.
 
 mod changes;
 mod checks;
@@ -38,7 +39,8 @@ struct FleetReader<'b> {
 }
 
 impl Fleet {
-    /// Reads a file. Without a `name`, problems have no lines. If the budget is spent, the result is meaningless.
+    /// Reads a file. Without a `name`, problems have no lines. If the budget is spent, the result
+    /// is meaningless.
     pub fn read(name: &str, content: &[u8], budget: &Budget) -> Result<Self, Invalid> {
         let mut reader = FleetReader::new(name, content, At::FLEET, budget);
         let documents = reader.documents_of_file();
@@ -54,12 +56,17 @@ impl<'b> FleetReader<'b> {
     fn new(name: &str, content: &[u8], start: At, budget: &'b Budget) -> Self {
         let text = match content.len() {
             ..=MAX_BYTES => encoding::decode(content).map_err(|error| error.to_string()),
-            bytes => {
-                Err(format!("the fleet has {bytes} bytes; the limit is {MAX_BYTES}. Use patterns for its clusters"))
-            }
+            bytes => Err(format!(
+                "the fleet has {bytes} bytes; the limit is {MAX_BYTES}. Use patterns for its \
+                 clusters"
+            )),
         };
         let fleet = Fleet {
-            file: Arc::new(FleetFile { start, name: name.into(), text: text.as_deref().unwrap_or_default().into() }),
+            file: Arc::new(FleetFile {
+                start,
+                name: name.into(),
+                text: text.as_deref().unwrap_or_default().into(),
+            }),
             entries: Vec::new(),
             by_name: HashMap::new(),
             patterns: Vec::new(),
@@ -75,7 +82,8 @@ impl<'b> FleetReader<'b> {
 
     fn documents_of_file(&mut self) -> Vec<Node<'static>> {
         let file = self.fleet.file.clone();
-        let documents = self.documents(&file.text, &|at| At::new(file.start.offset() + at.offset()));
+        let documents =
+            self.documents(&file.text, &|at| At::new(file.start.offset() + at.offset()));
         for position in 0..self.problems.len() {
             let at = self.problems[position].at;
             if self.is_unquoted_selector(at) {
@@ -92,10 +100,20 @@ impl<'b> FleetReader<'b> {
         self.only_document(documents, at, known)
     }
 
-    /// Returns `None` if there are several documents, or more than the `known` problems. A text without any is null, at `start`.
-    fn only_document(&mut self, mut documents: Vec<Node<'static>>, start: At, known: usize) -> Option<Node<'static>> {
+    /// Returns `None` if there are several documents, or more than the `known` problems. A text
+    /// without any is null, at `start`.
+    fn only_document(
+        &mut self,
+        mut documents: Vec<Node<'static>>,
+        start: At,
+        known: usize,
+    ) -> Option<Node<'static>> {
         if let Some(second) = documents.get(1) {
-            self.problems.push(problem("", second.at, "there must be one document; remove the `---` before this one"));
+            self.problems.push(problem(
+                "",
+                second.at,
+                "there must be one document; remove the `---` before this one",
+            ));
         }
         if self.problems.len() > known {
             return None;
@@ -103,18 +121,24 @@ impl<'b> FleetReader<'b> {
         Some(documents.pop().unwrap_or(Node::new(start, Value::Null)))
     }
 
-    /// Patches become parts of manifests, so YAML is read as kubectl reads it. Returns nothing if the text has problems.
+    /// Patches become parts of manifests, so YAML is read as kubectl reads it. Returns nothing if
+    /// the text has problems.
     fn documents(&mut self, text: &str, moved: &dyn Fn(At) -> At) -> Vec<Node<'static>> {
         let mut stream = Stream::default();
         let spent = stream.read(text, 0..text.len(), |_| true, &Limits::default(), self.budget);
-        let spent =
-            spent.and_then(|()| self.budget.spend(stream.documents.iter().map(|document| 2 * document.bytes()).sum()));
+        let spent = spent.and_then(|()| {
+            self.budget.spend(stream.documents.iter().map(|document| 2 * document.bytes()).sum())
+        });
         let mut problems = stream.problems.into_parts().0;
         problems.extend(spent.err().map(|why| problem("", At::START, why.to_string())));
         if problems.is_empty() {
             return stream.documents.iter().map(|document| document.owned(moved)).collect();
         }
-        let moved = problems.into_iter().map(|found| Problem { at: moved(found.at), earlier: None, ..found });
+        let moved = problems.into_iter().map(|found| Problem {
+            at: moved(found.at),
+            earlier: None,
+            ..found
+        });
         self.problems.extend(moved.take(MAX_PROBLEMS));
         Vec::new()
     }
@@ -127,14 +151,18 @@ impl<'b> FleetReader<'b> {
             self.cluster(&cluster);
         }
         if self.problems.is_empty() && self.fleet.entries.is_empty() {
-            return self.refuse(&root, "the fleet has no clusters; list them, as in `clusters: [{name: east}]`");
+            return self.refuse(
+                &root,
+                "the fleet has no clusters; list them, as in `clusters: [{name: east}]`",
+            );
         }
         // Otherwise a selector would be blamed for a mistake in the labels.
         let labels = self.problems.is_empty().then(|| labels_of(&self.fleet.entries));
         for overriding in self.items(overrides, MAX_OVERRIDES) {
             self.an_override(&overriding, labels.as_ref());
         }
-        // An invalid address is a problem of its own, and no reason to say that the checks have none.
+        // An invalid address is a problem of its own, and no reason to say that the checks have
+        // none.
         self.fleet.prometheus = prometheus.map(|field| self.prometheus(&field).unwrap_or_default());
         // Also if it is null, as in a file that was cut short.
         let stages = root.0.as_map()?.get("stages").map(|node| (node, Path::root().key("stages")));
@@ -145,14 +173,22 @@ impl<'b> FleetReader<'b> {
         let [name, labels] = self.fields(cluster, ["name", "labels"])?;
         let labels = labels.and_then(|field| self.labels(&field)).unwrap_or_default();
         let field = name.or_else(|| {
-            self.refuse(cluster, "a cluster needs a `name`: that of a context, or a pattern such as \"prod-*\"")
+            self.refuse(
+                cluster,
+                "a cluster needs a `name`: that of a context, or a pattern such as \"prod-*\"",
+            )
         })?;
         let name = self.text(&field, MAX_NAME)?;
         let position = self.fleet.entries.len();
-        if let Some(earlier) = self.fleet.position(name).map(|ix| quoted(&self.fleet.entries[ix].name)) {
+        if let Some(earlier) =
+            self.fleet.position(name).map(|ix| quoted(&self.fleet.entries[ix].name))
+        {
             return self.refuse(
                 &field,
-                format!("{} never applies, because {earlier} matches first; move it up, or remove it", quoted(name)),
+                format!(
+                    "{} never applies, because {earlier} matches first; move it up, or remove it",
+                    quoted(name)
+                ),
             );
         }
         self.fleet.patterns.extend(name.contains('*').then(|| (Pattern::new(name), position)));
@@ -172,18 +208,26 @@ impl<'b> FleetReader<'b> {
     }
 
     fn labels(&mut self, labels: &FleetField<'_>) -> Option<HashMap<String, String>> {
-        let all = labels.0.as_map().or_else(|| self.wrong(labels, "a map"))?.iter().filter_map(|entry| {
-            let field = (&entry.node, labels.1.clone().key(&entry.key));
-            let value = entry.node.as_str().or_else(|| self.wrong(&field, "a string; put it in quotes"))?;
-            let label = (is_word(&entry.key) && is_word(value)).then(|| (entry.key.to_string(), value.to_owned()));
-            label.or_else(|| self.refuse(&field, "a label can only have letters, digits and `-_./`"))
-        });
+        let all =
+            labels.0.as_map().or_else(|| self.wrong(labels, "a map"))?.iter().filter_map(|entry| {
+                let field = (&entry.node, labels.1.clone().key(&entry.key));
+                let value = entry
+                    .node
+                    .as_str()
+                    .or_else(|| self.wrong(&field, "a string; put it in quotes"))?;
+                let label = (is_word(&entry.key) && is_word(value))
+                    .then(|| (entry.key.to_string(), value.to_owned()));
+                label.or_else(|| {
+                    self.refuse(&field, "a label can only have letters, digits and `-_./`")
+                })
+            });
         Some(all.collect())
     }
 
     /// `labels` is `None` if they are not known.
     fn an_override(&mut self, whole: &FleetField<'_>, labels: Option<&Labels>) -> Option<()> {
-        let [select, patches, images, values] = self.fields(whole, ["select", "patches", "images", "values"])?;
+        let [select, patches, images, values] =
+            self.fields(whole, ["select", "patches", "images", "values"])?;
         let mut changes: Vec<_> =
             self.items(patches, usize::MAX).iter().filter_map(|patch| self.patch(patch)).collect();
         changes.extend(self.images(images));
@@ -192,11 +236,15 @@ impl<'b> FleetReader<'b> {
             .iter()
             .filter_map(|field| Some((self.text(field, MAX_TEXT)?.to_owned(), field.0.at)))
             .collect();
-        let position =
-            if changes.is_empty() && values.is_empty() { None } else { Some(self.fleet.overrides.len() as u16) };
+        let position = if changes.is_empty() && values.is_empty() {
+            None
+        } else {
+            Some(self.fleet.overrides.len() as u16)
+        };
         self.fleet.overrides.push(Override { changes, values });
 
-        let needed = "an override needs `select`, such as `select: region=us`, or `select: \"*\"` for all clusters";
+        let needed = "an override needs `select`, such as `select: region=us`, or `select: \"*\"` \
+                      for all clusters";
         let field = select.or_else(|| self.refuse(whole, needed))?;
         let selected = self.select(&field, labels)?;
         selected.iter().for_each(|ix| self.fleet.entries[*ix].overrides.extend(position));
@@ -218,12 +266,20 @@ impl<'b> FleetReader<'b> {
             let name = quoted(&entry.key);
             let why = match keys.iter().position(|key| is_spelling_of(key, &entry.key)) {
                 Some(position) if values[position].replace(&entry.node).is_none() => continue,
-                Some(position) => format!("{name} is `{}` once more; remove one of the two", keys[position]),
-                None if entry.node.is_null() && map.get("select").or(map.get("labelSelector")).is_some() => {
-                    let advice = "within `{}`, YAML ends a value at a comma, so put a selector with a comma in quotes";
-                    Subcode::UnknownKey.message(format_args!("{name}; {advice}. The keys here are {known}"))
+                Some(position) => {
+                    format!("{name} is `{}` once more; remove one of the two", keys[position])
                 }
-                None => Subcode::UnknownKey.message(format_args!("{name}; the keys here are {known}")),
+                None if entry.node.is_null()
+                    && map.get("select").or(map.get("labelSelector")).is_some() =>
+                {
+                    let advice = "within `{}`, YAML ends a value at a comma, so put a selector \
+                                  with a comma in quotes";
+                    Subcode::UnknownKey
+                        .message(format_args!("{name}; {advice}. The keys here are {known}"))
+                }
+                None => {
+                    Subcode::UnknownKey.message(format_args!("{name}; the keys here are {known}"))
+                }
             };
             if self.problems.len() < MAX_PROBLEMS {
                 let at = self.start_of_key(entry);
@@ -232,17 +288,22 @@ impl<'b> FleetReader<'b> {
         }
         self.budget.check().ok()?;
         let value = |position: usize| values[position].filter(|value| !value.is_null());
-        Some(std::array::from_fn(|position| Some((value(position)?, field.1.clone().key(keys[position])))))
+        Some(std::array::from_fn(|position| {
+            Some((value(position)?, field.1.clone().key(keys[position])))
+        }))
     }
 
     /// Only values have a position, and one that is a block begins on a later line.
     fn start_of_key(&self, entry: &document::Entry<'_>) -> At {
         let start = self.fleet.file.start.offset();
         let before = self.fleet.file.text.get(..entry.node.at.offset() - start);
-        before.and_then(|text| text.rfind(entry.key.as_ref())).map_or(entry.node.at, |offset| At::new(start + offset))
+        before
+            .and_then(|text| text.rfind(entry.key.as_ref()))
+            .map_or(entry.node.at, |offset| At::new(start + offset))
     }
 
-    /// A template with an unset variable must not remove a soak or a bound, or let the canary select every cluster.
+    /// A template with an unset variable must not remove a soak or a bound, or let the canary
+    /// select every cluster.
     fn refuse_empty_values(&mut self, (node, path): &FleetField<'_>, keys: &[&str]) {
         for member in node.as_map().into_iter().flat_map(|map| map.iter()) {
             if member.node.is_null() && keys.iter().any(|key| is_spelling_of(key, &member.key)) {
@@ -253,21 +314,37 @@ impl<'b> FleetReader<'b> {
     }
 
     /// `what` has the name: a stage or a check.
-    fn name(&mut self, field: &FleetField<'_>, what: &str, is_taken: impl Fn(&str) -> bool) -> Option<String> {
+    fn name(
+        &mut self,
+        field: &FleetField<'_>,
+        what: &str,
+        is_taken: impl Fn(&str) -> bool,
+    ) -> Option<String> {
         let name = self.text(field, 63)?;
         if !is_word(name) {
-            return self.refuse(field, format!("the name of a {what} can only have letters, digits and `-_./`"));
+            return self.refuse(
+                field,
+                format!("the name of a {what} can only have letters, digits and `-_./`"),
+            );
         }
         if is_taken(name) {
-            return self.refuse(field, format!("an earlier {what} is named {} too; rename one", quoted(name)));
+            return self.refuse(
+                field,
+                format!("an earlier {what} is named {} too; rename one", quoted(name)),
+            );
         }
         Some(name.to_owned())
     }
 
     fn duration(&mut self, field: &FleetField<'_>, key: &str) -> Option<Duration> {
-        let duration = humantime::parse_duration(&scalar(field)).ok().filter(|duration| *duration <= LONGEST_SOAK);
+        let duration = humantime::parse_duration(&scalar(field))
+            .ok()
+            .filter(|duration| *duration <= LONGEST_SOAK);
         duration.or_else(|| {
-            let why = format!("`{key}` must be a duration with its unit, such as 90s, 10m or 2h, of at most 30 days");
+            let why = format!(
+                "`{key}` must be a duration with its unit, such as 90s, 10m or 2h, of at most 30 \
+                 days"
+            );
             self.refuse(field, why)
         })
     }
@@ -275,12 +352,17 @@ impl<'b> FleetReader<'b> {
     fn items<'n>(&mut self, field: Option<FleetField<'n>>, most: usize) -> Vec<FleetField<'n>> {
         let Some(field) = field else { return Vec::new() };
         let list = match field.0.as_list() {
-            Some(list) if list.len() > most => {
-                self.refuse(&field, format!("`{}` has {} items; the limit is {most}", field.1, list.len()))
-            }
+            Some(list) if list.len() > most => self.refuse(
+                &field,
+                format!("`{}` has {} items; the limit is {most}", field.1, list.len()),
+            ),
             list => list.or_else(|| self.wrong(&field, "a list")),
         };
-        list.into_iter().flatten().enumerate().map(|(ix, node)| (node, field.1.clone().index(ix))).collect()
+        list.into_iter()
+            .flatten()
+            .enumerate()
+            .map(|(ix, node)| (node, field.1.clone().index(ix)))
+            .collect()
     }
 
     fn text<'n>(&mut self, field: &FleetField<'n>, most: usize) -> Option<&'n str> {
@@ -307,9 +389,12 @@ impl<'b> FleetReader<'b> {
     }
 }
 
-/// Reports whether a key is `written` as it is, or as the contract has it, such as `at_once` for `atOnce`.
+/// Reports whether a key is `written` as it is, or as the contract has it, such as `at_once` for
+/// `atOnce`.
 fn is_spelling_of(key: &str, written: &str) -> bool {
-    let in_contract = key.chars().flat_map(|c| [c.is_ascii_uppercase().then_some('_'), Some(c.to_ascii_lowercase())]);
+    let in_contract = key
+        .chars()
+        .flat_map(|c| [c.is_ascii_uppercase().then_some('_'), Some(c.to_ascii_lowercase())]);
     key == written || in_contract.flatten().eq(written.chars())
 }
 

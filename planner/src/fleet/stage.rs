@@ -32,7 +32,9 @@ pub(super) enum Amount {
 impl Amount {
     pub(super) fn parse(text: &str) -> Option<Self> {
         match text.strip_suffix('%') {
-            Some(percent) => percent.parse().ok().filter(|percent| *percent <= 100).map(Self::Percent),
+            Some(percent) => {
+                percent.parse().ok().filter(|percent| *percent <= 100).map(Self::Percent)
+            }
             None => text.parse().ok().map(Self::Number),
         }
     }
@@ -52,13 +54,23 @@ impl Stage {
         let at_once = self.at_once.of(all).max(1);
         let max_failures = self.max_failures.of(all);
         let checks = self.checks.iter().map(|check| check.settings.clone()).collect();
-        v1::PlannedStage { clusters, at_once, max_failures, soak: self.soak(), checks, ..self.settings.clone() }
+        v1::PlannedStage {
+            clusters,
+            at_once,
+            max_failures,
+            soak: self.soak(),
+            checks,
+            ..self.settings.clone()
+        }
     }
 
     /// Returns a soak that does not end before every check has begun.
     fn soak(&self) -> Option<prost_types::Duration> {
-        let Some(last_begin) = self.checks.iter().map(|check| check.after).max() else { return self.settings.soak };
-        let written = Duration::try_from(self.settings.soak.unwrap_or_default()).unwrap_or_default();
+        let Some(last_begin) = self.checks.iter().map(|check| check.after).max() else {
+            return self.settings.soak;
+        };
+        let written =
+            Duration::try_from(self.settings.soak.unwrap_or_default()).unwrap_or_default();
         written.max(last_begin).max(LEAST_SOAK_WITH_CHECKS).try_into().ok()
     }
 }

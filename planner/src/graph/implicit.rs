@@ -1,8 +1,9 @@
 //! Undeclared order: a component comes after the one that defines its kind or its namespace (D6).
 //!
-//! Such an edge is dropped if it contradicts the declared order, alone or together with other undeclared edges. One linear pass
-//! (Tarjan) finds the edges that lie on no cycle of the combined graph. The others are tried one by one, each only within its
-//! knot, that is, its strongly connected component.
+//! Such an edge is dropped if it contradicts the declared order, alone or together with other
+//! undeclared edges. One linear pass (Tarjan) finds the edges that lie on no cycle of the combined
+//! graph. The others are tried one by one, each only within its knot, that is, its strongly
+//! connected component.
 
 use super::Graph;
 
@@ -15,11 +16,13 @@ pub struct Candidate {
     pub after: u32,
 }
 
-/// Maximum number of edges visited while trying candidates one by one. Knots in real designs have a handful of components; a
-/// hostile one of 100,000 would take hours. Candidates beyond the limit are dropped, because this order is never required.
+/// Maximum number of edges visited while trying candidates one by one. Knots in real designs have a
+/// handful of components; a hostile one of 100,000 would take hours. Candidates beyond the limit
+/// are dropped, because this order is never required.
 const MOST_VISITED: usize = 5_000_000;
 
-/// Decides for each candidate whether it is kept. `declared` must have no cycle, and has none with the kept candidates either.
+/// Decides for each candidate whether it is kept. `declared` must have no cycle, and has none with
+/// the kept candidates either.
 pub fn accept(declared: &Graph, candidates: &[Candidate]) -> Vec<bool> {
     if candidates.is_empty() {
         return Vec::new();
@@ -36,7 +39,8 @@ pub fn accept(declared: &Graph, candidates: &[Candidate]) -> Vec<bool> {
         visited: 0,
     };
     for (index, &candidate) in candidates.iter().enumerate() {
-        kept[index] = knots[candidate.before as usize] != knots[candidate.after as usize] || trial.keeps(candidate);
+        kept[index] = knots[candidate.before as usize] != knots[candidate.after as usize]
+            || trial.keeps(candidate);
     }
     kept
 }
@@ -73,10 +77,13 @@ impl Trial<'_> {
             if component == first {
                 return true;
             }
-            for &earlier in self.declared.before(component).iter().chain(&self.added[component as usize]) {
+            for &earlier in
+                self.declared.before(component).iter().chain(&self.added[component as usize])
+            {
                 self.visited += 1;
                 // A cycle never leaves its knot.
-                if self.knots[earlier as usize] == knot && self.seen[earlier as usize] != self.round {
+                if self.knots[earlier as usize] == knot && self.seen[earlier as usize] != self.round
+                {
                     self.seen[earlier as usize] = self.round;
                     todo.push(earlier);
                 }
@@ -86,7 +93,8 @@ impl Trial<'_> {
     }
 }
 
-/// Returns the number of each component's strongly connected component, found by Tarjan's algorithm with an explicit stack.
+/// Returns the number of each component's strongly connected component, found by Tarjan's algorithm
+/// with an explicit stack.
 fn knots(graph: &Graph) -> Vec<u32> {
     const NONE: u32 = u32::MAX;
     let size = graph.len();
@@ -118,7 +126,8 @@ fn knots(graph: &Graph) -> Vec<u32> {
                 } else if knot[next_index] == NONE {
                     low[here] = low[here].min(number[next_index]);
                 }
-                // The walk returns here with `visited` above 0, or not at all if nothing is left to visit.
+                // The walk returns here with `visited` above 0, or not at all if nothing is left to
+                // visit.
                 continue;
             }
             path.pop();
@@ -144,7 +153,8 @@ mod tests {
     use super::*;
 
     fn kept(size: usize, declared: &[(u32, u32)], candidates: &[(u32, u32)]) -> Vec<bool> {
-        let candidates: Vec<_> = candidates.iter().map(|&(before, after)| Candidate { before, after }).collect();
+        let candidates: Vec<_> =
+            candidates.iter().map(|&(before, after)| Candidate { before, after }).collect();
         accept(&Graph::new(size, declared.iter().copied()), &candidates)
     }
 
@@ -168,7 +178,9 @@ mod tests {
         // Unlike elapsed time, the thread's processor time does not grow when the machine is busy.
         let processor_time = || {
             let stat = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
-            std::time::Duration::from_nanos(stat.split_whitespace().next().unwrap().parse().unwrap())
+            std::time::Duration::from_nanos(
+                stat.split_whitespace().next().unwrap().parse().unwrap(),
+            )
         };
         let start = processor_time();
         assert!(kept(size as usize, &declared, &candidates).into_iter().all(|kept| !kept));

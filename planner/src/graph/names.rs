@@ -31,8 +31,9 @@ pub struct Names<'n> {
     in_order: Vec<&'n str>,
 }
 
-/// Maximum number of letters compared while searching for similar names, over all names of a design. Beyond it, only names
-/// that differ in case or surrounding spaces are found, so that a design full of mistakes is refused as fast as any other.
+/// Maximum number of letters compared while searching for similar names, over all names of a
+/// design. Beyond it, only names that differ in case or surrounding spaces are found, so that a
+/// design full of mistakes is refused as fast as any other.
 const MOST_COMPARED: usize = 1_000_000;
 
 impl<'n> Names<'n> {
@@ -45,8 +46,8 @@ impl<'n> Names<'n> {
         }
     }
 
-    /// Adds a component: its name, its key in a legacy file, which takes precedence there, and its number. Drawings have no
-    /// number.
+    /// Adds a component: its name, its key in a legacy file, which takes precedence there, and its
+    /// number. Drawings have no number.
     pub fn add(&mut self, name: &'n str, key: Option<&'n str>, semantic: Option<u32>) {
         let mut put = |map: &mut HashMap<&'n str, NamedComponents>, name: &'n str| {
             if name.is_empty() {
@@ -59,7 +60,9 @@ impl<'n> Names<'n> {
             let Some(component) = semantic else { return };
             match named {
                 NamedComponents::Drawing => *named = NamedComponents::One(component),
-                NamedComponents::One(first) => *named = NamedComponents::Several(vec![*first, component]),
+                NamedComponents::One(first) => {
+                    *named = NamedComponents::Several(vec![*first, component])
+                }
                 NamedComponents::Several(several) => several.push(component),
             }
         };
@@ -92,7 +95,8 @@ pub struct NearMisses<'a, 'n> {
 }
 
 impl<'n> NearMisses<'_, 'n> {
-    /// Returns a name that differs from `wrong` only in case or surrounding spaces, or else the most similar one.
+    /// Returns a name that differs from `wrong` only in case or surrounding spaces, or else the
+    /// most similar one.
     pub fn find(&mut self, wrong: &str) -> Option<&'n str> {
         self.search.get_or_insert_with(|| Slips::new(self.names.in_order.clone())).find(wrong)
     }
@@ -114,7 +118,8 @@ impl<'n> Slips<'n> {
         Self { names, folded, compared: 0 }
     }
 
-    /// Returns a name that differs from `wrong` only in case or surrounding spaces, or else the most similar one.
+    /// Returns a name that differs from `wrong` only in case or surrounding spaces, or else the
+    /// most similar one.
     pub(crate) fn find(&mut self, wrong: &str) -> Option<&'n str> {
         if let Some(name) = self.folded.get(&fold(wrong)) {
             return Some(name);
@@ -127,8 +132,13 @@ fn fold(name: &str) -> String {
     name.trim().to_lowercase()
 }
 
-/// Returns the candidate that is most similar to `wrong`, the first of several, or `None` if none is within a typo or two.
-fn nearest<'c>(wrong: &str, candidates: impl IntoIterator<Item = &'c str>, compared: &mut usize) -> Option<&'c str> {
+/// Returns the candidate that is most similar to `wrong`, the first of several, or `None` if none
+/// is within a typo or two.
+fn nearest<'c>(
+    wrong: &str,
+    candidates: impl IntoIterator<Item = &'c str>,
+    compared: &mut usize,
+) -> Option<&'c str> {
     // Names this long are not typed by hand, and comparing costs the product of the lengths.
     const LONGEST: usize = 100;
     if wrong.len() > LONGEST {
@@ -148,7 +158,10 @@ fn nearest<'c>(wrong: &str, candidates: impl IntoIterator<Item = &'c str>, compa
         *compared += candidate.len();
         let distance = strsim::osa_distance(wrong, candidate);
         // Any two names of one or two letters are about as similar as each other.
-        if distance <= reach && distance < candidate.chars().count() && best.is_none_or(|(least, _)| distance < least) {
+        if distance <= reach
+            && distance < candidate.chars().count()
+            && best.is_none_or(|(least, _)| distance < least)
+        {
             best = Some((distance, candidate));
         }
     }
@@ -201,8 +214,14 @@ mod tests {
 
     #[test]
     fn nearest_is_within_a_typo_for_every_four_letters() {
-        let find = |wrong: &str, candidates: &[&'static str]| nearest(wrong, candidates.iter().copied(), &mut 0);
-        assert_eq!(find("abcdefg", &["abcdeXY", "abcdefX", "Xbcdefg"]), Some("abcdefX"), "the first of the nearest");
+        let find = |wrong: &str, candidates: &[&'static str]| {
+            nearest(wrong, candidates.iter().copied(), &mut 0)
+        };
+        assert_eq!(
+            find("abcdefg", &["abcdeXY", "abcdefX", "Xbcdefg"]),
+            Some("abcdefX"),
+            "the first of the nearest"
+        );
         assert_eq!(find("abcdefg", &["abcdeXY"]), None);
         assert_eq!(find("abcdefgh", &["abcdefXY", "abcdefgX"]), Some("abcdefgX"));
         assert_eq!(find("abcdefgh", &["abcdefXY"]), Some("abcdefXY"));

@@ -1,5 +1,5 @@
-//! Checks the annotations that tell the executor how to apply an object. A misspelled value would have it overwrite what it was
-//! meant to leave alone.
+//! Checks the annotations that tell the executor how to apply an object. A misspelled value would
+//! have it overwrite what it was meant to leave alone.
 
 use crate::document::{At, Map};
 use crate::problem::quoted;
@@ -27,14 +27,17 @@ pub(crate) fn wrong(configuration: &Map<'_>) -> Vec<(&'static str, At, String)> 
         let why = match (key, node.as_str().map(str::trim)) {
             (_, None) => format!("it is {}, and must be a string", node.value.type_name()),
             (APPLY, Some(value)) if value.eq_ignore_ascii_case("paused") => {
-                "no later deployment could remove `paused`; set it on the live object, with `kubectl annotate`"
+                "no later deployment could remove `paused`; set it on the live object, with \
+                 `kubectl annotate`"
                     .to_owned()
             }
             (APPLY, Some(value)) => other_than(value, "create-only")?,
             (ON_IMMUTABLE, Some(value)) => other_than(value, "recreate")?,
-            (_, Some(list)) => {
-                list.split([',', '\n']).map(str::trim).filter(|pointer| !pointer.is_empty()).find_map(no_pointer)?
-            }
+            (_, Some(list)) => list
+                .split([',', '\n'])
+                .map(str::trim)
+                .filter(|pointer| !pointer.is_empty())
+                .find_map(no_pointer)?,
         };
         Some((key, node.at, why))
     };
@@ -42,17 +45,22 @@ pub(crate) fn wrong(configuration: &Map<'_>) -> Vec<(&'static str, At, String)> 
 }
 
 fn other_than(value: &str, wanted: &str) -> Option<String> {
-    (!value.eq_ignore_ascii_case(wanted)).then(|| format!("{} is unknown; write `{wanted}`", quoted(value)))
+    (!value.eq_ignore_ascii_case(wanted))
+        .then(|| format!("{} is unknown; write `{wanted}`", quoted(value)))
 }
 
 /// Returns why a text is no JSON pointer (RFC 6901) to a field that can be ignored.
 fn no_pointer(text: &str) -> Option<String> {
-    let why = if !text.starts_with('/') || text.split('/').skip(1).any(str::is_empty) || text.contains(" /") {
+    let why = if !text.starts_with('/')
+        || text.split('/').skip(1).any(str::is_empty)
+        || text.contains(" /")
+    {
         "is not a JSON pointer; write it like `/spec/replicas`, and separate several with commas"
     } else if text.split('~').skip(1).any(|rest| !rest.starts_with(['0', '1'])) {
         "has a `~` that is neither `~0` (for `~`) nor `~1` (for `/`)"
     } else if text.split('/').any(|token| token == "*") {
-        "has a wildcard; name each field, and list items by their position, such as `/webhooks/0/failurePolicy`"
+        "has a wildcard; name each field, and list items by their position, such as \
+         `/webhooks/0/failurePolicy`"
     } else if NOT_IGNORABLE.contains(&text) {
         "identifies the object or holds the design's marks; name single labels and annotations"
     } else if (text.starts_with("/metadata/labels/") || text.starts_with("/metadata/annotations/"))

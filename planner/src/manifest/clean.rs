@@ -1,4 +1,5 @@
-//! Removes fields from a configuration that do not belong in an object (D10), and finds likely mistakes in it.
+//! Removes fields from a configuration that do not belong in an object (D10), and finds likely
+//! mistakes in it.
 //!
 //! Messages contain names of fields and keys, never values (D25).
 
@@ -13,7 +14,8 @@ use super::{exported, values};
 use crate::document::{At, Entry, Map, Node, Path, Value};
 use crate::problem::quoted;
 
-/// Annotations that record what kubectl or the executor applied (L4, L6). They would not be true of a design.
+/// Annotations that record what kubectl or the executor applied (L4, L6). They would not be true of
+/// a design.
 const OF_APPLIERS: [&str; 4] = [
     "kubectl.kubernetes.io/last-applied-configuration",
     "switchyard.dev/applied",
@@ -56,7 +58,8 @@ pub struct Suspicion {
 }
 
 impl Cleaned {
-    /// Maximum number of mistakes listed for one component: a map can have hundreds of thousands of keys.
+    /// Maximum number of mistakes listed for one component: a map can have hundreds of thousands of
+    /// keys.
     const MOST: usize = 1_000;
 
     fn suspect(&mut self, at: At, path: impl FnOnce() -> Path, message: impl FnOnce() -> String) {
@@ -67,21 +70,28 @@ impl Cleaned {
     }
 }
 
-/// Removes fields that the API server sets, and fields that repeat what the component states elsewhere.
+/// Removes fields that the API server sets, and fields that repeat what the component states
+/// elsewhere.
 pub fn clean(configuration: &mut Map<'_>, api_version: &str, kind: &str) -> Cleaned {
     let mut cleaned = Cleaned::default();
     if configuration.remove("status").is_some() {
         cleaned.server_fields.push("status".into());
     }
-    if let Some(Value::Map(metadata)) = configuration.get_mut("metadata").map(|node| &mut node.value) {
-        cleaned.generate_name = metadata.remove("generateName").is_some_and(|node| node.as_str() != Some(""));
+    if let Some(Value::Map(metadata)) =
+        configuration.get_mut("metadata").map(|node| &mut node.value)
+    {
+        cleaned.generate_name =
+            metadata.remove("generateName").is_some_and(|node| node.as_str() != Some(""));
         metadata_fields(metadata, &mut cleaned);
     }
     for (key, expected) in [("apiVersion", api_version), ("kind", kind)] {
-        if let Some(node) = configuration.remove(key).filter(|node| node.as_str() != Some(expected)) {
+        if let Some(node) = configuration.remove(key).filter(|node| node.as_str() != Some(expected))
+        {
             let found = node.as_str().map_or(String::new(), |found| format!(" {}", quoted(found)));
-            let message =
-                format!("`{key}`{found} in the configuration is ignored; the component has {}", quoted(expected));
+            let message = format!(
+                "`{key}`{found} in the configuration is ignored; the component has {}",
+                quoted(expected)
+            );
             cleaned.suspect(node.at, || Path::root().key(key), || message);
         }
     }
@@ -92,24 +102,31 @@ pub fn clean(configuration: &mut Map<'_>, api_version: &str, kind: &str) -> Clea
         (top, _) => top.is_none_or(Node::is_null),
     };
     if let Some(node) = configuration.remove("namespace").filter(|_| !same) {
-        let message = "`namespace` at the top of the configuration is ignored; set `metadata.namespace` instead";
+        let message = "`namespace` at the top of the configuration is ignored; set \
+                       `metadata.namespace` instead";
         cleaned.suspect(node.at, || Path::root().key("namespace"), || message.into());
     }
     content(configuration, api_version, kind, &mut cleaned);
     cleaned
 }
 
-/// Removes from a Kubernetes manifest what a cluster or an earlier deploy has set. Generators and `kubectl get` write these fields
-/// as a matter of course, so only those that a person might have chosen are listed.
+/// Removes from a Kubernetes manifest what a cluster or an earlier deploy has set. Generators and
+/// `kubectl get` write these fields as a matter of course, so only those that a person might have
+/// chosen are listed.
 pub(crate) fn clean_manifest(object: &mut Map<'_>, api_version: &str, kind: &str) -> Cleaned {
     let mut cleaned = Cleaned::default();
     let field = |key| object.get("metadata")?.get(&[key]);
     let is_exported = field("uid").and_then(Node::as_str).is_some_and(|uid| !uid.is_empty());
-    let owners = field("ownerReferences").filter(|owners| owners.as_list().is_some_and(|list| !list.is_empty()));
+    let owners = field("ownerReferences")
+        .filter(|owners| owners.as_list().is_some_and(|list| !list.is_empty()));
     if let Some(owners) = owners.filter(|_| is_exported) {
-        let message = "the object was exported with its owners; a cluster that does not have them deletes it at once. \
-                       Remove `ownerReferences`, or deploy the owner instead";
-        cleaned.suspect(owners.at, || Path::root().keys(&["metadata", "ownerReferences"]), || message.into());
+        let message = "the object was exported with its owners; a cluster that does not have them \
+                       deletes it at once. Remove `ownerReferences`, or deploy the owner instead";
+        cleaned.suspect(
+            owners.at,
+            || Path::root().keys(&["metadata", "ownerReferences"]),
+            || message.into(),
+        );
     }
     object.remove("status");
     for (within, ownership_key) in
@@ -120,7 +137,8 @@ pub(crate) fn clean_manifest(object: &mut Map<'_>, api_version: &str, kind: &str
     if let Some(Value::Map(metadata)) = object.get_mut("metadata").map(|node| &mut node.value) {
         metadata_fields(metadata, &mut cleaned);
     }
-    cleaned.server_fields = if is_exported { exported::clean(object, api_version, kind) } else { Vec::new() };
+    cleaned.server_fields =
+        if is_exported { exported::clean(object, api_version, kind) } else { Vec::new() };
     content(object, api_version, kind, &mut cleaned);
     cleaned
 }
@@ -144,7 +162,9 @@ fn metadata_fields(metadata: &mut Map<'_>, cleaned: &mut Cleaned) {
     if let Some(Value::Map(annotations)) = annotations {
         for key in OF_APPLIERS {
             if annotations.remove(key).is_some() {
-                cleaned.server_fields.push(Path::root().keys(&["metadata", "annotations", key]).into());
+                cleaned
+                    .server_fields
+                    .push(Path::root().keys(&["metadata", "annotations", key]).into());
             }
         }
     }
@@ -155,11 +175,21 @@ fn metadata_fields(metadata: &mut Map<'_>, cleaned: &mut Cleaned) {
             let ours = matches!(entry.key.as_ref(), DESIGN_ID | DESIGN_VERSION | COMPONENT_ID);
             if !ours && !matches!(entry.node.value, Value::String(_) | Value::Null) {
                 let found = entry.node.value.type_name();
-                let message = || format!("{} is {found} and must be a string; put it in quotes", quoted(&entry.key));
+                let message = || {
+                    format!(
+                        "{} is {found} and must be a string; put it in quotes",
+                        quoted(&entry.key)
+                    )
+                };
                 cleaned.suspect(entry.node.at, path, message);
             }
             if entry.key.contains(' ') {
-                let message = || format!("the key {} contains a space, which Kubernetes rejects", quoted(&entry.key));
+                let message = || {
+                    format!(
+                        "the key {} contains a space, which Kubernetes rejects",
+                        quoted(&entry.key)
+                    )
+                };
                 cleaned.suspect(entry.node.at, path, message);
             }
         }
@@ -179,25 +209,38 @@ fn way_out(kind: &str) -> &'static str {
     }
 }
 
-/// Checks the data of a Secret or ConfigMap, and converts `stringData` to `data`. If `stringData` were applied as it is, a key
-/// that is later removed from the design would stay in the cluster, because the API server owns the `data` it made from it.
+/// Checks the data of a Secret or ConfigMap, and converts `stringData` to `data`. If `stringData`
+/// were applied as it is, a key that is later removed from the design would stay in the cluster,
+/// because the API server owns the `data` it made from it.
 fn data(configuration: &mut Map<'_>, kind: &str, cleaned: &mut Cleaned) {
     for field in ["data", "stringData", "binaryData"] {
-        let Some(Value::Map(map)) = configuration.get(field).map(|node| &node.value) else { continue };
+        let Some(Value::Map(map)) = configuration.get(field).map(|node| &node.value) else {
+            continue;
+        };
         for entry in map.iter() {
             let path = || Path::root().keys(&[field, &entry.key]);
             if !matches!(entry.node.value, Value::String(_) | Value::Null) {
                 let found = entry.node.value.type_name();
                 let key = || quoted(&entry.key);
-                let message = || format!("the entry {} is {found} and must be a string; put it in quotes", key());
+                let message = || {
+                    format!("the entry {} is {found} and must be a string; put it in quotes", key())
+                };
                 cleaned.suspect(entry.node.at, path, message);
             }
-            if is_base64_wanted(kind, field) && entry.node.as_str().is_some_and(|text| !values::is_base64(text)) {
-                let message = || format!("the entry {} is not base64; {}", quoted(&entry.key), way_out(kind));
+            if is_base64_wanted(kind, field)
+                && entry.node.as_str().is_some_and(|text| !values::is_base64(text))
+            {
+                let message =
+                    || format!("the entry {} is not base64; {}", quoted(&entry.key), way_out(kind));
                 cleaned.suspect(entry.node.at, path, message);
             }
             if entry.key.contains(' ') {
-                let message = || format!("the key {} contains a space, which Kubernetes rejects", quoted(&entry.key));
+                let message = || {
+                    format!(
+                        "the key {} contains a space, which Kubernetes rejects",
+                        quoted(&entry.key)
+                    )
+                };
                 cleaned.suspect(entry.node.at, path, message);
             }
         }
@@ -206,10 +249,13 @@ fn data(configuration: &mut Map<'_>, kind: &str, cleaned: &mut Cleaned) {
         return;
     }
     let plain = match configuration.get("stringData").map(|node| &node.value) {
-        Some(Value::Map(map)) => map.iter().all(|entry| matches!(entry.node.value, Value::String(_))),
+        Some(Value::Map(map)) => {
+            map.iter().all(|entry| matches!(entry.node.value, Value::String(_)))
+        }
         _ => false,
     };
-    let takes = configuration.get("data").is_none_or(|data| data.is_null() || data.as_map().is_some());
+    let takes =
+        configuration.get("data").is_none_or(|data| data.is_null() || data.as_map().is_some());
     if !plain || !takes {
         // It cannot be encoded. The API server will report the mistake.
         return;
@@ -219,7 +265,8 @@ fn data(configuration: &mut Map<'_>, kind: &str, cleaned: &mut Cleaned) {
         let places: HashMap<Cow<'_, str>, usize> =
             data.iter().enumerate().map(|(index, entry)| (entry.key.clone(), index)).collect();
         for Entry { key, node } in strings.0 {
-            let encoded = Node::string(At::START, STANDARD.encode(node.as_str().unwrap_or_default()));
+            let encoded =
+                Node::string(At::START, STANDARD.encode(node.as_str().unwrap_or_default()));
             match places.get(&key) {
                 Some(&index) => data.0[index].node = encoded,
                 // Keys of `strings` are unique, so `places` need not be updated.
@@ -250,7 +297,10 @@ mod tests {
             "managedFields":[],"generateName":"x-","finalizers":["a"],"annotations":
             {"kubectl.kubernetes.io/last-applied-configuration":"canary","switchyard.dev/applied":"x","b":"c"}},"status":{"x":1},"spec":{"a":null}}"#,
         );
-        assert_eq!(json, r#"{"metadata":{"finalizers":["a"],"annotations":{"b":"c"}},"spec":{"a":null}}"#);
+        assert_eq!(
+            json,
+            r#"{"metadata":{"finalizers":["a"],"annotations":{"b":"c"}},"spec":{"a":null}}"#
+        );
         assert_eq!(cleaned.server_fields.len(), 9);
         assert!(cleaned.generate_name);
         assert_eq!(cleaned.suspicious, []);
@@ -258,33 +308,42 @@ mod tests {
 
     #[test]
     fn what_the_component_says_elsewhere_is_dropped() {
-        let (json, cleaned) =
-            cleaned("v1", "Pod", r#"{"apiVersion":"v1","kind":"Node","namespace":"a","metadata":{"namespace":"b"}}"#);
+        let (json, cleaned) = cleaned(
+            "v1",
+            "Pod",
+            r#"{"apiVersion":"v1","kind":"Node","namespace":"a","metadata":{"namespace":"b"}}"#,
+        );
         assert_eq!(json, r#"{"metadata":{"namespace":"b"}}"#);
-        let fields: Vec<_> = cleaned.suspicious.iter().map(|suspicion| suspicion.path.to_string()).collect();
+        let fields: Vec<_> =
+            cleaned.suspicious.iter().map(|suspicion| suspicion.path.to_string()).collect();
         assert_eq!(fields, ["kind", "namespace"]);
     }
 
     #[test]
     fn string_data_becomes_data_and_wins() {
-        let (json, cleaned) =
-            cleaned("v1", "Secret", r#"{"data":{"a":"eA==","b":"eQ=="},"stringData":{"a":"canary","c":""}}"#);
+        let (json, cleaned) = cleaned(
+            "v1",
+            "Secret",
+            r#"{"data":{"a":"eA==","b":"eQ=="},"stringData":{"a":"canary","c":""}}"#,
+        );
         assert_eq!(json, r#"{"data":{"a":"Y2FuYXJ5","b":"eQ==","c":""}}"#);
         assert_eq!(cleaned, Cleaned::default());
     }
 
     #[test]
     fn values_that_must_be_text_are_noticed_and_not_shown() {
-        let (json, cleaned) =
-            cleaned("v1", "Secret", r#"{"metadata":{"labels":{"v":1.10}},"data":{"port":5432},"stringData":{"n":17}}"#);
+        let (json, cleaned) = cleaned(
+            "v1",
+            "Secret",
+            r#"{"metadata":{"labels":{"v":1.10}},"data":{"port":5432},"stringData":{"n":17}}"#,
+        );
         assert!(json.contains("1.10") && json.contains("5432") && json.contains("17"));
-        let fields: Vec<_> = cleaned.suspicious.iter().map(|suspicion| suspicion.path.to_string()).collect();
+        let fields: Vec<_> =
+            cleaned.suspicious.iter().map(|suspicion| suspicion.path.to_string()).collect();
         assert_eq!(fields, ["metadata.labels.v", "data.port", "stringData.n"]);
         assert!(
-            cleaned
-                .suspicious
-                .iter()
-                .all(|suspicion| !suspicion.message.contains("5432") && !suspicion.message.contains("17"))
+            cleaned.suspicious.iter().all(|suspicion| !suspicion.message.contains("5432")
+                && !suspicion.message.contains("17"))
         );
     }
 }

@@ -1,5 +1,6 @@
-//! Removes what a cluster has assigned to an object that was exported from it, as by `kubectl get -o yaml`. Such values are
-//! refused in another cluster, or conflict with their controller later.
+//! Removes what a cluster has assigned to an object that was exported from it, as by
+//! `kubectl get -o yaml`. Such values are refused in another cluster, or conflict with their
+//! controller later.
 
 use crate::document::{Map, Node, Value};
 
@@ -19,13 +20,16 @@ const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 /// Removes the assigned values. Returns the paths of those that a person might also have chosen.
 pub(super) fn clean(object: &mut Map<'_>, api_version: &str, kind: &str) -> Vec<String> {
     let get = |keys: &[&str]| object.get(keys[0])?.get(&keys[1..]);
-    let is_manual = || get(&["spec", "manualSelector"]).is_some_and(|node| node.value == Value::Bool(true));
+    let is_manual =
+        || get(&["spec", "manualSelector"]).is_some_and(|node| node.value == Value::Bool(true));
     let mut assigned: &[&str] = &[];
     match (api_version, kind) {
         ("v1", "Service") if get(&["spec", "clusterIP"]).and_then(Node::as_str) != Some("None") => {
             assigned = &["clusterIP", "clusterIPs"];
         }
-        ("v1", "PersistentVolumeClaim") if get(&["metadata", "annotations", BOUND_BY_CONTROLLER]).is_some() => {
+        ("v1", "PersistentVolumeClaim")
+            if get(&["metadata", "annotations", BOUND_BY_CONTROLLER]).is_some() =>
+        {
             assigned = &["volumeName"];
         }
         ("batch/v1", "Job") if !is_manual() => {
@@ -40,7 +44,11 @@ pub(super) fn clean(object: &mut Map<'_>, api_version: &str, kind: &str) -> Vec<
     for annotation in OF_CONTROLLERS {
         remove(object, &["metadata", "annotations"], annotation);
     }
-    assigned.iter().filter(|field| remove(object, &["spec"], field)).map(|field| format!("spec.{field}")).collect()
+    assigned
+        .iter()
+        .filter(|field| remove(object, &["spec"], field))
+        .map(|field| format!("spec.{field}"))
+        .collect()
 }
 
 /// Removes a key from the map under `within`, and reports whether it was there.

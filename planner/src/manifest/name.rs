@@ -11,7 +11,8 @@ pub enum Chosen<'a> {
     Plain(&'a str),
     /// `displayName`, and a different `metadata.name` that is valid too and is not used.
     Over(&'a str, &'a str),
-    /// A name that is not valid in Kubernetes, because there is no valid one. The API server decides.
+    /// A name that is not valid in Kubernetes, because there is no valid one. The API server
+    /// decides.
     Doubtful(&'a str),
 }
 
@@ -29,7 +30,8 @@ impl<'a> Chosen<'a> {
 pub enum Rule {
     /// A DNS-1123 subdomain, for most kinds.
     Subdomain,
-    /// A DNS-1123 subdomain with a maximum length in bytes, because other objects are named after it: Job and CronJob.
+    /// A DNS-1123 subdomain with a maximum length in bytes, because other objects are named after
+    /// it: Job and CronJob.
     Short(usize),
     /// A DNS-1123 label, for Namespace and StatefulSet.
     Label,
@@ -37,13 +39,14 @@ pub enum Rule {
     LetterFirst,
     /// Any segment of a URL path, such as `system:node`, for RBAC and a few other kinds.
     PathSegment,
-    /// Exactly this name, with a description of its parts: `plural.group` for a CustomResourceDefinition, `version.group` for an
-    /// APIService.
+    /// Exactly this name, with a description of its parts: `plural.group` for a
+    /// CustomResourceDefinition, `version.group` for an APIService.
     Exactly(String, &'static str),
 }
 
 impl Rule {
-    /// Returns the rule for a kind, as in API servers from 1.27 to 1.37. `inside` reads strings from the object's spec.
+    /// Returns the rule for a kind, as in API servers from 1.27 to 1.37. `inside` reads strings
+    /// from the object's spec.
     pub fn of(group: &str, kind: &str, inside: impl Fn(&[&str]) -> Option<String>) -> Self {
         let both = |first: &[&str], what| match (inside(first), inside(&["group"])) {
             (Some(first), Some(group)) => Self::Exactly(format!("{first}.{group}"), what),
@@ -61,7 +64,9 @@ impl Rule {
             ("apiextensions.k8s.io", "CustomResourceDefinition") => {
                 both(&["names", "plural"], "its plural and its group")
             }
-            ("apiregistration.k8s.io", "APIService") => both(&["version"], "its version and its group"),
+            ("apiregistration.k8s.io", "APIService") => {
+                both(&["version"], "its version and its group")
+            }
             _ => Self::Subdomain,
         }
     }
@@ -71,8 +76,12 @@ impl Rule {
             Self::Subdomain => is_subdomain(name),
             Self::Short(most) => name.len() <= *most && is_subdomain(name),
             Self::Label => is_label(name),
-            Self::LetterFirst => is_label(name) && name.starts_with(|c: char| c.is_ascii_lowercase()),
-            Self::PathSegment => !matches!(name, "" | "." | "..") && !name.contains(['/', '%', ' ']),
+            Self::LetterFirst => {
+                is_label(name) && name.starts_with(|c: char| c.is_ascii_lowercase())
+            }
+            Self::PathSegment => {
+                !matches!(name, "" | "." | "..") && !name.contains(['/', '%', ' '])
+            }
             Self::Exactly(expected, _) => name == expected,
         }
     }
@@ -83,16 +92,21 @@ impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Subdomain => f.write_str("lower-case letters, digits, `-` and `.`"),
-            Self::Short(most) => write!(f, "at most {most} lower-case letters, digits, `-` and `.`"),
+            Self::Short(most) => {
+                write!(f, "at most {most} lower-case letters, digits, `-` and `.`")
+            }
             Self::Label => f.write_str("at most 63 lower-case letters, digits and `-`"),
-            Self::LetterFirst => f.write_str("at most 63 lower-case letters, digits and `-`, with a letter first"),
+            Self::LetterFirst => {
+                f.write_str("at most 63 lower-case letters, digits and `-`, with a letter first")
+            }
             Self::PathSegment => f.write_str("any characters except `/`, `%` and spaces"),
             Self::Exactly(expected, what) => write!(f, "{} ({what})", quoted(expected)),
         }
     }
 }
 
-/// Chooses between `displayName` and `configuration.metadata.name`. Returns `None` if both are empty.
+/// Chooses between `displayName` and `configuration.metadata.name`. Returns `None` if both are
+/// empty.
 pub fn choose<'a>(display: &'a str, configured: &'a str, rule: &Rule) -> Option<Chosen<'a>> {
     Some(match (rule.allows(display), rule.allows(configured)) {
         (true, true) if display != configured => Chosen::Over(display, configured),
@@ -138,8 +152,14 @@ mod tests {
 
     #[test]
     fn rbac_takes_names_with_colons() {
-        assert_eq!(choose("system:node", "", &Rule::PathSegment), Some(Chosen::Plain("system:node")));
-        assert_eq!(choose("system:node", "", &Rule::Subdomain), Some(Chosen::Doubtful("system:node")));
+        assert_eq!(
+            choose("system:node", "", &Rule::PathSegment),
+            Some(Chosen::Plain("system:node"))
+        );
+        assert_eq!(
+            choose("system:node", "", &Rule::Subdomain),
+            Some(Chosen::Doubtful("system:node"))
+        );
     }
 
     #[test]
@@ -148,11 +168,18 @@ mod tests {
             let inside = |keys: &[&str]| if keys == ["group"] { Some("ex.io") } else { first };
             Rule::of(group, kind, |keys| inside(keys).map(str::to_owned))
         };
-        let chosen =
-            |display, configured, rule: Rule| choose(display, configured, &rule).map(Chosen::name).map(str::to_owned);
-        assert_eq!(chosen("my.service", "my-service", rule("", "Service", None)).as_deref(), Some("my-service"));
+        let chosen = |display, configured, rule: Rule| {
+            choose(display, configured, &rule).map(Chosen::name).map(str::to_owned)
+        };
+        assert_eq!(
+            chosen("my.service", "my-service", rule("", "Service", None)).as_deref(),
+            Some("my-service")
+        );
         assert_eq!(chosen("1st", "first", rule("", "Service", None)).as_deref(), Some("first"));
-        assert_eq!(chosen("team.a", "team-a", rule("", "Namespace", None)).as_deref(), Some("team-a"));
+        assert_eq!(
+            chosen("team.a", "team-a", rule("", "Namespace", None)).as_deref(),
+            Some("team-a")
+        );
         assert_eq!(
             chosen("my.service", "other", rule("serving.knative.dev", "Service", None)).as_deref(),
             Some("my.service")
@@ -163,17 +190,23 @@ mod tests {
         assert_eq!(chosen("metrics", "v1.ex.io", service).as_deref(), Some("v1.ex.io"));
         assert_eq!(chosen("my.db", "db", rule("apps", "StatefulSet", None)).as_deref(), Some("db"));
         let long = "a".repeat(53);
-        assert_eq!(chosen(&long, "short", rule("batch", "CronJob", None)).as_deref(), Some("short"));
+        assert_eq!(
+            chosen(&long, "short", rule("batch", "CronJob", None)).as_deref(),
+            Some("short")
+        );
         assert_eq!(chosen(&long, "short", rule("batch", "Job", None)).as_deref(), Some(&*long));
         assert_eq!(
-            chosen("a:b", "c", rule("certificates.k8s.io", "CertificateSigningRequest", None)).as_deref(),
+            chosen("a:b", "c", rule("certificates.k8s.io", "CertificateSigningRequest", None))
+                .as_deref(),
             Some("a:b")
         );
     }
 
     #[test]
     fn labels_are_what_namespaces_need() {
-        for (name, expected) in [("a", true), ("a-1", true), ("", false), ("A", false), ("a.b", false), ("-a", false)] {
+        for (name, expected) in
+            [("a", true), ("a-1", true), ("", false), ("A", false), ("a.b", false), ("-a", false)]
+        {
             assert_eq!(is_label(name), expected, "{name}");
         }
         assert!(!is_label(&"a".repeat(64)));

@@ -1,5 +1,6 @@
-//! Corrects what Helm 3 and client-side kubectl accept in a manifest, and server-side apply does not: list items with the same key,
-//! and null as a quantity. Where the meaning is not certain, the manifest is refused.
+//! Corrects what Helm 3 and client-side kubectl accept in a manifest, and server-side apply does
+//! not: list items with the same key, and null as a quantity. Where the meaning is not certain, the
+//! manifest is refused.
 //!
 //! Messages contain names of fields, never values.
 
@@ -23,18 +24,24 @@ pub(crate) fn repair(object: &mut Map<'_>, api_version: &str, kind: &str) -> Vec
     let pod: &[&str] = match (api_version, kind) {
         ("v1", "Pod") => &["spec"],
         ("v1", "ReplicationController") | ("batch/v1", "Job") => &["spec", "template", "spec"],
-        ("apps/v1", "Deployment" | "DaemonSet" | "ReplicaSet" | "StatefulSet") => &["spec", "template", "spec"],
+        ("apps/v1", "Deployment" | "DaemonSet" | "ReplicaSet" | "StatefulSet") => {
+            &["spec", "template", "spec"]
+        }
         ("batch/v1", "CronJob") => &["spec", "jobTemplate", "spec", "template", "spec"],
         _ => return Vec::new(),
     };
     let mut found = Findings(Vec::new());
-    let Some(spec) = pod.iter().try_fold(object, |map, key| map_of(map.get_mut(key)?)) else { return found.0 };
+    let Some(spec) = pod.iter().try_fold(object, |map, key| map_of(map.get_mut(key)?)) else {
+        return found.0;
+    };
     let here = || Path::root().keys(pod);
     for (list, keys) in [("imagePullSecrets", &["name"]), ("hostAliases", &["ip"])] {
         found.repeats(spec, list, keys, &here);
     }
     for list in ["containers", "initContainers"] {
-        let Some(Node { value: Value::List(containers), .. }) = spec.get_mut(list) else { continue };
+        let Some(Node { value: Value::List(containers), .. }) = spec.get_mut(list) else {
+            continue;
+        };
         for (index, container) in containers.iter_mut().enumerate() {
             if let Some(container) = map_of(container) {
                 found.container(container, &|| here().key(list).index(index));
@@ -53,24 +60,37 @@ struct Findings(Vec<RepairFinding>);
 impl Findings {
     fn add(&mut self, path: Path, at: At, what: &str, conflicts_with: Option<At>) {
         if self.0.len() < MOST || (conflicts_with.is_some() && self.0.len() < 2 * MOST) {
-            self.0.push(RepairFinding { message: format!("`{path}` {what}"), path, at, conflicts_with });
+            self.0.push(RepairFinding {
+                message: format!("`{path}` {what}"),
+                path,
+                at,
+                conflicts_with,
+            });
         }
     }
 
     fn container(&mut self, container: &mut Map<'_>, here: &dyn Fn() -> Path) {
-        for (index, variable) in container.get("env").and_then(Node::as_list).unwrap_or_default().iter().enumerate() {
-            if let Some(Node { at, value: value @ (Value::Number(_) | Value::Bool(_)) }) = variable.get(&["value"]) {
-                let what = format!("is {} and must be a string; put it in quotes", value.type_name());
+        for (index, variable) in
+            container.get("env").and_then(Node::as_list).unwrap_or_default().iter().enumerate()
+        {
+            if let Some(Node { at, value: value @ (Value::Number(_) | Value::Bool(_)) }) =
+                variable.get(&["value"])
+            {
+                let what =
+                    format!("is {} and must be a string; put it in quotes", value.type_name());
                 self.add(here().key("env").index(index).key("value"), *at, &what, None);
             }
         }
         self.repeats(container, "env", &["name"], here);
         self.repeats(container, "ports", &["containerPort", "protocol"], here);
         for field in ["limits", "requests"] {
-            let amounts =
-                container.get_mut("resources").and_then(map_of).and_then(|resources| map_of(resources.get_mut(field)?));
-            for entry in
-                amounts.into_iter().flat_map(|quantities| quantities.0.extract_if(.., |entry| entry.node.is_null()))
+            let amounts = container
+                .get_mut("resources")
+                .and_then(map_of)
+                .and_then(|resources| map_of(resources.get_mut(field)?));
+            for entry in amounts
+                .into_iter()
+                .flat_map(|quantities| quantities.0.extract_if(.., |entry| entry.node.is_null()))
             {
                 let what = "is null and was left out; the API server would read it as 0";
                 self.add(here().keys(&["resources", field, &entry.key]), entry.node.at, what, None);
@@ -79,7 +99,13 @@ impl Findings {
     }
 
     /// Removes the items of a list that have no effect because another has the same `keys`.
-    fn repeats(&mut self, holder: &mut Map<'_>, list: &str, keys: &[&str], here: &dyn Fn() -> Path) {
+    fn repeats(
+        &mut self,
+        holder: &mut Map<'_>,
+        list: &str,
+        keys: &[&str],
+        here: &dyn Fn() -> Path,
+    ) {
         let Some(Node { value: Value::List(items), .. }) = holder.get_mut(list) else { return };
         let mut last = HashMap::new();
         let mut dropped = Vec::new();
@@ -89,13 +115,19 @@ impl Findings {
                 _ => None,
             };
             let Some(key) = part(0) else { continue };
-            let Some(earlier) = last.insert((key, part(1).unwrap_or("TCP")), index) else { continue };
+            let Some(earlier) = last.insert((key, part(1).unwrap_or("TCP")), index) else {
+                continue;
+            };
             let path = here().key(list).index(index);
             let name = keys[0];
             let uses_it = |variable: &Node<'_>| {
-                variable.get(&["value"]).and_then(Node::as_str).is_some_and(|text| text.contains(&format!("$({key})")))
+                variable
+                    .get(&["value"])
+                    .and_then(Node::as_str)
+                    .is_some_and(|text| text.contains(&format!("$({key})")))
             };
-            let is_used = list == "env" && items[earlier + 1..=index].iter().take(1_000).any(uses_it);
+            let is_used =
+                list == "env" && items[earlier + 1..=index].iter().take(1_000).any(uses_it);
             let is_equal = item.same_as(&items[earlier]);
             if !is_used && (is_equal || (list == "env" && index - earlier <= 1_000)) {
                 let what = format!("has the same `{name}` as an earlier item, which was left out");
@@ -104,7 +136,11 @@ impl Findings {
             } else {
                 let what = format!(
                     "has the same `{name}` as an earlier item, which server-side apply refuses; {}",
-                    if is_used { "the earlier value is in use, so give it another name" } else { "merge the two" }
+                    if is_used {
+                        "the earlier value is in use, so give it another name"
+                    } else {
+                        "merge the two"
+                    }
                 );
                 self.add(path, item.at, &what, Some(items[earlier].at));
             }

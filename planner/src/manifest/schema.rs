@@ -1,4 +1,5 @@
-//! Checks an object against its OpenAPI schema: that of one of Kubernetes' own kinds, or that of a CRD.
+//! Checks an object against its OpenAPI schema: that of one of Kubernetes' own kinds, or that of a
+//! CRD.
 //!
 //! Messages contain names of fields, never values of the object.
 
@@ -14,11 +15,14 @@ const NEWEST: &str = "1.37";
 /// Maximum number of findings in one object.
 const MOST: usize = 100;
 
-/// The fields and types of Kubernetes' own kinds: by `apiVersion kind`, and by the names that `$ref` uses.
+/// The fields and types of Kubernetes' own kinds: by `apiVersion kind`, and by the names that
+/// `$ref` uses.
 static BUILT_IN: LazyLock<HashMap<String, Node<'static>>> = LazyLock::new(|| {
     let text = include_str!("schemas.json");
     match document::read(Text::new(text), &Limits::for_bytes(text.len())).0.map(|node| node.value) {
-        Some(Value::Map(map)) => map.0.into_iter().map(|entry| (entry.key.into_owned(), entry.node)).collect(),
+        Some(Value::Map(map)) => {
+            map.0.into_iter().map(|entry| (entry.key.into_owned(), entry.node)).collect()
+        }
         _ => unreachable!("the table is a JSON object"),
     }
 });
@@ -41,9 +45,11 @@ impl BuiltIn {
         resolved(self.0).get(&["items"]).map(Self)
     }
 
-    /// Reports whether a patch treats the value in this way: `merge` for a list, or `replace` for a map.
+    /// Reports whether a patch treats the value in this way: `merge` for a list, or `replace` for a
+    /// map.
     pub(crate) fn has_strategy(self, strategy: &str) -> bool {
-        text(self.0, "x-kubernetes-patch-strategy").is_some_and(|all| all.split(',').any(|one| one == strategy))
+        text(self.0, "x-kubernetes-patch-strategy")
+            .is_some_and(|all| all.split(',').any(|one| one == strategy))
     }
 
     pub(crate) fn merge_key(self) -> Option<&'static str> {
@@ -67,15 +73,22 @@ impl<'d, 't> Schemas<'d, 't> {
     pub(crate) fn add(&mut self, crd: &'d Map<'t>) {
         let spec = |keys: &[&str]| crd.get("spec")?.get(keys);
         let text = |keys| spec(keys).and_then(Node::as_str);
-        if let (Some(group), Some(kind), Some(versions)) =
-            (text(&["group"]), text(&["names", "kind"]), spec(&["versions"]).and_then(Node::as_list))
-        {
+        if let (Some(group), Some(kind), Some(versions)) = (
+            text(&["group"]),
+            text(&["names", "kind"]),
+            spec(&["versions"]).and_then(Node::as_list),
+        ) {
             self.0.insert((group, kind), versions);
         }
     }
 
     /// Returns what is wrong with an object. Kinds without a known schema have no findings.
-    pub(crate) fn check(&self, object: &Map<'_>, api_version: &str, kind: &str) -> Vec<SchemaFinding> {
+    pub(crate) fn check(
+        &self,
+        object: &Map<'_>,
+        api_version: &str,
+        kind: &str,
+    ) -> Vec<SchemaFinding> {
         let schema = match self.find(api_version, kind) {
             Ok(Some(schema)) => schema,
             Ok(None) => return Vec::new(),
@@ -100,9 +113,14 @@ impl<'d, 't> Schemas<'d, 't> {
         let (group, version) = api_version.rsplit_once('/').unwrap_or(("", api_version));
         if let Some(versions) = self.0.get(&(group, kind)) {
             let served = versions.iter().filter(|crd_version| is_set(crd_version, "served"));
-            let names: Vec<_> =
-                served.clone().filter_map(|crd_version| text(crd_version, "name")).map(quoted).take(10).collect();
-            let found = served.clone().find(|crd_version| text(crd_version, "name") == Some(version));
+            let names: Vec<_> = served
+                .clone()
+                .filter_map(|crd_version| text(crd_version, "name"))
+                .map(quoted)
+                .take(10)
+                .collect();
+            let found =
+                served.clone().find(|crd_version| text(crd_version, "name") == Some(version));
             let unserved = || {
                 format!(
                     "the CRD of {} does not serve {}; it serves {}",
@@ -125,17 +143,23 @@ impl<'d, 't> Schemas<'d, 't> {
                 .max_by_key(|successor| (super::group(successor) == group, *successor))
         };
         if let Some(release) = versions::removed_in(api_version, kind) {
-            let advice = instead().map_or("it has no successor".into(), |successor| format!("use {successor}"));
-            return Err(format!("{kind} in {api_version} was removed in Kubernetes {release}; {advice}"));
+            let advice = instead()
+                .map_or("it has no successor".into(), |successor| format!("use {successor}"));
+            return Err(format!(
+                "{kind} in {api_version} was removed in Kubernetes {release}; {advice}"
+            ));
         }
         // Alpha and beta versions gain and lose kinds with each release.
-        if !is_stable(api_version) || kinds().all(|versioned_kind| versioned_kind.0 != api_version) {
+        if !is_stable(api_version) || kinds().all(|versioned_kind| versioned_kind.0 != api_version)
+        {
             return Ok(None);
         }
         let similar = || {
             nearest(
                 kind,
-                kinds().filter(|versioned_kind| versioned_kind.0 == api_version).map(|versioned_kind| versioned_kind.1),
+                kinds()
+                    .filter(|versioned_kind| versioned_kind.0 == api_version)
+                    .map(|versioned_kind| versioned_kind.1),
             )
         };
         let advice = instead()
@@ -159,7 +183,11 @@ impl Walk {
         if self.0.len() < MOST {
             let path = Some(here());
             if self.0.iter().all(|known| known.path != path) {
-                self.0.push(SchemaFinding { message: message(path.as_ref().expect("it was just set")), path, at });
+                self.0.push(SchemaFinding {
+                    message: message(path.as_ref().expect("it was just set")),
+                    path,
+                    at,
+                });
             }
         }
     }
@@ -167,44 +195,71 @@ impl Walk {
     fn value(&mut self, schema: &Node<'_>, node: &Node<'_>, here: LazyPath<'_>) {
         let schema = resolved(schema);
         if let Some(wanted) = other_type(schema, &node.value) {
-            let is_unquoted = wanted == "a string" && matches!(node.value, Value::Bool(_) | Value::Number(_));
+            let is_unquoted =
+                wanted == "a string" && matches!(node.value, Value::Bool(_) | Value::Number(_));
             let advice = match &node.value {
                 _ if is_unquoted => "; put it in quotes",
-                Value::String(text) if text.parse::<f64>().is_ok() || text.parse::<bool>().is_ok() => {
+                Value::String(text)
+                    if text.parse::<f64>().is_ok() || text.parse::<bool>().is_ok() =>
+                {
                     "; remove the quotes"
                 }
                 _ => "",
             };
             let found = node.value.type_name();
-            return self.add(here, node.at, |path| format!("`{path}` is {found} and must be {wanted}{advice}"));
+            return self.add(here, node.at, |path| {
+                format!("`{path}` is {found} and must be {wanted}{advice}")
+            });
         }
         match &node.value {
-            Value::Map(map) => {
-                self.fields(schema, (map, node.at), here, is_set(schema, "x-kubernetes-embedded-resource"))
-            }
+            Value::Map(map) => self.fields(
+                schema,
+                (map, node.at),
+                here,
+                is_set(schema, "x-kubernetes-embedded-resource"),
+            ),
             Value::List(items) => {
                 let Some(schema) = schema.get(&["items"]) else { return };
-                items.iter().enumerate().for_each(|(ix, item)| self.value(schema, item, &|| here().index(ix)));
+                items
+                    .iter()
+                    .enumerate()
+                    .for_each(|(ix, item)| self.value(schema, item, &|| here().index(ix)));
             }
-            Value::String(found) if text(schema, "format") == Some("byte") && !values::is_base64(found) => {
+            Value::String(found)
+                if text(schema, "format") == Some("byte") && !values::is_base64(found) =>
+            {
                 self.add(here, node.at, |path| format!("`{path}` is not base64"));
             }
             Value::String(found)
-                if names(schema, "enum").next().is_some() && names(schema, "enum").all(|variant| variant != found) =>
+                if names(schema, "enum").next().is_some()
+                    && names(schema, "enum").all(|variant| variant != found) =>
             {
-                let allowed = || names(schema, "enum").take(20).map(quoted).collect::<Vec<_>>().join(", ");
+                let allowed =
+                    || names(schema, "enum").take(20).map(quoted).collect::<Vec<_>>().join(", ");
                 self.add(here, node.at, |path| format!("`{path}` must be one of {}", allowed()));
             }
             _ => {}
         }
     }
 
-    /// Checks a map. One that `is_object` has apiVersion, kind and metadata, whatever its schema says.
-    fn fields(&mut self, schema: &Node<'_>, (map, at): (&Map<'_>, At), here: LazyPath<'_>, is_object: bool) {
-        let properties = schema.get(&["properties"]).and_then(Node::as_map).filter(|properties| !properties.is_empty());
+    /// Checks a map. One that `is_object` has apiVersion, kind and metadata, whatever its schema
+    /// says.
+    fn fields(
+        &mut self,
+        schema: &Node<'_>,
+        (map, at): (&Map<'_>, At),
+        here: LazyPath<'_>,
+        is_object: bool,
+    ) {
+        let properties = schema
+            .get(&["properties"])
+            .and_then(Node::as_map)
+            .filter(|properties| !properties.is_empty());
         let others = schema.get(&["additionalProperties"]);
         // An API server may keep or drop the fields of a map that declares none.
-        let known = properties.filter(|_| others.is_none() && !is_set(schema, "x-kubernetes-preserve-unknown-fields"));
+        let known = properties.filter(|_| {
+            others.is_none() && !is_set(schema, "x-kubernetes-preserve-unknown-fields")
+        });
         for entry in map.iter().filter(|entry| !entry.node.is_null()) {
             let key = entry.key.as_ref();
             let here = &|| here().key(&entry.key);
@@ -217,28 +272,34 @@ impl Walk {
                 (Some(schema), _) => self.value(schema, &entry.node, here),
                 (None, Some(known)) => self.add(here, entry.node.at, |_| {
                     let similar = nearest(key, known.iter().map(|property| property.key.as_ref()));
-                    let advice = similar.map_or("the schema has no such field here".into(), |suggestion| {
-                        format!("did you mean {}?", quoted(suggestion))
-                    });
+                    let advice = similar
+                        .map_or("the schema has no such field here".into(), |suggestion| {
+                            format!("did you mean {}?", quoted(suggestion))
+                        });
                     Subcode::UnknownKey.message(format_args!("{}; {advice}", quoted(key)))
                 }),
                 (None, None) => {}
             }
         }
-        for key in
-            names(schema, "required").filter(|key| !(is_object && ["apiVersion", "kind", "metadata"].contains(key)))
+        for key in names(schema, "required")
+            .filter(|key| !(is_object && ["apiVersion", "kind", "metadata"].contains(key)))
         {
             if map.get(key).is_none() && schema.get(&["properties", key, "default"]).is_none() {
-                self.add(&|| here().key(key), at, |path| format!("`{path}` is missing, and the CRD requires it"));
+                self.add(&|| here().key(key), at, |path| {
+                    format!("`{path}` is missing, and the CRD requires it")
+                });
             }
         }
     }
 }
 
-/// Returns the type that the schema asks for, if the value has another. Null means that a field is absent.
+/// Returns the type that the schema asks for, if the value has another. Null means that a field is
+/// absent.
 fn other_type(schema: &Node<'_>, value: &Value<'_>) -> Option<&'static str> {
-    let is_whole =
-        matches!(value, Value::Number(text) if text.parse::<f64>().is_ok_and(|number| number.fract() == 0.0));
+    let is_whole = matches!(
+        value,
+        Value::Number(text) if text.parse::<f64>().is_ok_and(|number| number.fract() == 0.0),
+    );
     let (wanted, fits) = match text(schema, "type") {
         _ if is_set(schema, "x-kubernetes-int-or-string") => {
             ("a whole number or a string", is_whole || matches!(value, Value::String(_)))

@@ -1,7 +1,9 @@
-//! Finds values that every API server rejects, so that they are reported at planning, with their field.
+//! Finds values that every API server rejects, so that they are reported at planning, with their
+//! field.
 //!
-//! Checks only Kubernetes' own kinds, and only for values that API servers of every version reject. Anything that may be valid
-//! is left to the cluster. Messages contain names of fields, never values (D25).
+//! Checks only Kubernetes' own kinds, and only for values that API servers of every version reject.
+//! Anything that may be valid is left to the cluster. Messages contain names of fields, never
+//! values (D25).
 
 use crate::document::{At, Map, Node, Path, Value};
 
@@ -34,13 +36,19 @@ fn check_for(api_version: &str, kind: &str) -> Option<ValueCheck> {
         "v1" => match kind {
             "Pod" => |finder, here, object| finder.pod(here, object.get("spec"), &["spec"]),
             "Service" => |finder, here, object| finder.service(here, object),
-            "PersistentVolumeClaim" => |finder, here, object| finder.resources(here, object.get("spec"), &["spec"]),
+            "PersistentVolumeClaim" => {
+                |finder, here, object| finder.resources(here, object.get("spec"), &["spec"])
+            }
             "ReplicationController" => Finder::template,
             "PersistentVolume" => |finder, here, object| {
-                finder.within(here, object, &["spec", "capacity"], |finder, here, map| finder.quantities(here, map));
+                finder.within(here, object, &["spec", "capacity"], |finder, here, map| {
+                    finder.quantities(here, map)
+                });
             },
             "ResourceQuota" => |finder, here, object| {
-                finder.within(here, object, &["spec", "hard"], |finder, here, map| finder.quantities(here, map));
+                finder.within(here, object, &["spec", "hard"], |finder, here, map| {
+                    finder.quantities(here, map)
+                });
             },
             "LimitRange" => Finder::limit_range,
             _ => return None,
@@ -60,10 +68,18 @@ fn check_for(api_version: &str, kind: &str) -> Option<ValueCheck> {
         },
         "networking.k8s.io/v1" if kind == "Ingress" => Finder::ingress,
         "autoscaling/v2" if kind == "HorizontalPodAutoscaler" => Finder::autoscaler,
-        "admissionregistration.k8s.io/v1" if kind.ends_with("WebhookConfiguration") => Finder::webhooks,
-        "apiextensions.k8s.io/v1" if kind == "CustomResourceDefinition" => |finder, here, object| {
-            finder.bytes(here, object, &["spec", "conversion", "webhook", "clientConfig", "caBundle"]);
-        },
+        "admissionregistration.k8s.io/v1" if kind.ends_with("WebhookConfiguration") => {
+            Finder::webhooks
+        }
+        "apiextensions.k8s.io/v1" if kind == "CustomResourceDefinition" => {
+            |finder, here, object| {
+                finder.bytes(
+                    here,
+                    object,
+                    &["spec", "conversion", "webhook", "clientConfig", "caBundle"],
+                );
+            }
+        }
         "apiregistration.k8s.io/v1" if kind == "APIService" => {
             |finder, here, object| finder.bytes(here, object, &["spec", "caBundle"])
         }
@@ -189,10 +205,13 @@ impl Finder {
     fn container(&mut self, here: &ValueCursor<'_>, container: &Map<'_>) {
         for entry in container.iter() {
             match entry.key.as_ref() {
-                "resources" => self.amounts(&here.step(ValuePathSegment::Key("resources")), &entry.node),
+                "resources" => {
+                    self.amounts(&here.step(ValuePathSegment::Key("resources")), &entry.node)
+                }
                 "ports" => {
                     let list = here.step(ValuePathSegment::Key("ports"));
-                    for (index, port) in entry.node.as_list().unwrap_or_default().iter().enumerate() {
+                    for (index, port) in entry.node.as_list().unwrap_or_default().iter().enumerate()
+                    {
                         if let Some(port) = port.as_map() {
                             self.container_port(&list.step(ValuePathSegment::Index(index)), port);
                         }
@@ -210,7 +229,13 @@ impl Finder {
                 "containerPort" => number_of_a_port(node, 1),
                 // 0 means none.
                 "hostPort" => number_of_a_port(node, 0),
-                "name" if node.as_str().is_some_and(|name| !name.is_empty() && !is_port_name(name)) => Some(PORT_NAME),
+                "name"
+                    if node
+                        .as_str()
+                        .is_some_and(|name| !name.is_empty() && !is_port_name(name)) =>
+                {
+                    Some(PORT_NAME)
+                }
                 _ => None,
             };
             if let Some(what) = what {
@@ -227,12 +252,21 @@ impl Finder {
                     "port" => number_of_a_port(node, 1),
                     "nodePort" => number_of_a_port(node, 0),
                     "targetPort" => match &node.value {
-                        Value::String(name) if !name.is_empty() && !is_port_name(name) => Some(TARGET_PORT),
+                        Value::String(name) if !name.is_empty() && !is_port_name(name) => {
+                            Some(TARGET_PORT)
+                        }
                         Value::Number(_) => number_of_a_port(node, 0),
                         _ => None,
                     },
-                    "name" if node.as_str().is_some_and(|name| !name.is_empty() && !super::is_label(name)) => {
-                        Some("is not a valid port name: use at most 63 lower-case letters, digits and `-`")
+                    "name"
+                        if node
+                            .as_str()
+                            .is_some_and(|name| !name.is_empty() && !super::is_label(name)) =>
+                    {
+                        Some(
+                            "is not a valid port name: use at most 63 lower-case letters, digits \
+                             and `-`",
+                        )
                     }
                     _ => None,
                 };
@@ -244,13 +278,14 @@ impl Finder {
     }
 
     fn ingress(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
-        let backend = |finder: &mut Self, here: &ValueCursor<'_>, holder: &Map<'_>, keys: &[&str]| {
-            if let Some(node) = at(holder, keys)
-                && let Some(what) = number_of_a_port(node, 1)
-            {
-                finder.wrong(&here.step(ValuePathSegment::Keys(keys)), node.at, what);
-            }
-        };
+        let backend =
+            |finder: &mut Self, here: &ValueCursor<'_>, holder: &Map<'_>, keys: &[&str]| {
+                if let Some(node) = at(holder, keys)
+                    && let Some(what) = number_of_a_port(node, 1)
+                {
+                    finder.wrong(&here.step(ValuePathSegment::Keys(keys)), node.at, what);
+                }
+            };
         backend(self, here, object, &["spec", "defaultBackend", "service", "port", "number"]);
         self.each(here, object, &["spec", "rules"], |finder, here, rule| {
             finder.each(here, rule, &["http", "paths"], |finder, here, path| {
@@ -288,14 +323,20 @@ impl Finder {
             _ => false,
         };
         if !fits {
-            self.wrong(here, node.at, "is not a quantity such as 500m or 1Gi, so the API server will reject it");
+            self.wrong(
+                here,
+                node.at,
+                "is not a quantity such as 500m or 1Gi, so the API server will reject it",
+            );
         }
     }
 
     fn limit_range(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
         self.each(here, object, &["spec", "limits"], |finder, here, limit| {
             for field in ["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"] {
-                finder.within(here, limit, &[field], |finder, here, map| finder.quantities(here, map));
+                finder.within(here, limit, &[field], |finder, here, map| {
+                    finder.quantities(here, map)
+                });
             }
         });
     }
@@ -334,17 +375,19 @@ impl Finder {
     }
 }
 
-const PORT_NAME: &str =
-    "is not a valid port name: use at most 15 lower-case letters, digits and single `-`, with at least one letter";
-const TARGET_PORT: &str = "is neither a port name nor a port number: a name has at most 15 lower-case letters, digits \
-                           and single `-`, with at least one letter; a number is written without quotes";
+const PORT_NAME: &str = "is not a valid port name: use at most 15 lower-case letters, digits and \
+                         single `-`, with at least one letter";
+const TARGET_PORT: &str = "is neither a port name nor a port number: a name has at most 15 \
+                           lower-case letters, digits and single `-`, with at least one letter; a \
+                           number is written without quotes";
 
-/// Returns the mistake in a port number, whose minimum is `least`. Numbers that are not written as plain digits are left to
-/// the API server.
+/// Returns the mistake in a port number, whose minimum is `least`. Numbers that are not written as
+/// plain digits are left to the API server.
 fn number_of_a_port(node: &Node<'_>, least: i64) -> Option<&'static str> {
     match &node.value {
         Value::Number(text) => {
-            let is_none = text.parse::<i64>().is_ok_and(|number| !(least..=65_535).contains(&number));
+            let is_none =
+                text.parse::<i64>().is_ok_and(|number| !(least..=65_535).contains(&number));
             is_none.then_some("is not a valid port: use 1 to 65535")
         }
         Value::String(_) => Some("is a string; write the number without quotes"),
@@ -384,12 +427,14 @@ fn is_quantity(text: &str) -> bool {
     let text = text.strip_prefix(['+', '-']).unwrap_or(text);
     let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, suffix) = text.split_at(end);
-    let is_number = number.bytes().any(|byte| byte.is_ascii_digit()) && number.matches('.').count() <= 1;
+    let is_number =
+        number.bytes().any(|byte| byte.is_ascii_digit()) && number.matches('.').count() <= 1;
     let is_exponent = || {
         let exponent = suffix.strip_prefix(['e', 'E']);
         exponent.is_some_and(|exponent| exponent.parse::<i32>().is_ok())
     };
-    let units = ["", "n", "u", "m", "k", "M", "G", "T", "P", "E", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
+    let units =
+        ["", "n", "u", "m", "k", "M", "G", "T", "P", "E", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
     is_number && (units.contains(&suffix) || is_exponent())
 }
 
@@ -403,7 +448,8 @@ mod tests {
         for fine in ["", "YQ==", "YWI=", "YWJj", "YW\nJj", "YR=="] {
             assert!(is_base64(fine), "{fine:?}");
         }
-        for wrong in ["not base64!", "YQ", "YQ=", "=", "YWJj=", "Y===", "YQ==YQ==", "YW Jj", "YW-_"] {
+        for wrong in ["not base64!", "YQ", "YQ=", "=", "YWJj=", "Y===", "YQ==YQ==", "YW Jj", "YW-_"]
+        {
             assert!(!is_base64(wrong), "{wrong:?}");
         }
     }
@@ -442,7 +488,10 @@ mod tests {
                 "v1",
                 "Pod",
                 r#"{"spec":{"initContainers":[{"ports":[{"containerPort":0,"hostPort":0,"name":"HTTP"}]}]}}"#,
-                &["spec.initContainers[0].ports[0].containerPort", "spec.initContainers[0].ports[0].name"],
+                &[
+                    "spec.initContainers[0].ports[0].containerPort",
+                    "spec.initContainers[0].ports[0].name",
+                ],
             ),
             (
                 "apps/v1",
@@ -472,7 +521,10 @@ mod tests {
                 "networking.k8s.io/v1",
                 "Ingress",
                 r#"{"spec":{"defaultBackend":{"service":{"port":{"number":0}}},"rules":[{"http":{"paths":[{"backend":{"service":{"port":{"number":"80"}}}}]}}]}}"#,
-                &["spec.defaultBackend.service.port.number", "spec.rules[0].http.paths[0].backend.service.port.number"],
+                &[
+                    "spec.defaultBackend.service.port.number",
+                    "spec.rules[0].http.paths[0].backend.service.port.number",
+                ],
             ),
             (
                 "v1",
@@ -486,7 +538,12 @@ mod tests {
                 r#"{"spec":{"limits":[{"max":{"cpu":"1 core"},"default":{"cpu":"1"}}]}}"#,
                 &["spec.limits[0].max.cpu"],
             ),
-            ("v1", "PersistentVolume", r#"{"spec":{"capacity":{"storage":"1GB"}}}"#, &["spec.capacity.storage"]),
+            (
+                "v1",
+                "PersistentVolume",
+                r#"{"spec":{"capacity":{"storage":"1GB"}}}"#,
+                &["spec.capacity.storage"],
+            ),
             (
                 "autoscaling/v2",
                 "HorizontalPodAutoscaler",
@@ -516,7 +573,10 @@ mod tests {
     #[test]
     fn findings_are_bounded() {
         let port = r#"{"containerPort":0},"#.repeat(5 * MOST);
-        let json = format!(r#"{{"spec":{{"containers":[{{"ports":[{}]}}]}}}}"#, port.trim_end_matches(','));
+        let json = format!(
+            r#"{{"spec":{{"containers":[{{"ports":[{}]}}]}}}}"#,
+            port.trim_end_matches(',')
+        );
         assert_eq!(wrong_in("v1", "Pod", &json).len(), MOST);
     }
 }

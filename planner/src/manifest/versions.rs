@@ -1,8 +1,10 @@
 //! Recognises API versions that never existed, and those that were removed.
 
-/// Returns all versions that a Kubernetes API group ever had, from 1.0 to 1.37, if this apiVersion is not among them.
+/// Returns all versions that a Kubernetes API group ever had, from 1.0 to 1.37, if this apiVersion
+/// is not among them.
 ///
-/// Alpha versions change with each release, so they are left to the cluster, as are groups that are not Kubernetes' own.
+/// Alpha versions change with each release, so they are left to the cluster, as are groups that are
+/// not Kubernetes' own.
 pub fn instead_of(api_version: &str) -> Option<&'static [&'static str]> {
     let (group, version) = api_version.rsplit_once('/').unwrap_or(("", api_version));
     if group.is_empty() && version == "v1" || version.contains("alpha") {
@@ -52,12 +54,19 @@ pub(super) fn removed_in(api_version: &str, kind: &str) -> Option<&'static str> 
         ("extensions" | "networking", "v1beta1", "Ingress" | "IngressClass") => "1.22",
         ("extensions", "v1beta1", _) | ("apps", "v1beta1" | "v1beta2", _) => "1.16",
         ("apiextensions" | "apiregistration" | "rbac.authorization", "v1beta1", _)
-        | ("admissionregistration", "v1beta1", "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration")
+        | (
+            "admissionregistration",
+            "v1beta1",
+            "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration",
+        )
         | ("certificates", "v1beta1", "CertificateSigningRequest")
         | ("coordination", "v1beta1", "Lease")
         | ("scheduling", "v1beta1", "PriorityClass")
-        | ("storage", "v1beta1", "CSIDriver" | "CSINode" | "StorageClass" | "VolumeAttachment") => "1.22",
-        ("batch" | "discovery" | "events" | "node" | "policy", "v1beta1", _) | ("autoscaling", "v2beta1", _) => "1.25",
+        | ("storage", "v1beta1", "CSIDriver" | "CSINode" | "StorageClass" | "VolumeAttachment") => {
+            "1.22"
+        }
+        ("batch" | "discovery" | "events" | "node" | "policy", "v1beta1", _)
+        | ("autoscaling", "v2beta1", _) => "1.25",
         ("autoscaling", "v2beta2", _) | ("flowcontrol.apiserver", "v1beta1", _) => "1.26",
         ("storage", "v1beta1", "CSIStorageCapacity") => "1.27",
         ("flowcontrol.apiserver", "v1beta2", _) => "1.29",
@@ -72,12 +81,19 @@ mod tests {
 
     #[test]
     fn versions_that_never_were_are_known() {
-        for was in
-            ["v1", "apps/v1beta2", "batch/v2alpha1", "policy/v1beta1", "ex.io/v7", "certificates.k8s.io/v1alpha1"]
-        {
+        for was in [
+            "v1",
+            "apps/v1beta2",
+            "batch/v2alpha1",
+            "policy/v1beta1",
+            "ex.io/v7",
+            "certificates.k8s.io/v1alpha1",
+        ] {
             assert_eq!(instead_of(was), None, "{was}");
         }
-        for never in ["v2", "apps/v2", "batch/V1", "networking.k8s.io/v2", "extensions/v1", "autoscaling/v3"] {
+        for never in
+            ["v2", "apps/v2", "batch/V1", "networking.k8s.io/v2", "extensions/v1", "autoscaling/v3"]
+        {
             assert!(instead_of(never).is_some(), "{never}");
         }
     }

@@ -1,4 +1,5 @@
-//! Checks each component by itself: whether it is a drawing, how it is carried out, and whether it can be an object.
+//! Checks each component by itself: whether it is a drawing, how it is carried out, and whether it
+//! can be an object.
 
 use std::borrow::Cow;
 use std::collections::hash_map::Entry;
@@ -11,7 +12,8 @@ use switchyard_proto::hooks::SYNC_WAVE;
 
 use crate::budget::{Budget, Spent};
 use crate::design::{
-    Component, Components, Location, Position, Renamed, Typo, TypoImpact, manifests, same::is_same_object,
+    Component, Components, Location, Position, Renamed, Typo, TypoImpact, manifests,
+    same::is_same_object,
 };
 use crate::document::{At, Map, Node, Path, Value};
 use crate::fleet::Variant;
@@ -26,7 +28,8 @@ use crate::route::{self, Route, Unusable};
 #[derive(Clone)]
 pub(super) struct Draft<'t, 'r> {
     pub(super) component: Component<'t>,
-    /// Whether it has a `displayName`, which others can depend on (S9), and not only the name of its object.
+    /// Whether it has a `displayName`, which others can depend on (S9), and not only the name of
+    /// its object.
     pub(super) displayed: bool,
     /// The name of its object.
     pub(super) name: Cow<'t, str>,
@@ -64,7 +67,8 @@ pub(super) struct Drafts<'t, 'r> {
     pub(super) dropped: Vec<Dropped>,
     /// Ids of identical copies, each with that of the component that remains.
     pub(super) copies: Vec<(String, String)>,
-    /// Keys of identical copies in a legacy file, each with the id of the component that remains. Dependencies refer to them.
+    /// Keys of identical copies in a legacy file, each with the id of the component that remains.
+    /// Dependencies refer to them.
     pub(super) keys_of_copies: Vec<(String, String)>,
     /// Whether every typo is a problem.
     pub(super) strict: bool,
@@ -76,14 +80,16 @@ pub(super) struct Drafts<'t, 'r> {
 static DIRECT: LazyLock<Registrant> =
     LazyLock::new(|| Registrant { kind: "kubernetes".into(), ..Registrant::named("kubernetes") });
 
-/// Memory of a component from here to the response, without its object and its edges: the component itself, its entries in
-/// the tables of ids, names and objects, its step, and the step as a message.
+/// Memory of a component from here to the response, without its object and its edges: the component
+/// itself, its entries in the tables of ids, names and objects, its step, and the step as a
+/// message.
 const COMPONENT: usize = 2_500;
 /// Memory of a drawing.
 const DRAWING: usize = 600;
 /// Memory of any entry in the list of components: its place in the table of ids.
 const ENTRY: usize = 200;
-/// Memory of an entry in `dependsOn`, without the id in the response: the entry itself, and an edge in each of a few graphs.
+/// Memory of an entry in `dependsOn`, without the id in the response: the entry itself, and an edge
+/// in each of a few graphs.
 const DEPENDENCY: usize = size_of::<crate::design::Dependency<'static>>() + 64;
 
 impl<'t, 'r> Drafts<'t, 'r> {
@@ -100,7 +106,8 @@ impl<'t, 'r> Drafts<'t, 'r> {
         budget.spend(components.left().saturating_mul(ENTRY))?;
         let mut near = registries.near_misses();
         let mut told = Told::default();
-        let mut ids: HashMap<Cow<'t, str>, (Cow<'t, str>, At)> = HashMap::with_capacity(components.left());
+        let mut ids: HashMap<Cow<'t, str>, (Cow<'t, str>, At)> =
+            HashMap::with_capacity(components.left());
         // Reported once it is known which of them are copies.
         let mut twins: Vec<(usize, Problem)> = Vec::new();
         let variant = self.variant.take();
@@ -116,28 +123,43 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 Entry::Occupied(_) if component.is_manifest() => {}
                 Entry::Occupied(entry) => {
                     let (name, at) = entry.get();
-                    let message = format!("has the same id as component {}; ids must be unique", quoted(name));
+                    let message = format!(
+                        "has the same id as component {}; ids must be unique",
+                        quoted(name)
+                    );
                     budget.spend(2 * size_of::<Problem>() + 500)?;
-                    twin = Some(component.problem(Kind::DuplicateId, component.id.location, message).repeats(*at));
+                    twin = Some(
+                        component
+                            .problem(Kind::DuplicateId, component.id.location, message)
+                            .repeats(*at),
+                    );
                 }
             }
             let Component { model, model_version: version, kind, api_version, .. } = &component;
             let (found, model_warning) = match component.is_manifest() {
                 true => (Found { model: None, registrant: Some(&DIRECT) }, None),
-                false => {
-                    registries.choose(Wanted { model, version, kind, api_version: api_version.trim_start_matches('/') })
-                }
+                false => registries.choose(Wanted {
+                    model,
+                    version,
+                    kind,
+                    api_version: api_version.trim_start_matches('/'),
+                }),
             };
             if component.annotation || found.model.is_some_and(|model| model.is_annotation) {
                 budget.spend(DRAWING)?;
                 twin.into_iter().for_each(|problem| problems.push(problem));
                 let Component { id, name, kind, position, .. } = component;
                 self.drawings.push(Drawing { position: position.key().map(str::to_owned) });
-                self.set_aside.push(SetAside { id: id.to_string(), name: name.to_string(), kind: kind.to_string() });
+                self.set_aside.push(SetAside {
+                    id: id.to_string(),
+                    name: name.to_string(),
+                    kind: kind.to_string(),
+                });
                 continue;
             }
             self.report(components.typos(), Some(&component), problems, warnings);
-            if component.change(&mut changes, default_namespace, problems, budget)? == Fate::Dropped {
+            if component.change(&mut changes, default_namespace, problems, budget)? == Fate::Dropped
+            {
                 budget.spend(DRAWING)?;
                 let id = component.id.to_string();
                 let key = if component.is_manifest() {
@@ -157,10 +179,12 @@ impl<'t, 'r> Drafts<'t, 'r> {
             if self.installs_charts && chart.is_none_or(|chart| chart.url.is_empty()) {
                 told.of_chart(&component, found, warnings);
             }
-            let named = found.registrant.map_or(0, Registrant::bytes) + chart.map_or(0, Chart::bytes);
+            let named =
+                found.registrant.map_or(0, Registrant::bytes) + chart.map_or(0, Chart::bytes);
             budget.spend(COMPONENT + component.depends_on.len() * DEPENDENCY + 2 * named)?;
             if self.semantic.capacity() == 0 {
-                // Reserved exactly, so that nothing is moved later, and only once there is room for at least one.
+                // Reserved exactly, so that nothing is moved later, and only once there is room for
+                // at least one.
                 self.semantic.reserve_exact(components.left() + 1);
             }
             let displayed = !component.name.is_empty();
@@ -173,7 +197,8 @@ impl<'t, 'r> Drafts<'t, 'r> {
             let (name, namespace, route) = check.draft(found, default_namespace);
             let registrant = found.registrant;
             if route == Route::Direct {
-                // Only adapters receive the rest of the entry. It is most of a design, so it is freed at once.
+                // Only adapters receive the rest of the entry. It is most of a design, so it is
+                // freed at once.
                 component.rest = Map::default();
             }
             self.semantic.push(Draft {
@@ -193,7 +218,10 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 problems.push(problem);
             } else {
                 let Problem { at, field, message, .. } = problem;
-                warnings.add(|| Warning { at, ..Warning::of_design(&field, Code::ValueSuspicious, message) });
+                warnings.add(|| Warning {
+                    at,
+                    ..Warning::of_design(&field, Code::ValueSuspicious, message)
+                });
             }
         }
         drop(ids);
@@ -205,31 +233,60 @@ impl<'t, 'r> Drafts<'t, 'r> {
     }
 
     /// Reports the typos of a component, or of the design.
-    fn report(&self, typos: Vec<Typo>, of: Option<&Component<'_>>, problems: &mut Problems, warnings: &mut Warnings) {
+    fn report(
+        &self,
+        typos: Vec<Typo>,
+        of: Option<&Component<'_>>,
+        problems: &mut Problems,
+        warnings: &mut Warnings,
+    ) {
         for Typo { field, at, message, impact } in typos {
-            let field = String::from(of.map_or(Path::root(), |of| of.position.path()).join(&field.to_string()));
+            let field = String::from(
+                of.map_or(Path::root(), |of| of.position.path()).join(&field.to_string()),
+            );
             if self.strict || impact == TypoImpact::Empties {
                 let component = of.map(Component::subject);
-                problems.push(Problem { component, ..Problem::new(Kind::NotADesign, field, at, message) });
+                problems.push(Problem {
+                    component,
+                    ..Problem::new(Kind::NotADesign, field, at, message)
+                });
             } else if impact == TypoImpact::Loses {
                 let component = of.map(|of| of.id.to_string()).unwrap_or_default();
-                warnings.add(|| Warning { at, place: None, component, field, code: Code::ValueSuspicious, message });
+                warnings.add(|| Warning {
+                    at,
+                    place: None,
+                    component,
+                    field,
+                    code: Code::ValueSuspicious,
+                    message,
+                });
             }
         }
     }
 
-    /// Reports a wave that is no number. Argo CD takes it for 0, so the object may be applied much earlier than meant.
-    fn check_wave(&self, component: &Component<'_>, problems: &mut Problems, warnings: &mut Warnings) {
+    /// Reports a wave that is no number. Argo CD takes it for 0, so the object may be applied much
+    /// earlier than meant.
+    fn check_wave(
+        &self,
+        component: &Component<'_>,
+        problems: &mut Problems,
+        warnings: &mut Warnings,
+    ) {
         let Some(wave) = manifests::annotation(component, SYNC_WAVE) else { return };
         if !component.is_manifest() || wave.parse::<i32>().is_ok() {
             return;
         }
         let position = &component.position;
         let path = position.field(position.layout().annotations).key(SYNC_WAVE);
-        let why = format!("`{SYNC_WAVE}` is {}, which is no whole number, so the object is in wave 0", quoted(wave));
+        let why = format!(
+            "`{SYNC_WAVE}` is {}, which is no whole number, so the object is in wave 0",
+            quoted(wave)
+        );
         if self.strict {
             let message = Subcode::InvalidAnnotation.message(format_args!("{why}"));
-            problems.push(Problem::new(Kind::WrongType, path, component.at, message).of(component.subject()));
+            problems.push(
+                Problem::new(Kind::WrongType, path, component.at, message).of(component.subject()),
+            );
         } else {
             warnings.add(|| component.warning_at(path, Code::ValueSuspicious, why));
         }
@@ -238,17 +295,20 @@ impl<'t, 'r> Drafts<'t, 'r> {
     /// Removes the namespace from objects whose kind the design itself defines as cluster-scoped.
     fn scopes(&mut self) {
         let scopes = manifest::Scopes::of(self.semantic.iter().map(|draft| &draft.component));
-        for Draft { component: Component { kind, api_version, .. }, namespace, .. } in &mut self.semantic {
+        for Draft { component: Component { kind, api_version, .. }, namespace, .. } in
+            &mut self.semantic
+        {
             if scopes.is_cluster_scoped(manifest::group(api_version), kind) {
                 *namespace = None;
             }
         }
     }
 
-    /// Finds components that describe the same object (D15). Copies become one step, others are refused. Returns the indexes of
-    /// the removed copies.
+    /// Finds components that describe the same object (D15). Copies become one step, others are
+    /// refused. Returns the indexes of the removed copies.
     fn same_objects(&mut self, problems: &mut Problems, warnings: &mut Warnings) -> HashSet<usize> {
-        let mut seen: HashMap<Identity<'_>, &Draft<'_, '_>> = HashMap::with_capacity(self.semantic.len());
+        let mut seen: HashMap<Identity<'_>, &Draft<'_, '_>> =
+            HashMap::with_capacity(self.semantic.len());
         let mut copies = HashSet::new();
         for (index, draft) in self.semantic.iter().enumerate() {
             let Some(identity) = draft.identity().filter(|_| !draft.is_hook()) else { continue };
@@ -264,7 +324,8 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 copies.insert(index);
                 self.copies.push((draft.component.id.to_string(), first.component.id.to_string()));
                 let key = draft.component.position.key();
-                self.keys_of_copies.extend(key.map(|key| (key.to_owned(), first.component.id.to_string())));
+                self.keys_of_copies
+                    .extend(key.map(|key| (key.to_owned(), first.component.id.to_string())));
                 warnings.add(|| draft.copy_of(&first.component));
             } else {
                 problems.add(|| draft.same_object_as(&first.component, entry.key()));
@@ -289,7 +350,12 @@ impl<'t, 'r> Drafts<'t, 'r> {
             }
         }
         let addresses = bad.into_keys().take(MOST);
-        addresses.map(|(model, unusable)| BadAddress { model: shortened(model), unusable: unusable.clone() }).collect()
+        addresses
+            .map(|(model, unusable)| BadAddress {
+                model: shortened(model),
+                unusable: unusable.clone(),
+            })
+            .collect()
     }
 
     /// Warns of invalid addresses, which do not prevent a dry run (D21).
@@ -299,18 +365,23 @@ impl<'t, 'r> Drafts<'t, 'r> {
             let Unusable { registrant, address, why } = &**why;
             warnings.add(|| {
                 let message = format!(
-                    "registrant {} of model {} has an invalid address, {}: {why}. Only a dry run can be planned",
+                    "registrant {} of model {} has an invalid address, {}: {why}. Only a dry run \
+                     can be planned",
                     quoted(registrant),
                     quoted(&draft.component.model),
                     quoted(address)
                 );
-                draft.component.warning(draft.component.model.location, Code::AddressUnusable, message)
+                draft.component.warning(
+                    draft.component.model.location,
+                    Code::AddressUnusable,
+                    message,
+                )
             });
         }
     }
 
-    /// Warns of charts without a URL, and of charts that components need in different namespaces: cluster-scoped objects of a
-    /// chart can exist only once.
+    /// Warns of charts without a URL, and of charts that components need in different namespaces:
+    /// cluster-scoped objects of a chart can exist only once.
     pub(super) fn warn_of_charts(&self, default: &str, warnings: &mut Warnings) {
         let mut wanted: HashMap<&str, BTreeMap<&str, &str>> = HashMap::new();
         for draft in &self.semantic {
@@ -322,9 +393,14 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 warnings.add(|| {
                     let model = quoted(&draft.component.model);
                     let message = format!(
-                        "the registry has no URL for the chart of model {model}, so the chart is not installed"
+                        "the registry has no URL for the chart of model {model}, so the chart is \
+                         not installed"
                     );
-                    draft.component.warning(draft.component.model.location, Code::ChartMissing, message)
+                    draft.component.warning(
+                        draft.component.model.location,
+                        Code::ChartMissing,
+                        message,
+                    )
                 });
                 continue;
             }
@@ -334,16 +410,21 @@ impl<'t, 'r> Drafts<'t, 'r> {
             }
             if let Some((first, component)) = wanted.first_key_value() {
                 warnings.add(|| {
-                let message = format!(
-                    "this component needs the chart of model {} in namespace {}, but {} needs it in namespace {}. If the \
-                     chart has cluster-scoped objects, it is installed in only one of them; set the chart's `namespace` \
-                     in the registry",
-                    quoted(&draft.component.model),
-                    quoted(namespace),
-                    quoted(component),
-                    quoted(first)
-                );
-                draft.component.warning(draft.component.model.location, Code::ChartNamespaces, message)
+                    let message = format!(
+                        "this component needs the chart of model {} in namespace {}, but {} needs \
+                         it in namespace {}. If the chart has cluster-scoped objects, it is \
+                         installed in only one of them; set the chart's `namespace` in the \
+                         registry",
+                        quoted(&draft.component.model),
+                        quoted(namespace),
+                        quoted(component),
+                        quoted(first)
+                    );
+                    draft.component.warning(
+                        draft.component.model.location,
+                        Code::ChartNamespaces,
+                        message,
+                    )
                 });
             }
             wanted.insert(namespace, &draft.component.name);
@@ -357,8 +438,8 @@ impl Draft<'_, '_> {
         self.component.id.contains(':') && manifests::role(&self.component).hook().is_some()
     }
 
-    /// Reports whether two components that describe the same object are identical. On the direct path, the version of
-    /// their model only chooses the chart.
+    /// Reports whether two components that describe the same object are identical. On the direct
+    /// path, the version of their model only chooses the chart.
     fn is_copy_of(&self, first: &Self, with_charts: bool) -> bool {
         fn texts<'c>(of: &'c Component<'_>) -> [&'c str; 3] {
             [&of.name, &of.kind, &of.api_version]
@@ -367,10 +448,12 @@ impl Draft<'_, '_> {
         let other = &first.component;
         let names = depends_on.iter().map(|d| &d.name);
         let others = other.depends_on.iter().map(|d| &d.name);
-        // An adapter also receives the rest of the entry, in which a copy has its own id and its own place in the drawing.
+        // An adapter also receives the rest of the entry, in which a copy has its own id and its
+        // own place in the drawing.
         const OWN: [&str; 2] = ["id", "styles"];
         let is_direct = self.route == Route::Direct;
-        // A design that puts a cluster-scoped object into two namespaces was meant to have two objects.
+        // A design that puts a cluster-scoped object into two namespaces was meant to have two
+        // objects.
         let namespaces = manifest::namespace(&self.component).zip(manifest::namespace(other));
         self.route == first.route
             && (other.is_manifest() || namespaces.is_none_or(|(one, other)| one == other))
@@ -386,13 +469,20 @@ impl Draft<'_, '_> {
 
     fn copy_of(&self, first: &Component<'_>) -> Warning {
         let message = match first.is_manifest() {
-            true => format!("{} is written twice, with the same content; the two become one step", first.id),
+            true => format!(
+                "{} is written twice, with the same content; the two become one step",
+                first.id
+            ),
             false => format!("is identical to component {}; the two become one step", first.id),
         };
         self.component.warning(self.component.name.location, Code::IdenticalCopy, message)
     }
 
-    fn same_object_as(&self, first: &Component<'_>, Identity { kind, namespace, name, .. }: &Identity<'_>) -> Problem {
+    fn same_object_as(
+        &self,
+        first: &Component<'_>,
+        Identity { kind, namespace, name, .. }: &Identity<'_>,
+    ) -> Problem {
         let place = if namespace.is_empty() {
             quoted(name)
         } else {
@@ -400,24 +490,30 @@ impl Draft<'_, '_> {
         };
         let kind = shortened(kind);
         let message = match first.is_manifest() {
-            true => format!("{kind} {place} is written twice, with different content; remove or rename one of the two"),
+            true => format!(
+                "{kind} {place} is written twice, with different content; remove or rename one of \
+                 the two"
+            ),
             false => format!(
-                "is the same Kubernetes object as component {} ({}): {kind} {place}; give one of the two a different \
-                 name or namespace",
+                "is the same Kubernetes object as component {} ({}): {kind} {place}; give one of \
+                 the two a different name or namespace",
                 quoted(&first.name),
                 first.id,
             ),
         };
-        let problem = self.component.problem(Kind::DuplicateObject, self.component.name.location, message);
+        let problem =
+            self.component.problem(Kind::DuplicateObject, self.component.name.location, message);
         problem.repeats(first.at(first.name.location))
     }
 
     /// Returns the identity of the component's object. `None` if it is not known to be one.
     pub(super) fn identity(&self) -> Option<Identity<'_>> {
         let Component { api_version, kind, .. } = &self.component;
-        // Types of adapters have no apiVersion and are not objects. A component that lacks its apiVersion by mistake still counts
-        // as an object, so that duplicates are reported now and not only after that mistake is fixed.
-        let object = !api_version.is_empty() || (self.registrant.is_some() && self.route == Route::Direct);
+        // Types of adapters have no apiVersion and are not objects. A component that lacks its
+        // apiVersion by mistake still counts as an object, so that duplicates are reported now and
+        // not only after that mistake is fixed.
+        let object =
+            !api_version.is_empty() || (self.registrant.is_some() && self.route == Route::Direct);
         if !object || kind.is_empty() || self.name.is_empty() {
             return None;
         }
@@ -442,8 +538,9 @@ impl<'t> Component<'t> {
             return Ok(Fate::Kept);
         }
         let (configured, rule) = self.naming();
-        let name =
-            manifest::choose(&self.name, &configured, &rule).map(|chosen| chosen.name().to_owned()).unwrap_or_default();
+        let name = manifest::choose(&self.name, &configured, &rule)
+            .map(|chosen| chosen.name().to_owned())
+            .unwrap_or_default();
         let given = manifest::namespace(self);
         let namespace = given.as_deref().unwrap_or(default_namespace);
         changes.apply(PatchObject { component: self, name: &name, namespace }, problems, budget)
@@ -451,7 +548,8 @@ impl<'t> Component<'t> {
 
     /// Returns the name in its configuration, and the rule for the names of its kind.
     fn naming(&self) -> (Cow<'t, str>, Rule) {
-        let configured = self.configuration.get("metadata").and_then(|metadata| metadata.get(&["name"]));
+        let configured =
+            self.configuration.get("metadata").and_then(|metadata| metadata.get(&["name"]));
         let configured = match configured.map(|node| &node.value) {
             Some(Value::String(name)) => name.clone(),
             _ => Cow::Borrowed(""),
@@ -463,12 +561,24 @@ impl<'t> Component<'t> {
         (configured, rule)
     }
 
-    pub(super) fn warning(&self, field: impl Into<Location>, code: Code, message: String) -> Warning {
+    pub(super) fn warning(
+        &self,
+        field: impl Into<Location>,
+        code: Code,
+        message: String,
+    ) -> Warning {
         self.warning_at(self.path(field), code, message)
     }
 
     fn warning_at(&self, field: Path, code: Code, message: String) -> Warning {
-        Warning { at: self.at, place: None, component: self.id.to_string(), field: field.into(), code, message }
+        Warning {
+            at: self.at,
+            place: None,
+            component: self.id.to_string(),
+            field: field.into(),
+            code,
+            message,
+        }
     }
 }
 
@@ -482,7 +592,11 @@ struct ComponentChecker<'t, 'p, 'r> {
 
 impl<'t> ComponentChecker<'t, '_, '_> {
     /// Returns the name, namespace and route of the component's object.
-    fn draft(&mut self, found: Found<'_>, default_namespace: &'t str) -> (Cow<'t, str>, Option<Cow<'t, str>>, Route) {
+    fn draft(
+        &mut self,
+        found: Found<'_>,
+        default_namespace: &'t str,
+    ) -> (Cow<'t, str>, Option<Cow<'t, str>>, Route) {
         if self.component.kind.is_missing() {
             self.missing(Kind::KindMissing, self.component.kind.location, "has no kind");
         }
@@ -491,13 +605,15 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             None => {
                 let Self { component, near, problems, .. } = self;
                 problems.add(|| {
-                    let message = route::no_registrant(near, &component.model, &component.model_version);
+                    let message =
+                        route::no_registrant(near, &component.model, &component.model_version);
                     component.problem(Kind::NoRegistrant, component.model.location, message)
                 });
                 Route::Direct
             }
         };
-        // A component without a registrant may have been meant for an adapter, which needs no apiVersion.
+        // A component without a registrant may have been meant for an adapter, which needs no
+        // apiVersion.
         let direct = found.registrant.is_some() && route == Route::Direct;
         self.renamed();
         self.metadata_types();
@@ -531,23 +647,34 @@ impl<'t> ComponentChecker<'t, '_, '_> {
     fn renamed(&mut self) {
         let Renamed { first, count } = std::mem::take(&mut self.component.renamed);
         let Some((path, _)) = first.first() else { return };
-        let pair = |(path, key): &(Path, String)| format!("{} → `{}`", quoted(key), shortened(&path.to_string()));
+        let pair = |(path, key): &(Path, String)| {
+            format!("{} → `{}`", quoted(key), shortened(&path.to_string()))
+        };
         let named: Vec<_> = first.iter().map(pair).collect();
         let more = count - first.len();
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        let message =
-            format!("removed spaces from keys, because no Kubernetes field has any: {}{more}", named.join(", "));
-        self.warnings.add(|| self.component.warning_at(path.clone(), Code::ValueSuspicious, message));
+        let message = format!(
+            "removed spaces from keys, because no Kubernetes field has any: {}{more}",
+            named.join(", ")
+        );
+        self.warnings
+            .add(|| self.component.warning_at(path.clone(), Code::ValueSuspicious, message));
     }
 
-    /// Checks that `metadata`, labels and annotations are maps or missing, and that the namespace and the name are strings.
+    /// Checks that `metadata`, labels and annotations are maps or missing, and that the namespace
+    /// and the name are strings.
     fn metadata_types(&mut self) {
         let metadata = self.component.configuration.get("metadata");
         let layout = self.component.position.layout();
         let mut wrong: Vec<(Path, At, &'static str, &'static str)> = Vec::new();
         let path = |field| self.component.position.field(field);
         if let Some(node) = metadata.filter(|node| !is_map_or_nothing(Some(node))) {
-            wrong.push((path(layout.configuration).key("metadata"), node.at, node.value.type_name(), "a map"));
+            wrong.push((
+                path(layout.configuration).key("metadata"),
+                node.at,
+                node.value.type_name(),
+                "a map",
+            ));
         }
         let inner = |key: &str| metadata.and_then(|metadata| metadata.get(&[key]));
         for (key, field) in [("labels", layout.labels), ("annotations", layout.annotations)] {
@@ -568,7 +695,9 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         }
         for (path, at, found, wanted) in wrong {
             let message = format!("`{path}` is {found}; it must be {wanted}");
-            self.problems.push(Problem::new(Kind::WrongType, path, at, message).of(self.component.subject()));
+            self.problems.push(
+                Problem::new(Kind::WrongType, path, at, message).of(self.component.subject()),
+            );
         }
     }
 
@@ -576,7 +705,8 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         // Old designs have `/v1` for the core group.
         if let Some(bare) = self.component.api_version.strip_prefix('/') {
             let bare = bare.to_owned();
-            let message = format!("{} is read as {}", quoted(&self.component.api_version), quoted(&bare));
+            let message =
+                format!("{} is read as {}", quoted(&self.component.api_version), quoted(&bare));
             self.warn(self.component.api_version.location, Code::ValueSuspicious, message);
             self.component.api_version.set(bare.into());
         }
@@ -586,7 +716,8 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         let version = &self.component.api_version;
         if version.starts_with("core.oam.dev/") && !self.component.is_manifest() {
             let message = format!(
-                "{} is a placeholder in old designs, not an apiVersion of {}; write the real one, such as apps/v1",
+                "{} is a placeholder in old designs, not an apiVersion of {}; write the real one, \
+                 such as apps/v1",
                 quoted(version),
                 shortened(&self.component.kind)
             );
@@ -594,16 +725,22 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             return;
         }
         if version.is_missing() {
-            self.missing(Kind::ApiVersionMissing, version.location, "has no apiVersion, which Kubernetes requires");
+            self.missing(
+                Kind::ApiVersionMissing,
+                version.location,
+                "has no apiVersion, which Kubernetes requires",
+            );
         } else if !version.is_empty() && !is_api_version(version) {
             let message = format!(
-                "{} is not an apiVersion; write `version`, such as v1, or `group/version`, such as apps/v1",
+                "{} is not an apiVersion; write `version`, such as v1, or `group/version`, such \
+                 as apps/v1",
                 quoted(version)
             );
             self.report(Kind::ApiVersionInvalid, version.location, message);
         } else if let Some(known) = manifest::instead_of(version) {
             let message = format!(
-                "{} was never served by any Kubernetes up to 1.37; the versions of its group are {}",
+                "{} was never served by any Kubernetes up to 1.37; the versions of its group are \
+                 {}",
                 quoted(version),
                 known.join(", ")
             );
@@ -618,7 +755,10 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                 true => "put the objects under `items`",
                 false => "make each item a component of its own",
             };
-            let message = format!("{} is a list of objects, which cannot be applied; {advice}", shortened(kind));
+            let message = format!(
+                "{} is a list of objects, which cannot be applied; {advice}",
+                shortened(kind)
+            );
             self.report(Kind::ListKind, kind.location, message);
         }
     }
@@ -629,34 +769,53 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             let path = position.field(position.layout().annotations).key(key);
             let at = if at == At::START { self.component.at } else { at };
             let message = Subcode::InvalidAnnotation.message(format_args!("`{key}`: {why}"));
-            self.problems.push(Problem::new(Kind::WrongType, path, at, message).of(self.component.subject()));
+            self.problems.push(
+                Problem::new(Kind::WrongType, path, at, message).of(self.component.subject()),
+            );
         }
     }
 
     fn clean(&mut self) {
-        let clean = if self.component.is_manifest() { manifest::clean_manifest } else { manifest::clean };
+        let clean =
+            if self.component.is_manifest() { manifest::clean_manifest } else { manifest::clean };
         let Component { configuration, api_version, kind, .. } = &mut *self.component;
         let manifest::Cleaned { server_fields, generate_name, suspicious, more } =
             clean(configuration, api_version, kind);
         if !server_fields.is_empty() {
-            let message = format!("dropped fields that the API server sets: {}", server_fields.join(", "));
-            self.warn(self.component.position.layout().configuration, Code::ServerFieldDropped, message);
+            let message =
+                format!("dropped fields that the API server sets: {}", server_fields.join(", "));
+            self.warn(
+                self.component.position.layout().configuration,
+                Code::ServerFieldDropped,
+                message,
+            );
         }
         if generate_name {
             let message = "dropped `generateName`: an object needs a fixed name to be applied";
-            self.warn(self.component.position.layout().configuration, Code::GenerateNameDropped, message.into());
+            self.warn(
+                self.component.position.layout().configuration,
+                Code::GenerateNameDropped,
+                message.into(),
+            );
         }
         for manifest::Suspicion { path, at, message } in suspicious {
-            let path = match (&self.component.position, path.to_string().strip_prefix("metadata.")) {
+            let path = match (&self.component.position, path.to_string().strip_prefix("metadata."))
+            {
                 // Legacy files have labels and annotations next to the settings.
-                (Position::Legacy(_), Some(rest)) if rest.starts_with("labels") || rest.starts_with("annotations") => {
+                (Position::Legacy(_), Some(rest))
+                    if rest.starts_with("labels") || rest.starts_with("annotations") =>
+                {
                     self.component.position.path().join(rest)
                 }
-                (position, _) => position.field(position.layout().configuration).join(&path.to_string()),
+                (position, _) => {
+                    position.field(position.layout().configuration).join(&path.to_string())
+                }
             };
             // Values that were added while reading have no position.
             let at = if at == At::START { self.component.at } else { at };
-            let warning = |component: &Component<'_>| component.warning_at(path, Code::ValueSuspicious, message);
+            let warning = |component: &Component<'_>| {
+                component.warning_at(path, Code::ValueSuspicious, message)
+            };
             self.warnings.add(|| Warning { at, ..warning(self.component) });
         }
         self.warnings.leave_out(more);
@@ -671,35 +830,48 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             let manifest::repair::RepairFinding { path, at, message, conflicts_with } = found;
             match conflicts_with {
                 Some(earlier) => self.problems.push(
-                    Problem::new(Kind::DuplicateKey, path, at, message).repeats(earlier).of(self.component.subject()),
+                    Problem::new(Kind::DuplicateKey, path, at, message)
+                        .repeats(earlier)
+                        .of(self.component.subject()),
                 ),
-                None => self
-                    .warnings
-                    .add(|| Warning { at, ..self.component.warning_at(path, Code::ValueSuspicious, message) }),
+                None => self.warnings.add(|| Warning {
+                    at,
+                    ..self.component.warning_at(path, Code::ValueSuspicious, message)
+                }),
             }
         }
     }
 
-    /// Warns of fields that an adapter loses. An adapter called with ProcessOAM builds the object from `metadata` and `spec` and
-    /// drops the fields next to them. Without a `spec` it uses the whole configuration as one, which loses nothing if the kind
-    /// has a `spec`; the planner knows that only of Kubernetes' own kinds.
+    /// Warns of fields that an adapter loses. An adapter called with ProcessOAM builds the object
+    /// from `metadata` and `spec` and drops the fields next to them. Without a `spec` it uses the
+    /// whole configuration as one, which loses nothing if the kind has a `spec`; the planner knows
+    /// that only of Kubernetes' own kinds.
     fn beside_spec(&mut self) {
         let Component { configuration, api_version, kind, .. } = &*self.component;
         let group = manifest::group(api_version);
-        let is_own = !api_version.is_empty() && (!group.contains('.') || group.ends_with(".k8s.io"));
+        let is_own =
+            !api_version.is_empty() && (!group.contains('.') || group.ends_with(".k8s.io"));
         if configuration.get("spec").is_none() && !is_own {
             return;
         }
         let passed_on = ["apiVersion", "kind", "metadata", "name", "namespace", "spec", "status"];
-        let keys = configuration.iter().map(|entry| entry.key.as_ref()).filter(|key| !passed_on.contains(key));
+        let keys = configuration
+            .iter()
+            .map(|entry| entry.key.as_ref())
+            .filter(|key| !passed_on.contains(key));
         let keys: Vec<_> = keys.map(quoted).take(5).collect();
         if !keys.is_empty() {
             let message = format!(
-                "an adapter that is called with ProcessOAM receives only `metadata` and `spec` of the {kind} and loses {}; \
-                 apply the component directly, or call its adapter with Provision",
+                "an adapter that is called with ProcessOAM receives only `metadata` and `spec` of \
+                 the {kind} and loses {}; apply the component directly, or call its adapter with \
+                 Provision",
                 keys.join(", ")
             );
-            self.warn(self.component.position.layout().configuration, Code::ValueSuspicious, message);
+            self.warn(
+                self.component.position.layout().configuration,
+                Code::ValueSuspicious,
+                message,
+            );
         }
     }
 
@@ -707,11 +879,15 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         let (configured, rule) = self.component.naming();
         let Some(chosen) = manifest::choose(&self.component.name, &configured, &rule) else {
             if self.component.name.is_missing() {
-                let generated =
-                    self.component.configuration.get("metadata").and_then(|metadata| metadata.get(&["generateName"]));
+                let generated = self
+                    .component
+                    .configuration
+                    .get("metadata")
+                    .and_then(|metadata| metadata.get(&["generateName"]));
                 let what = match generated.filter(|_| self.component.is_manifest()) {
                     Some(_) => {
-                        "has only `generateName`, but an object needs a fixed name to be applied and found again"
+                        "has only `generateName`, but an object needs a fixed name to be applied \
+                         and found again"
                     }
                     None => "has no name",
                 };
@@ -724,7 +900,8 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             Chosen::Over(name, other) => Some((
                 Code::NameChosen,
                 format!(
-                    "the object is named {} after the component; the name {} in the configuration is ignored",
+                    "the object is named {} after the component; the name {} in the configuration \
+                     is ignored",
                     quoted(name),
                     quoted(other)
                 ),
@@ -732,13 +909,18 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             Chosen::Doubtful(name) => Some((
                 Code::NameNotValid,
                 format!(
-                    "{} is not a valid {} name, so the API server will most likely refuse it; use {rule}",
+                    "{} is not a valid {} name, so the API server will most likely refuse it; use \
+                     {rule}",
                     quoted(name),
                     shortened(&self.component.kind)
                 ),
             )),
         };
-        let name = if chosen.name() == &*self.component.name { self.component.name.text() } else { configured.clone() };
+        let name = if chosen.name() == &*self.component.name {
+            self.component.name.text()
+        } else {
+            configured.clone()
+        };
         if let Some((code, message)) = warning.filter(|_| direct) {
             self.warn(self.component.name.location, code, message);
         }
@@ -754,7 +936,9 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             return None;
         }
         let given = manifest::namespace(self.component);
-        if let Some(namespace) = given.as_deref().filter(|namespace| direct && !manifest::is_label(namespace)) {
+        if let Some(namespace) =
+            given.as_deref().filter(|namespace| direct && !manifest::is_label(namespace))
+        {
             let message = format!(
                 "{} is not a valid namespace: use at most 63 lower-case letters, digits and `-`",
                 quoted(namespace)
@@ -766,8 +950,10 @@ impl<'t> ComponentChecker<'t, '_, '_> {
 }
 
 fn is_api_version(text: &str) -> bool {
-    let part =
-        |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.'));
+    let part = |part: &str| {
+        !part.is_empty()
+            && part.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.'))
+    };
     match text.split_once('/') {
         Some((group, version)) => part(group) && part(version),
         None => part(text),

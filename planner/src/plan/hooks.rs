@@ -1,7 +1,8 @@
-//! Gives each hook its steps, and puts them before and after the other objects, one after the other.
+//! Gives each hook its steps, and puts them before and after the other objects, one after the
+//! other.
 //!
-//! A deployment has the hooks of all events: which of them run is decided for each cluster, and the executor records the others for
-//! later runs.
+//! A deployment has the hooks of all events: which of them run is decided for each cluster, and the
+//! executor records the others for later runs.
 
 use switchyard_proto::hooks::{self, Event, Hook, Phase};
 
@@ -34,14 +35,16 @@ struct HookStep<'t, 'r> {
     needs: Vec<u32>,
 }
 
-/// Takes the hooks out of the components and their edges. Only those that run among the other objects stay. A test keeps nothing.
+/// Takes the hooks out of the components and their edges. Only those that run among the other
+/// objects stay. A test keeps nothing.
 pub(super) fn take<'t, 'r>(
     semantic: &mut Vec<Draft<'t, 'r>>,
     edges: &mut Edges,
     options: &PlanOptions,
     budget: &Budget,
 ) -> Result<HookSteps<'t, 'r>, Spent> {
-    let mut taken = HookSteps { undeploys: options.operation == Operation::Undeploy, ..HookSteps::default() };
+    let mut taken =
+        HookSteps { undeploys: options.operation == Operation::Undeploy, ..HookSteps::default() };
     if !options.tests && !semantic.iter().any(Draft::is_hook) {
         return Ok(taken);
     }
@@ -56,9 +59,12 @@ pub(super) fn take<'t, 'r>(
             continue;
         };
         let needs = [edges.declared.before(number), edges.implicit.before(number)].concat();
-        let id = hooks::split_id(&draft.component.id).map(|(_, rest)| rest.to_owned()).unwrap_or_default();
+        let id = hooks::split_id(&draft.component.id)
+            .map(|(_, rest)| rest.to_owned())
+            .unwrap_or_default();
         let groups = groups(&hook.events, options);
-        let bytes = STEP + draft.component.configuration.iter().map(|entry| size(&entry.node)).sum::<usize>();
+        let bytes = STEP
+            + draft.component.configuration.iter().map(|entry| size(&entry.node)).sum::<usize>();
         budget.spend(groups.len() * bytes)?;
         stays.push(groups.iter().any(|events| events[0] == Event::Sync));
         for events in groups {
@@ -75,15 +81,20 @@ pub(super) fn take<'t, 'r>(
             }
         }
     }
-    *edges = Edges { declared: edges.declared.within(&stays), implicit: edges.implicit.within(&stays) };
+    *edges =
+        Edges { declared: edges.declared.within(&stays), implicit: edges.implicit.within(&stays) };
     for chain in [&mut taken.front, &mut taken.back] {
         chain.sort_by(|one, other| one.rank().cmp(&other.rank()));
         if taken.undeploys {
             chain.reverse();
         }
         for step in chain {
-            step.needs =
-                step.needs.iter().filter(|&&need| stays[need as usize]).map(|&need| numbers[need as usize]).collect();
+            step.needs = step
+                .needs
+                .iter()
+                .filter(|&&need| stays[need as usize])
+                .map(|&need| numbers[need as usize])
+                .collect();
         }
     }
     Ok(taken)
@@ -97,7 +108,8 @@ fn groups<'e>(events: &'e [Event], options: &PlanOptions) -> Vec<&'e [Event]> {
         Phase::Test => options.tests,
         _ => deploys,
     };
-    let groups: Vec<_> = events.chunk_by(|one, other| one.phase() == other.phase()).filter(is_wanted).collect();
+    let groups: Vec<_> =
+        events.chunk_by(|one, other| one.phase() == other.phase()).filter(is_wanted).collect();
     if groups.is_empty() && deploys { vec![events] } else { groups }
 }
 
@@ -119,9 +131,14 @@ impl HookStep<'_, '_> {
 }
 
 impl<'t, 'r> HookSteps<'t, 'r> {
-    /// Returns for each of the other objects whether it has to be there before the first hook: a hook needs it, or it is in the
-    /// `crds` folder of a chart.
-    pub(super) fn early(&self, semantic: &[Draft<'_, '_>], edges: &Edges, text: Option<Text<'_>>) -> Vec<bool> {
+    /// Returns for each of the other objects whether it has to be there before the first hook: a
+    /// hook needs it, or it is in the `crds` folder of a chart.
+    pub(super) fn early(
+        &self,
+        semantic: &[Draft<'_, '_>],
+        edges: &Edges,
+        text: Option<Text<'_>>,
+    ) -> Vec<bool> {
         let mut early = vec![false; semantic.len()];
         if self.front.is_empty() {
             return early;
@@ -132,20 +149,35 @@ impl<'t, 'r> HookSteps<'t, 'r> {
         let is_of_crds = |Component { at, kind, .. }: &Component<'_>| {
             let source = sources[..sources.partition_point(|&source| source < at.offset())].last();
             let line = source.and_then(|&source| text[source..].lines().next()).unwrap_or_default();
-            &**kind == "CustomResourceDefinition" && line.contains("/crds/") && !line.contains("/templates/")
+            &**kind == "CustomResourceDefinition"
+                && line.contains("/crds/")
+                && !line.contains("/templates/")
         };
-        let crds = semantic.iter().zip(0..).filter(|(draft, _)| is_of_crds(&draft.component)).map(|(_, number)| number);
-        let mut open: Vec<u32> = self.front.iter().flat_map(|step| &step.needs).copied().chain(crds).collect();
+        let crds = semantic
+            .iter()
+            .zip(0..)
+            .filter(|(draft, _)| is_of_crds(&draft.component))
+            .map(|(_, number)| number);
+        let mut open: Vec<u32> =
+            self.front.iter().flat_map(|step| &step.needs).copied().chain(crds).collect();
         while let Some(number) = open.pop() {
             if !std::mem::replace(&mut early[number as usize], true) {
-                open.extend(edges.declared.before(number).iter().chain(edges.implicit.before(number)));
+                open.extend(
+                    edges.declared.before(number).iter().chain(edges.implicit.before(number)),
+                );
             }
         }
         early
     }
 
-    /// Adds the steps of the hooks. Each depends on the one before, so one that fails withholds all that follows.
-    pub(super) fn put_back(self, semantic: &mut Vec<Draft<'t, 'r>>, early: &[bool], edges: &mut Edges) {
+    /// Adds the steps of the hooks. Each depends on the one before, so one that fails withholds all
+    /// that follows.
+    pub(super) fn put_back(
+        self,
+        semantic: &mut Vec<Draft<'t, 'r>>,
+        early: &[bool],
+        edges: &mut Edges,
+    ) {
         let Self { front, back, unordered, .. } = self;
         if front.is_empty() && back.is_empty() && unordered.is_empty() {
             return;
@@ -153,7 +185,8 @@ impl<'t, 'r> HookSteps<'t, 'r> {
         let others = 0..semantic.len() as u32;
         let fronts = others.end..others.end + front.len() as u32;
         let backs = fronts.end..fronts.end + back.len() as u32;
-        let mut declared: Vec<_> = (fronts.start + 1..backs.end).map(|number| (number - 1, number)).collect();
+        let mut declared: Vec<_> =
+            (fronts.start + 1..backs.end).map(|number| (number - 1, number)).collect();
         let mut implicit = Vec::new();
         for other in others {
             match (fronts.is_empty(), early[other as usize]) {

@@ -24,9 +24,14 @@ pub(super) enum InputContent<'t> {
     Manifests(Vec<Node<'t>>),
 }
 
-/// Reports whether a file is the description that lies beside each design of Meshery's catalog. A manifest of that name must not be
-/// skipped, or its objects would be pruned.
-fn is_description(text: &str, file: &crate::files::Origin, limits: &Limits, budget: &Budget) -> Result<bool, Spent> {
+/// Reports whether a file is the description that lies beside each design of Meshery's catalog. A
+/// manifest of that name must not be skipped, or its objects would be pruned.
+fn is_description(
+    text: &str,
+    file: &crate::files::Origin,
+    limits: &Limits,
+    budget: &Budget,
+) -> Result<bool, Spent> {
     if !crate::archive::is_description(&file.name) {
         return Ok(false);
     }
@@ -43,11 +48,22 @@ impl<'t> ParsedInput<'t> {
         } else {
             InputContent::Design(Some(node))
         };
-        Self { content, problems: Problems::default(), doubts, text: None, origins: Origins::default() }
+        Self {
+            content,
+            problems: Problems::default(),
+            doubts,
+            text: None,
+            origins: Origins::default(),
+        }
     }
 
     /// Reads a text that can only be a design.
-    pub(super) fn of_design(text: &'t str, origins: Origins, limits: &Limits, budget: &Budget) -> Self {
+    pub(super) fn of_design(
+        text: &'t str,
+        origins: Origins,
+        limits: &Limits,
+        budget: &Budget,
+    ) -> Self {
         let text = Text::new(text);
         let (node, problems, doubt) = document::read_within(text, limits, budget);
         let problems = problems.into();
@@ -56,7 +72,11 @@ impl<'t> ParsedInput<'t> {
     }
 
     /// Reads a text that is not from a file.
-    pub(super) fn of_text(text: &'t str, options: &PlanOptions, budget: &Budget) -> Result<Self, Spent> {
+    pub(super) fn of_text(
+        text: &'t str,
+        options: &PlanOptions,
+        budget: &Budget,
+    ) -> Result<Self, Spent> {
         let limits = &options.limits;
         if text.len() > limits.bytes {
             return Ok(Self::of_design(text, Origins::default(), limits, budget));
@@ -65,18 +85,25 @@ impl<'t> ParsedInput<'t> {
         let mut stream = Stream::default();
         stream.read(text, 0..text.len(), foreign::is_manifest, limits, budget)?;
         let is_blank = stream.documents.is_empty() && stream.problems.is_empty();
-        if stream.documents.iter().any(foreign::is_manifest) || (is_blank && !options.name.is_empty()) {
+        if stream.documents.iter().any(foreign::is_manifest)
+            || (is_blank && !options.name.is_empty())
+        {
             return Ok(Self::of_stream(stream, InputContent::Manifests, text, Origins::default()));
         }
         Ok(Self::design_in(stream, text, Origins::default(), before, limits, budget))
     }
 
     /// Reads files. They are a design if only one of them has content, and that is no manifest.
-    pub(super) fn of_files(joined: &'t mut Joined, limits: &Limits, budget: &Budget) -> Result<Self, Spent> {
+    pub(super) fn of_files(
+        joined: &'t mut Joined,
+        limits: &Limits,
+        budget: &Budget,
+    ) -> Result<Self, Spent> {
         let text = joined.text.as_str();
         let origins = std::mem::take(&mut joined.origins);
         let before = budget.checkpoint();
-        let mut stream = Stream { problems: std::mem::take(&mut joined.problems), ..Stream::default() };
+        let mut stream =
+            Stream { problems: std::mem::take(&mut joined.problems), ..Stream::default() };
         let are_decoded = stream.problems.is_empty();
         let mut filled = Vec::new();
         for file in origins.files() {
@@ -86,11 +113,14 @@ impl<'t> ParsedInput<'t> {
             }
             stream.is_rendered = file.handling.is_rendered;
             stream.read(text, file.range.clone(), foreign::is_manifest, limits, budget)?;
-            filled.extend(Some(file).filter(|_| found != (stream.documents.len(), stream.problems.count())));
+            filled.extend(
+                Some(file).filter(|_| found != (stream.documents.len(), stream.problems.count())),
+            );
         }
         if let ([file], true) = (filled.as_slice(), are_decoded) {
-            let is_of_tool =
-                |node: &Node<'_>| !foreign::is_design(node) && foreign::of_other_tool(node, &file.name).is_some();
+            let is_of_tool = |node: &Node<'_>| {
+                !foreign::is_design(node) && foreign::of_other_tool(node, &file.name).is_some()
+            };
             if !stream.documents.iter().any(|node| foreign::is_manifest(node) || is_of_tool(node)) {
                 let text = &text[file.range.clone()];
                 let origins = Origins::one(file.name.clone());
@@ -100,7 +130,8 @@ impl<'t> ParsedInput<'t> {
         Ok(Self::of_stream(stream, InputContent::Manifests, text, origins))
     }
 
-    /// Takes the design from the documents of its text. A design is one document, so the text is read again if it was split.
+    /// Takes the design from the documents of its text. A design is one document, so the text is
+    /// read again if it was split.
     fn design_in(
         stream: Stream<'t>,
         text: &'t str,
@@ -110,7 +141,12 @@ impl<'t> ParsedInput<'t> {
         budget: &Budget,
     ) -> Self {
         if stream.is_whole && !(stream.documents.is_empty() && stream.problems.is_empty()) {
-            return Self::of_stream(stream, |mut documents| InputContent::Design(documents.pop()), text, origins);
+            return Self::of_stream(
+                stream,
+                |mut documents| InputContent::Design(documents.pop()),
+                text,
+                origins,
+            );
         }
         drop(stream);
         budget.rewind(before);
@@ -127,10 +163,12 @@ impl<'t> ParsedInput<'t> {
         Self { content: content(documents), problems, doubts, text: Some(Text::new(text)), origins }
     }
 
-    /// Returns the text of a design that Meshery has wrapped in a deploy request, a stored design, an upsert or a search result,
-    /// and the id that stands beside it.
+    /// Returns the text of a design that Meshery has wrapped in a deploy request, a stored design,
+    /// an upsert or a search result, and the id that stands beside it.
     pub(super) fn wrapped(&self) -> Option<(String, Option<String>)> {
-        let (InputContent::Design(Some(node)), Some(_)) = (&self.content, self.text) else { return None };
+        let (InputContent::Design(Some(node)), Some(_)) = (&self.content, self.text) else {
+            return None;
+        };
         if node.get(&["components"]).is_some() || node.get(&["services"]).is_some() {
             return None;
         }
@@ -138,15 +176,20 @@ impl<'t> ParsedInput<'t> {
             Some([only]) => only,
             _ => node,
         };
-        let (keys, text) = foreign::WRAPPERS.iter().find_map(|keys| Some((keys, node.get(keys)?.as_str()?)))?;
+        let (keys, text) =
+            foreign::WRAPPERS.iter().find_map(|keys| Some((keys, node.get(keys)?.as_str()?)))?;
         let beside = node.get(&keys[..keys.len() - 1])?;
-        let mut ids = ["id", "pattern_id", "patternId"].into_iter().filter_map(|key| beside.get(&[key])?.as_str());
-        (!text.is_empty()).then(|| (text.to_owned(), ids.find(|id| !design::is_no_id(id)).map(str::to_owned)))
+        let mut ids = ["id", "pattern_id", "patternId"]
+            .into_iter()
+            .filter_map(|key| beside.get(&[key])?.as_str());
+        (!text.is_empty())
+            .then(|| (text.to_owned(), ids.find(|id| !design::is_no_id(id)).map(str::to_owned)))
     }
 }
 
-/// Reads manifests as a design. Input without objects is refused, because its plan would prune everything; only a request
-/// without any file asks for that, and a chart whose values turn everything off.
+/// Reads manifests as a design. Input without objects is refused, because its plan would prune
+/// everything; only a request without any file asks for that, and a chart whose values turn
+/// everything off.
 pub(super) fn of_manifests<'t>(
     documents: Vec<Node<'t>>,
     mut reader: manifests::ManifestReader<'_, 't>,
@@ -155,12 +198,14 @@ pub(super) fn of_manifests<'t>(
 ) -> Result<Option<Design<'t>>, Spent> {
     let (design, manifests::LeftOut { hooks, repeated }) = reader.read(documents, &options.name)?;
     let deploys = options.operation == Operation::Deploy && !options.tests;
-    let has_objects = design.components.manifests().iter().any(|object| match manifests::role(object) {
-        Role::Hook(hook) if deploys => hook.events[0].phase() <= Phase::Post,
-        _ => true,
-    });
+    let has_objects =
+        design.components.manifests().iter().any(|object| match manifests::role(object) {
+            Role::Hook(hook) if deploys => hook.events[0].phase() <= Phase::Post,
+            _ => true,
+        });
     if has_objects && options.name.is_empty() {
-        let message = Subcode::NameMissing.message("set `name` in the request (`--name` on the command line)");
+        let message = Subcode::NameMissing
+            .message("set `name` in the request (`--name` on the command line)");
         reader.problems.push(Problem::new(Kind::NotADesign, "", At::START, message));
         return Ok(None);
     }
@@ -176,7 +221,8 @@ pub(super) fn of_manifests<'t>(
     for object in repeated {
         warnings.add(|| -> Warning {
             let message = format!(
-                "{} {} is left out: an earlier file in a `crds` folder has another version of it, and the first one counts",
+                "{} {} is left out: an earlier file in a `crds` folder has another version of it, \
+                 and the first one counts",
                 shortened(&object.kind),
                 quoted(&object.name),
             );
@@ -186,9 +232,14 @@ pub(super) fn of_manifests<'t>(
     for hook in hooks {
         warnings.add(|| -> Warning {
             let [of_helm, of_argo_cd] = manifests::HOOKS;
-            let keys = if manifests::role(&hook) == Role::LeftOut(of_helm[2]) { of_helm } else { of_argo_cd };
+            let keys = if manifests::role(&hook) == Role::LeftOut(of_helm[2]) {
+                of_helm
+            } else {
+                of_argo_cd
+            };
             let message = format!(
-                "{} {} is left out: its annotation `{}` is {}, which names an event that never comes",
+                "{} {} is left out: its annotation `{}` is {}, which names an event that never \
+                 comes",
                 shortened(&hook.kind),
                 quoted(&hook.name),
                 keys[2],

@@ -1,4 +1,5 @@
-//! Warns where the registry has no entry or no chart for exactly what a component names, once for all components that name the same.
+//! Warns where the registry has no entry or no chart for exactly what a component names, once for
+//! all components that name the same.
 
 use std::collections::HashSet;
 
@@ -26,64 +27,104 @@ impl Told {
         model_warning: ModelWarning<'_>,
         warnings: &mut Warnings,
     ) {
-        let [model, kind, version] = [&*component.model, &component.kind, &component.model_version].map(quoted);
+        let [model, kind, version] =
+            [&*component.model, &component.kind, &component.model_version].map(quoted);
         let taken = quoted(found.model.map_or("", |model| &model.version));
-        let (name, address) =
-            found.registrant.map_or(("", &Address::None), |registrant| (&registrant.name, &registrant.address));
+        let (name, address) = found
+            .registrant
+            .map_or(("", &Address::None), |registrant| (&registrant.name, &registrant.address));
         let rest = match model_warning {
             ModelWarning::OtherVersion if component.model_version.is_empty() => {
-                format!("several versions of model {model}, and the design names none; the newest, {taken}, is used")
+                format!(
+                    "several versions of model {model}, and the design names none; the newest, \
+                     {taken}, is used"
+                )
             }
             ModelWarning::OtherVersion => {
-                format!("no version {version} of model {model} for this component; the nearest, {taken}, is used")
+                format!(
+                    "no version {version} of model {model} for this component; the nearest, \
+                     {taken}, is used"
+                )
             }
             ModelWarning::OtherKinds => {
                 format!(
-                    "no kind {kind} in model {model}; the component goes to the model's adapter at {address}, which may not know it"
+                    "no kind {kind} in model {model}; the component goes to the model's adapter \
+                     at {address}, which may not know it"
                 )
             }
             ModelWarning::Overrides(other) => format!(
-                "kind {kind} of model {model} for registrant {}, so the adapter at {other}, which has registered it too, does not get it",
+                "kind {kind} of model {model} for registrant {}, so the adapter at {other}, which \
+                 has registered it too, does not get it",
                 quoted(name)
             ),
             ModelWarning::OtherModel => {
-                format!("no model {model}; kind {kind} is applied directly, because cluster {} serves it", quoted(name))
+                format!(
+                    "no model {model}; kind {kind} is applied directly, because cluster {} serves \
+                     it",
+                    quoted(name)
+                )
             }
         };
         self.add(component, Code::ValueSuspicious, Subcode::ModelChosen.message(rest), warnings);
     }
 
-    /// A design cannot choose what is installed, so its chart is only offered to whoever keeps the registry.
-    pub(super) fn of_chart(&mut self, component: &Component<'_>, found: Found<'_>, warnings: &mut Warnings) {
+    /// A design cannot choose what is installed, so its chart is only offered to whoever keeps the
+    /// registry.
+    pub(super) fn of_chart(
+        &mut self,
+        component: &Component<'_>,
+        found: Found<'_>,
+        warnings: &mut Warnings,
+    ) {
         let of_model = component.rest.get("model").and_then(|model| model.get(&["metadata"]));
         let mut urls = [of_model, component.rest.get("metadata")]
             .into_iter()
             .filter_map(|metadata| metadata?.get(&["source_uri"]).and_then(Node::as_str));
         let is_plain = |url: &&str| {
-            url.len() + component.model.len() <= MAX_URL && url.bytes().all(|byte| byte.is_ascii_graphic())
+            url.len() + component.model.len() <= MAX_URL
+                && url.bytes().all(|byte| byte.is_ascii_graphic())
         };
-        let Some((url, registrant)) = urls.find(|url| is_chart(url)).filter(is_plain).zip(found.registrant) else {
+        let Some((url, registrant)) =
+            urls.find(|url| is_chart(url)).filter(is_plain).zip(found.registrant)
+        else {
             return;
         };
-        let (place, version, registrant) = match found.model.filter(|model| model.source == EntrySource::Configured) {
-            Some(entry) => ("in place of the model's entry", entry.version.as_str(), registrant.name.as_str()),
+        let (place, version, registrant) = match found
+            .model
+            .filter(|model| model.source == EntrySource::Configured)
+        {
+            Some(entry) => {
+                ("in place of the model's entry", entry.version.as_str(), registrant.name.as_str())
+            }
             None if registrant.address == Address::None => ("under `models`", "", KUBERNETES),
             None if found.model.is_none() => ("under `models`", "", registrant.name.as_str()),
             // The line would take the model from the adapter that has registered it.
             None => return,
         };
-        let version = if version.is_empty() { String::new() } else { format!(", version: {}", json!(version)) };
+        let version = if version.is_empty() {
+            String::new()
+        } else {
+            format!(", version: {}", json!(version))
+        };
         let [name, registrant, url] =
-            [&*component.model, registrant, &switchyard_proto::presentable(url)].map(|text| json!(text));
+            [&*component.model, registrant, &switchyard_proto::presentable(url)]
+                .map(|text| json!(text));
         let message = format!(
-            "the registry has no chart for model {}, so none is installed. The design names one; if you trust it, put this line into \
-             the registry {place}: - {{name: {name}{version}, registrant: {registrant}, chart: {{url: {url}}}}}",
+            "the registry has no chart for model {}, so none is installed. The design names one; \
+             if you trust it, put this line into the registry {place}: - {{name: {name}{version}, \
+             registrant: {registrant}, chart: {{url: {url}}}}}",
             quoted(&component.model)
         );
         self.add(component, Code::ChartMissing, message, warnings);
     }
 
-    fn add(&mut self, component: &Component<'_>, code: Code, message: String, warnings: &mut Warnings) {
+    fn add(
+        &mut self,
+        component: &Component<'_>,
+        code: Code,
+        message: String,
+        warnings: &mut Warnings,
+    ) {
         if !self.0.contains(&message) {
             warnings.add(|| {
                 self.0.insert(message.clone());

@@ -1,4 +1,5 @@
-//! Determines the order of components: declared dependencies (S9, S10, D4) and undeclared order (D6).
+//! Determines the order of components: declared dependencies (S9, S10, D4) and undeclared order
+//! (D6).
 
 use std::collections::{HashMap, HashSet};
 
@@ -19,7 +20,8 @@ pub(super) struct Edges {
     pub(super) implicit: Graph,
 }
 
-/// Maximum number of cycles reported; more are only counted. A knot of a few hundred components has tens of thousands.
+/// Maximum number of cycles reported; more are only counted. A knot of a few hundred components has
+/// tens of thousands.
 const MOST_CYCLES: usize = 1_000;
 
 /// Determines the order, and reports problems in the declared dependencies.
@@ -33,7 +35,8 @@ pub(super) fn edges(
     let declared = declared(&drafts.semantic, &names, problems, budget)?;
     let (cycles, more) = declared.cycles(MOST_CYCLES);
     if let Some(last) = cycles.last().map(|cycle| cycle.from) {
-        let mut declarations = Declarations { semantic: &drafts.semantic, names: &names, known: HashMap::new() };
+        let mut declarations =
+            Declarations { semantic: &drafts.semantic, names: &names, known: HashMap::new() };
         for cycle in cycles {
             budget.check()?;
             problems.add(|| on_cycle(&mut declarations, cycle));
@@ -54,7 +57,8 @@ pub(super) fn edges(
     for (candidate, _) in candidates.iter().zip(&kept).filter(|(_, kept)| !**kept) {
         warnings.add(|| not_kept(&drafts.semantic, *candidate));
     }
-    let implicit = candidates.iter().zip(kept).filter(|(_, kept)| *kept).map(|(c, _)| (c.before, c.after));
+    let implicit =
+        candidates.iter().zip(kept).filter(|(_, kept)| *kept).map(|(c, _)| (c.before, c.after));
     Ok(Edges { implicit: Graph::new(declared.len(), implicit), declared })
 }
 
@@ -68,7 +72,8 @@ pub(super) fn names<'d>(drafts: &'d Drafts<'_, '_>) -> Names<'d> {
         names.add(name, id.or(draft.component.position.key()), Some(number));
     }
     if !drafts.keys_of_copies.is_empty() {
-        let numbers: HashMap<&str, u32> = drafts.semantic.iter().map(|draft| &*draft.component.id).zip(0..).collect();
+        let numbers: HashMap<&str, u32> =
+            drafts.semantic.iter().map(|draft| &*draft.component.id).zip(0..).collect();
         for (key, id) in &drafts.keys_of_copies {
             names.add("", Some(key), numbers.get(id.as_str()).copied());
         }
@@ -116,7 +121,8 @@ fn declared(
                     }
                     _ => (Kind::UnknownDependency, unknown(&dependency.name, &mut near)),
                 };
-                let field = component.path(component.position.layout().depends_on).index(dependency.index);
+                let field =
+                    component.path(component.position.layout().depends_on).index(dependency.index);
                 Problem::new(kind, field, dependency.at, message).of(component.subject())
             });
         }
@@ -129,12 +135,14 @@ fn unknown(name: &str, near: &mut NearMisses<'_, '_>) -> String {
     match near.find(name) {
         Some(meant) => {
             format!(
-                "depends on {name_quoted}, which is not a component of this design; did you mean {}?",
+                "depends on {name_quoted}, which is not a component of this design; did you mean \
+                 {}?",
                 quoted(meant)
             )
         }
         None => format!(
-            "depends on {name_quoted}, which is not a component of this design; correct the name or remove the entry"
+            "depends on {name_quoted}, which is not a component of this design; correct the name \
+             or remove the entry"
         ),
     }
 }
@@ -145,15 +153,17 @@ fn ambiguous(name: &str, several: &[u32], semantic: &[Draft<'_, '_>]) -> String 
     let more = several.len().saturating_sub(MOST);
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     format!(
-        "depends on {}, but {} components have that name: {}{more}; give the one you mean a name of its own",
+        "depends on {}, but {} components have that name: {}{more}; give the one you mean a name \
+         of its own",
         quoted(name),
         several.len(),
         ids.collect::<Vec<_>>().join(", ")
     )
 }
 
-/// Returns the problem for a cycle. It starts at the component whose name sorts first, so that a cycle reads the same wherever
-/// it starts in the document. Long cycles start where they were found.
+/// Returns the problem for a cycle. It starts at the component whose name sorts first, so that a
+/// cycle reads the same wherever it starts in the document. Long cycles start where they were
+/// found.
 fn on_cycle<'d>(declarations: &mut Declarations<'d, '_, '_>, cycle: Cycle) -> Problem {
     let Cycle { mut shown, left_out, from, to } = cycle;
     let semantic = declarations.semantic;
@@ -161,12 +171,15 @@ fn on_cycle<'d>(declarations: &mut Declarations<'d, '_, '_>, cycle: Cycle) -> Pr
     let mut from = from;
     let mut to = to;
     if left_out == 0 {
-        let first = (0..shown.len()).min_by_key(|&index| &*component(shown[index]).name).unwrap_or_default();
+        let first = (0..shown.len())
+            .min_by_key(|&index| &*component(shown[index]).name)
+            .unwrap_or_default();
         shown.rotate_left(first);
         from = shown[0];
         to = *shown.get(1).unwrap_or(&from);
     }
-    let mut path: Vec<String> = shown.iter().map(|&number| shortened(&component(number).name)).collect();
+    let mut path: Vec<String> =
+        shown.iter().map(|&number| shortened(&component(number).name)).collect();
     if left_out > 0 {
         path.insert(Cycle::HEAD, format!("… ({left_out} more)"));
     }
@@ -180,7 +193,8 @@ fn on_cycle<'d>(declarations: &mut Declarations<'d, '_, '_>, cycle: Cycle) -> Pr
     Problem::new(Kind::DependencyCycle, field, at, message).of(component(from).subject())
 }
 
-/// Finds the entries that declare dependencies. Each list is read once, however many cycles it is part of.
+/// Finds the entries that declare dependencies. Each list is read once, however many cycles it is
+/// part of.
 struct Declarations<'d, 't, 'r> {
     semantic: &'d [Draft<'t, 'r>],
     names: &'d Names<'d>,
@@ -194,9 +208,11 @@ impl Declarations<'_, '_, '_> {
         let path = component.path(component.position.layout().depends_on);
         let known = self.known.entry(from).or_insert_with(|| {
             // In reverse, so that the first of several entries is kept.
-            let entries = component.depends_on.iter().rev().filter_map(|entry| match self.names.resolve(&entry.name) {
-                Resolution::Edge(on) => Some((on, (entry.index, entry.at))),
-                _ => None,
+            let entries = component.depends_on.iter().rev().filter_map(|entry| {
+                match self.names.resolve(&entry.name) {
+                    Resolution::Edge(on) => Some((on, (entry.index, entry.at))),
+                    _ => None,
+                }
             });
             entries.collect()
         });
@@ -207,7 +223,8 @@ impl Declarations<'_, '_, '_> {
     }
 }
 
-/// Returns undeclared edges from the components that define a kind or a namespace to those that use it.
+/// Returns undeclared edges from the components that define a kind or a namespace to those that use
+/// it.
 fn candidates(semantic: &[Draft<'_, '_>], declared: &Graph) -> Vec<Candidate> {
     // If several define the same one (two definitions of one group and kind), the first counts.
     let mut kinds: HashMap<(&str, &str), u32> = HashMap::new();
@@ -218,14 +235,16 @@ fn candidates(semantic: &[Draft<'_, '_>], declared: &Graph) -> Vec<Candidate> {
         match (manifest::group(api_version), &**kind) {
             _ if draft.is_hook() => {}
             ("apiextensions.k8s.io", "CustomResourceDefinition") => {
-                let text = |keys: &[&str]| configuration.get("spec")?.get(keys).and_then(Node::as_str);
+                let text =
+                    |keys: &[&str]| configuration.get("spec")?.get(keys).and_then(Node::as_str);
                 if let (Some(group), Some(kind)) = (text(&["group"]), text(&["names", "kind"])) {
                     kinds.entry((group, kind)).or_insert(number);
                 }
             }
             // Among manifests it comes last, so the objects that it serves must come later still.
             ("apiregistration.k8s.io", "APIService") if draft.component.is_manifest() => {
-                let text = |keys: &[&str]| configuration.get("spec")?.get(keys).and_then(Node::as_str);
+                let text =
+                    |keys: &[&str]| configuration.get("spec")?.get(keys).and_then(Node::as_str);
                 if let (Some(group), Some(version), Some(_)) =
                     (text(&["group"]), text(&["version"]), text(&["service", "name"]))
                 {
@@ -244,8 +263,11 @@ fn candidates(semantic: &[Draft<'_, '_>], declared: &Graph) -> Vec<Candidate> {
     let mut candidates = Vec::new();
     for (draft, after) in semantic.iter().zip(0..) {
         let Component { kind, api_version, .. } = &draft.component;
-        let of_kind = kinds.get(&(manifest::group(api_version), &**kind)).or_else(|| apis.get(&**api_version));
-        let of_namespace = draft.namespace.as_deref().and_then(|namespace| namespaces.get(namespace));
+        let of_kind = kinds
+            .get(&(manifest::group(api_version), &**kind))
+            .or_else(|| apis.get(&**api_version));
+        let of_namespace =
+            draft.namespace.as_deref().and_then(|namespace| namespaces.get(namespace));
         for &before in of_kind.into_iter().chain(of_namespace) {
             if before != after && declared.before(after).binary_search(&before).is_err() {
                 candidates.push(Candidate { before, after });
@@ -259,8 +281,8 @@ fn not_kept(semantic: &[Draft<'_, '_>], Candidate { before, after }: Candidate) 
     let definer = &semantic[before as usize].component;
     let user = &semantic[after as usize].component;
     let message = format!(
-        "this component needs {} {}, which is declared to come after it; the declared order is kept, so this component \
-         will most likely fail",
+        "this component needs {} {}, which is declared to come after it; the declared order is \
+         kept, so this component will most likely fail",
         shortened(&definer.kind),
         quoted(&definer.name)
     );

@@ -52,8 +52,8 @@ impl Selection {
         self.only.is_empty() && self.except.is_empty() && self.placements.is_empty()
     }
 
-    /// Finds the selected components. Returns `None` if that is all of them, on all clusters. Entries that are not exactly one
-    /// component are reported.
+    /// Finds the selected components. Returns `None` if that is all of them, on all clusters.
+    /// Entries that are not exactly one component are reported.
     pub(super) fn resolve(
         &self,
         drafts: &Drafts<'_, '_>,
@@ -75,7 +75,8 @@ impl Selection {
             for (entry, number) in table.numbers(components, &field, problems) {
                 if placed.insert(number, clusters.clone()).is_some() {
                     let message = format!(
-                        "{} has a placement already; name each component once, with all of its clusters",
+                        "{} has a placement already; name each component once, with all of its \
+                         clusters",
                         quoted(&drafts.semantic[number as usize].component.name)
                     );
                     problems.push(Problem::new(
@@ -124,7 +125,11 @@ struct Table<'a> {
 
 impl<'a> Table<'a> {
     fn new(drafts: &'a Drafts<'_, '_>, names: &'a Names<'_>) -> Self {
-        let semantic = drafts.semantic.iter().zip(0..).map(|(draft, number)| (&*draft.component.id, Some(number)));
+        let semantic = drafts
+            .semantic
+            .iter()
+            .zip(0..)
+            .map(|(draft, number)| (&*draft.component.id, Some(number)));
         let drawings = drafts.set_aside.iter().map(|drawing| (drawing.id.as_str(), None));
         let dropped = drafts.dropped.iter().map(|dropped| (dropped.id.as_str(), None));
         let mut ids: HashMap<_, _> = drawings.chain(dropped).chain(semantic).collect();
@@ -137,8 +142,14 @@ impl<'a> Table<'a> {
         Self { ids, names, semantic: &drafts.semantic, slips: None }
     }
 
-    /// Returns the components that a list names, each with its index in the list. Drawings are skipped (D4).
-    fn numbers(&mut self, entries: &[String], field: &str, problems: &mut Problems) -> Vec<(usize, u32)> {
+    /// Returns the components that a list names, each with its index in the list. Drawings are
+    /// skipped (D4).
+    fn numbers(
+        &mut self,
+        entries: &[String],
+        field: &str,
+        problems: &mut Problems,
+    ) -> Vec<(usize, u32)> {
         let mut numbers = Vec::with_capacity(entries.len());
         for (index, entry) in entries.iter().enumerate() {
             match self.find(entry) {
@@ -165,8 +176,10 @@ impl<'a> Table<'a> {
             Resolution::Satisfied => Ok(None),
             Resolution::Ambiguous(several) => {
                 const MOST: usize = 5;
-                let ids =
-                    several.iter().take(MOST).map(|&number| shortened(&self.semantic[number as usize].component.id));
+                let ids = several
+                    .iter()
+                    .take(MOST)
+                    .map(|&number| shortened(&self.semantic[number as usize].component.id));
                 let more = if several.len() > MOST { ", …" } else { "" };
                 Err(format!(
                     "{} components are named {}: {}{more}; use the id of the one you mean",
@@ -176,18 +189,25 @@ impl<'a> Table<'a> {
                 ))
             }
             Resolution::Unknown => {
-                let names = || Slips::new(self.semantic.iter().map(|draft| &*draft.component.name).collect());
+                let names = || {
+                    Slips::new(self.semantic.iter().map(|draft| &*draft.component.name).collect())
+                };
                 let meant = self.slips.get_or_insert_with(names).find(entry);
-                let meant = meant.map(|meant| format!("; did you mean {}?", quoted(meant))).unwrap_or_default();
-                Err(format!("{} is not the id or name of a component of this design{meant}", quoted(entry)))
+                let meant = meant
+                    .map(|meant| format!("; did you mean {}?", quoted(meant)))
+                    .unwrap_or_default();
+                Err(format!(
+                    "{} is not the id or name of a component of this design{meant}",
+                    quoted(entry)
+                ))
             }
         }
     }
 }
 
 impl ResolvedSelection {
-    /// Removes the components that are not in the plan from drafts and edges. Warns of dependencies between the two parts.
-    /// Returns whether any component was removed.
+    /// Removes the components that are not in the plan from drafts and edges. Warns of dependencies
+    /// between the two parts. Returns whether any component was removed.
     pub(super) fn take(
         self,
         drafts: &mut Drafts<'_, '_>,
@@ -204,9 +224,11 @@ impl ResolvedSelection {
         }
         warn(&drafts.semantic, edges, &kept, operation, warnings);
         for number in (0..kept.len() as u32).filter(|&number| kept[number as usize]) {
-            let left_out = edges.declared.before(number).iter().filter(|&&before| !kept[before as usize]);
-            let ids: Vec<_> =
-                left_out.map(|&before| drafts.semantic[before as usize].component.id.to_string()).collect();
+            let left_out =
+                edges.declared.before(number).iter().filter(|&&before| !kept[before as usize]);
+            let ids: Vec<_> = left_out
+                .map(|&before| drafts.semantic[before as usize].component.id.to_string())
+                .collect();
             drafts.semantic[number as usize].left_out = ids;
         }
         edges.declared = edges.declared.within(&kept);
@@ -217,13 +239,23 @@ impl ResolvedSelection {
     }
 }
 
-/// Warns of each component in the plan that needs one which is left out or, in an undeploy, that one which is left out needs.
-fn warn(semantic: &[Draft<'_, '_>], edges: &Edges, kept: &[bool], operation: Operation, warnings: &mut Warnings) {
+/// Warns of each component in the plan that needs one which is left out or, in an undeploy, that
+/// one which is left out needs.
+fn warn(
+    semantic: &[Draft<'_, '_>],
+    edges: &Edges,
+    kept: &[bool],
+    operation: Operation,
+    warnings: &mut Warnings,
+) {
     let deploys = operation == Operation::Deploy;
     let mut known = vec![false; kept.len()];
     for (needed, user) in edges.declared.edges().chain(edges.implicit.edges()) {
         let (stays, other) = if deploys { (user, needed) } else { (needed, user) };
-        if !kept[stays as usize] || kept[other as usize] || std::mem::replace(&mut known[stays as usize], true) {
+        if !kept[stays as usize]
+            || kept[other as usize]
+            || std::mem::replace(&mut known[stays as usize], true)
+        {
             continue;
         }
         warnings.add(|| {

@@ -1,9 +1,12 @@
-//! Orders manifests in three phases: what others need, everything else, and what intercepts requests.
+//! Orders manifests in three phases: what others need, everything else, and what intercepts
+//! requests.
 //!
-//! Manifests declare hardly any order. An operator needs its CRDs when it starts. A webhook, a policy or an aggregated API
-//! that is registered before its backend exists makes the API server refuse the rest, the backend included.
+//! Manifests declare hardly any order. An operator needs its CRDs when it starts. A webhook, a
+//! policy or an aggregated API that is registered before its backend exists makes the API server
+//! refuse the rest, the backend included.
 //!
-//! Objects with Argo CD's `sync-wave` are ordered by that first, and each wave has the three phases.
+//! Objects with Argo CD's `sync-wave` are ordered by that first, and each wave has the three
+//! phases.
 
 use switchyard_proto::hooks;
 
@@ -26,18 +29,26 @@ const FEW: usize = 4;
 /// The wave of a component, and its phase there.
 type WavePhase = (i64, ApplyPhase);
 
-/// Adds the undeclared edges between waves and between phases. What is `early` comes before all waves.
+/// Adds the undeclared edges between waves and between phases. What is `early` comes before all
+/// waves.
 pub(super) fn add(semantic: &[Draft<'_, '_>], early: &[bool], edges: &mut Edges) {
-    let phase =
-        |Draft { component, .. }: &Draft<'_, '_>| match (manifest::group(&component.api_version), &*component.kind) {
-            ("", "Namespace") | ("apiextensions.k8s.io", "CustomResourceDefinition") => ApplyPhase::First,
-            ("apiregistration.k8s.io", "APIService") => ApplyPhase::Last,
-            ("admissionregistration.k8s.io", kind) if kind.ends_with("Configuration") || kind.ends_with("Binding") => {
-                ApplyPhase::Last
-            }
-            _ => ApplyPhase::Main,
-        };
-    let wave = |draft: &Draft<'_, '_>| hooks::wave(|key| annotation(&draft.component, key)).map(i64::from);
+    let phase = |Draft { component, .. }: &Draft<'_, '_>| match (
+        manifest::group(&component.api_version),
+        &*component.kind,
+    ) {
+        ("", "Namespace") | ("apiextensions.k8s.io", "CustomResourceDefinition") => {
+            ApplyPhase::First
+        }
+        ("apiregistration.k8s.io", "APIService") => ApplyPhase::Last,
+        ("admissionregistration.k8s.io", kind)
+            if kind.ends_with("Configuration") || kind.ends_with("Binding") =>
+        {
+            ApplyPhase::Last
+        }
+        _ => ApplyPhase::Main,
+    };
+    let wave =
+        |draft: &Draft<'_, '_>| hooks::wave(|key| annotation(&draft.component, key)).map(i64::from);
     let has_waves = semantic.iter().any(|draft| wave(draft).is_some_and(|wave| wave != 0));
     let place = |(draft, is_early): (&Draft<'_, '_>, &bool)| match (wave(draft), phase(draft)) {
         (_, phase) if *is_early => (i64::MIN, phase),
@@ -48,29 +59,38 @@ pub(super) fn add(semantic: &[Draft<'_, '_>], early: &[bool], edges: &mut Edges)
     edges.implicit = with_phases(semantic.iter().zip(early).map(place).collect(), edges);
 }
 
-/// Returns the undeclared edges with those between the phases. The existing order takes precedence: a component moves to the
-/// wave and phase of the latest one before it.
+/// Returns the undeclared edges with those between the phases. The existing order takes precedence:
+/// a component moves to the wave and phase of the latest one before it.
 ///
-/// Between large phases, one component is the link: it follows all others of the earlier phase and precedes all others of the
-/// later one. That keeps the number of edges linear. The link is never in the main phase, where others may need it to get ready.
-/// Between waves, it is the first of the later one.
+/// Between large phases, one component is the link: it follows all others of the earlier phase and
+/// precedes all others of the later one. That keeps the number of edges linear. The link is never
+/// in the main phase, where others may need it to get ready. Between waves, it is the first of the
+/// later one.
 fn with_phases(mut places: Vec<WavePhase>, Edges { declared, implicit }: &Edges) -> Graph {
     let all = Graph::new(declared.len(), declared.edges().chain(implicit.edges()));
     let mut order = graph::order(&all.waves());
     for &number in &order {
         let latest = all.before(number).iter().map(|&before| places[before as usize]).max();
-        places[number as usize] = places[number as usize].max(latest.unwrap_or((i64::MIN, ApplyPhase::First)));
+        places[number as usize] =
+            places[number as usize].max(latest.unwrap_or((i64::MIN, ApplyPhase::First)));
     }
     let place = |number: &u32| places[*number as usize];
     order.sort_by_key(place);
     let mut added = Vec::new();
-    // The members are in an order that respects all edges, so either end of a group can be the link.
-    let mut connect = |earlier: &[u32], later: &[u32], link: u32| match earlier.len().min(later.len()) <= FEW {
-        true => added.extend(earlier.iter().flat_map(|&before| later.iter().map(move |&after| (before, after)))),
-        false => {
-            added.extend(earlier.iter().map(|&before| (before, link)).chain(later.iter().map(|&after| (link, after))))
-        }
-    };
+    // The members are in an order that respects all edges, so either end of a group can be the
+    // link.
+    let mut connect =
+        |earlier: &[u32], later: &[u32], link: u32| match earlier.len().min(later.len()) <= FEW {
+            true => added.extend(
+                earlier.iter().flat_map(|&before| later.iter().map(move |&after| (before, after))),
+            ),
+            false => added.extend(
+                earlier
+                    .iter()
+                    .map(|&before| (before, link))
+                    .chain(later.iter().map(|&after| (link, after))),
+            ),
+        };
     let waves: Vec<_> = order.chunk_by(|one, other| place(one).0 == place(other).0).collect();
     waves.windows(2).for_each(|pair| connect(pair[0], pair[1], pair[1][0]));
     for wave in waves {
@@ -78,11 +98,17 @@ fn with_phases(mut places: Vec<WavePhase>, Edges { declared, implicit }: &Edges)
         for pair in phases.windows(2) {
             let earlier = pair[0];
             let later = pair[1];
-            let link = if place(&earlier[0]).1 == ApplyPhase::First { earlier[earlier.len() - 1] } else { later[0] };
+            let link = if place(&earlier[0]).1 == ApplyPhase::First {
+                earlier[earlier.len() - 1]
+            } else {
+                later[0]
+            };
             connect(earlier, later, link);
         }
     }
-    added.retain(|&(before, after)| before != after && declared.before(after).binary_search(&before).is_err());
+    added.retain(|&(before, after)| {
+        before != after && declared.before(after).binary_search(&before).is_err()
+    });
     Graph::new(declared.len(), implicit.edges().chain(added))
 }
 
@@ -93,21 +119,37 @@ mod tests {
     use super::*;
 
     proptest! {
-        #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+        #![
+            proptest_config(
+                ProptestConfig { failure_persistence: None, ..ProptestConfig::default() }
+            )
+        ]
 
         #[test]
         fn phases_follow_each_other_with_few_edges_and_no_cycle(
             phases in (1..4_i64).prop_flat_map(|waves| {
-                prop::collection::vec((0..waves, prop::sample::select(vec![ApplyPhase::First, ApplyPhase::Main, ApplyPhase::Last])), 1..60)
+                prop::collection::vec(
+                    (
+                        0..waves,
+                        prop::sample::select(
+                            vec![ApplyPhase::First, ApplyPhase::Main, ApplyPhase::Last]
+                        ),
+                    ),
+                    1..60,
+                )
             }),
             pairs in prop::collection::vec((0..60_u32, 0..60_u32), 0..12),
         ) {
             let size = phases.len();
-            let pairs = pairs.into_iter().filter(|&(before, after)| after < before && (before as usize) < size);
+            let pairs = pairs.into_iter().filter(
+                |&(before, after)| after < before && (before as usize) < size
+            );
             let edges = Edges { declared: Graph::new(size, pairs), implicit: Graph::new(size, []) };
             let implicit = with_phases(phases.clone(), &edges);
             // With several waves, a component also has edges to the waves before and after its own.
-            let neighbours = if phases.iter().all(|(wave, _)| *wave == phases[0].0) { 2 } else { 4 };
+            let neighbours = if phases.iter().all(
+                |(wave, _)| *wave == phases[0].0
+            ) { 2 } else { 4 };
             prop_assert!(implicit.edges().count() <= neighbours * FEW * size);
             let all = Graph::new(size, edges.declared.edges().chain(implicit.edges()));
             prop_assert_eq!(all.cycles(1).0, []);

@@ -10,8 +10,8 @@ use crate::manifest::schema::{SchemaFinding, Schemas};
 use crate::problem::{Kind, Problem, Problems, Subcode};
 use crate::route::Route;
 
-/// Checks the objects that the executor applies itself. What an adapter makes of a component is its own matter. The findings are
-/// warnings, or problems if the request is `strict`.
+/// Checks the objects that the executor applies itself. What an adapter makes of a component is its
+/// own matter. The findings are warnings, or problems if the request is `strict`.
 pub(super) fn check(
     drafts: &[Draft<'_, '_>],
     strict: bool,
@@ -20,18 +20,21 @@ pub(super) fn check(
 ) -> Result<(), Spent> {
     let mut schemas = Schemas::default();
     for Draft { component, .. } in drafts {
-        if (&*component.api_version, &*component.kind) == ("apiextensions.k8s.io/v1", "CustomResourceDefinition") {
+        if (&*component.api_version, &*component.kind)
+            == ("apiextensions.k8s.io/v1", "CustomResourceDefinition")
+        {
             schemas.add(&component.configuration);
         }
     }
     // Other checks have better advice for the fields that they know.
-    let of_problems = problems
-        .kept()
-        .iter()
-        .filter_map(|problem| Some((problem.component.as_ref()?.id.clone(), problem.field.clone())));
-    let of_warnings = warnings.kept().iter().filter(|warning| !strict && warning.code == Code::ValueSuspicious);
-    let known: HashSet<_> =
-        of_problems.chain(of_warnings.map(|warning| (warning.component.clone(), warning.field.clone()))).collect();
+    let of_problems = problems.kept().iter().filter_map(|problem| {
+        Some((problem.component.as_ref()?.id.clone(), problem.field.clone()))
+    });
+    let of_warnings =
+        warnings.kept().iter().filter(|warning| !strict && warning.code == Code::ValueSuspicious);
+    let known: HashSet<_> = of_problems
+        .chain(of_warnings.map(|warning| (warning.component.clone(), warning.field.clone())))
+        .collect();
     for Draft { component, .. } in drafts.iter().filter(|draft| draft.route == Route::Direct) {
         budget.check()?;
         for SchemaFinding { path, at, message } in
@@ -40,8 +43,13 @@ pub(super) fn check(
             let position = &component.position;
             let id = component.id.to_string();
             let (field, at) = match path {
-                Some(path) => (position.field(position.layout().configuration).join(&path.to_string()), at),
-                None => (component.path(component.api_version.location), component.at(component.api_version.location)),
+                Some(path) => {
+                    (position.field(position.layout().configuration).join(&path.to_string()), at)
+                }
+                None => (
+                    component.path(component.api_version.location),
+                    component.at(component.api_version.location),
+                ),
             };
             let field = String::from(field);
             // Values that were added while reading have no position.
@@ -49,10 +57,15 @@ pub(super) fn check(
             if known.contains(&(id.clone(), field.clone())) {
                 continue;
             }
-            let kind =
-                if Subcode::of(&message) == Some(Subcode::UnknownKey) { Kind::NotADesign } else { Kind::WrongType };
+            let kind = if Subcode::of(&message) == Some(Subcode::UnknownKey) {
+                Kind::NotADesign
+            } else {
+                Kind::WrongType
+            };
             match strict {
-                true => problems.add(|| Problem::new(kind, field, at, message).of(component.subject())),
+                true => {
+                    problems.add(|| Problem::new(kind, field, at, message).of(component.subject()))
+                }
                 false => warnings.add(|| Warning {
                     at,
                     place: None,

@@ -21,7 +21,8 @@ pub(super) struct StepOptions<'a> {
 /// Memory of a text in a list, apart from its bytes.
 const TEXT: usize = size_of::<String>() + 16;
 
-/// Builds the steps. For an undeploy every edge is reversed, because dependents are removed first (S20).
+/// Builds the steps. For an undeploy every edge is reversed, because dependents are removed first
+/// (S20).
 pub(super) fn build<'t>(
     drafts: Drafts<'t, '_>,
     edges: Edges,
@@ -35,13 +36,17 @@ pub(super) fn build<'t>(
     budget.spend(clusters.saturating_mul(drafts.semantic.len()))?;
     let Edges { declared, implicit } = match operation {
         Operation::Deploy => edges,
-        Operation::Undeploy => Edges { declared: edges.declared.reversed(), implicit: edges.implicit.reversed() },
+        Operation::Undeploy => {
+            Edges { declared: edges.declared.reversed(), implicit: edges.implicit.reversed() }
+        }
     };
     let all = Graph::new(declared.len(), declared.edges().chain(implicit.edges()));
     let waves = all.waves();
     drop(all);
     let ids: Vec<_> = drafts.semantic.iter().map(|draft| draft.component.id.text()).collect();
-    let named = |numbers: &[u32]| numbers.iter().map(|&number| ids[number as usize].to_string()).collect::<Vec<_>>();
+    let named = |numbers: &[u32]| {
+        numbers.iter().map(|&number| ids[number as usize].to_string()).collect::<Vec<_>>()
+    };
     let mut drafts: Vec<Option<Draft<'_, '_>>> = drafts.semantic.into_iter().map(Some).collect();
     let order = graph::order(&waves);
     let steps = order.into_iter().map(|number| {
@@ -49,7 +54,9 @@ pub(super) fn build<'t>(
         let draft = drafts[index].take().expect("an order holds every number once");
         let before = declared.before(number);
         let earlier = implicit.before(number);
-        budget.spend(before.iter().chain(earlier).map(|&number| TEXT + ids[number as usize].len()).sum())?;
+        budget.spend(
+            before.iter().chain(earlier).map(|&number| TEXT + ids[number as usize].len()).sum(),
+        )?;
         let depends_on = named(before);
         let runs_after = named(earlier);
         step(draft, depends_on, runs_after, waves[index], marks, charts, budget)
@@ -66,13 +73,26 @@ fn step<'t>(
     charts: bool,
     budget: &Budget,
 ) -> Result<Step, Spent> {
-    let object =
-        |Identity { namespace, name, .. }: Identity<'_>| Object { namespace: namespace.into(), name: name.into() };
+    let object = |Identity { namespace, name, .. }: Identity<'_>| Object {
+        namespace: namespace.into(),
+        name: name.into(),
+    };
     let object = draft.identity().map(object);
-    let Draft { component, name: object_name, namespace, route, registrant, chart, clusters, left_out, .. } = draft;
+    let Draft {
+        component,
+        name: object_name,
+        namespace,
+        route,
+        registrant,
+        chart,
+        clusters,
+        left_out,
+        ..
+    } = draft;
     let registrant = registrant.expect("a component without a registrant is refused before");
     let Component { id, name, kind, api_version, model, model_version, .. } = &component;
-    let [id, name, kind, api_version, model] = [id, name, kind, api_version, model].map(|field| String::from(&**field));
+    let [id, name, kind, api_version, model] =
+        [id, name, kind, api_version, model].map(|field| String::from(&**field));
     let model_version = model_version.to_string();
     let payload = match route {
         Route::Direct => manifest::object(component, object_name, namespace, marks, budget)?,

@@ -1,6 +1,8 @@
-//! Orders components by what their objects use: a ConfigMap comes before the workload that mounts it.
+//! Orders components by what their objects use: a ConfigMap comes before the workload that mounts
+//! it.
 //!
-//! This order never causes a problem or a warning. An edge that contradicts the existing order is dropped.
+//! This order never causes a problem or a warning. An edge that contradicts the existing order is
+//! dropped.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -33,10 +35,14 @@ pub(super) fn add(semantic: &[Draft<'_, '_>], edges: &mut Edges) {
         return;
     }
     let all = Graph::new(semantic.len(), edges.declared.edges().chain(edges.implicit.edges()));
-    let kept = candidates.iter().zip(graph::accept(&all, &candidates)).filter(|(_, is_kept)| *is_kept);
+    let kept =
+        candidates.iter().zip(graph::accept(&all, &candidates)).filter(|(_, is_kept)| *is_kept);
     edges.implicit = Graph::new(
         semantic.len(),
-        edges.implicit.edges().chain(kept.map(|(candidate, _)| (candidate.before, candidate.after))),
+        edges
+            .implicit
+            .edges()
+            .chain(kept.map(|(candidate, _)| (candidate.before, candidate.after))),
     );
 }
 
@@ -53,40 +59,49 @@ fn candidates(semantic: &[Draft<'_, '_>]) -> Vec<Candidate> {
         if let Some(kind) = Kind::of(group, kind) {
             named.entry((kind, kind.namespace(namespace), &*draft.name)).or_insert(number);
         }
-        if matches!((group, kind), ("", "LimitRange" | "ResourceQuota") | ("networking.k8s.io", "NetworkPolicy")) {
+        if matches!(
+            (group, kind),
+            ("", "LimitRange" | "ResourceQuota") | ("networking.k8s.io", "NetworkPolicy")
+        ) {
             groups.entry((namespace, None)).or_default().rules.push(number);
         }
         let subjects = object.get("subjects").filter(|_| references::is_binding(group, kind));
-        for subject in subjects.into_iter().flat_map(|subjects| references::subjects(subjects, namespace)) {
+        for subject in
+            subjects.into_iter().flat_map(|subjects| references::subjects(subjects, namespace))
+        {
             if let Subject::Account(namespace, name) = subject {
                 groups.entry((namespace, Some(name))).or_default().rules.push(number);
             }
         }
         let uses = references::of(group, kind, |key| object.get(key));
-        used.extend(
-            uses.references
-                .iter()
-                .map(|reference| ((reference.kind, reference.kind.namespace(namespace), reference.name), number)),
-        );
+        used.extend(uses.references.iter().map(|reference| {
+            ((reference.kind, reference.kind.namespace(namespace), reference.name), number)
+        }));
         if uses.has_pods {
-            let accounts = uses.references.iter().filter(|reference| reference.kind == Kind::ServiceAccount);
+            let accounts =
+                uses.references.iter().filter(|reference| reference.kind == Kind::ServiceAccount);
             for account in accounts.map(|reference| Some(reference.name)).chain([None]) {
                 groups.entry((namespace, account)).or_default().workloads.push(number);
             }
         }
     }
-    let by_name = used.into_iter().filter_map(|(key, after)| Some(Candidate { before: *named.get(&key)?, after }));
+    let by_name = used
+        .into_iter()
+        .filter_map(|(key, after)| Some(Candidate { before: *named.get(&key)?, after }));
     by_name.chain(groups.values().flat_map(WorkloadGroup::edges)).collect()
 }
 
 impl WorkloadGroup {
-    /// Returns edges that put all rules before all workloads. If there are many of both, the last rule follows the others and
-    /// precedes the workloads, which keeps the number of edges linear.
+    /// Returns edges that put all rules before all workloads. If there are many of both, the last
+    /// rule follows the others and precedes the workloads, which keeps the number of edges linear.
     fn edges(&self) -> Vec<Candidate> {
         let is_large = self.rules.len().min(self.workloads.len()) > FEW;
         let (others, last) = self.rules.split_at(if is_large { self.rules.len() - 1 } else { 0 });
         let pairs = |earlier: &[u32], later: &[u32]| -> Vec<_> {
-            earlier.iter().flat_map(|&before| later.iter().map(move |&after| Candidate { before, after })).collect()
+            earlier
+                .iter()
+                .flat_map(|&before| later.iter().map(move |&after| Candidate { before, after }))
+                .collect()
         };
         [pairs(others, last), pairs(last, &self.workloads)].concat()
     }

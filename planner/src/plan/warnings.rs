@@ -36,8 +36,8 @@ impl Warnings {
         self.left_out += more;
     }
 
-    /// Returns the warnings in document order, with line and column if the document is text. If some were only counted, their
-    /// number follows as a last warning.
+    /// Returns the warnings in document order, with line and column if the document is text. If
+    /// some were only counted, their number follows as a last warning.
     pub(super) fn into_sorted(self, text: Option<&Text<'_>>, origins: &Origins) -> Vec<Warning> {
         let Self { kept: mut warnings, left_out, .. } = self;
         warnings.sort_by_key(|warning| warning.at);

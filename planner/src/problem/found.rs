@@ -2,8 +2,8 @@
 
 use super::Problem;
 
-/// The problems found so far. Beyond a limit they are only counted, so that a document full of mistakes costs no more than
-/// any other.
+/// The problems found so far. Beyond a limit they are only counted, so that a document full of
+/// mistakes costs no more than any other.
 #[derive(Debug, Default)]
 pub struct Problems {
     kept: Vec<Problem>,
@@ -12,10 +12,12 @@ pub struct Problems {
 }
 
 impl Problems {
-    /// Limit for the memory of the stored problems in bytes, enough for more than ten thousand of the usual length.
+    /// Limit for the memory of the stored problems in bytes, enough for more than ten thousand of
+    /// the usual length.
     const MOST: usize = 8 << 20;
 
-    /// Adds a problem. The closure is called only if the problem is stored: a path alone can be as long as a hundred keys.
+    /// Adds a problem. The closure is called only if the problem is stored: a path alone can be as
+    /// long as a hundred keys.
     pub fn add(&mut self, problem: impl FnOnce() -> Problem) {
         if self.bytes > Self::MOST {
             self.left_out += 1;
@@ -30,7 +32,8 @@ impl Problems {
             self.left_out += 1;
             return;
         }
-        let subject = problem.component.as_ref().map_or(0, |subject| subject.id.len() + subject.name.len());
+        let subject =
+            problem.component.as_ref().map_or(0, |subject| subject.id.len() + subject.name.len());
         self.bytes += size_of::<Problem>() + problem.field.len() + problem.message.len() + subject;
         self.kept.push(problem);
     }

@@ -1,5 +1,6 @@
-//! The folder of registrations: a file for each version of a model, in which each kind has one address. Planners that share the folder
-//! take turns, so the latest registration wins whatever their clocks say.
+//! The folder of registrations: a file for each version of a model, in which each kind has one
+//! address. Planners that share the folder take turns, so the latest registration wins whatever
+//! their clocks say.
 
 use std::fs::{self, File};
 use std::io;
@@ -57,7 +58,9 @@ pub(super) fn store(folder: &Path, sent: &Sent) -> Result<(), Declined> {
         None => {
             if let Some(limit) = reached_limit(folder, &all).map_err(failed)? {
                 let why = format!(
-                    "model {} cannot be registered, because the limit of {limit} is reached; delete files that are no longer needed from the planner's folder of registrations",
+                    "model {} cannot be registered, because the limit of {limit} is reached; \
+                     delete files that are no longer needed from the planner's folder of \
+                     registrations",
                     quoted(model)
                 );
                 return Err(Declined(StatusCode::INSUFFICIENT_STORAGE, why));
@@ -90,10 +93,15 @@ fn reached_limit(folder: &Path, entries: &[StoredModel]) -> io::Result<Option<St
     })
 }
 
-/// The name is a stored format. Its start is for people, and its digest keeps apart what that start does not.
+/// The name is a stored format. Its start is for people, and its digest keeps apart what that start
+/// does not.
 fn file_name(model: &str, version: &str) -> String {
-    let plain =
-        |text: &str| text.chars().take(64).map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect::<String>();
+    let plain = |text: &str| {
+        text.chars()
+            .take(64)
+            .map(|c| if c.is_ascii_alphanumeric() { c } else { '-' })
+            .collect::<String>()
+    };
     let digest = Uuid::new_v5(&Uuid::NAMESPACE_OID, format!("{model}\n{version}").as_bytes());
     format!("{}_{}_{:016x}.json", plain(model), plain(version), digest.as_u64_pair().1)
 }
@@ -108,9 +116,15 @@ mod tests {
     }
 
     fn stored(folder: &Path, version: &str, number: usize, port: u16) -> Result<(), String> {
-        let registrant = Registrant { address: Address::At { host: "mesh".into(), port }, ..Registrant::named("mesh") };
-        store(folder, &Sent { model: "../m".into(), version: version.into(), kind: kind(number), registrant })
-            .map_err(|declined| declined.1)
+        let registrant = Registrant {
+            address: Address::At { host: "mesh".into(), port },
+            ..Registrant::named("mesh")
+        };
+        store(
+            folder,
+            &Sent { model: "../m".into(), version: version.into(), kind: kind(number), registrant },
+        )
+        .map_err(|declined| declined.1)
     }
 
     #[test]
@@ -121,7 +135,8 @@ mod tests {
         let full = StoredModel::new(("../m", "1"), EntrySource::Registration, None, "", &kinds);
         export::write(&folder.join(file_name("../m", "1")), &[full]).unwrap();
         assert!(stored(folder, "1", MAX_KINDS, 1).unwrap_err().contains("500 kinds"));
-        (2..MAX_VERSIONS).for_each(|number| fs::write(folder.join(format!("{number}.json")), "").unwrap());
+        (2..MAX_VERSIONS)
+            .for_each(|number| fs::write(folder.join(format!("{number}.json")), "").unwrap());
         stored(folder, "2", 0, 1).unwrap();
         assert!(stored(folder, "3", 0, 1).unwrap_err().contains("2000 versions"));
         stored(folder, "2", 1, 1).unwrap();

@@ -1,4 +1,5 @@
-//! Decides what the body of a request registers. Pure: an address is neither looked up nor contacted.
+//! Decides what the body of a request registers. Pure: an address is neither looked up nor
+//! contacted.
 
 use std::net::IpAddr;
 
@@ -12,7 +13,8 @@ use crate::registry::{Address, ModelKind, Registrant, meshery};
 /// Maximum length of a name or version, in bytes.
 const MAX_TEXT: usize = 253;
 
-/// All that is kept of a registration. Its chart is not, since the executor would install that with its own credentials.
+/// All that is kept of a registration. Its chart is not, since the executor would install that with
+/// its own credentials.
 #[derive(Debug)]
 pub(super) struct Sent {
     pub(super) model: String,
@@ -21,21 +23,36 @@ pub(super) struct Sent {
     pub(super) registrant: Registrant,
 }
 
-pub(super) fn read(body: &[u8], peer: IpAddr, allowed: &[AddressPattern]) -> Result<Sent, Declined> {
+pub(super) fn read(
+    body: &[u8],
+    peer: IpAddr,
+    allowed: &[AddressPattern],
+) -> Result<Sent, Declined> {
     let bad = |why: &str| Declined(StatusCode::BAD_REQUEST, why.into());
-    let (node, problems) = document::read(Text::new(str::from_utf8(body).unwrap_or_default()), &Limits::default());
+    let (node, problems) =
+        document::read(Text::new(str::from_utf8(body).unwrap_or_default()), &Limits::default());
     let map = node.as_ref().and_then(Node::as_map).filter(|_| problems.is_empty());
-    let map = map
-        .ok_or_else(|| bad("the body must be a JSON object with `host` or `connection`, `entityType` and `entity`"))?;
-    let mut registrant =
-        meshery::sender(map).ok_or_else(|| bad("the body names no adapter in `host` or `connection`"))?;
+    let map = map.ok_or_else(|| {
+        bad("the body must be a JSON object with `host` or `connection`, `entityType` and `entity`")
+    })?;
+    let mut registrant = meshery::sender(map)
+        .ok_or_else(|| bad("the body names no adapter in `host` or `connection`"))?;
     registrant.address = match registrant.address {
         Address::At { host, port } => permitted(host, port, peer, allowed)?,
-        Address::None => return Err(bad("the adapter has no port; set `host.Port` or `connection.metadata.port`")),
-        Address::Unusable { why, .. } => return Err(bad(&format!("the adapter's address is invalid: {why}"))),
+        Address::None => {
+            return Err(bad(
+                "the adapter has no port; set `host.Port` or `connection.metadata.port`",
+            ));
+        }
+        Address::Unusable { why, .. } => {
+            return Err(bad(&format!("the adapter's address is invalid: {why}")));
+        }
     };
     let ignored = |what: &str| {
-        Declined(StatusCode::ACCEPTED, format!("{} has sent {what}, which is ignored", registrant.address))
+        Declined(
+            StatusCode::ACCEPTED,
+            format!("{} has sent {what}, which is ignored", registrant.address),
+        )
     };
     match map.get("entityType").and_then(Node::as_str) {
         Some("component") => {}
@@ -56,20 +73,35 @@ pub(super) fn read(body: &[u8], peer: IpAddr, allowed: &[AddressPattern]) -> Res
         ("adapter's name", &registrant.name),
         ("adapter's kind", &registrant.kind),
     ];
-    if let Some((what, _)) = texts.iter().find(|(_, text)| text.len() > MAX_TEXT || text.contains(char::is_control)) {
-        return Err(bad(&format!("the {what} must have at most {MAX_TEXT} bytes and no control character")));
+    if let Some((what, _)) =
+        texts.iter().find(|(_, text)| text.len() > MAX_TEXT || text.contains(char::is_control))
+    {
+        return Err(bad(&format!(
+            "the {what} must have at most {MAX_TEXT} bytes and no control character"
+        )));
     }
     Ok(Sent { model: model.name, version: model.version, kind, registrant })
 }
 
-/// Without SERVICE_ADDR, an adapter calls itself `localhost`. If it is on another machine, its request shows where.
-fn permitted(host: String, port: u16, peer: IpAddr, allowed: &[AddressPattern]) -> Result<Address, Declined> {
+/// Without SERVICE_ADDR, an adapter calls itself `localhost`. If it is on another machine, its
+/// request shows where.
+fn permitted(
+    host: String,
+    port: u16,
+    peer: IpAddr,
+    allowed: &[AddressPattern],
+) -> Result<Address, Declined> {
     let is_allowed = |host: &str| allowed.iter().any(|pattern| pattern.matches(host, port));
-    let host = if host == "localhost" && !is_allowed(&host) { peer.to_canonical().to_string() } else { host };
+    let host = if host == "localhost" && !is_allowed(&host) {
+        peer.to_canonical().to_string()
+    } else {
+        host
+    };
     let is_allowed = is_allowed(&host);
     let address = Address::At { host, port };
     let why = format!(
-        "the address {address} may not be registered; add it to the planner's --register-allow, or set the adapter's SERVICE_ADDR"
+        "the address {address} may not be registered; add it to the planner's --register-allow, \
+         or set the adapter's SERVICE_ADDR"
     );
     is_allowed.then_some(address).ok_or(Declined(StatusCode::FORBIDDEN, why))
 }
@@ -87,6 +119,9 @@ mod tests {
         };
         assert_eq!(address("localhost", "localhost:*").as_deref(), Some("localhost:1"));
         assert_eq!(address("localhost", "192.0.2.7:*").as_deref(), Some("192.0.2.7:1"));
-        assert_eq!([address("localhost", "127.0.0.1:*"), address("mesh", "192.0.2.7:*")], [None, None]);
+        assert_eq!(
+            [address("localhost", "127.0.0.1:*"), address("mesh", "192.0.2.7:*")],
+            [None, None]
+        );
     }
 }

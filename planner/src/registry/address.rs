@@ -54,11 +54,14 @@ impl Address {
         let number = match port {
             Port::Absent => return Self::None,
             Port::Number(text) => number(text),
-            Port::Text(text) => text.bytes().all(|b| b.is_ascii_digit()).then(|| number(text)).flatten(),
+            Port::Text(text) => {
+                text.bytes().all(|b| b.is_ascii_digit()).then(|| number(text)).flatten()
+            }
             Port::Other => None,
         };
         let host_shown = without_credentials(host);
-        let unusable = |why| Self::Unusable { given: shown(&host_shown, port), host: host_shown.clone(), why };
+        let unusable =
+            |why| Self::Unusable { given: shown(&host_shown, port), host: host_shown.clone(), why };
         let port = match number {
             None => return unusable("the port is not a number"),
             Some(0) => return unusable("port 0 is not a valid port"),
@@ -85,8 +88,8 @@ impl fmt::Display for Address {
     }
 }
 
-/// Reads a whole number, which may be written like `10099.0` or `1e4`. Very large numbers are cut to one that is still too
-/// large for a port.
+/// Reads a whole number, which may be written like `10099.0` or `1e4`. Very large numbers are cut
+/// to one that is still too large for a port.
 fn number(text: &str) -> Option<u64> {
     let value: f64 = text.parse().ok().filter(|value: &f64| value.is_finite())?;
     // Negative numbers are treated like text.
@@ -113,7 +116,9 @@ fn host_name(host: &str) -> Result<String, &'static str> {
     if host.contains(':') {
         return Err("the host contains a port; write only the host name");
     }
-    if host.len() > 253 || !host.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.' | b'_')) {
+    if host.len() > 253
+        || !host.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.' | b'_'))
+    {
         return Err("the host is neither a valid name nor an IP address");
     }
     Ok(host.to_owned())
@@ -130,7 +135,9 @@ fn without_credentials(host: &str) -> String {
 fn shown(host: &str, port: &Port) -> String {
     let port: String = match port {
         Port::Absent => String::new(),
-        Port::Number(text) | Port::Text(text) => text.chars().take(32).filter(|c| !c.is_control()).collect(),
+        Port::Number(text) | Port::Text(text) => {
+            text.chars().take(32).filter(|c| !c.is_control()).collect()
+        }
         Port::Other => "?".into(),
     };
     format!("{host}:{port}")
@@ -179,7 +186,10 @@ mod tests {
             ("mesh/path", number("80")),
         ];
         for (host, port) in unusable {
-            assert!(matches!(Address::new(host, &port), Address::Unusable { .. }), "{host} {port:?}");
+            assert!(
+                matches!(Address::new(host, &port), Address::Unusable { .. }),
+                "{host} {port:?}"
+            );
         }
     }
 

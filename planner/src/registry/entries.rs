@@ -89,7 +89,12 @@ pub(super) struct ModelEntries {
 }
 
 impl Model {
-    pub(super) fn new(version: String, registrant: Option<usize>, chart: Option<Chart>, is_annotation: bool) -> Self {
+    pub(super) fn new(
+        version: String,
+        registrant: Option<usize>,
+        chart: Option<Chart>,
+        is_annotation: bool,
+    ) -> Self {
         let order = Order::of(&version);
         Self {
             version,
@@ -116,7 +121,11 @@ impl Model {
     pub(super) fn names(&self, kind: &str, api_version: &str) -> bool {
         let from = self.kinds.partition_point(|listed| listed.kind.as_str() < kind);
         let mut same = self.kinds[from..].iter().take_while(|listed| listed.kind == kind);
-        same.any(|listed| api_version.is_empty() || listed.api_version.is_empty() || listed.api_version == api_version)
+        same.any(|listed| {
+            api_version.is_empty()
+                || listed.api_version.is_empty()
+                || listed.api_version == api_version
+        })
     }
 }
 
@@ -124,13 +133,16 @@ impl ModelEntries {
     /// Of the entries of one version, the earlier takes precedence.
     pub(super) fn new(mut all: Vec<Model>, registrants: &[Registrant]) -> Self {
         all.sort_by(|one, other| (one.order, &one.version).cmp(&(other.order, &other.version)));
-        let divided = all.windows(2).any(|pair| pair[0].address(registrants) != pair[1].address(registrants));
-        let by_kind =
-            all.iter().any(|other_model| !other_model.kinds.is_empty() && other_model.has_adapter(registrants));
+        let divided =
+            all.windows(2).any(|pair| pair[0].address(registrants) != pair[1].address(registrants));
+        let by_kind = all.iter().any(|other_model| {
+            !other_model.kinds.is_empty() && other_model.has_adapter(registrants)
+        });
         Self { all, divided, by_kind }
     }
 
-    /// Returns `None` if the installation has given versions to different addresses by hand, and says nothing of this one.
+    /// Returns `None` if the installation has given versions to different addresses by hand, and
+    /// says nothing of this one.
     pub(super) fn choose<'r>(
         &'r self,
         wanted: Wanted<'_>,
@@ -146,19 +158,22 @@ impl ModelEntries {
         let (model, model_warning) = if self.by_kind && !kind.is_empty() {
             let first = self.of_kind(wanted, registrants)?;
             let is_same = |other_model: &Model| {
-                other_model.address(registrants) == first.address(registrants) && other_model.source == first.source
+                other_model.address(registrants) == first.address(registrants)
+                    && other_model.source == first.source
             };
             let is_rival = |other_model: &Model| {
                 other_model.source == EntrySource::Registration
                     && other_model.names(kind, api_version)
                     && other_model.address(registrants) != first.address(registrants)
             };
-            let rival = [version, &first.version]
-                .into_iter()
-                .find_map(|rival_version| self.exact(rival_version, &is_rival)?.address(registrants));
-            let is_foreign = first.has_adapter(registrants) && !first.kinds.is_empty() && !first.names(kind, "");
-            let model_warning =
-                rival.filter(|_| first.source != EntrySource::Registration).map(ModelWarning::Overrides);
+            let rival = [version, &first.version].into_iter().find_map(|rival_version| {
+                self.exact(rival_version, &is_rival)?.address(registrants)
+            });
+            let is_foreign =
+                first.has_adapter(registrants) && !first.kinds.is_empty() && !first.names(kind, "");
+            let model_warning = rival
+                .filter(|_| first.source != EntrySource::Registration)
+                .map(ModelWarning::Overrides);
             (
                 self.exact(version, &is_same).unwrap_or(first),
                 model_warning.or(is_foreign.then_some(ModelWarning::OtherKinds)),
@@ -168,23 +183,29 @@ impl ModelEntries {
         };
         let is_meant = model.version == version
             || model.version.is_empty()
-            || (version.is_empty() && self.all.iter().all(|other_model| other_model.version == model.version));
+            || (version.is_empty()
+                && self.all.iter().all(|other_model| other_model.version == model.version));
         if !is_meant && self.divided && model.source == EntrySource::Configured {
             return None;
         }
         Some((model, model_warning.or((!is_meant).then_some(ModelWarning::OtherVersion))))
     }
 
-    /// Chooses among the entries that name the kind, as Meshery does. Where Meshery would find none, it widens the search.
+    /// Chooses among the entries that name the kind, as Meshery does. Where Meshery would find
+    /// none, it widens the search.
     fn of_kind(
         &self,
         Wanted { version, kind, api_version, .. }: Wanted<'_>,
         registrants: &[Registrant],
     ) -> Option<&Model> {
         let adapts = |model: &Model| model.has_adapter(registrants);
-        let is_of_adapter = self.all.iter().any(|model| adapts(model) && model.names(kind, api_version));
+        let is_of_adapter =
+            self.all.iter().any(|model| adapts(model) && model.names(kind, api_version));
         let searches: [&dyn Fn(&Model) -> bool; 4] = [
-            &|model| model.names(kind, api_version) || (model.kinds.is_empty() && (adapts(model) || !is_of_adapter)),
+            &|model| {
+                model.names(kind, api_version)
+                    || (model.kinds.is_empty() && (adapts(model) || !is_of_adapter))
+            },
             &|model| model.names(kind, ""),
             &|model| !adapts(model),
             &|_| true,
@@ -202,7 +223,10 @@ impl ModelEntries {
     fn exact(&self, version: &str, fits: &dyn Fn(&Model) -> bool) -> Option<&Model> {
         let key = (Order::of(version), version);
         let from = self.all.partition_point(|model| (model.order, model.version.as_str()) < key);
-        self.all[from..].iter().take_while(|model| model.version == version).find(|model| fits(model))
+        self.all[from..]
+            .iter()
+            .take_while(|model| model.version == version)
+            .find(|model| fits(model))
     }
 
     /// A version without a number gets the newest release.
@@ -212,8 +236,9 @@ impl ModelEntries {
             return self.all.iter().rfind(|model| fits(model));
         }
         let neighbours = [Class::Release, Class::PreRelease].into_iter().flat_map(|class| {
-            let (below, above) =
-                self.all.split_at(self.all.partition_point(|model| model.order < Order { class, ..wanted }));
+            let (below, above) = self.all.split_at(
+                self.all.partition_point(|model| model.order < Order { class, ..wanted }),
+            );
             [below.iter().rfind(|model| fits(model)), above.iter().find(|model| fits(model))]
         });
         neighbours.flatten().min_by_key(|model| wanted.distance(model.order))
@@ -229,10 +254,14 @@ mod tests {
 
     fn chosen(listed: &str, version: &str) -> (String, bool) {
         let entries = ModelEntries::new(
-            listed.split(' ').map(|version| Model::new(version.into(), None, None, false)).collect(),
+            listed
+                .split(' ')
+                .map(|version| Model::new(version.into(), None, None, false))
+                .collect(),
             &[],
         );
-        let (model, model_warning) = entries.choose(Wanted { version, ..Wanted::default() }, &[]).unwrap();
+        let (model, model_warning) =
+            entries.choose(Wanted { version, ..Wanted::default() }, &[]).unwrap();
         (model.version.clone(), model_warning.is_some())
     }
 
@@ -253,7 +282,11 @@ mod tests {
             ("main", "1.0.0", "main"),
             ("1 99999999999999999999", "ü2", "1"),
         ] {
-            assert_eq!(chosen(listed, version), (nearest.to_owned(), true), "{version} among {listed}");
+            assert_eq!(
+                chosen(listed, version),
+                (nearest.to_owned(), true),
+                "{version} among {listed}"
+            );
         }
         for (listed, version, meant) in [("1 2", "1", "1"), ("1 ", "2", ""), ("1", "", "1")] {
             assert_eq!(chosen(listed, version), (meant.to_owned(), false));
@@ -263,33 +296,61 @@ mod tests {
     const VERSION: &str = "(v?[0-3](\\.[0-3]){0,2}(-rc)?)?";
 
     proptest! {
-        #![proptest_config(Config { cases: 2_000, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() })]
+        #![
+            proptest_config(
+                Config {
+                    cases: 2_000,
+                    rng_seed: RngSeed::Fixed(1),
+                    failure_persistence: None,
+                    ..Config::default()
+                }
+            )
+        ]
 
-        /// Each entry is its version, its kind (empty for all), and its registrant: direct, an adapter in a file, one that has registered.
+        /// Each entry is its version, its kind (empty for all), and its registrant: direct, an
+        /// adapter in a file, one that has registered.
         #[test]
         fn a_component_gets_an_entry_for_its_kind_and_no_registration_beats_a_file(
             mut listed in prop::collection::vec((VERSION, "[AB]?", 0..3_usize), 1..8),
             version in VERSION,
         ) {
-            let at = |port| Registrant { address: Address::At { host: "mesh".into(), port }, ..Registrant::named("r") };
+            let at = |port| Registrant {
+                address: Address::At { host: "mesh".into(), port },
+                ..Registrant::named("r")
+            };
             let registrants = [Registrant::named("r"), at(1), at(2)];
             listed.sort_by_key(|listing| listing.2);
             let all = listed.iter().map(|(version, kind, who)| Model {
-                kinds: kind.chars().map(|letter| ModelKind { kind: letter.into(), api_version: "v1".into() }).collect(),
+                kinds: kind.chars().map(
+                    |letter| ModelKind { kind: letter.into(), api_version: "v1".into() }
+                ).collect(),
                 source: if *who == 2 { EntrySource::Registration } else { EntrySource::Meshery },
                 ..Model::new(version.clone(), Some(*who), None, false)
             });
             let entries = ModelEntries::new(all.collect(), &registrants);
-            let (model, model_warning) = entries.choose(Wanted { model: "m", version: &version, kind: "A", api_version: "v1" }, &registrants).unwrap();
+            let (model, model_warning) = entries.choose(
+                Wanted { model: "m", version: &version, kind: "A", api_version: "v1" },
+                &registrants,
+            ).unwrap();
             let who = model.registrant.unwrap();
             let is_listed = |listed_kind: &String| listed_kind.is_empty() || *listed_kind == version;
 
-            prop_assert!(who == 0 || model_warning == Some(ModelWarning::OtherKinds) || listed.iter().any(|listing| listing.2 == who && listing.1 != "B"));
-            prop_assert!(is_listed(&model.version) || version.is_empty() || model_warning.is_some());
+            prop_assert!(
+                who == 0 || model_warning == Some(ModelWarning::OtherKinds) || listed.iter().any(
+                    |listing| listing.2 == who && listing.1 != "B"
+                )
+            );
+            prop_assert!(
+                is_listed(&model.version) || version.is_empty() || model_warning.is_some()
+            );
             for (its, _, other) in listed.iter().filter(|listing| listing.1 == "A") {
                 prop_assert!(!(who == 2 && *other < 2 && is_listed(its)));
-                let distance = |other_version| Order::of(&version).distance(Order::of(other_version));
-                prop_assert!(is_listed(&model.version) || version.is_empty() || distance(&model.version) <= distance(its));
+                let distance = |other_version| Order::of(&version).distance(
+                    Order::of(other_version)
+                );
+                prop_assert!(
+                    is_listed(&model.version) || version.is_empty() || distance(&model.version) <= distance(its)
+                );
             }
         }
     }

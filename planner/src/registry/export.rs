@@ -1,4 +1,5 @@
-//! Writes entries as a list of Meshery's models that has only what routing needs. Registrations and imports are stored like this.
+//! Writes entries as a list of Meshery's models that has only what routing needs. Registrations and
+//! imports are stored like this.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -36,10 +37,16 @@ impl StoredModel {
         updated: &str,
         kinds: &[ModelKind],
     ) -> Self {
-        let registrant = registrant.map(
-            |registrant| json!({"name": registrant.name, "kind": registrant.kind, "updated_at": updated, "metadata": address(&registrant.address)}),
-        );
-        let components = kinds.iter().map(|kind| StoredComponent { component: kind.clone() }).collect();
+        let registrant = registrant.map(|registrant| {
+            json!({
+                "name": registrant.name,
+                "kind": registrant.kind,
+                "updated_at": updated,
+                "metadata": address(&registrant.address),
+            })
+        });
+        let components =
+            kinds.iter().map(|kind| StoredComponent { component: kind.clone() }).collect();
         let model = json!({"version": version});
         let registrant = registrant.unwrap_or_default();
         Self { name: name.into(), model, source, registrant, metadata: Map::new(), components }
@@ -62,12 +69,22 @@ fn address(address: &Address) -> Value {
 pub(crate) fn of_meshery(registry: &Registry) -> Vec<StoredModel> {
     let mut all = Vec::new();
     for name in registry.names() {
-        for (entry, registrant, _) in registry.entries(&name).filter(|(model, ..)| model.source == EntrySource::Meshery)
+        for (entry, registrant, _) in
+            registry.entries(&name).filter(|(model, ..)| model.source == EntrySource::Meshery)
         {
-            let mut document =
-                StoredModel::new((&name, &entry.version), entry.source, registrant, &entry.updated, &entry.kinds);
-            document.metadata.extend(entry.chart.as_ref().map(|chart| ("source_uri".into(), json!(chart.url))));
-            document.metadata.extend(entry.is_annotation.then(|| ("isAnnotation".into(), json!(true))));
+            let mut document = StoredModel::new(
+                (&name, &entry.version),
+                entry.source,
+                registrant,
+                &entry.updated,
+                &entry.kinds,
+            );
+            document
+                .metadata
+                .extend(entry.chart.as_ref().map(|chart| ("source_uri".into(), json!(chart.url))));
+            document
+                .metadata
+                .extend(entry.is_annotation.then(|| ("isAnnotation".into(), json!(true))));
             all.push(document);
         }
     }
@@ -86,8 +103,10 @@ pub(crate) fn read(path: &Path) -> io::Result<Vec<StoredModel>> {
 
 /// Returns JSON with a line for each entry.
 pub(crate) fn text(documents: &[StoredModel]) -> String {
-    let lines: Vec<_> =
-        documents.iter().map(|document| serde_json::to_string(document).expect("all keys are strings")).collect();
+    let lines: Vec<_> = documents
+        .iter()
+        .map(|document| serde_json::to_string(document).expect("all keys are strings"))
+        .collect();
     format!("[\n{}\n]\n", lines.join(",\n"))
 }
 

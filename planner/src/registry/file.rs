@@ -40,8 +40,8 @@ pub enum Error {
     },
     /// A file contains no registry.
     #[error(
-        "{path} is not a registry: it has neither the fields of switchyard.v1.Registry nor Meshery's connections, \
-         models or components"
+        "{path} is not a registry: it has neither the fields of switchyard.v1.Registry nor \
+         Meshery's connections, models or components"
     )]
     NoRegistry {
         /// The file or folder.
@@ -49,8 +49,8 @@ pub enum Error {
     },
     /// A file contains entries, but none of them can be read.
     #[error(
-        "{path} contains registry entries, but none of them has the form of switchyard.v1.Registry or of Meshery's \
-         connections, models or components"
+        "{path} contains registry entries, but none of them has the form of \
+         switchyard.v1.Registry or of Meshery's connections, models or components"
     )]
     NoEntry {
         /// The file.
@@ -126,8 +126,10 @@ impl Paths {
 
     fn files(&self) -> Result<Vec<PathBuf>, Error> {
         // Deleting the folder of registrations is the way to forget them.
-        let roots =
-            self.registry.iter().chain(self.registrations.iter().filter(|folder| folder.try_exists().unwrap_or(true)));
+        let roots = self
+            .registry
+            .iter()
+            .chain(self.registrations.iter().filter(|folder| folder.try_exists().unwrap_or(true)));
         let mut all = roots.map(|root| files(root)).collect::<Result<Vec<_>, _>>()?.concat();
         all.sort_unstable();
         all.dedup();
@@ -161,9 +163,16 @@ pub(super) fn read_all(paths: &Paths) -> Result<Read, Error> {
         let taken = match archive::unpack(&bytes, LIMITS.bytes) {
             Ok(None) => entries.take(&file, &bytes)?,
             Ok(Some(documents)) => entries.take_archive(&file, &documents, folder)?,
-            // Other archives may lie beside the registry. A damaged or oversized one may be a model, and is an error.
-            Err(error) if folder && !error.is_limit() && !matches!(error, archive::Error::Damaged(_)) => {
-                tracing::warn!(file = %file.display(), %error, "an archive in the registry folder is skipped");
+            // Other archives may lie beside the registry. A damaged or oversized one may be a
+            // model, and is an error.
+            Err(error)
+                if folder && !error.is_limit() && !matches!(error, archive::Error::Damaged(_)) =>
+            {
+                tracing::warn!(
+                    file = %file.display(),
+                    %error,
+                    "an archive in the registry folder is skipped",
+                );
                 false
             }
             Err(error) => return Err(Error::Syntax { path: file, message: error.to_string() }),
@@ -176,9 +185,11 @@ pub(super) fn read_all(paths: &Paths) -> Result<Read, Error> {
         return Err(Error::NoRegistry { path: path.into() });
     }
     let LoadedEntries { whole, files, values, gathering } = entries;
-    let registry =
-        Registry::from_files(whole, None, &files).map_err(|source| Error::Together { path: path.into(), source })?;
-    let registry = gathering.into_registry(registry).map_err(|source| Error::Conflict { path: path.into(), source })?;
+    let registry = Registry::from_files(whole, None, &files)
+        .map_err(|source| Error::Together { path: path.into(), source })?;
+    let registry = gathering
+        .into_registry(registry)
+        .map_err(|source| Error::Conflict { path: path.into(), source })?;
     Ok(Read { registry: Registry { values, ..registry }, skipped })
 }
 
@@ -194,12 +205,19 @@ struct LoadedEntries {
 
 impl LoadedEntries {
     /// Reads the files of an archive. Returns false if none of them is part of a registry.
-    fn take_archive(&mut self, file: &Path, documents: &[archive::Entry], in_folder: bool) -> Result<bool, Error> {
+    fn take_archive(
+        &mut self,
+        file: &Path,
+        documents: &[archive::Entry],
+        in_folder: bool,
+    ) -> Result<bool, Error> {
         let mut any = false;
         for archive::Entry { name, content } in documents {
             if !name.is_empty() {
                 any |= self.take(&file.join(name.escape_debug().to_string()), content)?;
-            } else if !in_folder || archive::is_document_name(&file.with_extension("").to_string_lossy()) {
+            } else if !in_folder
+                || archive::is_document_name(&file.with_extension("").to_string_lossy())
+            {
                 any |= self.take(file, content)?;
             }
         }
@@ -254,16 +272,21 @@ pub fn stamp(path: &Path) -> Result<Stamp, Error> {
 
 pub(super) fn stamp_all(paths: &Paths) -> Result<Stamp, Error> {
     let stamps = paths.files()?.into_iter().map(|file| match fs::metadata(&file) {
-        Ok(data) => {
-            Ok((file, data.ino(), data.len(), data.mtime_nsec() + data.mtime() * 1_000_000_000, data.ctime_nsec()))
-        }
+        Ok(data) => Ok((
+            file,
+            data.ino(),
+            data.len(),
+            data.mtime_nsec() + data.mtime() * 1_000_000_000,
+            data.ctime_nsec(),
+        )),
         Err(source) => Err(Error::Read { path: file, source }),
     });
     stamps.collect::<Result<_, _>>().map(Stamp)
 }
 
-/// Returns the file itself, or the JSON files, YAML files and archives of a folder sorted by name. Names that start with a dot
-/// are skipped: a mounted ConfigMap has such folders, and links to the files in them.
+/// Returns the file itself, or the JSON files, YAML files and archives of a folder sorted by name.
+/// Names that start with a dot are skipped: a mounted ConfigMap has such folders, and links to the
+/// files in them.
 fn files(path: &Path) -> Result<Vec<PathBuf>, Error> {
     let fail = |path: &Path| {
         let path = path.to_owned();
@@ -285,7 +308,9 @@ fn files(path: &Path) -> Result<Vec<PathBuf>, Error> {
             let link = fs::symlink_metadata(&path).is_ok_and(|data| data.is_symlink());
             if data.is_dir() && !link {
                 folders.push(path);
-            } else if data.is_file() && (archive::is_document_name(&name) || archive::is_archive_name(&name)) {
+            } else if data.is_file()
+                && (archive::is_document_name(&name) || archive::is_archive_name(&name))
+            {
                 files.push(path);
             }
         }
@@ -293,14 +318,19 @@ fn files(path: &Path) -> Result<Vec<PathBuf>, Error> {
     Ok(files)
 }
 
-/// Reports whether a document is meant to be in the JSON form, and not a list from Meshery's REST API. The latter has page
-/// numbers, or entries with values that only Meshery's entries have. The values decide and not the keys, because a stray key
-/// in the JSON form is a mistake that must be reported.
+/// Reports whether a document is meant to be in the JSON form, and not a list from Meshery's REST
+/// API. The latter has page numbers, or entries with values that only Meshery's entries have. The
+/// values decide and not the keys, because a stray key in the JSON form is a mistake that must be
+/// reported.
 fn is_form(map: &Map<'_>) -> bool {
     let has = |key: &str| map.get(key).is_some();
-    let form = ["registrants", "models", "default_registrant", "defaultRegistrant"].iter().any(|key| has(key));
-    let paged = ["page", "pageSize", "page_size", "totalCount", "total_count"].iter().any(|key| has(key));
-    let entries = ["registrants", "models"].iter().filter_map(|key| map.get(key)?.as_list()).flatten();
+    let form = ["registrants", "models", "default_registrant", "defaultRegistrant"]
+        .iter()
+        .any(|key| has(key));
+    let paged =
+        ["page", "pageSize", "page_size", "totalCount", "total_count"].iter().any(|key| has(key));
+    let entries =
+        ["registrants", "models"].iter().filter_map(|key| map.get(key)?.as_list()).flatten();
     form && !paged && !entries.filter_map(Node::as_map).any(is_mesherys)
 }
 
@@ -308,12 +338,15 @@ fn is_mesherys(entry: &Map<'_>) -> bool {
     let text = |key: &str| entry.get(key).and_then(Node::as_str).unwrap_or_default();
     let is_map = |key: &str| entry.get(key).is_some_and(|node| node.as_map().is_some());
     let described = !text("status").is_empty() || is_map("metadata") || is_map("summary");
-    is_map("registrant") || text("schemaVersion").contains(".meshery.io/") || (!text("id").is_empty() && described)
+    is_map("registrant")
+        || text("schemaVersion").contains(".meshery.io/")
+        || (!text("id").is_empty() && described)
 }
 
 /// Reports whether a document lists any entries.
 fn holds_entries(node: &Node<'_>) -> bool {
     let list = |node: &Node<'_>| node.as_list().is_some_and(|list| !list.is_empty());
     let lists = ["registrants", "models", "components"];
-    list(node) || node.as_map().is_some_and(|map| lists.iter().any(|key| map.get(key).is_some_and(list)))
+    list(node)
+        || node.as_map().is_some_and(|map| lists.iter().any(|key| map.get(key).is_some_and(list)))
 }

@@ -1,7 +1,7 @@
 //! Reads the JSON form of `switchyard.v1.Registry`, written as JSON or YAML.
 //!
-//! As in proto3 JSON, field names can be `camelCase` or `snake_case`, and enums are written by name. Unknown keys are refused,
-//! so that a typo is not silently ignored.
+//! As in proto3 JSON, field names can be `camelCase` or `snake_case`, and enums are written by
+//! name. Unknown keys are refused, so that a typo is not silently ignored.
 
 use super::{Address, Chart, Error, KUBERNETES, Port, Protocol, Registrant};
 use crate::document::{Map, Node, Path, Value};
@@ -36,13 +36,14 @@ pub struct Model {
 impl Form {
     /// Returns the entries of a planner without a registry.
     pub(super) fn builtin() -> Self {
-        let model = Model { name: KUBERNETES.into(), registrant: KUBERNETES.into(), ..Model::default() };
+        let model =
+            Model { name: KUBERNETES.into(), registrant: KUBERNETES.into(), ..Model::default() };
         Self { models: vec![model], ..Self::default() }
     }
 }
 
-/// Reads the entries from a document. A [`Form`] cannot hold the values of charts, so they are refused;
-/// [`file::read`](super::file::read) reads them.
+/// Reads the entries from a document. A [`Form`] cannot hold the values of charts, so they are
+/// refused; [`file::read`](super::file::read) reads them.
 pub fn read(map: &Map<'_>) -> Result<Form, Error> {
     entries(map, &["url", "version", "namespace"])
 }
@@ -124,8 +125,10 @@ impl<'n, 't> Fields<'n, 't> {
     }
 
     fn known(&self, names: &[&str]) -> Result<(), Error> {
-        let unknown =
-            self.map.iter().find(|entry| !names.iter().any(|name| entry.key == *name || entry.key == camel(name)));
+        let unknown = self
+            .map
+            .iter()
+            .find(|entry| !names.iter().any(|name| entry.key == *name || entry.key == camel(name)));
         match unknown {
             None => Ok(()),
             Some(entry) => Err(Error {
@@ -161,7 +164,9 @@ impl<'n, 't> Fields<'n, 't> {
     fn map(&self, name: &str) -> Result<Option<Fields<'n, 't>>, Error> {
         match self.get(name).map(|node| (node, &node.value)) {
             None | Some((_, Value::Null)) => Ok(None),
-            Some((_, Value::Map(map))) => Ok(Some(Fields { map, path: self.path.clone().key(name) })),
+            Some((_, Value::Map(map))) => {
+                Ok(Some(Fields { map, path: self.path.clone().key(name) }))
+            }
             Some((node, _)) => Err(self.wrong(name, node, "a map")),
         }
     }

@@ -1,7 +1,8 @@
-//! Reads Meshery's own documents: connections (registrants), models, components, registrations, and lists of them as returned
-//! by its REST API.
+//! Reads Meshery's own documents: connections (registrants), models, components, registrations, and
+//! lists of them as returned by its REST API.
 //!
-//! Of a registrant's `metadata` only host and port are read. The rest, which includes whole kubeconfigs, is never kept (D25).
+//! Of a registrant's `metadata` only host and port are read. The rest, which includes whole
+//! kubeconfigs, is never kept (D25).
 
 mod merge;
 
@@ -17,7 +18,8 @@ use crate::problem::quoted;
 /// The key by which a model that Switchyard has written says where it comes from.
 pub(crate) const SOURCE: &str = "switchyard.dev/source";
 
-/// Entries read so far. Connections and models refer to each other by id, so all are collected before any is resolved.
+/// Entries read so far. Connections and models refer to each other by id, so all are collected
+/// before any is resolved.
 #[derive(Default)]
 pub struct Gathering {
     connections: HashMap<String, Registrant>,
@@ -88,10 +90,16 @@ impl Gathering {
         }
         if is_model(map) {
             let components = map.get("components").and_then(Node::as_list).unwrap_or_default();
-            self.take_model(map, &components.iter().filter_map(Node::as_map).collect::<Vec<_>>(), None);
+            self.take_model(
+                map,
+                &components.iter().filter_map(Node::as_map).collect::<Vec<_>>(),
+                None,
+            );
             return true;
         }
-        if let (Some(model), true) = (model_of(map), map.get("component").is_some() || map.get("kind").is_some()) {
+        if let (Some(model), true) =
+            (model_of(map), map.get("component").is_some() || map.get("kind").is_some())
+        {
             self.take_model(model, &[map], None);
             return true;
         }
@@ -105,7 +113,9 @@ impl Gathering {
             return true;
         }
         let connection = text(map, &["schemaVersion"]).starts_with("connections.meshery.io/")
-            || (map.get("kind").is_some() && map.get("metadata").is_some() && map.get("status").is_some());
+            || (map.get("kind").is_some()
+                && map.get("metadata").is_some()
+                && map.get("status").is_some());
         if connection {
             let registrant = registrant(map);
             self.understood += usize::from(registrant.is_some() || is_off(map));
@@ -116,14 +126,21 @@ impl Gathering {
         connection
     }
 
-    /// Reads what an adapter sends to register a component: its own connection, and the component in base64.
+    /// Reads what an adapter sends to register a component: its own connection, and the component
+    /// in base64.
     fn take_registration(&mut self, map: &Map<'_>) -> Result<(), &'static str> {
-        let bytes = STANDARD.decode(text(map, &["entity"])).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+        let bytes = STANDARD
+            .decode(text(map, &["entity"]))
+            .ok()
+            .and_then(|bytes| String::from_utf8(bytes).ok());
         let bytes = bytes
             .filter(|entity| !entity.is_empty())
             .ok_or("`entity` must be the definition of a component, as JSON in base64")?;
         let (entity, _) = document::read(Text::new(&bytes), &Limits::default());
-        let entity = entity.as_ref().and_then(Node::as_map).ok_or("`entity` does not decode to a JSON object")?;
+        let entity = entity
+            .as_ref()
+            .and_then(Node::as_map)
+            .ok_or("`entity` does not decode to a JSON object")?;
         self.take_model(
             model_of(entity).ok_or("the component in `entity` has no `model` with a `name`")?,
             &[entity],
@@ -148,9 +165,14 @@ impl Gathering {
         };
         let embedded = ["registrant", "connection"].iter().find_map(|key| map.get(key)?.as_map());
         let registrant = who.or_else(|| embedded.and_then(registrant));
-        let registrant_id = ["connection_id", "connectionId", "registrantId"].iter().map(|key| id(map, &[key]));
-        let updated = ["updated_at", "updatedAt"].iter().map(|key| embedded.map_or(String::new(), |e| text(e, &[key])));
-        let chart = |map: &Map<'_>| Some(text(map, &["metadata", "source_uri"])).filter(|url| is_chart(url));
+        let registrant_id =
+            ["connection_id", "connectionId", "registrantId"].iter().map(|key| id(map, &[key]));
+        let updated = ["updated_at", "updatedAt"]
+            .iter()
+            .map(|key| embedded.map_or(String::new(), |e| text(e, &[key])));
+        let chart = |map: &Map<'_>| {
+            Some(text(map, &["metadata", "source_uri"])).filter(|url| is_chart(url))
+        };
         self.models.push(ExportedModel {
             name,
             version,
@@ -177,15 +199,19 @@ pub(crate) fn sender(map: &Map<'_>) -> Option<Registrant> {
 }
 
 /// Reads the component of a registration. Returns `None` if it is disabled or lacks a name.
-pub(crate) fn registered(map: &Map<'_>) -> Result<Option<(ExportedModel, ModelKind)>, &'static str> {
+pub(crate) fn registered(
+    map: &Map<'_>,
+) -> Result<Option<(ExportedModel, ModelKind)>, &'static str> {
     let mut gathering = Gathering::default();
     gathering.take_registration(map)?;
     Ok(gathering.models.pop().and_then(|mut model| model.kinds.pop().map(|kind| (model, kind))))
 }
 
 fn model_of<'n, 't>(component: &'n Map<'t>) -> Option<&'n Map<'t>> {
-    let all = ["model", "modelReference"].into_iter().filter_map(|key| component.get(key)?.as_map());
-    all.filter(|model| model.get("name").is_some()).min_by_key(|model| text(model, &["name"]).is_empty())
+    let all =
+        ["model", "modelReference"].into_iter().filter_map(|key| component.get(key)?.as_map());
+    all.filter(|model| model.get("name").is_some())
+        .min_by_key(|model| text(model, &["name"]).is_empty())
 }
 
 /// Returns the kind of a component, in today's format or that of old adapters.
@@ -201,7 +227,9 @@ fn kind(map: &Map<'_>) -> Option<ModelKind> {
 
 fn is_model(map: &Map<'_>) -> bool {
     let stated = text(map, &["schemaVersion"]).starts_with("models.meshery.io/");
-    let shaped = ["registrant", "connection_id", "registrantId", "hostID"].iter().any(|key| map.get(key).is_some())
+    let shaped = ["registrant", "connection_id", "registrantId", "hostID"]
+        .iter()
+        .any(|key| map.get(key).is_some())
         && map.get("component").is_none()
         && map.get("kind").is_none();
     map.get("name").is_some() && (stated || shaped)
@@ -212,7 +240,8 @@ fn is_off(map: &Map<'_>) -> bool {
     matches!(text(map, &["status"]).as_str(), "deleted" | "ignored")
 }
 
-/// Reads a registrant in the format of a connection or of the old host row. Returns `None` for one without a name and kind.
+/// Reads a registrant in the format of a connection or of the old host row. Returns `None` for one
+/// without a name and kind.
 fn registrant(map: &Map<'_>) -> Option<Registrant> {
     let kind = text(map, &["kind"]);
     let hostname = text(map, &["Hostname"]);
@@ -221,7 +250,9 @@ fn registrant(map: &Map<'_>) -> Option<Registrant> {
     }
     let metadata = map.get("metadata").and_then(Node::as_map);
     let places = || metadata.into_iter().chain([map]);
-    let port = places().find_map(|map| map.get("port").or_else(|| map.get("Port"))).map(|node| &node.value);
+    let port = places()
+        .find_map(|map| map.get("port").or_else(|| map.get("Port")))
+        .map(|node| &node.value);
     let port = match port {
         None | Some(Value::Null) => Port::Absent,
         // The old host row uses 0 for "no port".
@@ -245,10 +276,16 @@ pub(crate) fn is_chart(url: &str) -> bool {
 
 fn text(map: &Map<'_>, keys: &[&str]) -> String {
     let Some((first, rest)) = keys.split_first() else { return String::new() };
-    map.get(first).and_then(|node| node.get(rest)).and_then(Node::as_str).unwrap_or_default().to_owned()
+    map.get(first)
+        .and_then(|node| node.get(rest))
+        .and_then(Node::as_str)
+        .unwrap_or_default()
+        .to_owned()
 }
 
 /// Returns an id. The nil UUID counts as missing.
 fn id(map: &Map<'_>, keys: &[&str]) -> String {
-    Some(text(map, keys)).filter(|id| id != "00000000-0000-0000-0000-000000000000").unwrap_or_default()
+    Some(text(map, keys))
+        .filter(|id| id != "00000000-0000-0000-0000-000000000000")
+        .unwrap_or_default()
 }

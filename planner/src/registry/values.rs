@@ -1,7 +1,8 @@
 //! Values of charts: read as helm reads a values file, and kept as JSON.
 //!
-//! They are kept beside the entries of a registry, because [`Chart`](super::Chart) and [`Form`](super::Form) are public structs
-//! that cannot get another field. They may hold secrets, so no message quotes them.
+//! They are kept beside the entries of a registry, because [`Chart`](super::Chart) and
+//! [`Form`](super::Form) are public structs that cannot get another field. They may hold secrets,
+//! so no message quotes them.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -43,16 +44,21 @@ impl ModelValues {
         if of_models(root).all(|values| values.is_none()) {
             return Ok(());
         }
-        // The file is read again, because `enabled: no` is a text in the registry's own fields, and false to helm.
+        // The file is read again, because `enabled: no` is a text in the registry's own fields, and
+        // false to helm.
         let budget = Budget::unlimited();
-        let root = as_helm(text, limits, &budget).map_err(|message| Error { field: "models".into(), message })?;
+        let root = as_helm(text, limits, &budget)
+            .map_err(|message| Error { field: "models".into(), message })?;
         for (index, (values, model)) in root.iter().flat_map(of_models).zip(models).enumerate() {
             let json = match values {
                 None => continue,
                 Some(Node { value: Value::String(text), .. }) => of_text(text, &budget),
                 Some(node) => json(node, &budget).map(Some),
             };
-            let json = json.map_err(|message| Error { field: format!("models[{index}].chart.values"), message })?;
+            let json = json.map_err(|message| Error {
+                field: format!("models[{index}].chart.values"),
+                message,
+            })?;
             if let Some(json) = json {
                 self.insert(&model.name, &model.version, json);
             }
@@ -67,7 +73,8 @@ fn of_models<'n, 't>(root: &'n Node<'t>) -> impl Iterator<Item = Option<&'n Node
     models.iter().map(|model| model.get(&["chart", "values"]).filter(|values| !values.is_null()))
 }
 
-/// Converts values in YAML or JSON. Returns none if the text has no content. The error says what is wrong.
+/// Converts values in YAML or JSON. Returns none if the text has no content. The error says what is
+/// wrong.
 pub(crate) fn of_text(text: &str, budget: &Budget) -> Result<Option<Arc<str>>, String> {
     if text.len() > MAX_CHART_VALUES {
         return Err(too_large(text.len()));
@@ -76,12 +83,21 @@ pub(crate) fn of_text(text: &str, budget: &Budget) -> Result<Option<Arc<str>>, S
 }
 
 /// Reads one document with the YAML rules of helm, which are those of kubectl.
-fn as_helm<'t>(text: &'t str, limits: &Limits, budget: &Budget) -> Result<Option<Node<'t>>, String> {
+fn as_helm<'t>(
+    text: &'t str,
+    limits: &Limits,
+    budget: &Budget,
+) -> Result<Option<Node<'t>>, String> {
     let mut stream = Stream::default();
-    stream.read(text, 0..text.len(), |_| true, limits, budget).map_err(|spent| spent.to_string())?;
+    stream
+        .read(text, 0..text.len(), |_| true, limits, budget)
+        .map_err(|spent| spent.to_string())?;
     if let Some(problem) = stream.problems.kept().first() {
         let place = Text::new(text).places().find(problem.at);
-        return Err(format!("cannot be read as YAML or JSON ({place}); check the syntax, and that no key is repeated"));
+        return Err(format!(
+            "cannot be read as YAML or JSON ({place}); check the syntax, and that no key is \
+             repeated"
+        ));
     }
     if stream.documents.len() > 1 {
         return Err(format!("must be one document, not {}; merge them", stream.documents.len()));
@@ -91,12 +107,18 @@ fn as_helm<'t>(text: &'t str, limits: &Limits, budget: &Budget) -> Result<Option
 
 fn json(node: &Node<'_>, budget: &Budget) -> Result<Arc<str>, String> {
     let Some(map) = node.as_map() else {
-        return Err(format!("must be a map with the content of a values file, not {}", node.value.type_name()));
+        return Err(format!(
+            "must be a map with the content of a values file, not {}",
+            node.value.type_name()
+        ));
     };
     let json = document::entries_to_json(map.iter(), budget).map_err(|spent| spent.to_string())?;
     if json.len() > MAX_CHART_VALUES { Err(too_large(json.len())) } else { Ok(json.into()) }
 }
 
 fn too_large(bytes: usize) -> String {
-    format!("the values have {bytes} bytes; the limit is {MAX_CHART_VALUES}, because helm records them in one object")
+    format!(
+        "the values have {bytes} bytes; the limit is {MAX_CHART_VALUES}, because helm records \
+         them in one object"
+    )
 }

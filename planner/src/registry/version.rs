@@ -1,4 +1,5 @@
-//! The order of the versions of a model, and how near two of them are. Versions are free text, such as `v1.32.0` or `edge-25.4.1`.
+//! The order of the versions of a model, and how near two of them are. Versions are free text, such
+//! as `v1.32.0` or `edge-25.4.1`.
 
 use std::cmp::Reverse;
 
@@ -20,9 +21,12 @@ pub(super) struct Order {
 impl Order {
     pub(super) fn of(version: &str) -> Self {
         let text = version.trim_start_matches(|c: char| !c.is_ascii_digit());
-        let (core, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
+        let (core, rest) = text
+            .split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
         let mut numbers = [0; 4];
-        for (number, part) in numbers.iter_mut().zip(core.split('.').filter(|part| !part.is_empty())) {
+        for (number, part) in
+            numbers.iter_mut().zip(core.split('.').filter(|part| !part.is_empty()))
+        {
             *number = part.parse().unwrap_or(u32::MAX);
         }
         let class = match rest.chars().next() {
@@ -33,11 +37,24 @@ impl Order {
         Self { class, numbers }
     }
 
-    /// Returns a key that is least for the `listed` version that suits this one best. The first number that differs decides. Of two
-    /// that are equally near, the newer one has all fields that the design may use.
+    /// Returns a key that is least for the `listed` version that suits this one best. The first
+    /// number that differs decides. Of two that are equally near, the newer one has all fields that
+    /// the design may use.
     pub(super) fn distance(self, listed: Self) -> impl Ord {
-        let same = self.numbers.iter().zip(listed.numbers).take_while(|(one, other)| **one == *other).count();
-        let apart = self.numbers.get(same).map_or(0, |number| number.abs_diff(listed.numbers[same]));
-        (listed.class == Class::NoNumber, Reverse(same), apart, Reverse(listed.class), listed.numbers < self.numbers)
+        let same = self
+            .numbers
+            .iter()
+            .zip(listed.numbers)
+            .take_while(|(one, other)| **one == *other)
+            .count();
+        let apart =
+            self.numbers.get(same).map_or(0, |number| number.abs_diff(listed.numbers[same]));
+        (
+            listed.class == Class::NoNumber,
+            Reverse(same),
+            apart,
+            Reverse(listed.class),
+            listed.numbers < self.numbers,
+        )
     }
 }

@@ -27,9 +27,11 @@ impl Shared {
     }
 }
 
-/// Interval for checking the file. Change notifications are not reliable for mounted files, and a check takes microseconds.
+/// Interval for checking the file. Change notifications are not reliable for mounted files, and a
+/// check takes microseconds.
 const EVERY: Duration = Duration::from_secs(1);
-/// Number of checks between reloads while every check finds another change, as when an adapter registers thousands of components.
+/// Number of checks between reloads while every check finds another change, as when an adapter
+/// registers thousands of components.
 const WHILE_BUSY: u32 = 15;
 
 /// A registry and the file it comes from.
@@ -50,12 +52,22 @@ impl Watch {
         Self::start_with(Paths::of(&path), None)
     }
 
-    /// Like [`Self::start`], with a default registrant that replaces that of every version of the registry.
-    pub(crate) fn start_with(paths: Paths, default_registrant: Option<String>) -> Result<Self, Error> {
+    /// Like [`Self::start`], with a default registrant that replaces that of every version of the
+    /// registry.
+    pub(crate) fn start_with(
+        paths: Paths,
+        default_registrant: Option<String>,
+    ) -> Result<Self, Error> {
         // Taken before the content is read, so that a change in between is noticed.
         let seen = Some(file::stamp_all(&paths)?);
         let registry = load(&paths, default_registrant.as_deref())?;
-        Ok(Self { paths, default_registrant, shared: Shared::new(registry), checked: (seen.clone(), 0), seen })
+        Ok(Self {
+            paths,
+            default_registrant,
+            shared: Shared::new(registry),
+            checked: (seen.clone(), 0),
+            seen,
+        })
     }
 
     /// Returns a handle to the registry.
@@ -63,8 +75,8 @@ impl Watch {
         self.shared.clone()
     }
 
-    /// Checks the file regularly and never returns, unless there is a bug. An invalid new version is logged once, and the old one
-    /// stays in use.
+    /// Checks the file regularly and never returns, unless there is a bug. An invalid new version
+    /// is logged once, and the old one stays in use.
     pub async fn run(mut self) {
         let mut ticks = tokio::time::interval(EVERY);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -76,7 +88,8 @@ impl Watch {
             });
             match checked.await {
                 Ok(watch) => self = watch,
-                // The runtime is shutting down, or the check panicked, which has already been logged.
+                // The runtime is shutting down, or the check panicked, which has already been
+                // logged.
                 Err(_) => return,
             }
         }
@@ -123,7 +136,8 @@ impl Watch {
 }
 
 fn refused(error: &Error) {
-    tracing::warn!(error = %chain(error), "cannot load the new version of the registry; the old one stays in use");
+    tracing::warn!(error = %chain(error), "cannot load the new version of the registry; the old \
+                                           one stays in use");
 }
 
 /// Reads the registry and logs what it contains.
@@ -131,7 +145,9 @@ fn load(paths: &Paths, default_registrant: Option<&str>) -> Result<Registry, Err
     let path = paths.main();
     let file::Read { mut registry, skipped } = file::read_all(paths)?;
     if let Some(name) = default_registrant {
-        registry.set_default(name).map_err(|source| Error::Together { path: path.into(), source })?;
+        registry
+            .set_default(name)
+            .map_err(|source| Error::Together { path: path.into(), source })?;
     }
     let (registrants, models) = registry.size();
     tracing::info!(path = %path.display(), registrants, models, "registry loaded");
@@ -144,7 +160,8 @@ fn load(paths: &Paths, default_registrant: Option<&str>) -> Result<Registry, Err
     if registry.routes_nothing() {
         tracing::warn!(
             path = %path.display(),
-            "the registry has no models and no default registrant; add models, or set --default-registrant"
+            "the registry has no models and no default registrant; add models, or set \
+             --default-registrant"
         );
     }
     Ok(registry)

@@ -1,8 +1,9 @@
 //! The gRPC entry point, which estimates the memory a request needs before it decodes the request.
 //!
-//! The server that tonic generates decodes a message before any code of ours can refuse it. This one receives the request as
-//! bytes, which were counted while they arrived ([`Received`]), and draws the memory of the decoded message from its
-//! [`Budget`]. Many large requests at once, or one that grows when it is decoded, are refused before they take the memory.
+//! The server that tonic generates decodes a message before any code of ours can refuse it. This
+//! one receives the request as bytes, which were counted while they arrived ([`Received`]), and
+//! draws the memory of the decoded message from its [`Budget`]. Many large requests at once, or one
+//! that grows when it is decoded, are refused before they take the memory.
 
 use std::convert::Infallible;
 use std::future::{Future, Ready};
@@ -15,7 +16,8 @@ use http::{Request, Response};
 use prost::Message as _;
 use switchyard_proto::v1::planner_service_server::SERVICE_NAME;
 use switchyard_proto::v1::{
-    PlanRequest, PlanResponse, PlannerServiceGetCapabilitiesRequest, PlannerServiceGetCapabilitiesResponse,
+    PlanRequest, PlanResponse, PlannerServiceGetCapabilitiesRequest,
+    PlannerServiceGetCapabilitiesResponse,
 };
 use switchyard_service::received::Received;
 use tonic::Status;
@@ -57,7 +59,8 @@ impl Service<Request<Body>> for Door {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let Self { planner, max_message_bytes } = self.clone();
-        let method = request.uri().path().strip_prefix('/').and_then(|path| path.strip_prefix(SERVICE_NAME));
+        let method =
+            request.uri().path().strip_prefix('/').and_then(|path| path.strip_prefix(SERVICE_NAME));
         match method {
             Some("/Plan") => {}
             Some("/GetCapabilities") => {
@@ -66,7 +69,8 @@ impl Service<Request<Body>> for Door {
                     Ok(server.unary(Capabilities { planner, max_message_bytes }, request).await)
                 });
             }
-            // The same answer as the generated server gives; the guard around all services adds the details.
+            // The same answer as the generated server gives; the guard around all services adds the
+            // details.
             _ => return Box::pin(std::future::ready(Ok(Status::unimplemented("").into_http()))),
         }
         Box::pin(async move {
@@ -99,7 +103,14 @@ impl ServerStreamingService<Bytes> for PlanCall {
             budget.spend(weigh(&bytes)).map_err(|spent| refuse::spent(spent, &budget))?;
             let size = bytes.len();
             let request = PlanRequest::decode(bytes).map_err(refuse::undecodable)?;
-            planner.plan(tonic::Request::from_parts(metadata, extensions, request), size, budget.clone(), budget).await
+            planner
+                .plan(
+                    tonic::Request::from_parts(metadata, extensions, request),
+                    size,
+                    budget.clone(),
+                    budget,
+                )
+                .await
         })
     }
 }
@@ -115,7 +126,9 @@ impl UnaryService<PlannerServiceGetCapabilitiesRequest> for Capabilities {
     type Future = Ready<Result<tonic::Response<Self::Response>, Status>>;
 
     fn call(&mut self, _: tonic::Request<PlannerServiceGetCapabilitiesRequest>) -> Self::Future {
-        std::future::ready(Ok(tonic::Response::new(self.planner.capabilities(self.max_message_bytes))))
+        std::future::ready(Ok(tonic::Response::new(
+            self.planner.capabilities(self.max_message_bytes),
+        )))
     }
 }
 

@@ -1,16 +1,19 @@
 //! Limits how many requests are planned at once and how many wait.
 //!
-//! Planning is CPU-bound, so more requests at once than there are processors would only slow each other down. Large and small
-//! requests wait in separate lanes, so that a small one does not wait behind large ones.
+//! Planning is CPU-bound, so more requests at once than there are processors would only slow each
+//! other down. Large and small requests wait in separate lanes, so that a small one does not wait
+//! behind large ones.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Largest size of a small request in bytes. Any request of that size is planned within a fraction of a second.
+/// Largest size of a small request in bytes. Any request of that size is planned within a fraction
+/// of a second.
 const SMALL: usize = 256 << 10;
-/// Number of requests that may wait in a lane. The memory they hold meanwhile is drawn from the shared budget.
+/// Number of requests that may wait in a lane. The memory they hold meanwhile is drawn from the
+/// shared budget.
 const WAITING: usize = 256;
 
 /// One lane for small requests and one for large ones.
@@ -28,11 +31,15 @@ struct Lane {
 impl Lanes {
     /// Creates lanes that each plan `processors` requests at once.
     pub(super) fn new(processors: usize, max_wait: Duration) -> Self {
-        let lane = || Lane { working: Arc::new(Semaphore::new(processors)), waiting: Semaphore::new(WAITING) };
+        let lane = || Lane {
+            working: Arc::new(Semaphore::new(processors)),
+            waiting: Semaphore::new(WAITING),
+        };
         Self { small: lane(), large: lane(), max_wait }
     }
 
-    /// Waits for permission to plan a request of this size. Returns `None` when too many wait already or the wait takes too long.
+    /// Waits for permission to plan a request of this size. Returns `None` when too many wait
+    /// already or the wait takes too long.
     pub(super) async fn acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let lane = if bytes <= SMALL { &self.small } else { &self.large };
         let _waiting = lane.waiting.try_acquire().ok()?;

@@ -26,7 +26,9 @@ impl RegistryService for Models {
         &self,
         request: Request<ListModelsRequest>,
     ) -> Result<Response<Self::ListModelsStream>, Status> {
-        Ok(Response::new(Box::pin(tokio_stream::iter(list(self.0.now(), &request.get_ref().model).map(Ok)))))
+        Ok(Response::new(Box::pin(tokio_stream::iter(
+            list(self.0.now(), &request.get_ref().model).map(Ok),
+        ))))
     }
 }
 
@@ -38,11 +40,16 @@ fn list(registry: Arc<Registry>, only: &str) -> impl Iterator<Item = ListModelsR
     let default = registry.default_registrant().filter(|_| !is_listed).map(of_registrant);
     names
         .into_iter()
-        .flat_map(move |name| registry.entries(&name).map(|listing| entry(&name, listing)).collect::<Vec<_>>())
+        .flat_map(move |name| {
+            registry.entries(&name).map(|listing| entry(&name, listing)).collect::<Vec<_>>()
+        })
         .chain(default)
 }
 
-fn entry(name: &str, (model, registrant, overridden): (&Model, Option<&Registrant>, bool)) -> ListModelsResponse {
+fn entry(
+    name: &str,
+    (model, registrant, overridden): (&Model, Option<&Registrant>, bool),
+) -> ListModelsResponse {
     let source = match model.source {
         EntrySource::Configured => ModelSource::Configured,
         EntrySource::Meshery => ModelSource::Meshery,
@@ -77,8 +84,16 @@ fn entry(name: &str, (model, registrant, overridden): (&Model, Option<&Registran
 fn of_registrant(Registrant { name, address, .. }: &Registrant) -> ListModelsResponse {
     ListModelsResponse {
         registrant: name.clone(),
-        adapter_address: if *address == Address::None { String::new() } else { address.to_string() },
-        address_problem: if let Address::Unusable { why, .. } = address { (*why).into() } else { String::new() },
+        adapter_address: if *address == Address::None {
+            String::new()
+        } else {
+            address.to_string()
+        },
+        address_problem: if let Address::Unusable { why, .. } = address {
+            (*why).into()
+        } else {
+            String::new()
+        },
         source: ModelSource::Configured.into(),
         ..ListModelsResponse::default()
     }

@@ -1,5 +1,5 @@
-//! Plans a request once for each group of clusters that get the same files and overrides, and makes one plan of these if it asks
-//! for that.
+//! Plans a request once for each group of clusters that get the same files and overrides, and makes
+//! one plan of these if it asks for that.
 
 use std::sync::Arc;
 
@@ -31,7 +31,8 @@ pub(super) struct Planning<'a> {
     pub(super) of_response: &'a Budget,
 }
 
-/// The status of a refused request, and the refusal behind it when it may be sent as separate parts.
+/// The status of a refused request, and the refusal behind it when it may be sent as separate
+/// parts.
 pub(super) struct Refused {
     pub(super) status: Status,
     pub(super) why: Option<(plan::Refusal, Origins)>,
@@ -51,7 +52,10 @@ impl From<Refusal> for Refused {
 
 impl Planning<'_> {
     /// Returns the stages of the request's fleet, and its plans.
-    pub(super) fn plans(&self, mut request: PlanRequest) -> Result<(Option<v1::Strategy>, Vec<Parts>), Refused> {
+    pub(super) fn plans(
+        &self,
+        mut request: PlanRequest,
+    ) -> Result<(Option<v1::Strategy>, Vec<Parts>), Refused> {
         let common = self.common(&mut request)?;
         let source = request.design.as_ref().and_then(|design| design.source.as_ref());
         if request.fleet.is_none() && !matches!(source, Some(Source::FilesByCluster(_))) {
@@ -60,12 +64,16 @@ impl Planning<'_> {
             return Ok((None, vec![self.sendable(self.plan(intake)?)?]));
         }
         convert::check_clusters(&request.clusters).map_err(unfit)?;
-        let by_cluster = |design: &mut v1::Design| matches!(design.source, Some(Source::FilesByCluster(_)));
+        let by_cluster =
+            |design: &mut v1::Design| matches!(design.source, Some(Source::FilesByCluster(_)));
         let files = match request.design.take_if(by_cluster).and_then(|design| design.source) {
-            Some(Source::FilesByCluster(files)) => Some(FilesByCluster::new(files, &request.clusters).map_err(unfit)?),
+            Some(Source::FilesByCluster(files)) => {
+                Some(FilesByCluster::new(files, &request.clusters).map_err(unfit)?)
+            }
             _ => None,
         };
-        let fleet = request.fleet.take().map(|input| self.fleet(input, &request.clusters)).transpose()?;
+        let fleet =
+            request.fleet.take().map(|input| self.fleet(input, &request.clusters)).transpose()?;
         // For the copy of the request that each plan takes.
         spend(self.budget, weigh::weigh(&request.encode_to_vec()) + request.encoded_len())?;
         let (fleet, mut members) = match fleet {
@@ -79,26 +87,43 @@ impl Planning<'_> {
             let fleet = fleet.clone().map(|fleet| (fleet, clusters[0].clone()));
             PlanGroup { clusters, variant: Variant { common: common.clone(), fleet } }
         });
-        let deploys = matches!(request.operation(), v1::Operation::Deploy | v1::Operation::Unspecified);
-        let strategy = if deploys { fleet.as_ref().and_then(|fleet| fleet.strategy(&request.clusters)) } else { None };
+        let deploys =
+            matches!(request.operation(), v1::Operation::Deploy | v1::Operation::Unspecified);
+        let strategy = if deploys {
+            fleet.as_ref().and_then(|fleet| fleet.strategy(&request.clusters))
+        } else {
+            None
+        };
         if request.one_plan || files.is_some() {
             Ok((strategy, vec![self.one_plan(request, files.as_ref(), groups.collect())?]))
         } else {
-            Ok((strategy, groups.map(|group| self.separate_plan(&request, group)).collect::<Result<_, _>>()?))
+            Ok((
+                strategy,
+                groups
+                    .map(|group| self.separate_plan(&request, group))
+                    .collect::<Result<_, _>>()?,
+            ))
         }
     }
 
     /// Takes the patches and images out of a request.
     fn common(&self, request: &mut PlanRequest) -> Result<Arc<Common>, Refused> {
-        let common =
-            Common::read(&std::mem::take(&mut request.patches), &std::mem::take(&mut request.images), self.budget);
+        let common = Common::read(
+            &std::mem::take(&mut request.patches),
+            &std::mem::take(&mut request.images),
+            self.budget,
+        );
         // With a spent budget, what was read is meaningless.
         spend(self.budget, 0)?;
         common.map_err(|invalid| self.refused(invalid.into_refusal()))
     }
 
     /// Reads a fleet, and groups the clusters by its overrides.
-    fn fleet(&self, input: v1::FleetInput, clusters: &[String]) -> Result<(Arc<Fleet>, Vec<Vec<String>>), Refused> {
+    fn fleet(
+        &self,
+        input: v1::FleetInput,
+        clusters: &[String],
+    ) -> Result<(Arc<Fleet>, Vec<Vec<String>>), Refused> {
         let invalid = |invalid: Invalid| self.refused(invalid.into_refusal());
         let fleet = convert::fleet(input.source, self.budget);
         // With a spent budget, what was read is meaningless.
@@ -122,7 +147,10 @@ impl Planning<'_> {
             let texts = parts.header.clusters.len() + step.depends_on.len() + step.runs_after.len();
             step.encoded_len() + size_of_val(step) + texts * size_of::<String>()
         };
-        spend(self.of_response, parts.header.encoded_len() + parts.steps.iter().map(of_step).sum::<usize>())?;
+        spend(
+            self.of_response,
+            parts.header.encoded_len() + parts.steps.iter().map(of_step).sum::<usize>(),
+        )?;
         Ok(parts)
     }
 
@@ -132,7 +160,8 @@ impl Planning<'_> {
         files: Option<&FilesByCluster>,
         groups: Vec<PlanGroup>,
     ) -> Result<Parts, Refused> {
-        // Copied for each group, the clusters would make the time grow with the square of their number.
+        // Copied for each group, the clusters would make the time grow with the square of their
+        // number.
         let clusters = std::mem::take(&mut request.clusters);
         let is_one_group = groups.len() == 1;
         let mut merge = Merge::new(clusters.clone());
@@ -140,7 +169,11 @@ impl Planning<'_> {
             let before = self.budget.checkpoint();
             let mut of_group = request.clone();
             // Placements may name the clusters of other groups.
-            of_group.clusters.clone_from(if request.placements.is_empty() { &group.clusters } else { &clusters });
+            of_group.clusters.clone_from(if request.placements.is_empty() {
+                &group.clusters
+            } else {
+                &clusters
+            });
             if let Some(files) = files {
                 of_group.design = Some(files.design_of(&group.clusters[0]));
             }
@@ -169,7 +202,8 @@ impl Planning<'_> {
         let from_request = from_request.transpose().map_err(refuse::registry)?;
         let layers = Layers { request: from_request.as_ref(), own: self.registry };
         let planned = intake.plan(layers, self.budget);
-        let planned = planned.map_err(|why| self.refused((why, std::mem::take(&mut intake.origins))))?;
+        let planned =
+            planned.map_err(|why| self.refused((why, std::mem::take(&mut intake.origins))))?;
         Ok(intake.messages(planned))
     }
 
@@ -190,7 +224,10 @@ impl Planning<'_> {
     }
 
     fn refused(&self, (why, origins): (plan::Refusal, Origins)) -> Refused {
-        Refused { status: refuse::refusal(&why, &origins, self.budget).into_status(), why: Some((why, origins)) }
+        Refused {
+            status: refuse::refusal(&why, &origins, self.budget).into_status(),
+            why: Some((why, origins)),
+        }
     }
 }
 
@@ -201,17 +238,23 @@ fn spend(budget: &Budget, bytes: usize) -> Result<(), Refused> {
 fn conflict(conflict: Conflict) -> Refused {
     let message = conflict.to_string();
     unfit(match conflict {
-        Conflict::Cycle(_) => Unfit::Design(Problem::new(Kind::DependencyCycle, "", At::START, message).into()),
+        Conflict::Cycle(_) => {
+            Unfit::Design(Problem::new(Kind::DependencyCycle, "", At::START, message).into())
+        }
         _ => Unfit::Mistakes(vec![Mistake { field: "clusters".into(), message }]),
     })
 }
 
-/// Refuses a request that cannot be planned. An error in a structured design is reported like any other problem.
+/// Refuses a request that cannot be planned. An error in a structured design is reported like any
+/// other problem.
 fn unfit(unfit: Unfit) -> Refused {
     let why = match &unfit {
         Unfit::Design(problem) => {
             let problems = vec![Problem::clone(problem)];
-            Some((plan::Refusal::Design { problems, left_out: 0, addresses: Vec::new() }, Origins::default()))
+            Some((
+                plan::Refusal::Design { problems, left_out: 0, addresses: Vec::new() },
+                Origins::default(),
+            ))
         }
         Unfit::TooLarge { .. } | Unfit::Mistakes(_) => None,
     };

@@ -17,9 +17,11 @@ pub(super) fn unfit(unfit: Unfit) -> Refusal {
     match unfit {
         Unfit::TooLarge { bytes, limit } => {
             let text = format!(
-                "the design has {bytes} bytes; the limit is {limit}. Split the design, or raise --max-message-bytes"
+                "the design has {bytes} bytes; the limit is {limit}. Split the design, or raise \
+                 --max-message-bytes"
             );
-            refused(Reason::MessageTooLarge, text).quota("max-message-bytes", format!("{limit} bytes"))
+            refused(Reason::MessageTooLarge, text)
+                .quota("max-message-bytes", format!("{limit} bytes"))
         }
         Unfit::Design(problem) => design(&[*problem], 0, &[], &Origins::default()),
         Unfit::Mistakes(mistakes) => {
@@ -27,9 +29,10 @@ pub(super) fn unfit(unfit: Unfit) -> Refusal {
                 [Mistake { field, message }] => format!("invalid request: {field}: {message}"),
                 several => format!("invalid request: {} fields are wrong", several.len()),
             };
-            mistakes.into_iter().fold(refused(Reason::RequestInvalid, text), |refusal, Mistake { field, message }| {
-                refusal.violation(field, message)
-            })
+            mistakes.into_iter().fold(
+                refused(Reason::RequestInvalid, text),
+                |refusal, Mistake { field, message }| refusal.violation(field, message),
+            )
         }
     }
 }
@@ -42,24 +45,30 @@ pub(super) fn registry(registry::Error { field, message }: registry::Error) -> R
 /// Refuses a design that cannot be planned.
 pub(super) fn refusal(refusal: &plan::Refusal, origins: &Origins, budget: &Budget) -> Refusal {
     match refusal {
-        plan::Refusal::Design { problems, left_out, addresses } => design(problems, *left_out, addresses, origins),
+        plan::Refusal::Design { problems, left_out, addresses } => {
+            design(problems, *left_out, addresses, origins)
+        }
         plan::Refusal::Spent(why) => spent(*why, budget),
         plan::Refusal::Addresses(addresses) => {
             let text = match addresses.as_slice() {
                 [only] => sentence(only),
                 several => format!("{} registrants have invalid addresses", several.len()),
             };
-            tracing::info!(addresses = addresses.len(), "design refused: invalid addresses of registrants");
+            tracing::info!(
+                addresses = addresses.len(),
+                "design refused: invalid addresses of registrants"
+            );
             preconditions(refused(Reason::RegistrantAddressInvalid, text), addresses)
         }
     }
 }
 
-/// Refuses bytes that are not a `PlanRequest`: malformed, with text that is not UTF-8, or with structured data nested too deep.
+/// Refuses bytes that are not a `PlanRequest`: malformed, with text that is not UTF-8, or with
+/// structured data nested too deep.
 pub(super) fn undecodable(error: prost::DecodeError) -> Refusal {
     let text = format!(
-        "the request cannot be decoded: {error}. Text must be UTF-8. Structured data can be at most 30 levels deep; \
-         send a deeper design as text, in `design.document`"
+        "the request cannot be decoded: {error}. Text must be UTF-8. Structured data can be at \
+         most 30 levels deep; send a deeper design as text, in `design.document`"
     );
     refused(Reason::RequestInvalid, text).violation("design", "cannot be decoded")
 }
@@ -70,10 +79,12 @@ pub(super) fn spent(spent: Spent, budget: &Budget) -> Refusal {
         Spent::Request => {
             let limit = budget.limit() / 1_000_000;
             let text = format!(
-                "planning this request needs more than {limit} MB of memory, the limit for a request of its size; split \
-                 the design, select fewer clusters, or use fewer YAML aliases and references"
+                "planning this request needs more than {limit} MB of memory, the limit for a \
+                 request of its size; split the design, select fewer clusters, or use fewer YAML \
+                 aliases and references"
             );
-            refused(Reason::RequestTooCostly, text).quota("memory of one request", format!("{limit} MB"))
+            refused(Reason::RequestTooCostly, text)
+                .quota("memory of one request", format!("{limit} MB"))
         }
         Spent::Others => too_busy(),
         // Nobody reads this: the caller has gone, or has received the status of the time limit.
@@ -90,49 +101,73 @@ pub(super) fn too_busy() -> Refusal {
 /// Refuses a request whose planning took too long.
 pub(super) fn too_long(limit: Duration) -> Refusal {
     let limit = limit.as_secs_f64();
-    let text =
-        format!("planning took longer than {limit} s and was stopped; split the design, or raise --max-planning-time");
+    let text = format!(
+        "planning took longer than {limit} s and was stopped; split the design, or raise \
+         --max-planning-time"
+    );
     refused(Reason::RequestTooCostly, text).quota("max-planning-time", format!("{limit} s"))
 }
 
-/// Refuses a plan with a part that is larger than a message may be, because no client could receive it.
+/// Refuses a plan with a part that is larger than a message may be, because no client could receive
+/// it.
 pub(super) fn large_part(Largest { bytes, name }: &Largest, limit: usize) -> Refusal {
     let text = format!(
-        "one part of the plan, {}, has {bytes} bytes, and a message can have at most {limit}; make it smaller, or \
-         raise --max-message-bytes here and in every program that reads the plan",
+        "one part of the plan, {}, has {bytes} bytes, and a message can have at most {limit}; \
+         make it smaller, or raise --max-message-bytes here and in every program that reads the \
+         plan",
         quoted(name)
     );
     refused(Reason::MessageTooLarge, text).quota("max-message-bytes", format!("{limit} bytes"))
 }
 
-fn design(problems: &[Problem], left_out: usize, addresses: &[BadAddress], origins: &Origins) -> Refusal {
+fn design(
+    problems: &[Problem],
+    left_out: usize,
+    addresses: &[BadAddress],
+    origins: &Origins,
+) -> Refusal {
     let mut kinds: BTreeMap<_, usize> = BTreeMap::new();
     for problem in problems {
         *kinds.entry((problem.kind, problem.code_and_hint().0)).or_default() += 1;
     }
     let count = problems.len() + left_out;
-    tracing::info!(problems = count, kinds = ?kinds.iter().map(|((_, code), count)| (code, count)).collect::<BTreeMap<_, _>>(), "design refused");
+    tracing::info!(
+        problems = count,
+        kinds = ?kinds.iter().map(|((_, code), count)| (code, count)).collect::<BTreeMap<_, _>>(),
+        "design refused",
+    );
     let text = match problems {
         [only] => format!("the design has a problem: {}", origins.describe(only)),
         _ => {
-            let kinds: Vec<_> = kinds.iter().map(|((_, code), count)| format!("{count} {code}")).collect();
-            let more = if left_out > 0 { format!(", and {left_out} more that are not listed") } else { String::new() };
+            let kinds: Vec<_> =
+                kinds.iter().map(|((_, code), count)| format!("{count} {code}")).collect();
+            let more = if left_out > 0 {
+                format!(", and {left_out} more that are not listed")
+            } else {
+                String::new()
+            };
             format!("the design has {count} problems: {}{more}", kinds.join(", "))
         }
     };
     let refusal = refused(Reason::DesignInvalid, text).metadata("problems", count.to_string());
     let refusal = violations(problems, origins)
         .into_iter()
-        .fold(refusal, |refusal, (field, kind, description)| refusal.violation_because(field, kind, description));
+        .fold(refusal, |refusal, (field, kind, description)| {
+            refusal.violation_because(field, kind, description)
+        });
     preconditions(refusal, addresses)
 }
 
 /// Up to this number of problems, each has a violation of its own, see [`violations`].
 const EACH: usize = 20;
 
-/// Returns one violation per problem, in document order. A status travels in headers, of which clients accept 8 KiB, so when
-/// there are many problems, those with the same message (forty components of an unregistered model) share a violation.
-fn violations<'p>(problems: &'p [Problem], origins: &Origins) -> Vec<(&'p str, &'static str, String)> {
+/// Returns one violation per problem, in document order. A status travels in headers, of which
+/// clients accept 8 KiB, so when there are many problems, those with the same message (forty
+/// components of an unregistered model) share a violation.
+fn violations<'p>(
+    problems: &'p [Problem],
+    origins: &Origins,
+) -> Vec<(&'p str, &'static str, String)> {
     let alike = problems.len() > EACH;
     let mut groups: Vec<(&Problem, Vec<&Problem>)> = Vec::new();
     let mut first: HashMap<&str, usize> = HashMap::new();
@@ -149,7 +184,11 @@ fn violations<'p>(problems: &'p [Problem], origins: &Origins) -> Vec<(&'p str, &
     groups
         .into_iter()
         .map(|(problem, others)| {
-            (problem.field.as_str(), problem.code_and_hint().0, described(problem, &others, origins))
+            (
+                problem.field.as_str(),
+                problem.code_and_hint().0,
+                described(problem, &others, origins),
+            )
         })
         .collect()
 }
@@ -171,7 +210,8 @@ fn described(problem: &Problem, others: &[&Problem], origins: &Origins) -> Strin
 
 fn preconditions(refusal: Refusal, addresses: &[BadAddress]) -> Refusal {
     addresses.iter().fold(refusal, |refusal, address| {
-        let subject = format!("model {}, registrant {}", address.model, address.unusable.registrant);
+        let subject =
+            format!("model {}, registrant {}", address.model, address.unusable.registrant);
         refusal.precondition(Reason::RegistrantAddressInvalid.as_str(), subject, sentence(address))
     })
 }

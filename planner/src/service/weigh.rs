@@ -1,8 +1,9 @@
 //! Estimates how much memory a request takes once it is decoded, before it is decoded.
 //!
-//! Two bytes can encode one more model of the registry, which takes a hundred times as much memory. Texts are not counted
-//! here: they take as much as on the wire, which was counted while they arrived. The walk follows the messages of
-//! `PlanRequest`. A field it does not know counts as a small message, so that fields added later are not free.
+//! Two bytes can encode one more model of the registry, which takes a hundred times as much memory.
+//! Texts are not counted here: they take as much as on the wire, which was counted while they
+//! arrived. The walk follows the messages of `PlanRequest`. A field it does not know counts as a
+//! small message, so that fields added later are not free.
 
 use std::mem::size_of;
 
@@ -37,7 +38,8 @@ const GROWING: usize = 3;
 const TEXT: usize = GROWING * size_of::<String>() + 16;
 /// Size of a value in a list, and of its copy in the document tree.
 const ITEM: usize = GROWING * size_of::<Value>() + 64;
-/// Size of a map entry, and of its copy in the document tree. Maps are B-trees whose leaves have room for eleven entries.
+/// Size of a map entry, and of its copy in the document tree. Maps are B-trees whose leaves have
+/// room for eleven entries.
 const ENTRY: usize = 2 * (size_of::<String>() + size_of::<Value>()) + 96;
 /// Size of the first leaf of a map.
 const LEAF: usize = 11 * (size_of::<String>() + size_of::<Value>()) + 64;
@@ -50,10 +52,12 @@ const OF_FLEET: usize = 800;
 /// Size assumed for an unknown field.
 const OTHER: usize = 200;
 
-/// Returns the estimate in bytes. Malformed input is weighed up to the error, because decoding stops there too.
+/// Returns the estimate in bytes. Malformed input is weighed up to the error, because decoding
+/// stops there too.
 pub(super) fn weigh(message: &[u8]) -> usize {
     let mut weight = 0_usize;
-    // The unread rest of the current message and of those around it. Decoding limits their depth as well.
+    // The unread rest of the current message and of those around it. Decoding limits their depth as
+    // well.
     let mut open = vec![(message, Shape::Request)];
     while let Some((rest, shape)) = open.last_mut() {
         let shape = *shape;
@@ -71,7 +75,10 @@ pub(super) fn weigh(message: &[u8]) -> usize {
             WireType::StartGroup | WireType::EndGroup => Some(0),
         };
         let length = length.and_then(|length| usize::try_from(length).ok());
-        let Some((content, behind)) = length.and_then(|length| rest.split_at_checked(length)) else { return weight };
+        let Some((content, behind)) = length.and_then(|length| rest.split_at_checked(length))
+        else {
+            return weight;
+        };
         *rest = behind;
         if wire == WireType::LengthDelimited {
             let (bytes, within) = part(shape, field);
@@ -138,10 +145,20 @@ mod tests {
     #[test]
     fn empty_models_and_registrants_weigh_what_they_become() {
         let registry = Registry { models: vec![Model::default(); 1_000], ..Registry::default() };
-        assert_eq!(of(PlanRequest { registry: Some(registry), ..PlanRequest::default() }), 1_000 * MODEL);
-        let registry = Registry { registrants: vec![Registrant::default(); 1_000], ..Registry::default() };
-        assert_eq!(of(PlanRequest { registry: Some(registry), ..PlanRequest::default() }), 1_000 * REGISTRANT);
-        assert_eq!(of(PlanRequest { clusters: vec![String::new(); 1_000], ..PlanRequest::default() }), 1_000 * TEXT);
+        assert_eq!(
+            of(PlanRequest { registry: Some(registry), ..PlanRequest::default() }),
+            1_000 * MODEL
+        );
+        let registry =
+            Registry { registrants: vec![Registrant::default(); 1_000], ..Registry::default() };
+        assert_eq!(
+            of(PlanRequest { registry: Some(registry), ..PlanRequest::default() }),
+            1_000 * REGISTRANT
+        );
+        assert_eq!(
+            of(PlanRequest { clusters: vec![String::new(); 1_000], ..PlanRequest::default() }),
+            1_000 * TEXT
+        );
     }
 
     #[test]

@@ -25,8 +25,14 @@ pub(crate) fn gzip(bytes: &[u8]) -> Vec<u8> {
 
 /// Returns an image as Meshery exports it: the format of `docker save`, with one compressed layer.
 pub(crate) fn exported(files: &[(&str, &[u8])]) -> Vec<u8> {
-    let manifest = json!([{"Config": "sha256:c0", "RepoTags": ["shop:latest"], "Layers": ["1a.tar.gz"]}]).to_string();
-    tar(&[("sha256:c0", b"{}"), ("1a.tar.gz", &gzip(&tar(files))), ("manifest.json", manifest.as_bytes())])
+    let manifest =
+        json!([{"Config": "sha256:c0", "RepoTags": ["shop:latest"], "Layers": ["1a.tar.gz"]}])
+            .to_string();
+    tar(&[
+        ("sha256:c0", b"{}"),
+        ("1a.tar.gz", &gzip(&tar(files))),
+        ("manifest.json", manifest.as_bytes()),
+    ])
 }
 
 /// Returns an OCI image layout in `folder`, with layers by title.
@@ -47,10 +53,14 @@ pub(crate) fn layout(folder: &str, layers: &[(&str, &[u8])]) -> Vec<u8> {
     ] {
         files.push((format!("{folder}{name}"), content.to_string().into_bytes()));
     }
-    tar(&files.iter().map(|(name, content)| (name.as_str(), content.as_slice())).collect::<Vec<_>>())
+    tar(&files
+        .iter()
+        .map(|(name, content)| (name.as_str(), content.as_slice()))
+        .collect::<Vec<_>>())
 }
 
-/// Returns a text in UTF-8 and in UTF-16 of both byte orders, each without and with a byte order mark.
+/// Returns a text in UTF-8 and in UTF-16 of both byte orders, each without and with a byte order
+/// mark.
 pub(crate) fn encodings(text: &str) -> Vec<Vec<u8>> {
     let all = |text: String| {
         let utf16 = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect();

@@ -15,23 +15,35 @@ use switchyard_planner::{
 
 /// Returns the files of a folder, sorted by name.
 pub(crate) fn files(folder: &Path) -> Vec<PathBuf> {
-    let mut files: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut files: Vec<_> =
+        fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort_unstable();
     files
 }
 
 /// Returns a registry in which one registrant without an adapter has all models.
 pub(crate) fn everything_direct() -> Registry {
-    let form =
-        Form { registrants: vec![Registrant::named("all")], default_registrant: "all".into(), ..Form::default() };
+    let form = Form {
+        registrants: vec![Registrant::named("all")],
+        default_registrant: "all".into(),
+        ..Form::default()
+    };
     Registry::from_form(form, None).unwrap()
 }
 
-pub(crate) fn planned(text: &str, registry: &Registry, operation: Operation) -> Result<Plan, Refusal> {
+pub(crate) fn planned(
+    text: &str,
+    registry: &Registry,
+    operation: Operation,
+) -> Result<Plan, Refusal> {
     planned_with(text, Layers { request: None, own: registry }, operation)
 }
 
-pub(crate) fn planned_with(text: &str, registries: Layers<'_>, operation: Operation) -> Result<Plan, Refusal> {
+pub(crate) fn planned_with(
+    text: &str,
+    registries: Layers<'_>,
+    operation: Operation,
+) -> Result<Plan, Refusal> {
     let request = Request {
         source: Source::Text(text),
         operation,
@@ -46,7 +58,9 @@ pub(crate) fn planned_with(text: &str, registries: Layers<'_>, operation: Operat
 }
 
 pub(crate) fn kinds(refusal: &Refusal) -> String {
-    let Refusal::Design { problems, .. } = refusal else { panic!("no address in the corpus: {refusal}") };
+    let Refusal::Design { problems, .. } = refusal else {
+        panic!("no address in the corpus: {refusal}")
+    };
     let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
     for problem in problems {
         *kinds.entry(problem.kind.as_str()).or_default() += 1;
@@ -54,8 +68,9 @@ pub(crate) fn kinds(refusal: &Refusal) -> String {
     kinds.iter().map(|(kind, count)| format!("{kind}*{count}")).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns the cells of the table for a design: steps, set aside, declared edges, undeclared edges, and problems with a
-/// registry that routes everything directly; then problems with the planner's built-in registry.
+/// Returns the cells of the table for a design: steps, set aside, declared edges, undeclared edges,
+/// and problems with a registry that routes everything directly; then problems with the planner's
+/// built-in registry.
 pub(crate) fn row(text: &str) -> String {
     let mut row = match planned(text, &everything_direct(), Operation::Deploy) {
         Ok(plan) => {
@@ -88,8 +103,8 @@ pub(crate) fn table(table: &str) -> BTreeMap<&str, (&str, String)> {
     .collect()
 }
 
-/// Compares the planner's answers to the designs of a folder with a table. `SWITCHYARD_CORPUS_WRITE=<file>` writes the
-/// current answers to a file in the same format.
+/// Compares the planner's answers to the designs of a folder with a table.
+/// `SWITCHYARD_CORPUS_WRITE=<file>` writes the current answers to a file in the same format.
 pub(crate) fn assert_responses(folder: &Path, expected: &str) {
     let table = table(expected);
     let mut wrong = String::new();

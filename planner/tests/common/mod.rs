@@ -75,7 +75,8 @@ pub(crate) fn request(text: &str) -> Request<'_> {
     }
 }
 
-/// Returns a registry of models with the addresses of their adapters. Models without an address are direct.
+/// Returns a registry of models with the addresses of their adapters. Models without an address are
+/// direct.
 pub(crate) fn registry(models: &[(&str, Option<(&str, u16)>)]) -> Registry {
     let address = |place: &Option<(&str, u16)>| match place {
         None => Address::None,
@@ -84,11 +85,18 @@ pub(crate) fn registry(models: &[(&str, Option<(&str, u16)>)]) -> Registry {
     let form = Form {
         registrants: models
             .iter()
-            .map(|(name, place)| Registrant { address: address(place), ..Registrant::named(format!("of-{name}")) })
+            .map(|(name, place)| Registrant {
+                address: address(place),
+                ..Registrant::named(format!("of-{name}"))
+            })
             .collect(),
         models: models
             .iter()
-            .map(|(name, _)| Model { name: (*name).into(), registrant: format!("of-{name}"), ..Model::default() })
+            .map(|(name, _)| Model {
+                name: (*name).into(),
+                registrant: format!("of-{name}"),
+                ..Model::default()
+            })
             .collect(),
         default_registrant: String::new(),
     };
@@ -140,13 +148,19 @@ pub(crate) fn manifest(plan: &Plan) -> Value {
 
 /// Returns the warnings as `CODE field`.
 pub(crate) fn warned(plan: &Plan) -> Vec<String> {
-    plan.warnings.iter().map(|warning| format!("{} {}", warning.code.as_str(), warning.field)).collect()
+    plan.warnings
+        .iter()
+        .map(|warning| format!("{} {}", warning.code.as_str(), warning.field))
+        .collect()
 }
 
-/// Returns the processor time of a process. Unlike elapsed time, it does not grow when the machine is busy.
+/// Returns the processor time of a process. Unlike elapsed time, it does not grow when the machine
+/// is busy.
 pub(crate) fn processor_time(pid: u32) -> std::time::Duration {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
     // User and system time, in hundredths of a second (proc(5)).
     let ticks = stat.rsplit_once(')').unwrap().1.split_whitespace().skip(11).take(2);
-    std::time::Duration::from_millis(10 * ticks.map(|ticks| ticks.parse::<u64>().unwrap()).sum::<u64>())
+    std::time::Duration::from_millis(
+        10 * ticks.map(|ticks| ticks.parse::<u64>().unwrap()).sum::<u64>(),
+    )
 }

@@ -13,7 +13,8 @@ use tokio::task::JoinHandle;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-const PROGRAM: Program = Program { name: "switchyard-planner", version: "0", listen: "127.0.0.1:0" };
+const PROGRAM: Program =
+    Program { name: "switchyard-planner", version: "0", listen: "127.0.0.1:0" };
 
 pub(crate) struct Server {
     pub(crate) client: PlannerServiceClient<Channel>,
@@ -25,7 +26,10 @@ pub(crate) struct Server {
 impl Server {
     pub(crate) async fn start(flags: &[&str]) -> Self {
         // More than the default, for unoptimised code on a busy machine.
-        let line = ["switchyard-planner", "--max-planning-time", "2m"].iter().chain(flags).map(OsString::from);
+        let line = ["switchyard-planner", "--max-planning-time", "2m"]
+            .iter()
+            .chain(flags)
+            .map(OsString::from);
         let args: Args = program::parse_from(&PROGRAM, line).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());
@@ -43,7 +47,10 @@ impl Server {
     }
 
     /// Returns all parts of the response.
-    pub(crate) async fn plan(&mut self, request: v1::PlanRequest) -> Result<Vec<v1::PlanResponse>, Status> {
+    pub(crate) async fn plan(
+        &mut self,
+        request: v1::PlanRequest,
+    ) -> Result<Vec<v1::PlanResponse>, Status> {
         let mut stream = self.client.plan(request).await?.into_inner();
         let mut parts = Vec::new();
         while let Some(part) = stream.message().await? {
@@ -53,10 +60,16 @@ impl Server {
     }
 
     /// Returns header and steps of the response, and checks the trailer.
-    pub(crate) async fn planned(&mut self, request: v1::PlanRequest) -> (v1::PlanHeader, Vec<v1::PlanStep>) {
+    pub(crate) async fn planned(
+        &mut self,
+        request: v1::PlanRequest,
+    ) -> (v1::PlanHeader, Vec<v1::PlanStep>) {
         use v1::plan_response::Part;
-        let mut parts: Vec<_> = self.plan(request).await.unwrap().into_iter().map(|part| part.part.unwrap()).collect();
-        let Part::Trailer(trailer) = parts.pop().unwrap() else { panic!("the last part is a trailer") };
+        let mut parts: Vec<_> =
+            self.plan(request).await.unwrap().into_iter().map(|part| part.part.unwrap()).collect();
+        let Part::Trailer(trailer) = parts.pop().unwrap() else {
+            panic!("the last part is a trailer")
+        };
         let mut parts = parts.into_iter();
         let Some(Part::Header(header)) = parts.next() else { panic!("the first part is a header") };
         let steps: Vec<_> = parts

@@ -10,7 +10,10 @@ use switchyard_planner::encoding::decode;
 /// Returns the files of an archive as `name=content`.
 fn files(bytes: &[u8]) -> Vec<String> {
     let entries = unpack(bytes, 1 << 20).unwrap().unwrap();
-    entries.iter().map(|entry| format!("{}={}", entry.name, String::from_utf8_lossy(&entry.content))).collect()
+    entries
+        .iter()
+        .map(|entry| format!("{}={}", entry.name, String::from_utf8_lossy(&entry.content)))
+        .collect()
 }
 
 fn refused(bytes: &[u8]) -> Error {
@@ -60,7 +63,8 @@ fn layers_of_an_oci_layout_are_read_in_order() {
     let lower = gzip(&tar(&[("a.yaml", b"old"), ("b.yaml", b"2")]));
     let upper = tar(&[("a.yaml", b"1")]);
     for folder in ["", "./", "shop/"] {
-        let image = layout(folder, &[("", &lower), ("", &upper), ("c.json", b"3"), ("README.md", b"x")]);
+        let image =
+            layout(folder, &[("", &lower), ("", &upper), ("c.json", b"3"), ("README.md", b"x")]);
         assert_eq!(files(&image), ["a.yaml=1", "b.yaml=2", "c.json=3"]);
     }
     let deleting = layout("", &[("", &lower), ("", &tar(&[(".wh.a.yaml", b"")]))]);
@@ -69,7 +73,8 @@ fn layers_of_an_oci_layout_are_read_in_order() {
 
 #[test]
 fn what_cannot_be_read_is_refused_with_the_remedy() {
-    let chart = gzip(&tar(&[("web/Chart.yaml", b"name: web"), ("web/templates/a.yaml", b"{{ x }}")]));
+    let chart =
+        gzip(&tar(&[("web/Chart.yaml", b"name: web"), ("web/templates/a.yaml", b"{{ x }}")]));
     let mut linked = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_gnu();
     header.set_entry_type(tar::EntryType::Symlink);
@@ -108,8 +113,14 @@ fn an_archive_that_is_cut_off_never_yields_a_part_of_its_files() {
 fn size_entries_and_nesting_are_limited() {
     let part = gzip(&[b' '; 600_000]);
     assert_eq!(files(&tar(&[("a.yaml.gz", &part)])).len(), 1);
-    assert_eq!(refused(&tar(&[("a.yaml.gz", &part), ("b.yaml.gz", &part)])), Error::TooLarge(1 << 20));
-    assert_eq!(refused(&gzip(&tar(&[("unread.bin", &vec![0; 2 << 20])]))), Error::TooLarge(1 << 20));
+    assert_eq!(
+        refused(&tar(&[("a.yaml.gz", &part), ("b.yaml.gz", &part)])),
+        Error::TooLarge(1 << 20)
+    );
+    assert_eq!(
+        refused(&gzip(&tar(&[("unread.bin", &vec![0; 2 << 20])]))),
+        Error::TooLarge(1 << 20)
+    );
     assert_eq!(unpack(&tar(&[("a.yaml", &[b' '; 101])]), 100), Err(Error::TooLarge(100)));
 
     let entry = tar(&[("a.yaml", b"")]);
@@ -117,7 +128,8 @@ fn size_entries_and_nesting_are_limited() {
     assert_eq!(files(&many(20_000)), ["a.yaml="]);
     assert_eq!(refused(&many(20_001)), Error::TooManyEntries);
 
-    let nested = |levels: usize| (1..levels).fold(entry.clone(), |inner, _| tar(&[("in.tar", &inner)]));
+    let nested =
+        |levels: usize| (1..levels).fold(entry.clone(), |inner, _| tar(&[("in.tar", &inner)]));
     assert_eq!(files(&nested(4)), ["in.tar/in.tar/in.tar/a.yaml="]);
     assert_eq!(refused(&nested(5)), Error::TooDeep);
     assert_eq!(refused(&(0..10).fold(entry.clone(), |inner, _| gzip(&inner))), Error::TooDeep);
@@ -133,7 +145,10 @@ fn bytes_that_are_not_text_are_refused_with_their_line() {
         (b"\xff\xfe\0\0a\0\0\0", "line 1 is UTF-32"),
     ] {
         let message = decode(bytes).unwrap_err().to_string();
-        assert!(message.starts_with(start) && message.ends_with("save the file as UTF-8"), "{message}");
+        assert!(
+            message.starts_with(start) && message.ends_with("save the file as UTF-8"),
+            "{message}"
+        );
     }
 }
 

@@ -1,8 +1,10 @@
-//! Compares the answers to all designs of the corpus, plans or lists of problems, with `corpus.tsv`.
+//! Compares the answers to all designs of the corpus, plans or lists of problems, with
+//! `corpus.tsv`.
 //!
-//! The corpus is not part of the repository (`SWITCHYARD_CORPUS`), so these tests are ignored by default. The gate runs
-//! them where the corpus is available (`cargo test --test planning -- --ignored`). The designs in `tests/designs` cover
-//! the same cases (`designs.rs`).
+//! The corpus is not part of the repository (`SWITCHYARD_CORPUS`), so these tests are ignored by
+//! default. The gate runs them where the corpus is available
+//! (`cargo test --test planning -- --ignored`). The designs in `tests/designs` cover the same cases
+//! (`designs.rs`).
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,8 +19,11 @@ const TABLE: &str = include_str!("../corpus.tsv");
 
 /// Returns the folder of the corpus.
 fn corpus() -> PathBuf {
-    Path::new(&std::env::var("SWITCHYARD_CORPUS").expect("SWITCHYARD_CORPUS names the folder of the corpus"))
-        .join("designs")
+    Path::new(
+        &std::env::var("SWITCHYARD_CORPUS")
+            .expect("SWITCHYARD_CORPUS names the folder of the corpus"),
+    )
+    .join("designs")
 }
 
 #[test]
@@ -76,7 +81,10 @@ fn no_plan_and_no_problem_holds_what_registrants_carry() {
         with_kubeconfigs += usize::from(text.contains("192.0.2.10"));
         let form = Form {
             registrants: vec![Registrant {
-                address: switchyard_planner::registry::Address::At { host: "adapter".into(), port: 1 },
+                address: switchyard_planner::registry::Address::At {
+                    host: "adapter".into(),
+                    port: 1,
+                },
                 ..Registrant::named("all")
             }],
             default_registrant: "all".into(),
@@ -85,7 +93,8 @@ fn no_plan_and_no_problem_holds_what_registrants_carry() {
         let adapters = Registry::from_form(form, None).unwrap();
         for registry in [&everything_direct(), &adapters] {
             let planned = planned(&text, registry, Operation::Deploy);
-            let payloads = planned.iter().flat_map(|plan| &plan.steps).map(|step| step.payload.0.as_str());
+            let payloads =
+                planned.iter().flat_map(|plan| &plan.steps).map(|step| step.payload.0.as_str());
             let response = format!("{planned:?} {}", payloads.collect::<String>());
             assert!(!response.contains("192.0.2.10"), "{}", name(&file));
             assert!(!response.contains("client-key-data"), "{}", name(&file));
@@ -94,9 +103,9 @@ fn no_plan_and_no_problem_holds_what_registrants_carry() {
     assert!(with_kubeconfigs >= 8, "found only {with_kubeconfigs} designs with kubeconfigs");
 }
 
-/// S4, S1: one design of the corpus, unchanged, planned against two installations. Both have the corpus's own registry
-/// documents; in one of them the registrant of a model advertises a host and a port, and that model's components alone take
-/// the other path.
+/// S4, S1: one design of the corpus, unchanged, planned against two installations. Both have the
+/// corpus's own registry documents; in one of them the registrant of a model advertises a host and
+/// a port, and that model's components alone take the other path.
 #[test]
 #[ignore = "needs the public corpus, in the folder that SWITCHYARD_CORPUS names"]
 fn the_installations_registry_decides_and_the_design_stays() {
@@ -108,9 +117,11 @@ fn the_installations_registry_decides_and_the_design_stays() {
         let folder = tempfile::tempdir().unwrap();
         for file in files(&documents) {
             let of_model = name(&file).starts_with("cert-manager--");
-            let mut document: serde_json::Value = serde_json::from_str(&fs::read_to_string(&file).unwrap()).unwrap();
+            let mut document: serde_json::Value =
+                serde_json::from_str(&fs::read_to_string(&file).unwrap()).unwrap();
             if let (true, Some((host, port))) = (of_model, address) {
-                document["registrant"]["metadata"] = serde_json::json!({"host_name": host, "port": port});
+                document["registrant"]["metadata"] =
+                    serde_json::json!({"host_name": host, "port": port});
             }
             fs::write(folder.path().join(name(&file)), document.to_string()).unwrap();
         }
@@ -127,11 +138,15 @@ fn the_installations_registry_decides_and_the_design_stays() {
     assert_eq!(moved.len(), 2, "the components of cert-manager");
     for step in moved {
         assert_eq!(step.model, "cert-manager");
-        let to = Route::Adapter { host: "mesh.example".into(), port: 10_000, protocol: Protocol::Auto };
+        let to =
+            Route::Adapter { host: "mesh.example".into(), port: 10_000, protocol: Protocol::Auto };
         assert_eq!(step.route, to);
     }
     for (before, after) in direct.iter().zip(&adapted) {
-        assert_eq!((&before.id, &before.depends_on, before.wave), (&after.id, &after.depends_on, after.wave));
+        assert_eq!(
+            (&before.id, &before.depends_on, before.wave),
+            (&after.id, &after.depends_on, after.wave)
+        );
         assert!(after.route != Route::Direct || before == after, "{}", after.name);
     }
 }

@@ -20,7 +20,8 @@ fn with_registry(path: &Path) -> Result<Routes, Error> {
 }
 
 async fn steps(routes: &Routes, design: String) -> Result<usize, Status> {
-    let mut client = PlannerServiceClient::new(routes.clone()).max_decoding_message_size(usize::MAX);
+    let mut client =
+        PlannerServiceClient::new(routes.clone()).max_decoding_message_size(usize::MAX);
     let mut parts = client.plan(of_text(design)).await?.into_inner();
     let mut steps = 0;
     while let Some(response) = parts.message().await? {
@@ -44,7 +45,8 @@ async fn a_direct_call_gives_what_the_service_gives() {
     let mut client = PlannerServiceClient::new(embedded::routes(Settings::default()).unwrap());
     let request = of_text(design([component("a"), component("b")]));
     let direct: Result<Vec<_>, _> = planner.plan(request.clone()).await.unwrap().collect().await;
-    let served: Result<Vec<_>, _> = client.plan(request).await.unwrap().into_inner().collect().await;
+    let served: Result<Vec<_>, _> =
+        client.plan(request).await.unwrap().into_inner().collect().await;
     assert_eq!(direct.unwrap(), served.unwrap());
 
     let request = of_text(design([of_model(component("a"), "istio")]));
@@ -56,12 +58,18 @@ async fn a_direct_call_gives_what_the_service_gives() {
 #[tokio::test]
 async fn the_registry_is_read_at_the_start_and_must_not_be_empty() {
     let folder = tempfile::tempdir().unwrap();
-    let refused = |part: &str| matches!(with_registry(folder.path()), Err(Error::Usage(text)) if text.contains(part));
+    let refused = |part: &str| {
+        matches!(
+            with_registry(folder.path()),
+            Err(Error::Usage(text)) if text.contains(part),
+        )
+    };
     assert!(refused("contains no models"));
     let file = folder.path().join("registry.yaml");
     std::fs::write(&file, "registrants: [{name: a, hots: b}]").unwrap();
     assert!(refused("registrants[0].hots"));
-    std::fs::write(&file, "registrants: [{name: a}]\nmodels: [{name: istio, registrant: a}]").unwrap();
+    std::fs::write(&file, "registrants: [{name: a}]\nmodels: [{name: istio, registrant: a}]")
+        .unwrap();
     let routes = with_registry(folder.path()).unwrap();
     folder.close().unwrap();
     assert_eq!(steps(&routes, design([of_model(component("a"), "istio")])).await.unwrap(), 1);

@@ -11,7 +11,8 @@ use switchyard_planner::plan::{self, Operation, Plan, Refusal};
 use switchyard_planner::registry::{Layers, Registry};
 use switchyard_proto::v1;
 
-/// A design: sort and namespace of each component, and the numbers of the components that it depends on.
+/// A design: sort and namespace of each component, and the numbers of the components that it
+/// depends on.
 #[derive(Debug, Clone)]
 struct Shape(Vec<(Sort, usize, Vec<usize>)>);
 
@@ -24,7 +25,11 @@ enum Sort {
 
 fn shape(acyclic: bool) -> impl Strategy<Value = Shape> {
     (1usize..25).prop_flat_map(move |size| {
-        let sort = prop_oneof![5 => Just(Sort::Config), 1 => Just(Sort::Namespace), 1 => Just(Sort::Drawing)];
+        let sort = prop_oneof![
+            5 => Just(Sort::Config),
+            1 => Just(Sort::Namespace),
+            1 => Just(Sort::Drawing),
+        ];
         let one = (sort, 0..size, prop::collection::vec(0..size, 0..4));
         prop::collection::vec(one, size).prop_map(move |mut components| {
             if acyclic {
@@ -62,9 +67,13 @@ impl Shape {
     fn declared(&self) -> BTreeSet<(String, String)> {
         let id = |number: usize| format!("id-c{number}");
         let pairs =
-            self.0.iter().enumerate().filter(|(number, _)| self.semantic(*number)).flat_map(|(number, (_, _, on))| {
-                on.iter().filter(|&&other| self.semantic(other)).map(move |&other| (id(other), id(number)))
-            });
+            self.0.iter().enumerate().filter(|(number, _)| self.semantic(*number)).flat_map(
+                |(number, (_, _, on))| {
+                    on.iter()
+                        .filter(|&&other| self.semantic(other))
+                        .map(move |&other| (id(other), id(number)))
+                },
+            );
         pairs.collect()
     }
 }
@@ -76,7 +85,10 @@ fn planned(text: &str, operation: Operation) -> Result<Plan, Refusal> {
 }
 
 fn pairs(plan: &Plan, of: impl Fn(&plan::Step) -> &Vec<String>) -> Vec<(String, String)> {
-    plan.steps.iter().flat_map(|step| of(step).iter().map(|other| (other.clone(), step.id.clone()))).collect()
+    plan.steps
+        .iter()
+        .flat_map(|step| of(step).iter().map(|other| (other.clone(), step.id.clone())))
+        .collect()
 }
 
 fn depends_on(step: &plan::Step) -> &Vec<String> {
@@ -88,10 +100,12 @@ fn runs_after(step: &plan::Step) -> &Vec<String> {
 }
 
 fn keeps_order(plan: &Plan) {
-    let place: BTreeMap<_, _> = plan.steps.iter().enumerate().map(|(place, step)| (step.id.as_str(), place)).collect();
+    let place: BTreeMap<_, _> =
+        plan.steps.iter().enumerate().map(|(place, step)| (step.id.as_str(), place)).collect();
     for step in &plan.steps {
         let before = step.depends_on.iter().chain(&step.runs_after);
-        let waves: Vec<_> = before.clone().map(|id| plan.steps[place[id.as_str()]].wave + 1).collect();
+        let waves: Vec<_> =
+            before.clone().map(|id| plan.steps[place[id.as_str()]].wave + 1).collect();
         assert_eq!(step.wave, waves.into_iter().max().unwrap_or(0));
         for id in before {
             assert!(place[id.as_str()] < place[step.id.as_str()]);
@@ -120,7 +134,9 @@ proptest! {
         let plan = planned(&shape.text(), Operation::Deploy).unwrap();
         let after: BTreeSet<_> = pairs(&plan, runs_after).into_iter().collect();
         let declared = shape.declared();
-        let not_kept = plan.warnings.iter().filter(|warning| warning.code.as_str() == "ORDER_NOT_KEPT").count();
+        let not_kept = plan.warnings.iter().filter(
+            |warning| warning.code.as_str() == "ORDER_NOT_KEPT"
+        ).count();
         let mut wanted = 0;
         for (number, (sort, namespace, _)) in shape.0.iter().enumerate() {
             if *sort == Sort::Config && shape.0[*namespace].0 == Sort::Namespace && number != *namespace {
@@ -137,7 +153,9 @@ proptest! {
         let down = planned(&shape.text(), Operation::Undeploy).unwrap();
         keeps_order(&down);
         for of in [depends_on as fn(&plan::Step) -> &Vec<String>, runs_after] {
-            let turned: BTreeSet<_> = pairs(&up, of).into_iter().map(|(first, then)| (then, first)).collect();
+            let turned: BTreeSet<_> = pairs(&up, of).into_iter().map(
+                |(first, then)| (then, first)
+            ).collect();
             prop_assert_eq!(turned, pairs(&down, of).into_iter().collect::<BTreeSet<_>>());
         }
     }
@@ -148,7 +166,9 @@ proptest! {
         // Removes components without dependencies until none are left, or only cycles.
         let mut left: BTreeSet<_> = declared.iter().flat_map(|(a, b)| [a, b]).collect();
         loop {
-            let free: Vec<_> = left.iter().filter(|id| !declared.iter().any(|(a, b)| b == **id && left.contains(a))).copied().collect();
+            let free: Vec<_> = left.iter().filter(
+                |id| !declared.iter().any(|(a, b)| b == **id && left.contains(a))
+            ).copied().collect();
             if free.is_empty() { break; }
             free.iter().for_each(|id| { left.remove(*id); });
         }
@@ -156,7 +176,9 @@ proptest! {
             Ok(plan) => { prop_assert!(left.is_empty()); keeps_order(&plan); }
             Err(Refusal::Design { problems, .. }) => {
                 prop_assert!(!left.is_empty());
-                prop_assert!(problems.iter().all(|problem| problem.kind.as_str() == "DEPENDENCY_CYCLE"));
+                prop_assert!(
+                    problems.iter().all(|problem| problem.kind.as_str() == "DEPENDENCY_CYCLE")
+                );
             }
             Err(other) => prop_assert!(false, "{other}"),
         }
@@ -173,16 +195,23 @@ proptest! {
                 ..Default::default()
             };
             let mut intake = Intake::new(request, Limits::default()).unwrap();
-            let plan = plan::plan(intake.request(), Layers { request: None, own: &Registry::builtin() }).unwrap();
+            let plan = plan::plan(
+                intake.request(),
+                Layers { request: None, own: &Registry::builtin() },
+            ).unwrap();
             let parts = intake.parts(plan, String::new());
-            assert_eq!(parts.header.plan_id, switchyard_proto::digest::plan_id(&parts.header, &parts.steps));
+            assert_eq!(
+                parts.header.plan_id,
+                switchyard_proto::digest::plan_id(&parts.header, &parts.steps),
+            );
             parts.into_iter().flat_map(|part| part.encode_to_vec()).collect::<Vec<u8>>()
         };
         prop_assert_eq!(bytes(), bytes());
     }
 
     #[test]
-    fn no_text_makes_the_planner_panic(text in "[-:{}\\[\\],&*#|>!%@`\"' a-c0-9\\n\\t~<$().]{0,200}") {
+    fn no_text_makes_the_planner_panic(text in "[-:{}\\[\\],&*#|>!%@`\"' \
+                                                a-c0-9\\n\\t~<$().]{0,200}") {
         let _ = planned(&text, Operation::Deploy);
         let _ = planned(&format!("components:\n- {text}"), Operation::Deploy);
         let _ = planned(&format!("services:\n  {text}"), Operation::Undeploy);

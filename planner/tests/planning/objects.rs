@@ -1,11 +1,13 @@
-//! Conversion of components to objects and declarations: D10, D11, D15, D25, S1–S6, D1–D3, D21, and the generations of
-//! the format.
+//! Conversion of components to objects and declarations: D10, D11, D15, D25, S1–S6, D1–D3, D21, and
+//! the generations of the format.
 
 use crate::common;
 use crate::common::*;
 use serde_json::{Value, json};
 use switchyard_planner::plan::{self, Plan, Refusal, Request};
-use switchyard_planner::registry::{Address, Chart, Form, Layers, Port, Registrant, Registry, form::Model};
+use switchyard_planner::registry::{
+    Address, Chart, Form, Layers, Port, Registrant, Registry, form::Model,
+};
 use switchyard_planner::route::Route;
 
 fn with(own: &Registry, text: &str) -> Result<Plan, Refusal> {
@@ -15,8 +17,13 @@ fn with(own: &Registry, text: &str) -> Result<Plan, Refusal> {
 #[test]
 fn an_object_is_built_as_d10_and_d11_say() {
     let configuration = json!({
-        "metadata": {"namespace": "shop", "labels": {"team": "retail"}, "finalizers": ["x.example.com/y"]},
-        "data": {"colour": "blue", "k": ""}, "immutable": null,
+        "metadata": {
+            "namespace": "shop",
+            "labels": {"team": "retail"},
+            "finalizers": ["x.example.com/y"],
+        },
+        "data": {"colour": "blue", "k": ""},
+        "immutable": null,
     });
     let plan = plan(&design([configured(component("config"), configuration)]));
     let expected = r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"config","namespace":"shop","finalizers":["x.example.com/y"],"labels":{"team":"retail","design.meshery.io/id":"7d0f2f4e-3f0e-4f3b-9a52-0b4a51f6d001"},"annotations":{"design.meshery.io/version":"0.0.3","component.meshery.io/id":"id-config"}},"data":{"colour":"blue","k":""},"immutable":null}"#;
@@ -28,7 +35,8 @@ fn an_object_is_built_as_d10_and_d11_say() {
 #[test]
 fn values_are_kept_as_they_were_written() {
     let settings = r#"{"spec":{"replicas":3,"big":18446744073709551616,"cpu":0.50,"huge":1e400,"maxSurge":"25%","memory":"1Gi","emptyDir":{},"env":[],"none":null}}"#;
-    let text = design([component("a")]).replace(r#""configuration":{}"#, &format!(r#""configuration":{settings}"#));
+    let text = design([component("a")])
+        .replace(r#""configuration":{}"#, &format!(r#""configuration":{settings}"#));
     let payload = plan(&text).steps[0].payload.clone();
     assert!(payload.0.ends_with(&settings[1..]), "{}", payload.0);
 }
@@ -41,10 +49,14 @@ fn yaml_and_json_give_the_same_plan() {
     ]);
     let value: Value = serde_json::from_str(&json).unwrap();
     let yaml = format!(
-        "id: {}\nname: Shop\nversion: 0.0.3\nschemaVersion: designs.meshery.io/v1beta3\ncomponents:\n- id: id-a\n  displayName: a\n  \
-         component: &c {{kind: ConfigMap, version: v1}}\n  model: &m {{name: kubernetes, model: {{version: v1.32.0}}}}\n  \
-         metadata: {{isAnnotation: false}}\n  configuration:\n    data:\n      on: yes\n      n: '08'\n      m: |\n        a\n        b\n\
-         - id: id-b\n  displayName: b\n  component: *c\n  model: *m\n  metadata: {{isAnnotation: false, dependsOn: [a]}}\n  configuration: ~\n",
+        "id: {}\nname: Shop\nversion: 0.0.3\nschemaVersion: designs.meshery.io/v1beta3\n\
+         components:\n- id: id-a\n  displayName: a\n  \
+         component: &c {{kind: ConfigMap, version: v1}}\n  \
+         model: &m {{name: kubernetes, model: {{version: v1.32.0}}}}\n  \
+         metadata: {{isAnnotation: false}}\n  configuration:\n    data:\n      on: yes\n      \
+         n: '08'\n      m: |\n        a\n        b\n\
+         - id: id-b\n  displayName: b\n  component: *c\n  model: *m\n  \
+         metadata: {{isAnnotation: false, dependsOn: [a]}}\n  configuration: ~\n",
         value["id"].as_str().unwrap()
     );
     assert_eq!(plan(&yaml).steps, plan(&json).steps);
@@ -52,12 +64,17 @@ fn yaml_and_json_give_the_same_plan() {
 
 #[test]
 fn what_the_server_owns_is_dropped_with_a_warning() {
-    let configuration =
-        json!({"metadata": {"uid": "u", "creationTimestamp": null, "generateName": "a-"}, "status": {}});
+    let configuration = json!({
+        "metadata": {"uid": "u", "creationTimestamp": null, "generateName": "a-"},
+        "status": {},
+    });
     let plan = plan(&design([configured(component("a"), configuration)]));
     assert_eq!(
         warned(&plan),
-        ["SERVER_FIELD_DROPPED components[0].configuration", "GENERATE_NAME_DROPPED components[0].configuration"]
+        [
+            "SERVER_FIELD_DROPPED components[0].configuration",
+            "GENERATE_NAME_DROPPED components[0].configuration"
+        ]
     );
     assert_eq!(
         manifest(&plan)["metadata"].as_object().unwrap().keys().collect::<Vec<_>>(),
@@ -68,7 +85,8 @@ fn what_the_server_owns_is_dropped_with_a_warning() {
 #[test]
 fn names_are_chosen_as_d10_says() {
     let named = |display: &str, configured_name: Value| {
-        let mut component = configured(component("x"), json!({"metadata": {"name": configured_name}}));
+        let mut component =
+            configured(component("x"), json!({"metadata": {"name": configured_name}}));
         component["displayName"] = json!(display);
         let plan = plan(&design([component]));
         (manifest(&plan)["metadata"]["name"].as_str().unwrap().to_owned(), warned(&plan))
@@ -81,7 +99,10 @@ fn names_are_chosen_as_d10_says() {
     assert_eq!(named("My Web", json!("Web!")), ("My Web".into(), warning("NAME_NOT_VALID")));
     assert_eq!(named("", json!("web")), ("web".into(), vec![]));
     assert_eq!(
-        refused_for(&design([configured(component(""), json!({"metadata": {"generateName": "a-"}}))])),
+        refused_for(&design([configured(
+            component(""),
+            json!({"metadata": {"generateName": "a-"}})
+        )])),
         ["NAME_MISSING components[0].displayName"]
     );
 }
@@ -90,27 +111,35 @@ fn names_are_chosen_as_d10_says() {
 fn a_component_without_a_name_of_its_own_is_called_like_its_object() {
     let unnamed = configured(component(""), json!({"metadata": {"name": "web"}}));
     assert_eq!(edges(&plan(&design([unnamed.clone()]))), ["web"]);
-    // Others cannot depend on that name: dependencies refer to the `displayName` (S9), which another component may
-    // have.
+    // Others cannot depend on that name: dependencies refer to the `displayName` (S9), which
+    // another component may have.
     assert_eq!(
         refused_for(&design([unnamed.clone(), dependent("api", &["web"])])),
         ["UNKNOWN_DEPENDENCY components[1].metadata.dependsOn[0]"]
     );
     let other = kind(component("web"), "v1", "Secret");
-    assert_eq!(edges(&plan(&design([unnamed, other, dependent("api", &["web"])]))), ["web", "web", "api < web"]);
+    assert_eq!(
+        edges(&plan(&design([unnamed, other, dependent("api", &["web"])]))),
+        ["web", "web", "api < web"]
+    );
 }
 
 #[test]
 fn a_namespace_is_the_designs_then_the_requests() {
     let mut request_ = request("");
-    let text = design([component("a"), configured(component("b"), json!({"metadata": {"namespace": "own"}}))]);
+    let text = design([
+        component("a"),
+        configured(component("b"), json!({"metadata": {"namespace": "own"}})),
+    ]);
     request_.source = switchyard_planner::plan::Source::Text(&text);
     request_.default_namespace = "team".into();
     let plan = plan::plan(request_, Layers { request: None, own: &Registry::builtin() }).unwrap();
     let namespaces: Vec<_> = plan
         .steps
         .iter()
-        .map(|step| serde_json::from_str::<Value>(&step.payload.0).unwrap()["metadata"]["namespace"].clone())
+        .map(|step| {
+            serde_json::from_str::<Value>(&step.payload.0).unwrap()["metadata"]["namespace"].clone()
+        })
         .collect();
     assert_eq!(namespaces, ["team", "own"]);
     let cluster_scoped = common::plan(&design([kind(component("a"), "v1", "Namespace")]));
@@ -128,9 +157,16 @@ fn two_components_that_mean_one_object_are_refused() {
     let text = design([twin("a", "apps/v1", here.clone()), twin("b", "apps/v1beta2", json!({}))]);
     let problems = problems(&text);
     assert_eq!(problems.len(), 1);
-    assert!(problems[0].message.contains("\"web\" (a)") && problems[0].to_string().contains("(b)"), "{}", problems[0]);
+    assert!(
+        problems[0].message.contains("\"web\" (a)") && problems[0].to_string().contains("(b)"),
+        "{}",
+        problems[0]
+    );
     let elsewhere = json!({"metadata": {"namespace": "other"}});
-    assert_eq!(plan(&design([twin("a", "apps/v1", here), twin("b", "apps/v1", elsewhere)])).steps.len(), 2);
+    assert_eq!(
+        plan(&design([twin("a", "apps/v1", here), twin("b", "apps/v1", elsewhere)])).steps.len(),
+        2
+    );
     let mut service = kind(component("web"), "v1", "Service");
     service["id"] = json!("b");
     assert_eq!(plan(&design([twin("a", "apps/v1", json!({})), service])).steps.len(), 2);
@@ -146,7 +182,10 @@ fn a_cluster_scoped_object_is_one_whatever_namespace_it_is_given() {
         role["id"] = json!(id);
         role
     };
-    assert_eq!(refused_for(&design([role("a", "x"), role("b", "y")])), ["DUPLICATE_OBJECT components[1].displayName"]);
+    assert_eq!(
+        refused_for(&design([role("a", "x"), role("b", "y")])),
+        ["DUPLICATE_OBJECT components[1].displayName"]
+    );
 }
 
 #[test]
@@ -180,7 +219,8 @@ fn what_can_be_no_object_is_refused() {
 /// The first of two equal keys is empty. That is one problem, not two.
 #[test]
 fn a_value_that_is_given_twice_is_not_missing() {
-    let text = design([component("a")]).replace(r#""kind":"ConfigMap""#, r#""kind":"","kind":"ConfigMap""#);
+    let text = design([component("a")])
+        .replace(r#""kind":"ConfigMap""#, r#""kind":"","kind":"ConfigMap""#);
     assert_eq!(refused_for(&text), ["DUPLICATE_KEY components[0].component.kind"]);
 }
 
@@ -198,17 +238,27 @@ fn null_is_taken_where_a_map_may_be() {
 #[test]
 fn the_registry_routes_and_the_design_does_not() {
     let mut component = of_model(kind(component("mesh"), "", "IstioMesh"), "istio");
-    component["model"]["registrant"] = json!({"kind": "kubernetes", "metadata": {"port": 1, "host_name": "canary"}});
+    component["model"]["registrant"] =
+        json!({"kind": "kubernetes", "metadata": {"port": 1, "host_name": "canary"}});
     let text = design([component]);
     let adapter = registry(&[("istio", Some(("adapter", 10000)))]);
     let plan = with(&adapter, &text).unwrap();
-    assert!(matches!(&plan.steps[0].route, Route::Adapter { host, port: 10000, .. } if host == "adapter"));
+    assert!(matches!(
+        &plan.steps[0].route,
+        Route::Adapter { host, port: 10000, .. } if host == "adapter",
+    ));
     let refusal = with(&registry(&[("istio", None)]), &text).unwrap_err();
-    assert!(matches!(refusal, Refusal::Design { problems, .. } if problems[0].kind.as_str() == "API_VERSION_MISSING"));
+    assert!(matches!(
+        refusal,
+        Refusal::Design { problems, .. } if problems[0].kind.as_str() == "API_VERSION_MISSING",
+    ));
     let refusal = with(&Registry::builtin(), &text).unwrap_err();
     let Refusal::Design { problems, .. } = refusal else { panic!("refused") };
     assert_eq!(problems[0].kind.as_str(), "NO_REGISTRANT");
-    assert!(problems[0].to_string().contains("\"mesh\"") && problems[0].to_string().contains("\"istio\""));
+    assert!(
+        problems[0].to_string().contains("\"mesh\"")
+            && problems[0].to_string().contains("\"istio\"")
+    );
 }
 
 #[test]
@@ -224,7 +274,11 @@ fn a_model_of_nearly_the_same_name_is_pointed_out() {
 #[test]
 fn models_of_drawings_are_set_aside() {
     let form = Form {
-        models: vec![Model { name: "kanvas-local".into(), is_annotation: true, ..Model::default() }],
+        models: vec![Model {
+            name: "kanvas-local".into(),
+            is_annotation: true,
+            ..Model::default()
+        }],
         ..Form::default()
     };
     let own = Registry::from_form(form, None).unwrap();
@@ -244,32 +298,49 @@ fn an_unusable_address_refuses_a_run_and_warns_a_dry_one() {
     };
     let own = Registry::from_form(form, None).unwrap();
     let text = design([of_model(component("a"), "istio"), of_model(component("b"), "istio")]);
-    let Err(Refusal::Addresses(addresses)) = with(&own, &text) else { panic!("refused for the address") };
+    let Err(Refusal::Addresses(addresses)) = with(&own, &text) else {
+        panic!("refused for the address")
+    };
     assert_eq!(addresses.len(), 1);
-    assert_eq!((addresses[0].model.as_str(), addresses[0].unusable.registrant.as_str()), ("istio", "r"));
+    assert_eq!(
+        (addresses[0].model.as_str(), addresses[0].unusable.registrant.as_str()),
+        ("istio", "r")
+    );
     let mut dry = request(&text);
     dry.dry_run = true;
     let plan = plan::plan(dry, Layers { request: None, own: &own }).unwrap();
-    assert_eq!(warned(&plan), ["ADDRESS_UNUSABLE components[0].model", "ADDRESS_UNUSABLE components[1].model"]);
+    assert_eq!(
+        warned(&plan),
+        ["ADDRESS_UNUSABLE components[0].model", "ADDRESS_UNUSABLE components[1].model"]
+    );
     // If the design has problems too, both are reported.
     let both = design([of_model(dependent("a", &["nobody"]), "istio")]);
-    assert!(
-        matches!(with(&own, &both), Err(Refusal::Design { problems, addresses, .. }) if problems.len() == 1 && addresses.len() == 1)
-    );
+    assert!(matches!(
+        with(&own, &both),
+        Err(
+            Refusal::Design { problems, addresses, .. }
+        ) if problems.len() == 1 && addresses.len() == 1,
+    ));
 }
 
 #[test]
 fn what_registrants_carry_goes_nowhere() {
-    let carried =
-        json!({"kind": "kubernetes", "metadata": {"auth": {"client-key-data": "canary"}, "server": "canary"}});
+    let carried = json!({
+        "kind": "kubernetes",
+        "metadata": {"auth": {"client-key-data": "canary"}, "server": "canary"},
+    });
     let mut component = of_model(kind(component("mesh"), "v1", "IstioMesh"), "istio");
     component["model"]["registrant"] = carried.clone();
     component["modelReference"] = json!({"name": "istio", "registrant": carried});
-    component["configuration"] = json!({"data": {"stolen": "$(#ref.components.0.model.registrant.metadata.server)"}});
+    component["configuration"] =
+        json!({"data": {"stolen": "$(#ref.components.0.model.registrant.metadata.server)"}});
     let text = design([component.clone()]);
     for own in [registry(&[("istio", Some(("adapter", 1)))]), registry(&[("istio", None)])] {
         let response = format!("{:?}", with(&own, &text));
-        assert!(response.contains("UnresolvedReference") && !response.contains("canary"), "{response}");
+        assert!(
+            response.contains("UnresolvedReference") && !response.contains("canary"),
+            "{response}"
+        );
         component["configuration"] = json!({});
         let plan = with(&own, &design([component.clone()])).unwrap();
         assert!(!format!("{plan:?} {}", plan.steps[0].payload.0).contains("canary"));
@@ -282,16 +353,24 @@ fn no_problem_shows_a_value_of_the_configuration() {
     let text = design([
         configured(
             secret.clone(),
-            json!({"data": {"password": {"canary": "canary"}}, "metadata": {"labels": {"a": ["canary"]}}}),
+            json!({
+                "data": {"password": {"canary": "canary"}},
+                "metadata": {"labels": {"a": ["canary"]}},
+            }),
         ),
-        configured(component("t"), json!({"metadata": {"namespace": {"canary": 1}, "annotations": "canary"}})),
+        configured(
+            component("t"),
+            json!({"metadata": {"namespace": {"canary": 1}, "annotations": "canary"}}),
+        ),
         configured(component("u"), json!({"x y": "canary", "xy": "canary 2"})),
         configured(component("v"), json!("canary")),
         configured(component("w"), json!({"x": "canary $(#ref.nowhere) canary"})),
     ]);
     let response = format!("{:?}", try_plan(&text));
     assert!(
-        response.contains("WrongType") && response.contains("DuplicateKey") && !response.contains("canary"),
+        response.contains("WrongType")
+            && response.contains("DuplicateKey")
+            && !response.contains("canary"),
         "{response}"
     );
     for broken in [
@@ -310,7 +389,8 @@ fn no_problem_shows_a_value_of_the_configuration() {
 fn an_adapter_gets_the_component_with_ownership_metadata() {
     let mut component = of_model(kind(component("mesh"), "", "IstioMesh"), "istio");
     component["styles"] = json!({"primaryColor": "#fff"});
-    component["configuration"] = json!({"pro file": "demo", "metadata": {"namespace": "istio-system"}});
+    component["configuration"] =
+        json!({"pro file": "demo", "metadata": {"namespace": "istio-system"}});
     let plan = with(&registry(&[("istio", Some(("adapter", 1)))]), &design([component])).unwrap();
     let declaration = manifest(&plan);
     assert_eq!(declaration["displayName"], "mesh");
@@ -320,15 +400,27 @@ fn an_adapter_gets_the_component_with_ownership_metadata() {
         declaration["configuration"]["metadata"]["labels"]["design.meshery.io/id"],
         "7d0f2f4e-3f0e-4f3b-9a52-0b4a51f6d001"
     );
-    assert_eq!(declaration["configuration"]["metadata"]["annotations"]["component.meshery.io/id"], "id-mesh");
+    assert_eq!(
+        declaration["configuration"]["metadata"]["annotations"]["component.meshery.io/id"],
+        "id-mesh"
+    );
     assert_eq!(declaration["configuration"]["metadata"]["namespace"], "istio-system");
 }
 
 /// Case 345.
 #[test]
 fn components_that_disagree_on_a_charts_namespace_are_warned_of() {
-    let chart = |namespace: &str| Chart { url: "oci://h/app".into(), namespace: namespace.into(), ..Chart::default() };
-    let model = |chart| Model { name: "m".into(), registrant: "hub".into(), chart: Some(chart), ..Model::default() };
+    let chart = |namespace: &str| Chart {
+        url: "oci://h/app".into(),
+        namespace: namespace.into(),
+        ..Chart::default()
+    };
+    let model = |chart| Model {
+        name: "m".into(),
+        registrant: "hub".into(),
+        chart: Some(chart),
+        ..Model::default()
+    };
     let form = |chart| Form {
         registrants: vec![Registrant::named("hub")],
         models: vec![model(chart)],
@@ -337,10 +429,17 @@ fn components_that_disagree_on_a_charts_namespace_are_warned_of() {
     let placed = |name: &str, namespace: &str| {
         configured(of_model(component(name), "m"), json!({"metadata": {"namespace": namespace}}))
     };
-    let text = design([placed("a", "x"), placed("b", "y"), placed("c", "x"), of_model(component("d"), "m")]);
+    let text = design([
+        placed("a", "x"),
+        placed("b", "y"),
+        placed("c", "x"),
+        of_model(component("d"), "m"),
+    ]);
     let warnings = |chart, charts| {
         let own = Registry::from_form(form(chart), None).unwrap();
-        let plan = plan::plan(Request { charts, ..request(&text) }, Layers { request: None, own: &own }).unwrap();
+        let plan =
+            plan::plan(Request { charts, ..request(&text) }, Layers { request: None, own: &own })
+                .unwrap();
         plan.warnings
             .into_iter()
             .map(|warning| (warning.component, warning.code.as_str(), warning.message))
@@ -349,7 +448,11 @@ fn components_that_disagree_on_a_charts_namespace_are_warned_of() {
     let found = warnings(chart(""), true);
     let of: Vec<_> = found.iter().map(|(component, code, _)| (component.as_str(), *code)).collect();
     assert_eq!(of, [("id-b", "CHART_NAMESPACES"), ("id-d", "CHART_NAMESPACES")]);
-    assert!(found[0].2.contains("in namespace \"y\", but \"a\" needs it in namespace \"x\""), "{}", found[0].2);
+    assert!(
+        found[0].2.contains("in namespace \"y\", but \"a\" needs it in namespace \"x\""),
+        "{}",
+        found[0].2
+    );
     assert_eq!(warnings(chart("z"), true), []);
     assert_eq!(warnings(chart(""), false), []);
     // Case 354: a chart without a URL is ignored.
@@ -358,7 +461,9 @@ fn components_that_disagree_on_a_charts_namespace_are_warned_of() {
     assert_eq!(found.len(), 4);
     assert!(found.iter().all(|(_, code, _)| *code == "CHART_MISSING"), "{found:?}");
     let own = Registry::from_form(form(nowhere), None).unwrap();
-    let plan = plan::plan(Request { charts: true, ..request(&text) }, Layers { request: None, own: &own }).unwrap();
+    let plan =
+        plan::plan(Request { charts: true, ..request(&text) }, Layers { request: None, own: &own })
+            .unwrap();
     assert!(plan.steps.iter().all(|step| step.chart.is_none()));
 }
 
@@ -382,7 +487,8 @@ fn an_adapter_gets_the_objects_name_and_the_effective_namespace() {
     assert_eq!(declaration["configuration"]["metadata"].get("namespace"), None);
 }
 
-/// Case 305: ProcessOAM does not transmit all fields, and the planner warns about those that would be lost.
+/// Case 305: ProcessOAM does not transmit all fields, and the planner warns about those that would
+/// be lost.
 #[test]
 fn configuration_that_an_adapter_loses_is_warned_of() {
     let own = registry(&[("istio", Some(("adapter", 1)))]);
@@ -394,7 +500,10 @@ fn configuration_that_an_adapter_loses_is_warned_of() {
     };
     let lost = |warnings: Vec<String>, what: &str| {
         assert!(
-            matches!(warnings.as_slice(), [one] if one.contains("ProcessOAM") && one.contains(what)),
+            matches!(
+                warnings.as_slice(),
+                [one] if one.contains("ProcessOAM") && one.contains(what),
+            ),
             "{warnings:?}"
         );
     };
@@ -438,7 +547,10 @@ fn legacy_designs_keep_their_order_by_key() {
     let own = registry(&[("istio", Some(("adapter", 1))), ("kubernetes", None)]);
     let plan = with(&own, LEGACY).unwrap();
     assert_eq!(edges(&plan), ["mesh", "grafana < mesh"]);
-    assert_eq!(plan.set_aside.iter().map(|drawing| drawing.name.as_str()).collect::<Vec<_>>(), ["note"]);
+    assert_eq!(
+        plan.set_aside.iter().map(|drawing| drawing.name.as_str()).collect::<Vec<_>>(),
+        ["note"]
+    );
     let mesh = &plan.steps[0];
     let grafana = &plan.steps[1];
     assert_eq!(mesh.id, "b1f5a8d2-9d39-4d0c-8d20-6a6b7e1d1001");
@@ -458,8 +570,8 @@ fn legacy_designs_keep_their_order_by_key() {
 
 #[test]
 fn problems_of_legacy_designs_have_paths_of_their_own() {
-    let text =
-        "name: x\nservices:\n  a.b:\n    type: Pod\n    model: kubernetes\n    dependsOn: [c]\n    namespace: [x]\n";
+    let text = "name: x\nservices:\n  a.b:\n    type: Pod\n    model: kubernetes\n    \
+                dependsOn: [c]\n    namespace: [x]\n";
     assert_eq!(
         refused_for(text),
         [
@@ -481,7 +593,9 @@ fn the_shape_decides_the_generation() {
     assert_eq!(plan(&without).steps.len(), 1);
     assert_eq!(plan("{\"schemaVersion\": \"\", \"components\": null}").steps.len(), 0);
     assert_eq!(plan("{\"schemaVersion\": \"designs.meshery.io/v1beta1\"}").steps.len(), 0);
-    for text in ["", "~", "[]", "a", "{}", "name: x", "apiVersion: v1\nkind: Pod\n", "a: 1\n---\nb: 2\n"] {
+    for text in
+        ["", "~", "[]", "a", "{}", "name: x", "apiVersion: v1\nkind: Pod\n", "a: 1\n---\nb: 2\n"]
+    {
         assert_eq!(refused_for(text), ["NOT_A_DESIGN "], "{text}");
     }
     let both = format!("{}, \"services\": {{\"a\": {{}}}}}}", &current[..current.len() - 1]);
@@ -490,7 +604,8 @@ fn the_shape_decides_the_generation() {
 
 #[test]
 fn a_design_in_a_wrapper_is_found() {
-    let text = json!({"patternFile": design([dependent("a", &["b"])]), "patternId": "x"}).to_string();
+    let text =
+        json!({"patternFile": design([dependent("a", &["b"])]), "patternId": "x"}).to_string();
     assert_eq!(refused_for(&text), ["UNKNOWN_DEPENDENCY components[0].metadata.dependsOn[0]"]);
 }
 
@@ -502,8 +617,10 @@ fn ids_are_unique_and_derived_when_missing() {
         component["id"] = id;
         component
     };
-    let text = design([without("a", json!(nil)), without("b", json!("")), without("c", json!(null))]);
-    let ids: std::collections::BTreeSet<_> = plan(&text).steps.into_iter().map(|step| step.id).collect();
+    let text =
+        design([without("a", json!(nil)), without("b", json!("")), without("c", json!(null))]);
+    let ids: std::collections::BTreeSet<_> =
+        plan(&text).steps.into_iter().map(|step| step.id).collect();
     assert_eq!(ids.len(), 3);
     assert!(!ids.contains(nil) && ids.iter().all(|id| id.len() == 36));
     let same = design([without("a", json!("x")), without("b", json!("x"))]);
@@ -518,7 +635,10 @@ fn references_are_resolved_by_position_before_drawings_are_set_aside() {
         dependent("api", &["$(#ref.components.1.displayName)"]),
         configured(
             component("c"),
-            json!({"metadata": {"namespace": "x $(#ref.components.0.displayName) y"}, "a": [["$(#ref.name)"]]}),
+            json!({
+                "metadata": {"namespace": "x $(#ref.components.0.displayName) y"},
+                "a": [["$(#ref.name)"]],
+            }),
         ),
     ]);
     let plan = plan(&text);
@@ -542,12 +662,18 @@ fn references_are_resolved_by_position_before_drawings_are_set_aside() {
 
 #[test]
 fn duplicate_keys_are_refused_beside_everything_else() {
-    let text = "name: x\ncomponents:\n- displayName: a\n  component: {kind: Pod, version: v1}\n  model: {name: kubernetes}\n  \
-                configuration:\n    data: {a: 1}\n    spec: {}\n    data: {b: 2}\n  metadata:\n    dependsOn: [nobody]\n";
+    let text = "name: x\ncomponents:\n\
+                - displayName: a\n  component: {kind: Pod, version: v1}\n  \
+                model: {name: kubernetes}\n  configuration:\n    data: {a: 1}\n    spec: {}\n    \
+                data: {b: 2}\n  metadata:\n    dependsOn: [nobody]\n";
     let problems = problems(text);
     let found: Vec<_> = problems.iter().map(|problem| problem.to_string()).collect();
     assert_eq!(found.len(), 2);
-    assert!(found[0].ends_with("(first at line 7, column 5; again at line 9, column 5)"), "{}", found[0]);
+    assert!(
+        found[0].ends_with("(first at line 7, column 5; again at line 9, column 5)"),
+        "{}",
+        found[0]
+    );
     assert!(found[1].contains("nobody"));
 }
 
@@ -565,7 +691,8 @@ fn what_is_wrong_with_a_drawing_does_no_harm() {
 
 #[test]
 fn charts_travel_when_they_are_wanted() {
-    let chart = switchyard_planner::registry::Chart { url: "oci://charts/x".into(), ..Default::default() };
+    let chart =
+        switchyard_planner::registry::Chart { url: "oci://charts/x".into(), ..Default::default() };
     let form = Form {
         registrants: vec![Registrant::named("r")],
         models: vec![Model {
@@ -581,14 +708,17 @@ fn charts_travel_when_they_are_wanted() {
     for (charts, expected) in [(false, None), (true, Some(chart))] {
         let mut request = request(&text);
         request.charts = charts;
-        assert_eq!(plan::plan(request, Layers { request: None, own: &own }).unwrap().steps[0].chart, expected);
+        assert_eq!(
+            plan::plan(request, Layers { request: None, own: &own }).unwrap().steps[0].chart,
+            expected
+        );
     }
 }
 
 #[test]
 fn a_document_as_deep_as_may_be_fits_a_small_stack() {
-    // The configuration is three levels deep in the document. Maps and lists alternate, with values for every recursive
-    // function.
+    // The configuration is three levels deep in the document. Maps and lists alternate, with values
+    // for every recursive function.
     let mut deep = json!({"a key": "$(#ref.name)", "broken": "$(#ref.nowhere)"});
     for level in 0..95 {
         deep = if level % 2 == 0 { json!([deep]) } else { json!({"spaced key": deep}) };
@@ -613,8 +743,10 @@ fn an_id_has_a_limit() {
     };
     assert_eq!(plan(&with_id(253)).steps[0].id.len(), 253);
     assert_eq!(refused_for(&with_id(254)), ["LIMIT_EXCEEDED components[0].id"]);
-    let legacy =
-        format!("name: x\nservices:\n  a: {{type: Pod, apiVersion: v1, model: kubernetes, id: {}}}\n", "i".repeat(254));
+    let legacy = format!(
+        "name: x\nservices:\n  a: {{type: Pod, apiVersion: v1, model: kubernetes, id: {}}}\n",
+        "i".repeat(254)
+    );
     assert_eq!(refused_for(&legacy), ["LIMIT_EXCEEDED services.a.id"]);
 }
 
@@ -649,8 +781,11 @@ fn copies_for_an_adapter_become_one_step_too() {
     let own = registry(&[("istio", Some(("adapter", 1)))]);
     let routes = |id: &str, change: (&str, Value)| {
         let configuration = json!({"spec": {"hosts": ["shop"]}});
-        let component =
-            kind(configured(component("routes"), configuration), "networking.istio.io/v1", "VirtualService");
+        let component = kind(
+            configured(component("routes"), configuration),
+            "networking.istio.io/v1",
+            "VirtualService",
+        );
         let mut component = of_model(component, "istio");
         component["id"] = json!(id);
         component["styles"] = json!({"position": {"x": id.len()}});
@@ -659,15 +794,25 @@ fn copies_for_an_adapter_become_one_step_too() {
     };
     let none = || ("format", json!("JSON"));
     let copied = with(&own, &design([routes("a", none()), routes("bb", none())])).unwrap();
-    assert_eq!((copied.steps.len(), warned(&copied)), (1, vec!["IDENTICAL_COPY components[1].displayName".to_owned()]));
+    assert_eq!(
+        (copied.steps.len(), warned(&copied)),
+        (1, vec!["IDENTICAL_COPY components[1].displayName".to_owned()])
+    );
     let traits = || ("traits", json!({"mTLS": {"policy": "mutual"}}));
-    assert!(with(&own, &design([routes("a", none()), routes("bb", traits())])).is_err(), "they differ for the adapter");
+    assert!(
+        with(&own, &design([routes("a", none()), routes("bb", traits())])).is_err(),
+        "they differ for the adapter"
+    );
 }
 
 #[test]
 fn a_kind_that_the_design_defines_without_namespaces_has_none() {
     let crd = |scope: &str| {
-        let spec = json!({"group": "ex.io", "scope": scope, "names": {"kind": "Widget", "plural": "widgets"}});
+        let spec = json!({
+            "group": "ex.io",
+            "scope": scope,
+            "names": {"kind": "Widget", "plural": "widgets"},
+        });
         let crd = configured(component("widgets.ex.io"), json!({"spec": spec}));
         kind(crd, "apiextensions.k8s.io/v1", "CustomResourceDefinition")
     };
@@ -684,7 +829,8 @@ fn a_kind_that_the_design_defines_without_namespaces_has_none() {
 
 #[test]
 fn a_kind_that_is_called_a_list_is_no_list() {
-    let list = kind(configured(component("allowed"), json!({"items": ["a"]})), "ex.io/v1", "AllowList");
+    let list =
+        kind(configured(component("allowed"), json!({"items": ["a"]})), "ex.io/v1", "AllowList");
     assert_eq!(plan(&design([list])).steps.len(), 1);
 }
 
@@ -698,7 +844,8 @@ fn versions_that_no_kind_has_are_pointed_out() {
 fn text_is_what_is_written() {
     let document = |name: &str| {
         format!(
-            "name: x\ncomponents:\n- displayName: {name}\n  component: {{kind: ConfigMap, version: v1}}\n  \
+            "name: x\ncomponents:\n\
+             - displayName: {name}\n  component: {{kind: ConfigMap, version: v1}}\n  \
              model: {{name: kubernetes}}\n"
         )
     };
@@ -706,18 +853,25 @@ fn text_is_what_is_written() {
         assert_eq!(plan(&document(name)).steps[0].name, name);
     }
     // An alias has the text at its anchor.
-    for (anchor, name) in
-        [("&n 0777", "0777"), ("&n True", "True"), ("&n   1_000 # many", "1_000"), ("&n '0777'", "0777")]
-    {
+    for (anchor, name) in [
+        ("&n 0777", "0777"),
+        ("&n True", "True"),
+        ("&n   1_000 # many", "1_000"),
+        ("&n '0777'", "0777"),
+    ] {
         let aliased = document("*n").replace("name: x", &format!("name: {anchor}"));
         assert_eq!(plan(&aliased).steps[0].name, name, "{anchor}");
         let aliased = document("*n")
             .replace("name: x", &format!("name: {{a: [{anchor}\n]}}"))
             .replacen("name: {a", "free: {a", 1);
-        assert_eq!(plan(&format!("name: x\n{aliased}")).steps[0].name, name, "{anchor} in brackets");
+        assert_eq!(
+            plan(&format!("name: x\n{aliased}")).steps[0].name,
+            name,
+            "{anchor} in brackets"
+        );
     }
-    let legacy = "name: x\nservices:\n  a:\n    type: Service\n    apiVersion: v1\n    model: kubernetes\n    \
-                  annotations: {scrape: true, port: 0777, x: 1.10}\n";
+    let legacy = "name: x\nservices:\n  a:\n    type: Service\n    apiVersion: v1\n    \
+                  model: kubernetes\n    annotations: {scrape: true, port: 0777, x: 1.10}\n";
     let annotations = &manifest(&plan(legacy))["metadata"]["annotations"];
     assert_eq!(
         (&annotations["scrape"], &annotations["port"], &annotations["x"]),
@@ -728,14 +882,19 @@ fn text_is_what_is_written() {
 #[test]
 fn keys_that_lose_their_spaces_are_named() {
     let configuration = json!({"spec": {"my key": 1, "a b": 2, "c d": 3, "e f": 4}});
-    let plan = plan(&design([kind(configured(component("a"), configuration), "ex.io/v1", "Widget")]));
+    let plan =
+        plan(&design([kind(configured(component("a"), configuration), "ex.io/v1", "Widget")]));
     assert_eq!(warned(&plan), ["VALUE_SUSPICIOUS components[0].configuration.spec.mykey"]);
-    assert!(plan.warnings[0].message.contains("\"my key\"") && plan.warnings[0].message.contains("and 1 more"));
+    assert!(
+        plan.warnings[0].message.contains("\"my key\"")
+            && plan.warnings[0].message.contains("and 1 more")
+    );
 }
 
 #[test]
 fn json_with_a_mistake_that_is_yaml_gets_a_warning_with_the_place() {
-    let text = design([configured(component("a"), json!({"spec": {"replicas": 3, "paused": true}}))]);
+    let text =
+        design([configured(component("a"), json!({"spec": {"replicas": 3, "paused": true}}))]);
     let plan = plan(&text.replace("3,", "3 "));
     assert_eq!(warned(&plan), ["VALUE_SUSPICIOUS components[0].configuration.spec"]);
     assert!(plan.warnings[0].message.contains("line 1, column"), "{}", plan.warnings[0].message);
@@ -745,7 +904,8 @@ fn json_with_a_mistake_that_is_yaml_gets_a_warning_with_the_place() {
 fn a_flag_says_what_is_true_of_it() {
     let flagged = |flag: &str| {
         let text = format!(
-            "name: x\nservices:\n  a: {{type: Pod, apiVersion: v1, model: kubernetes, isAnnotation: {flag}}}\n"
+            "name: x\nservices:\n  \
+             a: {{type: Pod, apiVersion: v1, model: kubernetes, isAnnotation: {flag}}}\n"
         );
         problems(&text)[0].message.clone()
     };
@@ -756,24 +916,38 @@ fn a_flag_says_what_is_true_of_it() {
 
 #[test]
 fn an_anchor_may_stand_on_a_key() {
-    let text = "&k name: x\ncomponents:\n- displayName: *k\n  component: {kind: ConfigMap, version: v1}\n  \
+    let text = "&k name: x\ncomponents:\n\
+                - displayName: *k\n  component: {kind: ConfigMap, version: v1}\n  \
                 model: {name: kubernetes}\n";
     assert_eq!(plan(text).steps[0].name, "name");
 }
 
 #[test]
 fn values_that_no_api_server_takes_are_named() {
-    let secret = json!({"data": {"good": "YQ==", "password": "not base64!"}, "stringData": {"text": "not base64!"}});
+    let secret = json!({
+        "data": {"good": "YQ==", "password": "not base64!"},
+        "stringData": {"text": "not base64!"},
+    });
     let planned = plan(&design([kind(configured(component("a"), secret), "v1", "Secret")]));
     assert_eq!(warned(&planned), ["VALUE_SUSPICIOUS components[0].configuration.data.password"]);
     assert!(!planned.warnings[0].message.contains("not base64!"));
 
-    let resources = json!({"limits": {"memory": "1Gb", "cpu": 1}, "requests": {"memory": "1Gi", "cpu": "0.5"}});
-    let spec = json!({"template": {"spec": {"containers": [{"name": "a"}, {"name": "b", "resources": resources}]}}});
-    let planned = plan(&design([kind(configured(component("a"), json!({"spec": spec})), "apps/v1", "Deployment")]));
+    let resources =
+        json!({"limits": {"memory": "1Gb", "cpu": 1}, "requests": {"memory": "1Gi", "cpu": "0.5"}});
+    let spec = json!({
+        "template": {
+            "spec": {"containers": [{"name": "a"}, {"name": "b", "resources": resources}]},
+        },
+    });
+    let planned = plan(&design([kind(
+        configured(component("a"), json!({"spec": spec})),
+        "apps/v1",
+        "Deployment",
+    )]));
     assert_eq!(
         warned(&planned),
-        ["VALUE_SUSPICIOUS components[0].configuration.spec.template.spec.containers[1].resources.limits.memory"]
+        ["VALUE_SUSPICIOUS \
+             components[0].configuration.spec.template.spec.containers[1].resources.limits.memory"]
     );
 }
 
@@ -824,9 +998,17 @@ components:
 fn versions_that_never_were_are_pointed_out() {
     let planned = plan(&design([kind(component("a"), "apps/v2", "Deployment")]));
     assert_eq!(warned(&planned), ["VALUE_SUSPICIOUS components[0].component.version"]);
-    assert!(planned.warnings[0].message.contains("v1, v1beta2, v1beta1"), "{}", planned.warnings[0].message);
+    assert!(
+        planned.warnings[0].message.contains("v1, v1beta2, v1beta1"),
+        "{}",
+        planned.warnings[0].message
+    );
     // No warning for versions that may exist on some cluster.
     for version in ["extensions/v1beta1", "apps/v1alpha1", "apps.ex.io/v9", "v1"] {
-        assert_eq!(warned(&plan(&design([kind(component("a"), version, "Thing")]))), [""; 0], "{version}");
+        assert_eq!(
+            warned(&plan(&design([kind(component("a"), version, "Thing")]))),
+            [""; 0],
+            "{version}"
+        );
     }
 }

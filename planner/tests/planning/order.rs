@@ -15,7 +15,10 @@ fn a_name_makes_one_edge_between_ids() {
 
 #[test]
 fn an_entry_that_is_there_twice_counts_once() {
-    assert_eq!(edges(&plan(&design([dependent("api", &["db", "db"]), component("db")]))), ["db", "api < db"]);
+    assert_eq!(
+        edges(&plan(&design([dependent("api", &["db", "db"]), component("db")]))),
+        ["db", "api < db"]
+    );
     assert_eq!(refused_for(&design([dependent("api", &["x", "x"])])).len(), 1);
 }
 
@@ -49,9 +52,17 @@ fn malformed_declarations_are_refused_on_drawings_too() {
 
 #[test]
 fn what_was_meant_is_named() {
-    let message = |name: &str| problems(&design([dependent("api", &[name]), component("db")]))[0].message.clone();
-    assert_eq!(message("DB"), "depends on \"DB\", which is not a component of this design; did you mean \"db\"?");
-    assert!(message(" db").contains("depends on \" db\"") && message(" db").contains("did you mean \"db\"?"));
+    let message = |name: &str| {
+        problems(&design([dependent("api", &[name]), component("db")]))[0].message.clone()
+    };
+    assert_eq!(
+        message("DB"),
+        "depends on \"DB\", which is not a component of this design; did you mean \"db\"?"
+    );
+    assert!(
+        message(" db").contains("depends on \" db\"")
+            && message(" db").contains("did you mean \"db\"?")
+    );
     assert!(!message("nothing-like-it").contains("did you mean"));
 }
 
@@ -74,7 +85,8 @@ fn long_lists_are_cut_and_say_by_how_much() {
     assert!(ambiguous(5).contains("id-4; give"), "{}", ambiguous(5));
     assert!(ambiguous(7).contains("id-4 and 2 more; give"), "{}", ambiguous(7));
     let cycle = |number: usize| {
-        let all = (0..number).map(|ix| dependent(&format!("c{ix}"), &[&format!("c{}", (ix + 1) % number)]));
+        let all = (0..number)
+            .map(|ix| dependent(&format!("c{ix}"), &[&format!("c{}", (ix + 1) % number)]));
         problems(&design(all.collect::<Vec<_>>()))[0].message.clone()
     };
     assert!(!cycle(3).contains("more"), "{}", cycle(3));
@@ -114,7 +126,10 @@ fn a_drawing_satisfies_and_makes_no_edge() {
 fn a_name_of_one_component_and_of_drawings_means_the_component() {
     let mut note = drawing("db");
     note["id"] = json!("id-note");
-    assert_eq!(edges(&plan(&design([note, component("db"), dependent("api", &["db"])]))), ["db", "api < db"]);
+    assert_eq!(
+        edges(&plan(&design([note, component("db"), dependent("api", &["db"])]))),
+        ["db", "api < db"]
+    );
 }
 
 #[test]
@@ -189,9 +204,9 @@ fn every_problem_is_reported_at_once_in_document_order() {
 
 #[test]
 fn places_are_those_of_yaml_as_well() {
-    let text = "# a comment\nname: Shop\nschemaVersion: designs.meshery.io/v1beta1\ncomponents:\n- displayName: api\n  \
-                component: {kind: Pod, version: v1}\n  model: {name: kubernetes}\n  metadata:\n    dependsOn:\n    - ä\n    \
-                - db\n";
+    let text = "# a comment\nname: Shop\nschemaVersion: designs.meshery.io/v1beta1\ncomponents:\n\
+                - displayName: api\n  component: {kind: Pod, version: v1}\n  \
+                model: {name: kubernetes}\n  metadata:\n    dependsOn:\n    - ä\n    - db\n";
     let problems = problems(text);
     assert_eq!(problems[1].field, "components[0].metadata.dependsOn[1]");
     assert!(problems[1].to_string().ends_with("(line 11, column 7)"), "{}", problems[1]);
@@ -200,14 +215,21 @@ fn places_are_those_of_yaml_as_well() {
 #[test]
 fn namespaces_and_crds_come_first_unless_declared() {
     let crd = configured(
-        kind(component("widgets.example.com"), "apiextensions.k8s.io/v1", "CustomResourceDefinition"),
+        kind(
+            component("widgets.example.com"),
+            "apiextensions.k8s.io/v1",
+            "CustomResourceDefinition",
+        ),
         json!({"spec": {"group": "example.com", "names": {"kind": "Widget"}}}),
     );
-    let widget =
-        configured(kind(component("w"), "example.com/v1beta7", "Widget"), json!({"metadata": {"namespace": "shop"}}));
+    let widget = configured(
+        kind(component("w"), "example.com/v1beta7", "Widget"),
+        json!({"metadata": {"namespace": "shop"}}),
+    );
     let namespace = kind(component("shop"), "v1", "Namespace");
     let config = configured(component("config"), json!({"metadata": {"namespace": "shop"}}));
-    let mut declared = configured(component("declared"), json!({"metadata": {"namespace": "shop"}}));
+    let mut declared =
+        configured(component("declared"), json!({"metadata": {"namespace": "shop"}}));
     declared["metadata"]["dependsOn"] = json!(["shop"]);
     let elsewhere = component("elsewhere");
     let role = configured(
@@ -228,9 +250,8 @@ fn namespaces_and_crds_come_first_unless_declared() {
         ]
     );
     assert!(
-        plan.steps
-            .iter()
-            .all(|step| step.wave == u32::from(!(step.depends_on.is_empty() && step.runs_after.is_empty())))
+        plan.steps.iter().all(|step| step.wave
+            == u32::from(!(step.depends_on.is_empty() && step.runs_after.is_empty())))
     );
 }
 
@@ -244,7 +265,10 @@ fn contents_of_the_default_namespace_come_after_a_component_that_defines_it() {
 fn a_declared_order_wins_over_an_undeclared_one_and_is_reported() {
     let mut namespace = kind(component("n"), "v1", "Namespace");
     namespace["metadata"]["dependsOn"] = json!(["x"]);
-    let plan = plan(&design([configured(component("x"), json!({"metadata": {"namespace": "n"}})), namespace]));
+    let plan = plan(&design([
+        configured(component("x"), json!({"metadata": {"namespace": "n"}})),
+        namespace,
+    ]));
     assert_eq!(edges(&plan), ["x", "n < x"]);
     assert_eq!(warned(&plan), ["ORDER_NOT_KEPT components[0]"]);
 }
@@ -265,15 +289,15 @@ fn a_chain_of_100_000_components_is_planned_on_a_small_stack() {
     let component = |number: usize| {
         let on = if number == 0 { String::new() } else { format!("\"n{}\"", number - 1) };
         format!(
-            "{{\"displayName\":\"n{number}\",\"component\":{{\"kind\":\"ConfigMap\",\"version\":\"v1\"}},\"model\":{{\"name\":\"kubernetes\"}},\
-             \"metadata\":{{\"dependsOn\":[{on}]}}}}"
+            "{{\"displayName\":\"n{number}\",\"component\":{{\"kind\":\"ConfigMap\",\"version\":\"v1\"}},\"model\":{{\"name\":\"kubernetes\"}},\"metadata\":{{\"dependsOn\":[{on}]}}}}"
         )
     };
     // In reverse, so that document order does not help.
     let components = (0..100_000).rev().map(component).collect::<Vec<_>>().join(",");
     let text = format!("{{\"name\":\"x\",\"components\":[{components}]}}");
     let plan = move || {
-        let plan = plan::plan(request(&text), Layers { request: None, own: &Registry::builtin() }).unwrap();
+        let plan = plan::plan(request(&text), Layers { request: None, own: &Registry::builtin() })
+            .unwrap();
         assert_eq!(plan.steps.last().unwrap().wave, 99_999);
     };
     std::thread::Builder::new().stack_size(256 << 10).spawn(plan).unwrap().join().unwrap();
@@ -283,7 +307,10 @@ fn a_chain_of_100_000_components_is_planned_on_a_small_stack() {
 fn of_several_that_define_one_kind_the_first_decides_order() {
     let crd = |name: &str| {
         let spec = json!({"spec": {"group": "ex.io", "names": {"kind": "Widget"}}});
-        configured(kind(component(name), "apiextensions.k8s.io/v1", "CustomResourceDefinition"), spec)
+        configured(
+            kind(component(name), "apiextensions.k8s.io/v1", "CustomResourceDefinition"),
+            spec,
+        )
     };
     let widget = kind(component("w"), "ex.io/v1", "Widget");
     let plan = plan(&design([crd("b"), crd("a"), widget]));

@@ -2,12 +2,17 @@
 
 use std::sync::Arc;
 
-use crate::common::{component, configured, dependent, design, drawing, edges, kind, of_model, request, warned};
+use crate::common::{
+    component, configured, dependent, design, drawing, edges, kind, of_model, request, warned,
+};
 use serde_json::json;
 use switchyard_planner::plan::{self, Operation, Placement, Plan, Refusal, Request, Selection};
-use switchyard_planner::registry::{Address, Form, Layers, Port, Registrant, Registry, form::Model};
+use switchyard_planner::registry::{
+    Address, Form, Layers, Port, Registrant, Registry, form::Model,
+};
 
-/// A namespace with `db`, `api`, which depends on it, and `web`, which depends on `api`; beside them `cache` and a drawing.
+/// A namespace with `db`, `api`, which depends on it, and `web`, which depends on `api`; beside
+/// them `cache` and a drawing.
 fn shop() -> String {
     let within = |component| configured(component, json!({"metadata": {"namespace": "shop"}}));
     design([
@@ -29,7 +34,8 @@ fn only(names: &[&str]) -> Selection {
 }
 
 fn plan_of(text: &str, operation: Operation, selection: Selection) -> Result<Plan, Refusal> {
-    let request = Request { operation, selection, clusters: texts(&["east", "west"]), ..request(text) };
+    let request =
+        Request { operation, selection, clusters: texts(&["east", "west"]), ..request(text) };
     plan::plan(request, Layers { request: None, own: &Registry::builtin() })
 }
 
@@ -40,11 +46,17 @@ fn deploys(selection: Selection) -> Plan {
 #[test]
 fn a_part_is_chosen_by_id_or_name_with_what_it_needs_or_what_needs_it() {
     let all = deploys(Selection::default());
-    assert!(!all.partial && all.steps.iter().all(|step| step.clusters.is_none() && step.left_out.is_empty()));
+    assert!(
+        !all.partial
+            && all.steps.iter().all(|step| step.clusters.is_none() && step.left_out.is_empty())
+    );
     let cases = [
         (only(&["api"]), vec!["api"]),
         (only(&["id-api", "cache", "note"]), vec!["api", "cache"]),
-        (Selection { with_dependencies: true, ..only(&["api"]) }, vec!["shop", "db ~ shop", "api < db ~ shop"]),
+        (
+            Selection { with_dependencies: true, ..only(&["api"]) },
+            vec!["shop", "db ~ shop", "api < db ~ shop"],
+        ),
         (Selection { with_dependents: true, ..only(&["api"]) }, vec!["api", "web < api"]),
         (
             Selection { except: texts(&["db"]), ..Selection::default() },
@@ -84,7 +96,8 @@ fn every_wrong_entry_is_reported_at_once_and_with_the_problems_of_the_design() {
         twin
     }]);
     let clusters: Arc<[String]> = texts(&["east"]).into();
-    let placed = |components| Placement { components: texts(components), clusters: clusters.clone() };
+    let placed =
+        |components| Placement { components: texts(components), clusters: clusters.clone() };
     let selection = Selection {
         except: texts(&["twin"]),
         placements: vec![placed(&["db", "nobody"]), placed(&["id-db"])],
@@ -92,8 +105,10 @@ fn every_wrong_entry_is_reported_at_once_and_with_the_problems_of_the_design() {
     };
     let refused = plan_of(&text, Operation::Deploy, selection.clone()).unwrap_err();
     let Refusal::Design { problems, .. } = refused else { panic!("{refused}") };
-    let found: Vec<_> = problems.iter().map(|problem| format!("{} {}", problem.kind, problem.field)).collect();
-    let wanted = ["only[0]", "except[0]", "placements[0].components[1]", "placements[1].components[0]"];
+    let found: Vec<_> =
+        problems.iter().map(|problem| format!("{} {}", problem.kind, problem.field)).collect();
+    let wanted =
+        ["only[0]", "except[0]", "placements[0].components[1]", "placements[1].components[0]"];
     assert_eq!(found, wanted.map(|field| format!("SELECTION_INVALID {field}")));
     assert!(problems[0].message.ends_with("did you mean \"db\"?"), "{}", problems[0].message);
     assert!(problems[1].message.contains("id-twin, other"), "{}", problems[1].message);
@@ -106,7 +121,8 @@ fn every_wrong_entry_is_reported_at_once_and_with_the_problems_of_the_design() {
 #[test]
 fn a_component_runs_on_the_clusters_of_its_placement() {
     let clusters: Arc<[String]> = texts(&["west"]).into();
-    let placements = vec![Placement { components: texts(&["db", "web"]), clusters: clusters.clone() }];
+    let placements =
+        vec![Placement { components: texts(&["db", "web"]), clusters: clusters.clone() }];
     let plan = deploys(Selection { placements, ..Selection::default() });
     assert!(!plan.partial, "every component is in the plan");
     for step in &plan.steps {
@@ -118,8 +134,10 @@ fn a_component_runs_on_the_clusters_of_its_placement() {
 #[test]
 fn the_address_of_an_adapter_that_is_not_needed_does_not_matter() {
     let text = design([component("db"), of_model(component("mesh"), "istio")]);
-    let mesh =
-        Registrant { address: Address::new("http://mesh", &Port::Number("1".into())), ..Registrant::named("mesh") };
+    let mesh = Registrant {
+        address: Address::new("http://mesh", &Port::Number("1".into())),
+        ..Registrant::named("mesh")
+    };
     let form = Form {
         registrants: vec![Registrant::named("direct"), mesh],
         models: vec![Model { name: "istio".into(), registrant: "mesh".into(), ..Model::default() }],
@@ -138,7 +156,11 @@ fn the_address_of_an_adapter_that_is_not_needed_does_not_matter() {
 fn an_identical_copy_is_found_by_its_id() {
     let mut copy = component("db");
     copy["id"] = json!("copy");
-    let plan =
-        plan_of(&design([component("db"), copy, component("cache")]), Operation::Deploy, only(&["copy"])).unwrap();
+    let plan = plan_of(
+        &design([component("db"), copy, component("cache")]),
+        Operation::Deploy,
+        only(&["copy"]),
+    )
+    .unwrap();
     assert_eq!(edges(&plan), ["db"]);
 }

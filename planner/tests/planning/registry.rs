@@ -41,16 +41,22 @@ fn of(name: &str, kind: &str, address: &str) -> Option<(String, String, String)>
 
 #[test]
 fn the_json_form_is_read_in_both_spellings() {
-    let yaml = "registrants:\n- {name: mesh, kind: meshery-istio, host: adapter, port: 10000, protocol: ADAPTER_PROTOCOL_PROCESS_OAM}\n\
-                - name: hub\nmodels:\n- {name: istio, version: 1.20, registrant: mesh, chart: {url: 'https://x/y.tgz'}}\n\
-                - {name: shapes, isAnnotation: true}\n- {name: icons, is_annotation: true, registrant: hub}\ndefaultRegistrant: hub\n";
+    let yaml = "registrants:\n- {name: mesh, kind: meshery-istio, host: adapter, port: 10000, \
+                protocol: ADAPTER_PROTOCOL_PROCESS_OAM}\n- name: hub\nmodels:\n\
+                - {name: istio, version: 1.20, registrant: mesh, chart: {url: 'https://x/y.tgz'}}\n\
+                - {name: shapes, isAnnotation: true}\n\
+                - {name: icons, is_annotation: true, registrant: hub}\ndefaultRegistrant: hub\n";
     let registry = read(yaml).unwrap();
     assert_eq!(behind(&registry, "istio"), of("mesh", "meshery-istio", "adapter:10000"));
     assert_eq!(behind(&registry, "anything"), of("hub", "", "none"));
-    assert_eq!(find(&registry, "istio", "1.20").model.unwrap().chart.as_ref().unwrap().url, "https://x/y.tgz");
+    assert_eq!(
+        find(&registry, "istio", "1.20").model.unwrap().chart.as_ref().unwrap().url,
+        "https://x/y.tgz"
+    );
     assert!(find(&registry, "shapes", "").model.unwrap().is_annotation);
     assert!(find(&registry, "icons", "").model.unwrap().is_annotation);
-    let snake = read(json!({"registrants": [{"name": "hub"}], "default_registrant": "hub"})).unwrap();
+    let snake =
+        read(json!({"registrants": [{"name": "hub"}], "default_registrant": "hub"})).unwrap();
     assert_eq!(behind(&snake, "x"), of("hub", "", "none"));
 }
 
@@ -58,37 +64,80 @@ fn the_json_form_is_read_in_both_spellings() {
 fn slips_of_the_finger_are_refused_by_name() {
     let message = |text: serde_json::Value| read(text).expect_err("refused").to_string();
     for (text, parts) in [
-        (json!({"registrants": [{"name": "a", "hots": "x"}]}), vec!["registry.json", "registrants[0].hots"]),
+        (
+            json!({"registrants": [{"name": "a", "hots": "x"}]}),
+            vec!["registry.json", "registrants[0].hots"],
+        ),
         (json!({"registrants": [], "modles": []}), vec!["modles"]),
         (json!({"registrants": [{"name": 7}]}), vec!["registrants[0].name", "a number"]),
-        (json!({"models": [{"name": "a", "registrant": "b"}]}), vec!["models[0].registrant", "\"b\""]),
-        (json!({"registrants": [{"name": "a", "protocol": "SOAP"}]}), vec!["registrants[0].protocol"]),
         (
-            json!({"registrants": [{"name": "a"}], "models": [{"name": "m", "registrant": "a", "chart": {"url": "file:///x"}}]}),
+            json!({"models": [{"name": "a", "registrant": "b"}]}),
+            vec!["models[0].registrant", "\"b\""],
+        ),
+        (
+            json!({"registrants": [{"name": "a", "protocol": "SOAP"}]}),
+            vec!["registrants[0].protocol"],
+        ),
+        (
+            json!({
+                "registrants": [{"name": "a"}],
+                "models": [{"name": "m", "registrant": "a", "chart": {"url": "file:///x"}}],
+            }),
             vec!["chart.url"],
         ),
         (json!({"hello": "world"}), vec!["registry.json", "is not a registry"]),
-        // Case 298: an entry is not taken for one of Meshery's because of a key that both formats have.
-        (json!({"registrants": [{"name": "a", "metadata": {}}]}), vec!["registrants[0].metadata", "no such field"]),
-        (json!({"models": [{"name": "a", "status": "enabled"}]}), vec!["models[0].status", "no such field"]),
-        (json!({"models": [{"id": "7", "status": "enabled"}]}), vec!["registry.json", "is not a registry"]),
-        (json!({"page": 0, "registrants": [{"id": "7", "rank": 1}]}), vec!["registry.json", "is not a registry"]),
-        (json!({"models": [{"name": "", "registrant": {"kind": "mesh"}}]}), vec!["registry.json", "none of them"]),
+        // Case 298: an entry is not taken for one of Meshery's because of a key that both formats
+        // have.
+        (
+            json!({"registrants": [{"name": "a", "metadata": {}}]}),
+            vec!["registrants[0].metadata", "no such field"],
+        ),
+        (
+            json!({"models": [{"name": "a", "status": "enabled"}]}),
+            vec!["models[0].status", "no such field"],
+        ),
+        (
+            json!({"models": [{"id": "7", "status": "enabled"}]}),
+            vec!["registry.json", "is not a registry"],
+        ),
+        (
+            json!({"page": 0, "registrants": [{"id": "7", "rank": 1}]}),
+            vec!["registry.json", "is not a registry"],
+        ),
+        (
+            json!({"models": [{"name": "", "registrant": {"kind": "mesh"}}]}),
+            vec!["registry.json", "none of them"],
+        ),
     ] {
         let message = message(text);
         assert!(parts.iter().all(|part| message.contains(part)), "{message}");
     }
-    assert!(read("{\"registrants\": [").expect_err("refused").to_string().contains("line 1, column 18"));
-    assert!(read("registrants: []\nregistrants: []\n").expect_err("refused").to_string().contains("appears twice"));
+    assert!(
+        read("{\"registrants\": [").expect_err("refused").to_string().contains("line 1, column 18")
+    );
+    assert!(
+        read("registrants: []\nregistrants: []\n")
+            .expect_err("refused")
+            .to_string()
+            .contains("appears twice")
+    );
 }
 
 #[test]
 fn a_model_carries_its_registrant() {
     let model = |registrant: serde_json::Value| {
-        json!({"schemaVersion": "models.meshery.io/v1beta1", "name": "istio", "model": {"version": "1.20"}, "status": "enabled",
-               "metadata": {"source_uri": "https://charts/istio-1.20.tgz", "isAnnotation": false}, "registrant": registrant})
+        json!({
+            "schemaVersion": "models.meshery.io/v1beta1",
+            "name": "istio",
+            "model": {"version": "1.20"},
+            "status": "enabled",
+            "metadata": {"source_uri": "https://charts/istio-1.20.tgz", "isAnnotation": false},
+            "registrant": registrant,
+        })
     };
-    let registry = read(model(json!({"kind": "artifacthub", "name": "Artifact Hub", "metadata": {}}))).unwrap();
+    let registry =
+        read(model(json!({"kind": "artifacthub", "name": "Artifact Hub", "metadata": {}})))
+            .unwrap();
     assert_eq!(behind(&registry, "istio"), of("Artifact Hub", "artifacthub", "none"));
     assert_eq!(
         find(&registry, "istio", "1.20").model.unwrap().chart.as_ref().unwrap().url,
@@ -105,31 +154,63 @@ fn a_model_carries_its_registrant() {
         (json!({"Hostname": "a", "port": null}), "none"),
         (json!({"host_name": "a"}), "none"),
     ] {
-        let registry = read(model(json!({"kind": "meshery-istio", "name": "Istio", "metadata": metadata}))).unwrap();
+        let registry =
+            read(model(json!({"kind": "meshery-istio", "name": "Istio", "metadata": metadata})))
+                .unwrap();
         assert_eq!(behind(&registry, "istio"), of("Istio", "meshery-istio", address));
     }
 }
 
 #[test]
 fn lists_registrations_and_references_are_read() {
-    let connection = json!({"schemaVersion": "connections.meshery.io/v1beta3", "id": "5b0c0000-0000-4000-8000-000000000001",
-        "kind": "meshery-istio", "name": "Istio", "status": "registered", "metadata": {"hostname": "adapter", "port": 10000}});
-    let model =
-        json!({"name": "istio", "connection_id": "5b0c0000-0000-4000-8000-000000000001", "model": {"version": "1"}});
-    let component = |model: serde_json::Value| json!({"component": {"kind": "X", "version": "v1"}, "model": model});
+    let connection = json!({
+        "schemaVersion": "connections.meshery.io/v1beta3",
+        "id": "5b0c0000-0000-4000-8000-000000000001",
+        "kind": "meshery-istio",
+        "name": "Istio",
+        "status": "registered",
+        "metadata": {"hostname": "adapter", "port": 10000},
+    });
+    let model = json!({
+        "name": "istio",
+        "connection_id": "5b0c0000-0000-4000-8000-000000000001",
+        "model": {"version": "1"},
+    });
+    let component = |model: serde_json::Value| {
+        json!({
+            "component": {"kind": "X", "version": "v1"},
+            "model": model,
+        })
+    };
     let dapr = json!({"name": "dapr", "registrant": {"kind": "github"}});
     let page = json!({"page": 0, "total_count": 1, "components": [component(dapr)]});
-    let entity = json!({"kind": "KumaMesh", "apiVersion": "core.meshmodel.dev/v1alpha1", "model": {"name": "kuma", "version": "2"}});
+    let entity = json!({
+        "kind": "KumaMesh",
+        "apiVersion": "core.meshmodel.dev/v1alpha1",
+        "model": {"name": "kuma", "version": "2"},
+    });
     let entity = base64(&entity.to_string());
     let folder = written(&[
         ("a/connection.json", connection.to_string()),
         ("a/model.json", json!([model]).to_string()),
         ("page.yaml", page.to_string()),
-        ("kuma.json", json!({"host": {"Hostname": "kuma", "Port": 10007, "Metadata": "x"}, "entityType": "component", "entity": entity}).to_string()),
+        (
+            "kuma.json",
+            json!({
+                "host": {"Hostname": "kuma", "Port": 10007, "Metadata": "x"},
+                "entityType": "component",
+                "entity": entity,
+            })
+            .to_string(),
+        ),
         ("..data/hidden.json", "{".to_owned()),
         ("readme.txt", "no registry".to_owned()),
         ("other.json", json!({"primaryColor": "#fff"}).to_string()),
-        ("form.yaml", "registrants: [{name: direct}]\nmodels: [{name: kubernetes, registrant: direct}]\n".to_owned()),
+        (
+            "form.yaml",
+            "registrants: [{name: direct}]\nmodels: [{name: kubernetes, registrant: direct}]\n"
+                .to_owned(),
+        ),
     ]);
     let read = file::read(folder.path()).unwrap();
     assert_eq!(read.skipped.len(), 1);
@@ -148,8 +229,16 @@ fn base64(text: &str) -> String {
 #[test]
 fn of_two_registrations_the_newer_counts_and_a_tie_is_reported() {
     let model = |host: &str, time: &str| {
-        json!({"name": "istio", "model": {"version": "1"},
-               "registrant": {"kind": "m", "name": host, "updated_at": time, "metadata": {"host_name": host, "port": 1}}})
+        json!({
+            "name": "istio",
+            "model": {"version": "1"},
+            "registrant": {
+                "kind": "m",
+                "name": host,
+                "updated_at": time,
+                "metadata": {"host_name": host, "port": 1},
+            },
+        })
     };
     let newer = json!([
         model("old", "2026-01-01T00:00:00Z"),
@@ -169,7 +258,9 @@ fn a_registry_that_cannot_be_opened_names_the_path() {
 
 #[test]
 fn a_watched_registry_follows_its_file() {
-    let text = |name: &str| format!("registrants: [{{name: r}}]\nmodels: [{{name: {name}, registrant: r}}]\n");
+    let text = |name: &str| {
+        format!("registrants: [{{name: r}}]\nmodels: [{{name: {name}, registrant: r}}]\n")
+    };
     let folder = written(&[("r.yaml", text("one"))]);
     let file = folder.path().join("r.yaml");
     let mut watch = Watch::start(folder.path().to_owned()).unwrap();
@@ -192,10 +283,14 @@ fn a_watched_registry_follows_its_file() {
 
 #[test]
 fn files_as_windows_saves_them_give_the_same_registry() {
-    let yaml = "# Büro\nregistrants:\n- name: büro\n  host: a\n  port: 1\ndefaultRegistrant: büro\n";
+    let yaml =
+        "# Büro\nregistrants:\n- name: büro\n  host: a\n  port: 1\ndefaultRegistrant: büro\n";
     let json = format!(
         "{:#}",
-        json!({"registrants": [{"name": "büro", "host": "a", "port": 1}], "defaultRegistrant": "büro"})
+        json!({
+            "registrants": [{"name": "büro", "host": "a", "port": 1}],
+            "defaultRegistrant": "büro",
+        })
     );
     let folder = written(&[]);
     for text in [yaml, &json] {
@@ -208,10 +303,18 @@ fn files_as_windows_saves_them_give_the_same_registry() {
 
 #[test]
 fn model_archives_are_read_alone_and_in_a_folder() {
-    let model = |name: &str| json!({"schemaVersion": "models.meshery.io/v1beta1", "name": name, "registrant": {"kind": "github"}, "model": {"version": "1"}});
+    let model = |name: &str| {
+        json!({
+            "schemaVersion": "models.meshery.io/v1beta1",
+            "name": name,
+            "registrant": {"kind": "github"},
+            "model": {"version": "1"},
+        })
+    };
     let dapr = model("dapr").to_string();
     let keda = model("keda").to_string();
-    let component = json!({"component": {"kind": "X", "version": "v1"}, "model": model("dapr")}).to_string();
+    let component =
+        json!({"component": {"kind": "X", "version": "v1"}, "model": model("dapr")}).to_string();
     let image = build::exported(&[
         ("dapr/1/v1.0.0/model.json", dapr.as_bytes()),
         ("dapr/1/v1.0.0/components/X.json", component.as_bytes()),
@@ -240,22 +343,31 @@ fn model_archives_are_read_alone_and_in_a_folder() {
 #[test]
 #[ignore = "needs the public corpus, in the folder that SWITCHYARD_CORPUS names"]
 fn the_samples_of_the_corpus_are_read() {
-    let corpus =
-        Path::new(&std::env::var("SWITCHYARD_CORPUS").expect("SWITCHYARD_CORPUS names the folder of the corpus"))
-            .join("registry");
-    // Several registrants in the samples have the same model. None of them has an adapter, so the first one counts.
+    let corpus = Path::new(
+        &std::env::var("SWITCHYARD_CORPUS")
+            .expect("SWITCHYARD_CORPUS names the folder of the corpus"),
+    )
+    .join("registry");
+    // Several registrants in the samples have the same model. None of them has an adapter, so the
+    // first one counts.
     let registry = file::read(&corpus).unwrap().registry;
     assert_eq!(
         behind(&registry, "kubernetes").map(|(.., address)| address),
         Some("none".into()),
         "versions and registrants differ, and all are direct"
     );
-    for (name, version) in [("kubernetes", "1.41.0"), ("kube-prometheus-stack", "56.12.0"), ("dapr", "1.14.4")] {
+    for (name, version) in
+        [("kubernetes", "1.41.0"), ("kube-prometheus-stack", "56.12.0"), ("dapr", "1.14.4")]
+    {
         let found = find(&registry, name, version);
         assert_eq!(found.registrant.unwrap().address.to_string(), "none", "{name}");
     }
     let debug = format!("{registry:?}");
-    assert!(!debug.contains("192.0.2.10") && !debug.contains("client-key-data") && !debug.contains("UExBQ0VIT0xERVI"));
+    assert!(
+        !debug.contains("192.0.2.10")
+            && !debug.contains("client-key-data")
+            && !debug.contains("UExBQ0VIT0xERVI")
+    );
     for folder in ["meshery-server", "models-from-designs", "adapters", "meshkit-generated"] {
         let read = file::read(&corpus.join(folder)).unwrap();
         assert!(read.skipped.len() <= 1, "{folder}: {:?}", read.skipped);

@@ -20,7 +20,12 @@ fn registry(values: &str) -> Option<v1::Registry> {
     let chart = Some(v1::Chart { url: URL.into(), values: values.into(), ..Default::default() });
     Some(v1::Registry {
         registrants: vec![v1::Registrant { name: "r".into(), ..Default::default() }],
-        models: vec![v1::Model { name: "a".into(), registrant: "r".into(), chart, ..Default::default() }],
+        models: vec![v1::Model {
+            name: "a".into(),
+            registrant: "r".into(),
+            chart,
+            ..Default::default()
+        }],
         default_registrant: String::new(),
     })
 }
@@ -30,7 +35,8 @@ fn written(models: &[(&str, &str, &str)]) -> tempfile::NamedTempFile {
     let mut text = "registrants: [{name: r}]\nmodels:\n".to_owned();
     for (name, version, values) in models {
         text += &format!(
-            "- name: {name}\n  version: {version}\n  registrant: r\n  chart:\n    url: {URL}\n    values: {values}\n"
+            "- name: {name}\n  version: {version}\n  registrant: r\n  chart:\n    url: {URL}\n    \
+             values: {values}\n"
         );
     }
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -53,10 +59,15 @@ async fn step_has_the_values_of_the_entry_that_its_model_has() {
     ]);
     let mut server = Server::start(&["--registry", file.path().to_str().unwrap()]).await;
     let (_, steps) = server.planned(request(&["a", "b", "c", "on"])).await;
-    assert_eq!(values(steps), [r#"{"tls":false,"word":"no","list":[1.5,null]}"#, r#"{"tls":true}"#, "{}", ""]);
+    assert_eq!(
+        values(steps),
+        [r#"{"tls":false,"word":"no","list":[1.5,null]}"#, r#"{"tls":true}"#, "{}", ""]
+    );
     // An entry of the request replaces the planner's own as a whole.
     for (given, wanted) in [("size: 2", r#"{"size":2}"#), ("", ""), ("# nothing\n", "")] {
-        let (_, steps) = server.planned(v1::PlanRequest { registry: registry(given), ..request(&["a", "b"]) }).await;
+        let (_, steps) = server
+            .planned(v1::PlanRequest { registry: registry(given), ..request(&["a", "b"]) })
+            .await;
         assert_eq!(values(steps), [wanted, r#"{"tls":true}"#]);
     }
     server.stop().await;
@@ -67,7 +78,13 @@ async fn id_of_a_plan_covers_the_values() {
     let mut server = Server::start(&[]).await;
     let mut ids = Vec::new();
     for values in ["", "size: 1", r#"{"size": 1}"#, "size: 2"] {
-        ids.push(server.planned(v1::PlanRequest { registry: registry(values), ..request(&["a"]) }).await.0.plan_id);
+        ids.push(
+            server
+                .planned(v1::PlanRequest { registry: registry(values), ..request(&["a"]) })
+                .await
+                .0
+                .plan_id,
+        );
     }
     assert!(ids[0] != ids[1] && ids[1] == ids[2] && ids[2] != ids[3], "{ids:?}");
     server.stop().await;
@@ -91,7 +108,8 @@ async fn values_that_helm_could_not_use_are_refused_and_not_quoted() {
         let status = server.refused(request, Code::InvalidArgument).await;
         let violation = &status.get_details_bad_request().unwrap().field_violations[0];
         assert_eq!(violation.field, "registry.models[0].chart.values");
-        let of_file = written(&[("b", "", "{}"), ("a", "", &serde_json::to_string(values).unwrap())]);
+        let of_file =
+            written(&[("b", "", "{}"), ("a", "", &serde_json::to_string(values).unwrap())]);
         let of_file = file::read(of_file.path()).unwrap_err().to_string();
         assert!(of_file.contains("models[1].chart.values"), "{of_file}");
         for message in [&violation.description, &of_file] {
@@ -105,5 +123,8 @@ async fn values_that_helm_could_not_use_are_refused_and_not_quoted() {
 fn registry_does_not_print_values() {
     let registry = file::read(written(&[("a", "", "{key: canary}")]).path()).unwrap().registry;
     assert!(!format!("{registry:?}").contains("canary"));
-    assert_ne!(registry, file::read(written(&[("a", "", "{key: other}")]).path()).unwrap().registry);
+    assert_ne!(
+        registry,
+        file::read(written(&[("a", "", "{key: other}")]).path()).unwrap().registry
+    );
 }

@@ -30,7 +30,8 @@ pub(super) struct Headers {
 }
 
 impl Headers {
-    /// Returns the bytes of memory that the header adds. Those of the warnings have a limit of their own.
+    /// Returns the bytes of memory that the header adds. Those of the warnings have a limit of
+    /// their own.
     pub(super) fn add(&mut self, mut header: PlanHeader) -> Result<usize, Conflict> {
         let mut bytes = header.clusters.iter().map(|name| ENTRY + name.len()).sum();
         for warning in std::mem::take(&mut header.warnings) {
@@ -45,14 +46,19 @@ impl Headers {
         self.is_partial |= header.partial;
         let first = self.first.get_or_insert_with(|| header.clone());
         if let Some(what) = difference(first, &header) {
-            let clusters = [&*first, &header].map(|plan| plan.clusters.first().cloned().unwrap_or_default());
+            let clusters =
+                [&*first, &header].map(|plan| plan.clusters.first().cloned().unwrap_or_default());
             return Err(Conflict::Differs { what: what.into(), clusters });
         }
         let app_version = header.options.unwrap_or_default().app_version;
         let key = (header.design.clone(), app_version.clone());
         let position = *self.version_positions.entry(key).or_insert(self.versions.len());
         if position == self.versions.len() {
-            self.versions.push(v1::ClusterVersion { clusters: Vec::new(), design: header.design, app_version });
+            self.versions.push(v1::ClusterVersion {
+                clusters: Vec::new(),
+                design: header.design,
+                app_version,
+            });
             bytes += 2 * (ENTRY + self.versions[position].encoded_len());
         }
         self.versions[position].clusters.extend(header.clusters);
@@ -60,11 +66,13 @@ impl Headers {
     }
 
     fn warn(&mut self, warning: v1::Warning) {
-        let key = [&warning.component_id, &warning.field, &warning.code, &warning.message].map(String::clone);
+        let key = [&warning.component_id, &warning.field, &warning.code, &warning.message]
+            .map(String::clone);
         if self.known_warnings.contains(&key) {
             return;
         }
-        let is_full = self.warnings.len() == MOST_WARNINGS || self.warning_bytes > MOST_WARNING_BYTES;
+        let is_full =
+            self.warnings.len() == MOST_WARNINGS || self.warning_bytes > MOST_WARNING_BYTES;
         if is_full || warning.code == "MORE_WARNINGS" {
             self.has_more_warnings = true;
             return;
@@ -80,18 +88,30 @@ impl Headers {
             component_id: later.into(),
             code: "ORDER_NOT_KEPT".into(),
             message: format!(
-                "{later} comes after {earlier} on some clusters, and before it on others; one run has one order, so it \
-                 does not wait for {earlier} on any"
+                "{later} comes after {earlier} on some clusters, and before it on others; one run \
+                 has one order, so it does not wait for {earlier} on any"
             ),
             ..Default::default()
         });
     }
 
     pub(super) fn finish(self) -> PlanHeader {
-        let Self { first, is_partial, mut versions, set_aside, mut warnings, has_more_warnings, .. } = self;
+        let Self {
+            first,
+            is_partial,
+            mut versions,
+            set_aside,
+            mut warnings,
+            has_more_warnings,
+            ..
+        } = self;
         if has_more_warnings {
             let message = "more warnings are not listed".into();
-            warnings.push(v1::Warning { code: "MORE_WARNINGS".into(), message, ..Default::default() });
+            warnings.push(v1::Warning {
+                code: "MORE_WARNINGS".into(),
+                message,
+                ..Default::default()
+            });
         }
         let mut header = first.unwrap_or_default();
         if versions.len() > 1 {
@@ -101,14 +121,22 @@ impl Headers {
         } else {
             versions.clear();
         }
-        PlanHeader { plan_id: String::new(), partial: is_partial, versions, set_aside, warnings, ..header }
+        PlanHeader {
+            plan_id: String::new(),
+            partial: is_partial,
+            versions,
+            set_aside,
+            warnings,
+            ..header
+        }
     }
 }
 
 /// Returns what differs between two headers although a run has only one of it.
 fn difference(one: &PlanHeader, other: &PlanHeader) -> Option<&'static str> {
     let ids = [one, other].map(|header| header.design.as_ref().map(|design| &design.id));
-    let namespaces = [one, other].map(|header| header.options.as_ref().map(|options| &options.default_namespace));
+    let namespaces = [one, other]
+        .map(|header| header.options.as_ref().map(|options| &options.default_namespace));
     if ids[0] != ids[1] || one.instance != other.instance {
         Some("the id of the design")
     } else if namespaces[0] != namespaces[1] {

@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-/// Maximum number of edges that the searches for cycles visit. Plans of one application have a handful of contrary edges; hostile
-/// ones could take hours.
+/// Maximum number of edges that the searches for cycles visit. Plans of one application have a
+/// handful of contrary edges; hostile ones could take hours.
 const MOST_VISITED: usize = 5_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,8 +15,8 @@ pub(super) enum Edge {
 
 #[derive(Default)]
 pub(super) struct Order {
-    /// For each step, those before it, in the order in which the plans name them. That keeps the steps of plans with the same edges
-    /// byte for byte.
+    /// For each step, those before it, in the order in which the plans name them. That keeps the
+    /// steps of plans with the same edges byte for byte.
     before: Vec<Vec<usize>>,
     /// By the later and the earlier step. An entry of `before` without one has been dropped.
     edges: HashMap<(usize, usize), Edge>,
@@ -69,7 +69,10 @@ impl Order {
     }
 
     pub(super) fn before(&self, later: usize, edge: Edge) -> impl Iterator<Item = usize> {
-        self.before[later].iter().copied().filter(move |&earlier| self.edges.get(&(later, earlier)) == Some(&edge))
+        self.before[later]
+            .iter()
+            .copied()
+            .filter(move |&earlier| self.edges.get(&(later, earlier)) == Some(&edge))
     }
 
     /// Sorts the steps, and drops one inferred edge of each cycle.
@@ -81,9 +84,12 @@ impl Order {
             while sorting.waiting[step] > 0 {
                 let cycle = self.cycle_before(step, &mut sorting)?;
                 let on_cycle = cycle.iter().copied().zip(cycle.iter().copied().cycle().skip(1));
-                // Steps are numbered in the order of the first plan that has them, so this edge goes against that order most.
+                // Steps are numbered in the order of the first plan that has them, so this edge
+                // goes against that order most.
                 let inferred = on_cycle.filter(|edge| self.edges[edge] == Edge::RunsAfter).min();
-                let Some((later, earlier)) = inferred else { return Err(OrderFailure::Cycle(cycle)) };
+                let Some((later, earlier)) = inferred else {
+                    return Err(OrderFailure::Cycle(cycle));
+                };
                 self.edges.remove(&(later, earlier));
                 dropped.push((later, earlier));
                 sorting.release(later);
@@ -118,8 +124,13 @@ impl Order {
         }
     }
 
-    /// Returns a cycle that keeps a step from being placed. Each waiting step waits for another, so going back leads to one.
-    fn cycle_before(&self, mut step: usize, sorting: &mut Sorting) -> Result<Vec<usize>, OrderFailure> {
+    /// Returns a cycle that keeps a step from being placed. Each waiting step waits for another, so
+    /// going back leads to one.
+    fn cycle_before(
+        &self,
+        mut step: usize,
+        sorting: &mut Sorting,
+    ) -> Result<Vec<usize>, OrderFailure> {
         let mut path = Vec::new();
         let mut depths = HashMap::new();
         loop {
@@ -128,8 +139,9 @@ impl Order {
             }
             path.push(step);
             sorting.visited += self.before[step].len();
-            let is_awaited =
-                |earlier: &&usize| sorting.waiting[**earlier] > 0 && self.edges.contains_key(&(step, **earlier));
+            let is_awaited = |earlier: &&usize| {
+                sorting.waiting[**earlier] > 0 && self.edges.contains_key(&(step, **earlier))
+            };
             match self.before[step].iter().find(is_awaited) {
                 Some(&earlier) if sorting.visited <= MOST_VISITED => step = earlier,
                 _ => return Err(OrderFailure::Tangled),

@@ -1,7 +1,7 @@
 //! Cache of reviews, and the limits on reviews in progress.
 //!
-//! Anybody can send any number of invalid tokens. So denials are kept apart from grants, and the renewal of a grant does
-//! not wait in the same queue as the review of an unknown key.
+//! Anybody can send any number of invalid tokens. So denials are kept apart from grants, and the
+//! renewal of a grant does not wait in the same queue as the review of an unknown key.
 
 use std::{
     collections::HashMap,
@@ -19,7 +19,8 @@ use tokio::{
 
 use super::Error;
 
-/// Maximum number of grants, and of denials. On an executor with 200 contexts, one caller can have 1,000 denials.
+/// Maximum number of grants, and of denials. On an executor with 200 contexts, one caller can have
+/// 1,000 denials.
 const ENTRIES: usize = 65_536;
 /// Maximum time for which a denial is reused, so that a new permission works soon.
 const DENIAL_LIFETIME: Duration = Duration::from_secs(5);
@@ -73,7 +74,8 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
         self.state().denials.younger_than(self.lifetime, key).is_some()
     }
 
-    /// Returns the cached answer, that of the review in progress for the same key, or that of `review`.
+    /// Returns the cached answer, that of the review in progress for the same key, or that of
+    /// `review`.
     pub(super) async fn get(
         self: &Arc<Self>,
         key: ReviewCacheKey,
@@ -89,7 +91,9 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
             }
             let renewal = state.grants.0.contains_key(&key);
             if !renewal && state.pending.len() >= WAITING && !state.pending.contains_key(&key) {
-                return Err(Error::Unavailable("too many reviews are waiting for the auth cluster".to_owned()));
+                return Err(Error::Unavailable(
+                    "too many reviews are waiting for the auth cluster".to_owned(),
+                ));
             }
             let start = || {
                 // In a task, so that it ends and frees its place even if all its callers have left.
@@ -107,14 +111,19 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
         renewal: bool,
         review: BoxFuture<'static, ReviewResult<T>>,
     ) -> ReviewResult<T> {
-        // The age of an answer counts from the question: a right can be revoked while the answer is on its way.
+        // The age of an answer counts from the question: a right can be revoked while the answer is
+        // on its way.
         let asked = Instant::now();
         let queue = if renewal { &self.renewals } else { &self.unknown };
         let response = timeout(TIME_LIMIT, async {
             let _permit = queue.acquire().await;
             AssertUnwindSafe(review).catch_unwind().await.unwrap_or_else(|_| Err(interrupted()))
         });
-        let late = |_| Err(Error::Unavailable(format!("the auth cluster did not answer within {TIME_LIMIT:?}")));
+        let late = |_| {
+            Err(Error::Unavailable(format!(
+                "the auth cluster did not answer within {TIME_LIMIT:?}"
+            )))
+        };
         let response = response.await.unwrap_or_else(late);
         crate::metrics::reviewed(1, response.is_ok());
         let mut state = self.state();
@@ -202,7 +211,10 @@ mod tests {
         for number in 0..WAITING {
             assert!(cache.get(numbered(number), pending()).now_or_never().is_none());
         }
-        assert!(matches!(cache.get(key(b"new"), pending()).now_or_never(), Some(Err(Error::Unavailable(_)))));
+        assert!(matches!(
+            cache.get(key(b"new"), pending()).now_or_never(),
+            Some(Err(Error::Unavailable(_)))
+        ));
         assert_eq!(cache.get(key(b"known"), ready(Ok(Some(2)))).await.unwrap(), Some(2));
     }
 }

@@ -2,7 +2,9 @@
 
 use std::{sync::Arc, time::SystemTime};
 
-use x509_parser::{certificate::X509Certificate, extensions::GeneralName, x509::AttributeTypeAndValue};
+use x509_parser::{
+    certificate::X509Certificate, extensions::GeneralName, x509::AttributeTypeAndValue,
+};
 
 use super::Identity;
 
@@ -21,8 +23,12 @@ impl ClientCertificate {
     /// Reads a verified certificate. Returns `None` if it cannot be parsed.
     pub(crate) fn read(der: &[u8]) -> Option<Self> {
         let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
-        let identity = identity(&certificate).filter(|identity| !identity.is_anonymous()).map(Arc::new);
-        Some(Self { identity, expiry: certificate.validity().not_after.timestamp().try_into().ok()? })
+        let identity =
+            identity(&certificate).filter(|identity| !identity.is_anonymous()).map(Arc::new);
+        Some(Self {
+            identity,
+            expiry: certificate.validity().not_after.timestamp().try_into().ok()?,
+        })
     }
 
     /// Returns the caller, or why there is none.
@@ -31,12 +37,15 @@ impl ClientCertificate {
         if now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() > self.expiry {
             return Err("the client certificate has expired; connect again with a new one");
         }
-        self.identity.ok_or("the client certificate names no user; it needs one common name or one SPIFFE id")
+        self.identity.ok_or(
+            "the client certificate names no user; it needs one common name or one SPIFFE id",
+        )
     }
 }
 
-/// Returns the SPIFFE id if there is one, because the subject of such a certificate is not meant to identify anybody.
-/// Otherwise returns the common name, with the organizations as groups, as Kubernetes does.
+/// Returns the SPIFFE id if there is one, because the subject of such a certificate is not meant to
+/// identify anybody. Otherwise returns the common name, with the organizations as groups, as
+/// Kubernetes does.
 fn identity(certificate: &X509Certificate<'_>) -> Option<Identity> {
     let alternatives = certificate.subject_alternative_name().ok()?;
     let spiffe_ids: Vec<_> = alternatives
@@ -60,7 +69,9 @@ fn identity(certificate: &X509Certificate<'_>) -> Option<Identity> {
     Some(Identity::new(name, groups))
 }
 
-fn texts<'a, 'der: 'a>(values: impl Iterator<Item = &'a AttributeTypeAndValue<'der>>) -> Option<Vec<String>> {
+fn texts<'a, 'der: 'a>(
+    values: impl Iterator<Item = &'a AttributeTypeAndValue<'der>>,
+) -> Option<Vec<String>> {
     values.map(|value| value.as_str().ok().map(str::to_owned)).collect()
 }
 

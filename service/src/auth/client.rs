@@ -1,4 +1,5 @@
-//! The connection to the auth cluster, which is made anew when its credentials have been renewed or it has fallen silent.
+//! The connection to the auth cluster, which is made anew when its credentials have been renewed or
+//! it has fallen silent.
 
 use std::{
     path::{Path, PathBuf},
@@ -26,13 +27,15 @@ use crate::{
     tls,
 };
 
-/// The name for the cluster that the program runs in, unless the kubeconfig has a context of this name.
+/// The name for the cluster that the program runs in, unless the kubeconfig has a context of this
+/// name.
 const IN_CLUSTER: &str = "in-cluster";
 /// Shortest time between two reloads of the context, each of which may run its exec plugin.
 const RELOAD: Duration = Duration::from_secs(5);
 /// Time without a response after which a request is also sent over a new connection.
 const SILENCE: Duration = Duration::from_secs(2);
-/// Idle time after which TCP checks a connection, and the pause between its checks. They also keep a NAT from forgetting it.
+/// Idle time after which TCP checks a connection, and the pause between its checks. They also keep
+/// a NAT from forgetting it.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
 pub(super) struct Client {
@@ -47,15 +50,20 @@ impl Client {
     pub(super) async fn new(context: &str, kubeconfig: Option<&Path>) -> Result<Self, String> {
         tls::install_crypto();
         let current = Mutex::new((load(context, kubeconfig).await?, None));
-        Ok(Self { context: context.to_owned(), kubeconfig: kubeconfig.map(Path::to_owned), current })
+        Ok(Self {
+            context: context.to_owned(),
+            kubeconfig: kubeconfig.map(Path::to_owned),
+            current,
+        })
     }
 
-    /// Sends JSON. If the server cannot be reached, is silent or refuses the credentials, reloads the context, which drops all
-    /// connections, and tries once more.
+    /// Sends JSON. If the server cannot be reached, is silent or refuses the credentials, reloads
+    /// the context, which drops all connections, and tries once more.
     pub(super) async fn post(&self, path: &str, body: Vec<u8>) -> Result<Response<Body>, String> {
         let send = async |client: kube::Client| {
             let request = Request::post(path).header(header::CONTENT_TYPE, "application/json");
-            let request = request.body(Body::from(body.clone())).map_err(|_| "the request is invalid")?;
+            let request =
+                request.body(Body::from(body.clone())).map_err(|_| "the request is invalid")?;
             client.send(request).await.map_err(|error| describe(&error))
         };
         let (client, reloaded) = self.current.lock().await.clone();
@@ -81,7 +89,8 @@ impl Client {
         }
     }
 
-    /// Returns a client that was loaded later than the one that has failed, if there can be one now.
+    /// Returns a client that was loaded later than the one that has failed, if there can be one
+    /// now.
     async fn newer_than(&self, failed: Option<Instant>) -> Option<kube::Client> {
         let mut current = self.current.lock().await;
         if current.1 == failed {
@@ -90,23 +99,29 @@ impl Client {
             }
             current.1 = Some(Instant::now());
             let loaded = load(&self.context, self.kubeconfig.as_deref()).await;
-            current.0 =
-                loaded.inspect_err(|why| tracing::warn!(why, "cannot reload the auth cluster's context")).ok()?;
+            current.0 = loaded
+                .inspect_err(|why| tracing::warn!(why, "cannot reload the auth cluster's context"))
+                .ok()?;
         }
         Some(current.0.clone())
     }
 }
 
 async fn load(context: &str, path: Option<&Path>) -> Result<kube::Client, String> {
-    let read = |path: &Path| kubeconfig::read(path).map_err(|why| format!("could not read {}: {why}", path.display()));
+    let read = |path: &Path| {
+        kubeconfig::read(path).map_err(|why| format!("could not read {}: {why}", path.display()))
+    };
     let all = path.map(read).transpose()?;
-    let named = all.iter().flat_map(|all| &all.contexts).find(|named| named.name == context).cloned();
+    let named =
+        all.iter().flat_map(|all| &all.contexts).find(|named| named.name == context).cloned();
     let (config, proxy) = match (all, named) {
         (Some(all), Some(named)) => {
             let name = named.context.map(|context| context.cluster);
             let cluster = all.clusters.iter().find(|named| Some(&named.name) == name.as_ref());
             let proxy_url = cluster.and_then(|named| named.cluster.as_ref()?.proxy_url.clone());
-            let config = kubeconfig::load(all, context.to_owned()).await.map_err(|error| error.to_string())?;
+            let config = kubeconfig::load(all, context.to_owned())
+                .await
+                .map_err(|error| error.to_string())?;
             let proxy = Proxy::of(&config.cluster_url, proxy_url.as_deref())?;
             (config, proxy)
         }
@@ -115,19 +130,27 @@ async fn load(context: &str, path: Option<&Path>) -> Result<kube::Client, String
             (Config::incluster().map_err(outside)?, None)
         }
         (Some(_), None) => return Err("--kubeconfig has no such context".to_owned()),
-        (None, _) => return Err(format!("give --kubeconfig with this context, or use {IN_CLUSTER}")),
+        (None, _) => {
+            return Err(format!("give --kubeconfig with this context, or use {IN_CLUSTER}"));
+        }
     };
     let explain = |config: &Config, error| match (error, &config.auth_info.exec) {
         (kube::Error::Auth(AuthError::AuthExecStart(error)), Some(exec)) => {
             let command = exec.command.as_deref().unwrap_or_default();
             let hint = exec.install_hint.as_deref();
-            format!("its exec plugin {command} cannot be started ({}); {}", error.kind(), hint.unwrap_or("install it"))
+            format!(
+                "its exec plugin {command} cannot be started ({}); {}",
+                error.kind(),
+                hint.unwrap_or("install it")
+            )
         }
         (error, _) => describe(&error),
     };
     // kube waits for an exec plugin on the calling thread.
     let built = move || build(&config, proxy.as_ref()).map_err(|error| explain(&config, error));
-    tokio::task::spawn_blocking(built).await.map_err(|_| "the credentials of the context cannot be loaded")?
+    tokio::task::spawn_blocking(built)
+        .await
+        .map_err(|_| "the credentials of the context cannot be loaded")?
 }
 
 fn build(config: &Config, proxy: Option<&Proxy>) -> Result<kube::Client, kube::Error> {
@@ -136,7 +159,9 @@ fn build(config: &Config, proxy: Option<&Proxy>) -> Result<kube::Client, kube::E
     http.set_keepalive_interval(Some(KEEPALIVE));
     http.set_keepalive_retries(Some(3));
     let https = connector(config, proxy, http, Version::Http1)?;
-    let connections = HyperClient::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build::<_, Body>(https);
+    let connections = HyperClient::builder(TokioExecutor::new())
+        .pool_timer(TokioTimer::new())
+        .build::<_, Body>(https);
     let (bearer, other) = token::credentials(config)?;
     let service = ServiceBuilder::new()
         .layer(config.base_uri_layer())
@@ -150,7 +175,11 @@ fn build(config: &Config, proxy: Option<&Proxy>) -> Result<kube::Client, kube::E
 
 /// Describes an error of the client without the output of credential plugins.
 fn describe(error: &kube::Error) -> String {
-    let causes = || std::iter::successors(Some(error as &(dyn std::error::Error + 'static)), |error| error.source());
+    let causes = || {
+        std::iter::successors(Some(error as &(dyn std::error::Error + 'static)), |error| {
+            error.source()
+        })
+    };
     match causes().find_map(|cause| cause.downcast_ref::<AuthError>()) {
         Some(error @ AuthError::ReadTokenFile(..)) => error.to_string(),
         Some(_) => "the credentials of the context cannot be loaded".to_owned(),

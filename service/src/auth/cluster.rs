@@ -1,13 +1,15 @@
 //! Requests to the auth cluster.
 //!
-//! No text of a response is logged or returned, because it could repeat a token. For the same reason, requests do not
-//! use `kube::Api`, which logs responses that it cannot parse.
+//! No text of a response is logged or returned, because it could repeat a token. For the same
+//! reason, requests do not use `kube::Api`, which logs responses that it cannot parse.
 
 use std::{path::Path, sync::Arc};
 
 use http::StatusCode;
 use http_body_util::{BodyExt as _, Limited};
-use k8s_openapi::api::{authentication::v1::TokenReviewStatus, authorization::v1::SubjectAccessReviewStatus};
+use k8s_openapi::api::{
+    authentication::v1::TokenReviewStatus, authorization::v1::SubjectAccessReviewStatus,
+};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
 
@@ -24,8 +26,15 @@ pub(super) struct AuthCluster {
 
 impl AuthCluster {
     /// Creates the client, or returns why the context cannot be used.
-    pub(super) async fn new(context: &str, kubeconfig: Option<&Path>, audiences: &[String]) -> Result<Self, String> {
-        Ok(Self { client: Arc::new(Client::new(context, kubeconfig).await?), audiences: audiences.into() })
+    pub(super) async fn new(
+        context: &str,
+        kubeconfig: Option<&Path>,
+        audiences: &[String],
+    ) -> Result<Self, String> {
+        Ok(Self {
+            client: Arc::new(Client::new(context, kubeconfig).await?),
+            audiences: audiences.into(),
+        })
     }
 
     /// Returns the user of a token, or `None` if the token is not valid.
@@ -33,9 +42,14 @@ impl AuthCluster {
         let review = json!({
             "apiVersion": "authentication.k8s.io/v1",
             "kind": "TokenReview",
-            "spec": {"token": token.expose(), "audiences": Some(&*self.audiences).filter(|audiences| !audiences.is_empty())},
+            "spec": {
+                "token": token.expose(),
+                "audiences": Some(&*self.audiences).filter(|audiences| !audiences.is_empty()),
+            },
         });
-        let status = self.create("authentication.k8s.io", "tokenreviews", review.to_string().into_bytes()).await?;
+        let status = self
+            .create("authentication.k8s.io", "tokenreviews", review.to_string().into_bytes())
+            .await?;
         Ok(user_of(status, &self.audiences))
     }
 
@@ -52,13 +66,21 @@ impl AuthCluster {
     }
 
     /// Creates a review, and returns its status.
-    async fn create<S: DeserializeOwned>(&self, group: &str, resource: &str, review: Vec<u8>) -> Result<S, Error> {
+    async fn create<S: DeserializeOwned>(
+        &self,
+        group: &str,
+        resource: &str,
+        review: Vec<u8>,
+    ) -> Result<S, Error> {
         #[derive(Deserialize)]
         struct Reviewed<S> {
             status: S,
         }
-        let failed = |why: &str| Error::Unavailable(format!("creating {resource} in the auth cluster failed: {why}"));
-        let response = self.client.post(&format!("/apis/{group}/v1/{resource}?timeout=10s"), review).await;
+        let failed = |why: &str| {
+            Error::Unavailable(format!("creating {resource} in the auth cluster failed: {why}"))
+        };
+        let response =
+            self.client.post(&format!("/apis/{group}/v1/{resource}?timeout=10s"), review).await;
         let response = response.map_err(|why| failed(&why))?;
         let code = response.status();
         if !code.is_success() {
@@ -71,7 +93,8 @@ impl AuthCluster {
         }
         let body = Limited::new(response.into_body(), RESPONSE_BYTES).collect().await;
         let body = body.map_err(|_| failed("the response is incomplete or too large"))?.to_bytes();
-        let reviewed: Reviewed<S> = serde_json::from_slice(&body).map_err(|_| failed("the response is no review"))?;
+        let reviewed: Reviewed<S> =
+            serde_json::from_slice(&body).map_err(|_| failed("the response is no review"))?;
         Ok(reviewed.status)
     }
 }
@@ -82,14 +105,21 @@ pub(super) fn access_review(caller: &Identity, permission: &Permission) -> Vec<u
     let review = json!({
         "apiVersion": "authorization.k8s.io/v1",
         "kind": "SubjectAccessReview",
-        "spec": {"user": name, "uid": uid, "groups": groups, "extra": extra, "resourceAttributes": permission.attributes()},
+        "spec": {
+            "user": name,
+            "uid": uid,
+            "groups": groups,
+            "extra": extra,
+            "resourceAttributes": permission.attributes(),
+        },
     });
     review.to_string().into_bytes()
 }
 
 fn user_of(status: TokenReviewStatus, audiences: &[String]) -> Option<Identity> {
     // An authenticator that does not know audiences accepts a token without confirming any.
-    let for_us = audiences.is_empty() || status.audiences.iter().flatten().any(|audience| audiences.contains(audience));
+    let for_us = audiences.is_empty()
+        || status.audiences.iter().flatten().any(|audience| audiences.contains(audience));
     let user = status.user.filter(|_| for_us && status.authenticated == Some(true))?;
     let identity = Identity {
         name: user.username?,

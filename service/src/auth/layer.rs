@@ -1,4 +1,5 @@
-//! Layer that admits only authenticated calls. It decides by the headers, and does not read the body of a request.
+//! Layer that admits only authenticated calls. It decides by the headers, and does not read the
+//! body of a request.
 
 use std::{
     sync::Arc,
@@ -63,7 +64,8 @@ where
         let Some(auth) = self.auth.clone() else { return Either::Left(self.inner.call(request)) };
         let token = Token::take(request.headers_mut());
         // The connection accepts larger headers only for the sake of the token.
-        if size(request.headers()) + request.uri().path_and_query().map_or(0, |path| path.as_str().len())
+        if size(request.headers())
+            + request.uri().path_and_query().map_or(0, |path| path.as_str().len())
             > HEADERS as usize
         {
             let mut response = Response::new(Body::empty());
@@ -74,8 +76,12 @@ where
             return Either::Left(self.inner.call(request));
         }
         let certificate = request.extensions_mut().remove::<PeerCertificate>();
-        let certificate = certificate.and_then(|certificate| ClientCertificate::read(&certificate.0));
-        let span = request.extensions().get::<Unparented>().map_or_else(Span::current, |span| span.0.clone());
+        let certificate =
+            certificate.and_then(|certificate| ClientCertificate::read(&certificate.0));
+        let span = request
+            .extensions()
+            .get::<Unparented>()
+            .map_or_else(Span::current, |span| span.0.clone());
         let timeout = rpc::timeout(request.headers());
         let inner = self.inner.clone();
         let watch = Arc::clone(&self.watch);
@@ -84,7 +90,9 @@ where
             let caller = tokio::select! {
                 biased;
                 caller = credential.authenticate() => caller,
-                () = watch.closing.cancelled() => return Ok(status::shutting_down().into_status().into_http()),
+                () = watch.closing.cancelled() => {
+                    return Ok(status::shutting_down().into_status().into_http())
+                }
                 () = after(timeout) => return Ok(late().into_http()),
             };
             let caller = match caller {
@@ -93,8 +101,13 @@ where
             };
             span.record(attributes::CALLER, caller.name.as_str());
             if watch.lacks_rule(request.uri().path()) {
-                let text = format!("no caller is permitted to call {}", capped(request.uri().path(), 128));
-                return Ok(deny(&span, Some(&caller), extended_refusal(ExtendedReason::PermissionDenied, text)));
+                let text =
+                    format!("no caller is permitted to call {}", capped(request.uri().path(), 128));
+                return Ok(deny(
+                    &span,
+                    Some(&caller),
+                    extended_refusal(ExtendedReason::PermissionDenied, text),
+                ));
             }
             request.extensions_mut().insert(caller);
             request.extensions_mut().insert(credential);
@@ -125,19 +138,28 @@ impl Credential {
         })
     }
 
-    /// Returns the caller. The certificate counts only if the call has no `authorization` header: it may be that of a proxy,
-    /// whose rights a caller with an invalid token must not get.
+    /// Returns the caller. The certificate counts only if the call has no `authorization` header:
+    /// it may be that of a proxy, whose rights a caller with an invalid token must not get.
     async fn authenticate(&self) -> Result<Arc<Identity>, Refusal> {
         let refuse = |text: &'static str| extended_refusal(ExtendedReason::Unauthenticated, text);
         let now = SystemTime::now();
         match (self.token.clone().map_err(refuse)?, self.certificate.clone()) {
             // Before the cache, whose entries would otherwise outlive the token.
-            (Some(token), _) if token.has_expired(now) => Err(refuse("the token has expired; get a new one")),
-            (Some(token), _) => self.auth.identify(token).await.map_err(|error| error.refusal())?.ok_or_else(|| {
-                refuse("the token is not valid; get one from the auth cluster, for the audience of this server")
-            }),
+            (Some(token), _) if token.has_expired(now) => {
+                Err(refuse("the token has expired; get a new one"))
+            }
+            (Some(token), _) => {
+                self.auth.identify(token).await.map_err(|error| error.refusal())?.ok_or_else(|| {
+                    refuse(
+                        "the token is not valid; get one from the auth cluster, for the audience \
+                         of this server",
+                    )
+                })
+            }
             (None, Some(certificate)) => certificate.caller(now).map_err(refuse),
-            (None, None) => Err(refuse("this server requires a token; send the header `authorization: Bearer TOKEN`")),
+            (None, None) => Err(refuse(
+                "this server requires a token; send the header `authorization: Bearer TOKEN`",
+            )),
         }
     }
 }

@@ -37,7 +37,8 @@ pub struct Permission {
 }
 
 impl Permission {
-    /// Returns the permission for `verb` on the cluster of a context, or on all clusters if there is none.
+    /// Returns the permission for `verb` on the cluster of a context, or on all clusters if there
+    /// is none.
     pub fn on_cluster(verb: Verb, context: Option<&str>) -> Self {
         let verb = match verb {
             Verb::Deploy => "deploy",

@@ -21,9 +21,11 @@ impl Token {
             return Err("the call has several authorization headers; send one");
         }
         let malformed = "the authorization header is malformed; send `Bearer TOKEN`";
-        let (scheme, token) = value.to_str().ok().and_then(|text| text.split_once(' ')).ok_or(malformed)?;
+        let (scheme, token) =
+            value.to_str().ok().and_then(|text| text.split_once(' ')).ok_or(malformed)?;
         let token = token.trim_matches(' ');
-        if !scheme.eq_ignore_ascii_case("bearer") || token.is_empty() || token.contains([' ', '\t']) {
+        if !scheme.eq_ignore_ascii_case("bearer") || token.is_empty() || token.contains([' ', '\t'])
+        {
             return Err(malformed);
         }
         if token.len() > MAX_BYTES {
@@ -32,7 +34,8 @@ impl Token {
         Ok(Some(Self(token.to_owned())))
     }
 
-    /// Reports whether this is a JWT whose `exp` has passed. The signature is not checked, so `false` proves nothing.
+    /// Reports whether this is a JWT whose `exp` has passed. The signature is not checked, so
+    /// `false` proves nothing.
     pub(super) fn has_expired(&self, now: SystemTime) -> bool {
         let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
         self.expiry().is_some_and(|expiry| expiry <= now)
@@ -43,7 +46,8 @@ impl Token {
         struct Claims {
             exp: f64,
         }
-        let claims = URL_SAFE_NO_PAD.decode(self.0.split('.').nth(1)?.trim_end_matches('=')).ok()?;
+        let claims =
+            URL_SAFE_NO_PAD.decode(self.0.split('.').nth(1)?.trim_end_matches('=')).ok()?;
         Some(serde_json::from_slice::<Claims>(&claims).ok()?.exp)
     }
 

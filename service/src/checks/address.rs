@@ -20,22 +20,28 @@ impl Address {
         match (service.is_empty(), url.is_empty()) {
             (false, true) => Self::proxy_path(service).map(Self::Proxy),
             (true, false) => Self::base_url(url).map(Self::Url),
-            _ => Err("`prometheus` needs either `service` or `url`, as in {service: \"monitoring/prometheus:9090\"}"),
+            _ => Err("`prometheus` needs either `service` or `url`, as in {service: \
+                      \"monitoring/prometheus:9090\"}"),
         }
     }
 
-    /// Every part is checked, since `..` or `?` in one would lead the executor's credentials to another path of the API server.
+    /// Every part is checked, since `..` or `?` in one would lead the executor's credentials to
+    /// another path of the API server.
     fn proxy_path(service: &str) -> Result<String, &'static str> {
-        const FORM: &str = "`service` must be NAMESPACE/NAME:PORT, such as monitoring/prometheus:9090; `https:` may stand before the \
-                            name, and a path after the port";
+        const FORM: &str = "`service` must be NAMESPACE/NAME:PORT, such as \
+                            monitoring/prometheus:9090; `https:` may stand before the name, and a \
+                            path after the port";
         let segments: Vec<_> = service.trim_end_matches('/').split('/').collect();
         let [namespace, target, path @ ..] = &segments[..] else { return Err(FORM) };
-        let (name, port) = target.strip_prefix("https:").unwrap_or(target).split_once(':').ok_or(FORM)?;
+        let (name, port) =
+            target.strip_prefix("https:").unwrap_or(target).split_once(':').ok_or(FORM)?;
         let is_plain = |segment: &&str| {
-            let has_plain_bytes = segment.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+            let has_plain_bytes =
+                segment.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
             has_plain_bytes && !["", ".", ".."].contains(segment)
         };
-        if service.len() > MAX_ADDRESS || ![*namespace, name, port].iter().chain(path).all(is_plain) {
+        if service.len() > MAX_ADDRESS || ![*namespace, name, port].iter().chain(path).all(is_plain)
+        {
             return Err(FORM);
         }
         let path: String = path.iter().flat_map(|segment| ["/", segment]).collect();
@@ -44,14 +50,20 @@ impl Address {
 
     /// Returns the form in which URLs are compared.
     pub fn base_url(url: &str) -> Result<String, &'static str> {
-        const FORM: &str =
-            "`url` must begin with http:// or https:// and have no query, such as https://metrics.example/prometheus";
+        const FORM: &str = "`url` must begin with http:// or https:// and have no query, such as \
+                            https://metrics.example/prometheus";
         let parsed: http::Uri = url.parse().map_err(|_| FORM)?;
         if parsed.authority().is_some_and(|authority| authority.as_str().contains('@')) {
-            return Err("`url` must have no credentials; put them into the file of --prometheus-config");
+            return Err(
+                "`url` must have no credentials; put them into the file of --prometheus-config",
+            );
         }
         let is_http = matches!(parsed.scheme_str(), Some("http" | "https"));
-        if !is_http || parsed.host().is_none_or(str::is_empty) || url.contains(['?', '#']) || url.len() > MAX_ADDRESS {
+        if !is_http
+            || parsed.host().is_none_or(str::is_empty)
+            || url.contains(['?', '#'])
+            || url.len() > MAX_ADDRESS
+        {
             return Err(FORM);
         }
         let base = url.trim_end_matches('/');
@@ -68,21 +80,36 @@ mod tests {
 
     #[test]
     fn service_cannot_leave_its_proxy() {
-        assert_eq!(Address::proxy_path("m/p:9090").unwrap(), "/api/v1/namespaces/m/services/p:9090/proxy");
+        assert_eq!(
+            Address::proxy_path("m/p:9090").unwrap(),
+            "/api/v1/namespaces/m/services/p:9090/proxy"
+        );
         assert_eq!(
             Address::proxy_path("m/https:p:web/a/b/").unwrap(),
             "/api/v1/namespaces/m/services/https:p:web/proxy/a/b"
         );
-        for service in
-            ["p:9090", "m/p", "m/p:", "/p:1", "../p:1", "m/p:1/..", "m/p:1/%2e%2e", "m/p:1/x?y", "m/p:1//x", "m/a:b:c"]
-        {
+        for service in [
+            "p:9090",
+            "m/p",
+            "m/p:",
+            "/p:1",
+            "../p:1",
+            "m/p:1/..",
+            "m/p:1/%2e%2e",
+            "m/p:1/x?y",
+            "m/p:1//x",
+            "m/a:b:c",
+        ] {
             assert!(Address::proxy_path(service).is_err(), "{service}");
         }
     }
 
     #[test]
     fn url_has_no_credentials_and_no_query() {
-        assert_eq!(Address::base_url("https://m.test:1/prometheus/").unwrap(), "https://m.test:1/prometheus");
+        assert_eq!(
+            Address::base_url("https://m.test:1/prometheus/").unwrap(),
+            "https://m.test:1/prometheus"
+        );
         for url in [
             "m.test",
             "m.test:1",

@@ -1,4 +1,5 @@
-//! Finds the variables and the ranges of a query in PromQL. Its syntax is left to the server, since servers differ in what they accept.
+//! Finds the variables and the ranges of a query in PromQL. Its syntax is left to the server, since
+//! servers differ in what they accept.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -31,7 +32,8 @@ impl<'a> Query<'a> {
     /// The error says what is wrong with a variable.
     pub fn parse(text: &'a str) -> Result<Self, &'static str> {
         let mut query = Self { text, variables: Vec::new(), longest_range: Some(Duration::ZERO) };
-        // A subquery reaches back as far as its own range and that of the expression before it together.
+        // A subquery reaches back as far as its own range and that of the expression before it
+        // together.
         let mut reach_in_parentheses = vec![Duration::ZERO];
         let mut reach_of_operand = Duration::ZERO;
         let mut is_regex = false;
@@ -43,7 +45,8 @@ impl<'a> Query<'a> {
                 '#' => length = rest.find('\n').unwrap_or(rest.len()),
                 '"' | '\'' | '`' => length = query.read_string(position, character, is_regex)?,
                 '$' if rest.starts_with(OPEN) => {
-                    return Err("a variable must stand in double quotes, as in cluster=\"${{ cluster.name }}\"");
+                    return Err("a variable must stand in double quotes, as in cluster=\"${{ \
+                                cluster.name }}\"");
                 }
                 '(' => reach_in_parentheses.push(Duration::ZERO),
                 ')' => reach_of_operand = reach_in_parentheses.pop().unwrap_or_default(),
@@ -67,7 +70,12 @@ impl<'a> Query<'a> {
     }
 
     /// Notes the variables of the string that begins at `start`, and returns its length.
-    fn read_string(&mut self, start: usize, quote: char, is_regex: bool) -> Result<usize, &'static str> {
+    fn read_string(
+        &mut self,
+        start: usize,
+        quote: char,
+        is_regex: bool,
+    ) -> Result<usize, &'static str> {
         let text = self.text;
         let mut characters = text[start..].char_indices().skip(1);
         while let Some((offset, character)) = characters.next() {
@@ -78,12 +86,21 @@ impl<'a> Query<'a> {
                 characters.next();
             } else if let Some(rest) = text[start + offset..].strip_prefix(OPEN) {
                 if quote == '`' {
-                    return Err("a variable cannot be escaped between backticks; use double quotes");
+                    return Err(
+                        "a variable cannot be escaped between backticks; use double quotes",
+                    );
                 }
-                let (name, _) = rest.split_once(CLOSE).ok_or("a variable lacks its closing `}}`")?;
+                let (name, _) =
+                    rest.split_once(CLOSE).ok_or("a variable lacks its closing `}}`")?;
                 let start = start + offset;
                 let end = start + OPEN.len() + name.len() + CLOSE.len();
-                self.variables.push(Variable { start, end, label: label_in(name.trim())?, quote, is_regex });
+                self.variables.push(Variable {
+                    start,
+                    end,
+                    label: label_in(name.trim())?,
+                    quote,
+                    is_regex,
+                });
             }
         }
         Ok(text.len() - start)
@@ -94,8 +111,13 @@ impl<'a> Query<'a> {
         self.variables.iter().filter_map(|variable| variable.label)
     }
 
-    /// Returns the text that is sent for a cluster. The error is the key of a label that the cluster lacks.
-    pub fn for_cluster(&self, name: &str, labels: &BTreeMap<String, String>) -> Result<String, &'a str> {
+    /// Returns the text that is sent for a cluster. The error is the key of a label that the
+    /// cluster lacks.
+    pub fn for_cluster(
+        &self,
+        name: &str,
+        labels: &BTreeMap<String, String>,
+    ) -> Result<String, &'a str> {
         let mut sent = String::new();
         let mut position = 0;
         for variable in &self.variables {
@@ -132,18 +154,22 @@ impl Variable<'_> {
     }
 }
 
-/// Returns the label that a variable names. A misspelled variable is an error, since its query would only find no data.
+/// Returns the label that a variable names. A misspelled variable is an error, since its query
+/// would only find no data.
 fn label_in(variable: &str) -> Result<Option<&str>, &'static str> {
     if variable == "cluster.name" {
         return Ok(None);
     }
     let is_key = |key: &&str| !key.is_empty() && !key.contains(['"', '\'', '\\', '$']);
     let key = variable.strip_prefix("cluster.labels.").filter(is_key);
-    key.map(Some)
-        .ok_or("a query can have the variables ${{ cluster.name }} and ${{ cluster.labels.KEY }}, and no others")
+    key.map(Some).ok_or(
+        "a query can have the variables ${{ cluster.name }} and ${{ cluster.labels.KEY }}, and no \
+         others",
+    )
 }
 
-/// Reads the duration at the beginning of `[5m]` or `[5m:10s]`. A number without a unit means seconds.
+/// Reads the duration at the beginning of `[5m]` or `[5m:10s]`. A number without a unit means
+/// seconds.
 fn range(brackets: &str) -> Option<Duration> {
     let duration = brackets[1..].split([']', ':']).next()?.trim();
     match duration.parse() {
@@ -162,13 +188,20 @@ mod tests {
             ("up", Some(0)),
             ("rate(a[1m]) / rate(b[ 1h30m ] offset 1d)", Some(5400)),
             ("rate(a[90])", Some(90)),
-            ("max_over_time((rate(a[1m]) / rate(b[2m])) [5m:10s]) + max_over_time(c[6m:])", Some(420)),
+            (
+                "max_over_time((rate(a[1m]) / rate(b[2m])) [5m:10s]) + max_over_time(c[6m:])",
+                Some(420),
+            ),
             ("rate(a{path=~\"[0-9]\\\"[9h]\", b='[8h]', c=`\\`}[1m]) # not [7h]", Some(60)),
             ("rate(a[$__rate_interval])", None),
             ("rate(a[", None),
             ("))(a[1m]\"é", Some(60)),
         ] {
-            assert_eq!(Query::parse(query).unwrap().longest_range, seconds.map(Duration::from_secs), "{query}");
+            assert_eq!(
+                Query::parse(query).unwrap().longest_range,
+                seconds.map(Duration::from_secs),
+                "{query}"
+            );
         }
     }
 
@@ -177,7 +210,10 @@ mod tests {
         let labels = BTreeMap::from([("region".to_owned(), "eu.1".to_owned())]);
         let sent = |query| Query::parse(query).unwrap().for_cluster("a\"'\\.\n", &labels);
         assert_eq!(sent(r#"up{c="${{cluster.name}}"}"#).unwrap(), r#"up{c="a\"'\\.\u000a"}"#);
-        assert_eq!(sent(r"up{c!~ '${{ cluster.name }}-.*'}").unwrap(), r#"up{c!~ 'a"\'\\\\\\.\u000a-.*'}"#);
+        assert_eq!(
+            sent(r"up{c!~ '${{ cluster.name }}-.*'}").unwrap(),
+            r#"up{c!~ 'a"\'\\\\\\.\u000a-.*'}"#
+        );
         let twice = r#"up{r=~"${{ cluster.labels.region }}", s="${{ cluster.labels.region }}"} # ${{ cluster.name }}"#;
         assert_eq!(sent(twice).unwrap(), r#"up{r=~"eu\\.1", s="eu.1"} # ${{ cluster.name }}"#);
         assert_eq!(sent(r#"up{z="${{ cluster.labels.zone }}"}"#), Err("zone"));

@@ -9,10 +9,11 @@ use serde_saphyr::options::DuplicateKeyPolicy;
 
 use crate::file;
 
-/// Reads a file, or a list of files as in `KUBECONFIG`. In a list, the first file that sets a value wins, and missing files are
-/// skipped if at least one exists.
+/// Reads a file, or a list of files as in `KUBECONFIG`. In a list, the first file that sets a value
+/// wins, and missing files are skipped if at least one exists.
 pub fn read(path: &Path) -> Result<Kubeconfig, String> {
-    let list: Vec<_> = std::env::split_paths(path).filter(|path| !path.as_os_str().is_empty()).collect();
+    let list: Vec<_> =
+        std::env::split_paths(path).filter(|path| !path.as_os_str().is_empty()).collect();
     let there: Vec<_> = list.iter().filter(|path| path.exists()).collect();
     if path.exists() || there.is_empty() {
         return read_file(path);
@@ -38,19 +39,26 @@ fn read_file(path: &Path) -> Result<Kubeconfig, String> {
 }
 
 fn documents(text: &str) -> Result<Vec<Kubeconfig>, String> {
-    let options = || serde_saphyr::options! { with_snippet: false, duplicate_keys: DuplicateKeyPolicy::LastWins };
+    let options = || {
+        serde_saphyr::options! {
+            with_snippet: false,
+            duplicate_keys: DuplicateKeyPolicy::LastWins,
+        }
+    };
     let values: Vec<Value> = file::documents(text, options()).unwrap_or_default();
     match values.into_iter().map(of_value).collect::<Option<Vec<Kubeconfig>>>() {
         Some(documents) if !documents.is_empty() => Ok(documents),
-        // Read straight into its types, a name such as `1.10` or `no` stays a text, and a mistake has a position.
+        // Read straight into its types, a name such as `1.10` or `no` stays a text, and a mistake
+        // has a position.
         _ => file::documents(text, options()).map_err(|error| file::unparsed(&error)),
     }
 }
 
 /// Returns the kubeconfig that a document describes; `None` if a field has the wrong type.
 ///
-/// For kubectl, an empty field is the same as a missing one. For kube, an empty field is a value, such as a server name that no
-/// certificate has, and a missing name is a mistake, even in an entry that is never used.
+/// For kubectl, an empty field is the same as a missing one. For kube, an empty field is a value,
+/// such as a server name that no certificate has, and a missing name is a mistake, even in an entry
+/// that is never used.
 pub fn of_value(mut document: Value) -> Option<Kubeconfig> {
     remove_empty_fields(&mut document);
     for (list, key) in [("clusters", "cluster"), ("users", "user"), ("contexts", "context")] {
@@ -76,9 +84,12 @@ fn remove_empty_fields(value: &mut Value) {
         Value::Object(fields) => {
             // These are passed on to a login plugin, for which an empty value may differ from none.
             let is_passed_on = |key: &str, field: &Value| {
-                key == "extension" || (matches!(key, "env" | "config" | "as-user-extra") && !field.is_null())
+                key == "extension"
+                    || (matches!(key, "env" | "config" | "as-user-extra") && !field.is_null())
             };
-            fields.retain(|key, field| is_passed_on(key, field) || !(field.is_null() || *field == ""));
+            fields.retain(|key, field| {
+                is_passed_on(key, field) || !(field.is_null() || *field == "")
+            });
             if let Some(Value::Array(extensions)) = fields.get_mut("extensions") {
                 extensions.retain(|entry| entry.get("extension").is_some());
             }
@@ -99,7 +110,11 @@ fn resolve_paths(kubeconfig: &mut Kubeconfig, folder: &Path) {
         paths.extend(&mut cluster.certificate_authority);
     }
     for user in kubeconfig.auth_infos.iter_mut().filter_map(|named| named.auth_info.as_mut()) {
-        paths.extend([&mut user.client_certificate, &mut user.client_key, &mut user.token_file].into_iter().flatten());
+        paths.extend(
+            [&mut user.client_certificate, &mut user.client_key, &mut user.token_file]
+                .into_iter()
+                .flatten(),
+        );
         // A program without a slash is looked up in PATH.
         if let Some(program) = user.exec.as_mut().and_then(|exec| exec.command.as_mut())
             && program.contains('/')
@@ -126,7 +141,8 @@ pub enum LoadError {
     NoScheme,
 }
 
-/// Returns the client configuration of a context. It has no proxy: [`Proxy`](super::proxy::Proxy) decides that.
+/// Returns the client configuration of a context. It has no proxy: [`Proxy`](super::proxy::Proxy)
+/// decides that.
 pub async fn load(mut kubeconfig: Kubeconfig, context: String) -> Result<Config, LoadError> {
     unwrap_data(&mut kubeconfig);
     let options = KubeConfigOptions { context: Some(context), ..KubeConfigOptions::default() };
@@ -146,11 +162,13 @@ pub async fn load(mut kubeconfig: Kubeconfig, context: String) -> Result<Config,
 fn unwrap_data(kubeconfig: &mut Kubeconfig) {
     let plain = |data: &str| data.split_ascii_whitespace().collect::<String>();
     for cluster in kubeconfig.clusters.iter_mut().filter_map(|named| named.cluster.as_mut()) {
-        cluster.certificate_authority_data = cluster.certificate_authority_data.as_deref().map(plain);
+        cluster.certificate_authority_data =
+            cluster.certificate_authority_data.as_deref().map(plain);
     }
     for user in kubeconfig.auth_infos.iter_mut().filter_map(|named| named.auth_info.as_mut()) {
         user.client_certificate_data = user.client_certificate_data.as_deref().map(plain);
-        let key = user.client_key_data.as_ref().map(|key| SecretString::from(plain(key.expose_secret())));
+        let key =
+            user.client_key_data.as_ref().map(|key| SecretString::from(plain(key.expose_secret())));
         user.client_key_data = key;
     }
 }
@@ -187,9 +205,10 @@ contexts:
     async fn what_does_not_matter_to_kubectl_changes_nothing() {
         let server = "    server: https://east.example\n";
         let token = "    token: planted\n";
-        let empty_of_cluster =
-            "    tls-server-name: ''\n    certificate-authority: ''\n    certificate-authority-data: ''\n";
-        let empty_of_user = "    as: ''\n    client-key: ''\n    username: ''\n    password: ''\n    exec: null\n";
+        let empty_of_cluster = "    tls-server-name: ''\n    certificate-authority: ''\n    \
+                                certificate-authority-data: ''\n";
+        let empty_of_user =
+            "    as: ''\n    client-key: ''\n    username: ''\n    password: ''\n    exec: null\n";
         for text in [
             format!("{USUAL}- name: old\n  context: {{namespace: x}}\n"),
             format!("{USUAL}- context: {{cluster: east}}\n"),
@@ -204,14 +223,19 @@ contexts:
             assert_eq!(config.cluster_url, "https://east.example", "{text}");
             assert_eq!((config.tls_server_name, config.root_cert), (None, None), "{text}");
             let user = config.auth_info;
-            assert_eq!((user.impersonate, user.client_key, user.username), (None, None, None), "{text}");
+            assert_eq!(
+                (user.impersonate, user.client_key, user.username),
+                (None, None, None),
+                "{text}"
+            );
             assert_eq!(user.token.unwrap().expose_secret(), "planted");
         }
     }
 
     #[test]
     fn plugin_keeps_its_empty_arguments_and_variables() {
-        let exec = "exec: {command: bin/login, args: [''], env: [{name: PROFILE, value: ''}], interactiveMode: ''}";
+        let exec = "exec: {command: bin/login, args: [''], env: [{name: PROFILE, value: ''}], \
+                    interactiveMode: ''}";
         let kubeconfig = read_text(&USUAL.replace("token: planted", exec)).unwrap();
         let exec = kubeconfig.auth_infos[0].auth_info.clone().unwrap().exec.unwrap();
         assert_eq!(exec.args.unwrap(), [""]);
@@ -230,6 +254,9 @@ contexts:
     #[test]
     fn mistake_has_a_position_and_is_not_quoted() {
         let error = read_text(&USUAL.replace("token: planted", "token: [planted]")).unwrap_err();
-        assert!(error.starts_with("it does not parse at line 8") && !error.contains("planted"), "{error}");
+        assert!(
+            error.starts_with("it does not parse at line 8") && !error.contains("planted"),
+            "{error}"
+        );
     }
 }

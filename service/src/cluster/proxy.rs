@@ -13,7 +13,8 @@ use percent_encoding::percent_decode_str;
 use tokio::net::TcpStream;
 use tower::{BoxError, ServiceExt, util::BoxCloneSyncService};
 
-/// Opens a connection to a server, directly or through a proxy. It is encrypted only if it leads to an `https://` proxy.
+/// Opens a connection to a server, directly or through a proxy. It is encrypted only if it leads to
+/// an `https://` proxy.
 pub type Connector = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<TcpStream>>, BoxError>;
 
 /// A proxy. Not `Debug`, because its URL may have a password.
@@ -25,20 +26,30 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Returns the proxy for `server`: that of `proxy-url`, or else that of the environment. The error does not quote the URL.
+    /// Returns the proxy for `server`: that of `proxy-url`, or else that of the environment. The
+    /// error does not quote the URL.
     pub fn of(server: &Uri, proxy_url: Option<&str>) -> Result<Option<Self>, String> {
         let variable = |names: [&str; 2]| {
-            names.into_iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+            names
+                .into_iter()
+                .find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
         };
         let no_proxy = variable(["NO_PROXY", "no_proxy"]).unwrap_or_default();
-        let (source, url) = match (proxy_url.filter(|url| !url.is_empty()), variable(["HTTPS_PROXY", "https_proxy"])) {
+        let (source, url) = match (
+            proxy_url.filter(|url| !url.is_empty()),
+            variable(["HTTPS_PROXY", "https_proxy"]),
+        ) {
             (Some(url), _) => ("`proxy-url`", url.to_owned()),
-            (None, Some(url)) if server.scheme_str() == Some("https") && !is_exempt(server, &no_proxy) => {
+            (None, Some(url))
+                if server.scheme_str() == Some("https") && !is_exempt(server, &no_proxy) =>
+            {
                 ("HTTPS_PROXY", if url.contains("://") { url } else { format!("http://{url}") })
             }
             _ => return Ok(None),
         };
-        Self::parse(&url).map(Some).ok_or_else(|| format!("{source} must be an http://, https:// or socks5:// URL"))
+        Self::parse(&url)
+            .map(Some)
+            .ok_or_else(|| format!("{source} must be an http://, https:// or socks5:// URL"))
     }
 
     fn parse(url: &str) -> Option<Self> {
@@ -49,7 +60,9 @@ impl Proxy {
             "socks5" | "socks5h" => ("http", 1080),
             _ => return None,
         };
-        let address = format!("{scheme}://{}:{}", url.host()?, url.port_u16().unwrap_or(port)).parse().ok()?;
+        let address = format!("{scheme}://{}:{}", url.host()?, url.port_u16().unwrap_or(port))
+            .parse()
+            .ok()?;
         Some(Self { url, address })
     }
 
@@ -70,7 +83,9 @@ impl Proxy {
         let address = self.address.clone();
         let through = if matches!(self.url.scheme_str(), Some("http" | "https")) {
             let mut tunnel = Tunnel::new(address, to_proxy);
-            let basic = |(user, password)| format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")));
+            let basic = |(user, password)| {
+                format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
+            };
             if let Some(Ok(header)) = self.credentials().map(basic).map(HeaderValue::try_from) {
                 tunnel = tunnel.with_auth(header);
             }
@@ -82,7 +97,8 @@ impl Proxy {
             }
             Connector::new(socks.map_err(BoxError::from))
         };
-        // Only the innermost cause is reported, and it must not read as if the API server had refused.
+        // Only the innermost cause is reported, and it must not read as if the API server had
+        // refused.
         let named = |error: BoxError| {
             let mut cause: &dyn std::error::Error = &*error;
             while let Some(source) = cause.source() {
@@ -97,7 +113,9 @@ impl Proxy {
 /// Adds the port of plain HTTP, for which hyper would ask the proxy for 443.
 fn with_port(server: Uri) -> Uri {
     match (server.scheme_str(), server.host(), server.port_u16()) {
-        (Some("http"), Some(host), None) => format!("http://{host}:80").parse().unwrap_or_else(|_| server.clone()),
+        (Some("http"), Some(host), None) => {
+            format!("http://{host}:80").parse().unwrap_or_else(|_| server.clone())
+        }
         _ => server,
     }
 }
@@ -114,7 +132,9 @@ fn is_exempt(server: &Uri, no_proxy: &str) -> bool {
                 .is_some_and(|((a, b), n)| share_prefix(a, b, n));
         }
         let (name, port) = match entry.rsplit_once(':') {
-            Some((name, port)) if entry.parse::<IpAddr>().is_err() && !entry.ends_with(']') => (name, Some(port)),
+            Some((name, port)) if entry.parse::<IpAddr>().is_err() && !entry.ends_with(']') => {
+                (name, Some(port))
+            }
             _ => (entry, None),
         };
         let name = name.trim_matches(['[', ']']);
@@ -123,11 +143,18 @@ fn is_exempt(server: &Uri, no_proxy: &str) -> bool {
             (None, Some(domain)) => host.ends_with(&format!(".{domain}")),
             (None, None) => host == name || host.ends_with(&format!(".{name}")),
         };
-        entry == "*" || (is_named && port.is_none_or(|port| port.parse() == Ok(server.port_u16().unwrap_or(443))))
+        entry == "*"
+            || (is_named
+                && port.is_none_or(|port| port.parse() == Ok(server.port_u16().unwrap_or(443))))
     };
     host == "localhost"
         || ip.is_some_and(|ip| ip.is_loopback())
-        || no_proxy.to_ascii_lowercase().split(',').map(str::trim).filter(|entry| !entry.is_empty()).any(lists)
+        || no_proxy
+            .to_ascii_lowercase()
+            .split(',')
+            .map(str::trim)
+            .filter(|entry| !entry.is_empty())
+            .any(lists)
 }
 
 fn share_prefix(a: IpAddr, b: IpAddr, bits: u32) -> bool {
@@ -174,7 +201,9 @@ mod tests {
 
     #[test]
     fn unsupported_proxy_is_refused_without_its_password() {
-        let error = Proxy::of(&Uri::from_static("https://a.test"), Some("ftp://u:canary@p.test")).err().unwrap();
+        let error = Proxy::of(&Uri::from_static("https://a.test"), Some("ftp://u:canary@p.test"))
+            .err()
+            .unwrap();
         assert_eq!(error, "`proxy-url` must be an http://, https:// or socks5:// URL");
     }
 }

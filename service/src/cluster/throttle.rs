@@ -1,13 +1,13 @@
-//! Sends a request again that the API server has refused with 429, after the time that it asks for. Such a request was not carried
-//! out, so this is safe for writes, too.
+//! Sends a request again that the API server has refused with 429, after the time that it asks for.
+//! Such a request was not carried out, so this is safe for writes, too.
 
 use http::{HeaderMap, Request, StatusCode, header};
 use kube::client::Body;
 use tokio::time::{Duration, Instant, sleep, timeout_at};
 use tower::BoxError;
 
-/// Highest number of times that a request is sent again. Some refusals never end, such as those of a kind whose conversion
-/// webhook is down.
+/// Highest number of times that a request is sent again. Some refusals never end, such as those of
+/// a kind whose conversion webhook is down.
 const REPEATS: u32 = 5;
 /// Pause if the response names none.
 const DEFAULT_PAUSE: Duration = Duration::from_secs(1);
@@ -36,14 +36,16 @@ impl Deadline {
         Self { at, latest: at }
     }
 
-    /// Returns a deadline that only detects a server that does not answer. Pauses postpone it, by at most a minute in all.
+    /// Returns a deadline that only detects a server that does not answer. Pauses postpone it, by
+    /// at most a minute in all.
     pub fn without_pauses(at: Instant) -> Self {
         Self { at, latest: at + LONGEST_PAUSE }
     }
 
     /// Returns the deadline, but one that is never later than `left` from now.
     pub fn at_most(self, left: Duration) -> Self {
-        let latest = Instant::now().checked_add(left).map_or(self.latest, |end| end.min(self.latest));
+        let latest =
+            Instant::now().checked_add(left).map_or(self.latest, |end| end.min(self.latest));
         Self { at: self.at.min(latest), latest }
     }
 
@@ -54,7 +56,12 @@ impl Deadline {
 
 impl Repeats {
     /// Waits for as long as a 429 asks, and reports whether to send the request again.
-    pub async fn wait(&mut self, status: StatusCode, headers: &HeaderMap, deadline: &mut Deadline) -> bool {
+    pub async fn wait(
+        &mut self,
+        status: StatusCode,
+        headers: &HeaderMap,
+        deadline: &mut Deadline,
+    ) -> bool {
         if status != StatusCode::TOO_MANY_REQUESTS {
             return false;
         }
@@ -69,7 +76,8 @@ impl Repeats {
 
 /// Returns the pause before the next repeat; `None` if there is to be none.
 fn pause(asked: Option<Duration>, repeats: u32, left: Duration) -> Option<Duration> {
-    Some(asked.unwrap_or(DEFAULT_PAUSE)).filter(|pause| repeats < REPEATS && *pause <= LONGEST_PAUSE && *pause < left)
+    Some(asked.unwrap_or(DEFAULT_PAUSE))
+        .filter(|pause| repeats < REPEATS && *pause <= LONGEST_PAUSE && *pause < left)
 }
 
 /// Returns a copy of the request, unless its body is a stream.
@@ -91,7 +99,8 @@ pub fn repeating(client: kube::Client) -> kube::Client {
             let mut deadline = Deadline::without_pauses(Instant::now() + HEAD_TIMEOUT);
             loop {
                 let again = copy(&request);
-                let (head, body) = timeout_at(deadline.at, client.send(request)).await??.into_parts();
+                let (head, body) =
+                    timeout_at(deadline.at, client.send(request)).await??.into_parts();
                 if let Some(again) = again
                     && repeats.wait(head.status, &head.headers, &mut deadline).await
                 {
@@ -126,9 +135,18 @@ mod tests {
         let soon = || Instant::now() + seconds(5);
         assert_eq!(waits(Deadline::fixed(soon())).await, (0, seconds(5)));
         assert_eq!(waits(Deadline::without_pauses(soon())).await, (2, seconds(5)));
-        assert_eq!(waits(Deadline::without_pauses(soon()).at_most(Duration::MAX)).await, (2, seconds(5)));
-        assert_eq!(waits(Deadline::without_pauses(soon()).at_most(seconds(27))).await, (1, seconds(2)));
-        assert_eq!(waits(Deadline::without_pauses(soon()).at_most(seconds(3))).await, (0, seconds(3)));
+        assert_eq!(
+            waits(Deadline::without_pauses(soon()).at_most(Duration::MAX)).await,
+            (2, seconds(5))
+        );
+        assert_eq!(
+            waits(Deadline::without_pauses(soon()).at_most(seconds(27))).await,
+            (1, seconds(2))
+        );
+        assert_eq!(
+            waits(Deadline::without_pauses(soon()).at_most(seconds(3))).await,
+            (0, seconds(3))
+        );
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! TLS configuration that also accepts what client-go accepts and rustls does not: X.509 v1 client certificates, and a server
-//! certificate that is itself the kubeconfig's certificate authority.
+//! TLS configuration that also accepts what client-go accepts and rustls does not: X.509 v1 client
+//! certificates, and a server certificate that is itself the kubeconfig's certificate authority.
 
 use std::sync::Arc;
 
@@ -20,7 +20,9 @@ use secrecy::ExposeSecret;
 
 /// Returns the TLS configuration for a cluster.
 pub(super) fn config(config: &Config) -> Result<ClientConfig, kube::Error> {
-    let mut tls = config.rustls_client_config().or_else(|error| with_unparsed_certificate(config).ok_or(error))?;
+    let mut tls = config
+        .rustls_client_config()
+        .or_else(|error| with_unparsed_certificate(config).ok_or(error))?;
     // With `root_cert_file`, kube's verifier follows the rotation of that file.
     if !config.accept_invalid_certs
         && config.root_cert_file.is_none()
@@ -43,16 +45,25 @@ fn pem(data: Option<&str>, file: Option<&str>) -> Option<Vec<u8>> {
     }
 }
 
-/// rustls parses a client certificate only to compare it with the key, and its parser knows only X.509 v3. Here the certificate
-/// must contain the public key, and the server judges the rest.
+/// rustls parses a client certificate only to compare it with the key, and its parser knows only
+/// X.509 v3. Here the certificate must contain the public key, and the server judges the rest.
 fn with_unparsed_certificate(config: &Config) -> Option<ClientConfig> {
     let user = &config.auth_info;
-    let chain: Vec<_> = CertificateDer::pem_slice_iter(&client_certificate(user)?).collect::<Result<_, _>>().ok()?;
-    let key = pem(user.client_key_data.as_ref().map(|key| key.expose_secret()), user.client_key.as_deref())?;
+    let chain: Vec<_> = CertificateDer::pem_slice_iter(&client_certificate(user)?)
+        .collect::<Result<_, _>>()
+        .ok()?;
+    let key = pem(
+        user.client_key_data.as_ref().map(|key| key.expose_secret()),
+        user.client_key.as_deref(),
+    )?;
     let mut anonymous = config.clone();
     anonymous.auth_info = AuthInfo::default();
     let mut tls = anonymous.rustls_client_config().ok()?;
-    let key = tls.crypto_provider().key_provider.load_private_key(PrivateKeyDer::from_pem_slice(&key).ok()?).ok()?;
+    let key = tls
+        .crypto_provider()
+        .key_provider
+        .load_private_key(PrivateKeyDer::from_pem_slice(&key).ok()?)
+        .ok()?;
     let public = key.public_key()?.to_vec();
     chain.first()?.windows(public.len()).find(|part| **part == *public)?;
     tls.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key)));
@@ -69,12 +80,18 @@ struct Pinning {
 impl Pinning {
     fn new(trusted: &[Vec<u8>]) -> Option<Self> {
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(trusted.iter().map(|der| CertificateDer::from(der.as_slice())));
-        Some(Self { trusted: trusted.to_vec(), inner: WebPkiServerVerifier::builder(Arc::new(roots)).build().ok()? })
+        roots.add_parsable_certificates(
+            trusted.iter().map(|der| CertificateDer::from(der.as_slice())),
+        );
+        Some(Self {
+            trusted: trusted.to_vec(),
+            inner: WebPkiServerVerifier::builder(Arc::new(roots)).build().ok()?,
+        })
     }
 }
 
-/// Reports whether only the place of a certificate in a chain is wrong. webpki checks the validity period before either.
+/// Reports whether only the place of a certificate in a chain is wrong. webpki checks the validity
+/// period before either.
 fn is_about_the_chain(error: &CertificateError) -> bool {
     match error {
         CertificateError::UnknownIssuer => true,
@@ -95,7 +112,8 @@ impl ServerCertVerifier for Pinning {
     ) -> Result<ServerCertVerified, Error> {
         match self.inner.verify_server_cert(certificate, intermediates, name, ocsp, now) {
             Err(Error::InvalidCertificate(error))
-                if is_about_the_chain(&error) && self.trusted.iter().any(|der| der[..] == certificate[..]) =>
+                if is_about_the_chain(&error)
+                    && self.trusted.iter().any(|der| der[..] == certificate[..]) =>
             {
                 verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
                 Ok(ServerCertVerified::assertion())

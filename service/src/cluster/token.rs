@@ -1,4 +1,5 @@
-//! The bearer token of a kubeconfig's user. kube sends a token file as it is, and so fails on its final line break.
+//! The bearer token of a kubeconfig's user. kube sends a token file as it is, and so fails on its
+//! final line break.
 
 use std::{
     path::PathBuf,
@@ -31,7 +32,8 @@ enum TokenSource {
 /// Returns what authenticates requests: a bearer token, or else kube's layer for other credentials.
 pub fn credentials(config: &kube::Config) -> Result<(Bearer, Option<AuthLayer>), kube::Error> {
     let user = &config.auth_info;
-    let has_other = user.auth_provider.is_some() || (user.username.is_some() && user.password.is_some());
+    let has_other =
+        user.auth_provider.is_some() || (user.username.is_some() && user.password.is_some());
     match if has_other { None } else { source(user).map_err(kube::Error::Auth)? } {
         Some(source) => Ok((Bearer(Some(source)), None)),
         None => Ok((Bearer::default(), config.auth_layer()?)),
@@ -59,13 +61,15 @@ fn read(path: &std::path::Path) -> Result<HeaderValue, AuthError> {
 }
 
 fn header(token: &str) -> Result<HeaderValue, AuthError> {
-    let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(AuthError::InvalidBearerToken)?;
+    let mut value =
+        HeaderValue::try_from(format!("Bearer {token}")).map_err(AuthError::InvalidBearerToken)?;
     value.set_sensitive(true);
     Ok(value)
 }
 
 impl Bearer {
-    /// Returns the request with the current token. If its file can no longer be read, the last token stays in use.
+    /// Returns the request with the current token. If its file can no longer be read, the last
+    /// token stays in use.
     pub fn add_to<B>(&self, mut request: Request<B>) -> Request<B> {
         let value = match &self.0 {
             None => return request,
@@ -90,14 +94,20 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn token_file_is_trimmed_and_read_again_and_its_last_token_outlasts_it() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let user = AuthInfo { token_file: file.path().to_str().map(str::to_owned), ..AuthInfo::default() };
+        let user =
+            AuthInfo { token_file: file.path().to_str().map(str::to_owned), ..AuthInfo::default() };
         assert!(source(&user).is_err_and(|error| error.to_string().contains("it is empty")));
         std::fs::write(file.path(), "first\n").unwrap();
         let bearer = Bearer(source(&user).unwrap());
-        for (content, sent) in [("first\n", "first"), (" second\r\n", "second"), ("", "second"), ("a\nb", "second")] {
+        for (content, sent) in
+            [("first\n", "first"), (" second\r\n", "second"), ("", "second"), ("a\nb", "second")]
+        {
             std::fs::write(file.path(), content).unwrap();
             tokio::time::advance(REREAD).await;
-            assert_eq!(bearer.add_to(Request::new(())).headers()[AUTHORIZATION], format!("Bearer {sent}"));
+            assert_eq!(
+                bearer.add_to(Request::new(())).headers()[AUTHORIZATION],
+                format!("Bearer {sent}")
+            );
         }
     }
 

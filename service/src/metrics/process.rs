@@ -29,7 +29,8 @@ fn resident_bytes() -> Option<u64> {
 }
 
 fn open_files() -> Option<u64> {
-    // Since Linux 6.2, the size of the folder is that number. This also works when no descriptor is left to open the folder.
+    // Since Linux 6.2, the size of the folder is that number. This also works when no descriptor is
+    // left to open the folder.
     match fs::metadata("/proc/self/fd").ok()?.len() {
         0 => Some(fs::read_dir("/proc/self/fd").ok()?.count() as u64),
         count => Some(count),

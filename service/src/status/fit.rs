@@ -1,15 +1,16 @@
 //! Cuts a status to a size that every client accepts.
 //!
-//! A status is sent in HTTP/2 headers, with its details in base64. Clients limit the size of headers, and discard the
-//! whole response if it is exceeded. The limit of hyper, and therefore tonic, is 16 KiB. gRPC's C core (C++, Python,
-//! Ruby) refuses an increasing share of responses from 8 KiB on, and all from 16 KiB. grpc-go accepts 16 MiB. So the
-//! limit here is 8 KiB.
+//! A status is sent in HTTP/2 headers, with its details in base64. Clients limit the size of
+//! headers, and discard the whole response if it is exceeded. The limit of hyper, and therefore
+//! tonic, is 16 KiB. gRPC's C core (C++, Python, Ruby) refuses an increasing share of responses
+//! from 8 KiB on, and all from 16 KiB. grpc-go accepts 16 MiB. So the limit here is 8 KiB.
 
 use std::collections::BTreeMap;
 
 use tonic_types::{FieldViolation, PreconditionViolation, QuotaViolation};
 
-/// Maximum size of a status in headers, in bytes, counted as in HTTP/2: names, values, and 32 for each pair.
+/// Maximum size of a status in headers, in bytes, counted as in HTTP/2: names, values, and 32 for
+/// each pair.
 pub const HEADER_LIST_BYTES: usize = 8 * 1024;
 
 /// Maximum size of the message of a status, in bytes: less than 1 KiB.
@@ -19,12 +20,13 @@ pub const TEXT_BYTES: usize = 1023;
 const OTHER_HEADERS: usize = 512;
 /// Room for type names, tags and lengths of up to five details, the reason, the domain and a delay.
 const ENVELOPE: usize = 512;
-/// Room for the violation that gives the number of omitted ones, and for the same number in the metadata.
+/// Room for the violation that gives the number of omitted ones, and for the same number in the
+/// metadata.
 const LAST_VIOLATION: usize = 256;
 /// Room for tags and lengths of one violation.
 const OVERHEAD: usize = 20;
-/// Maximum size of one description. Together with the other limits, it ensures that at least one violation fits beside
-/// the longest message and metadata.
+/// Maximum size of one description. Together with the other limits, it ensures that at least one
+/// violation fits beside the longest message and metadata.
 const DESCRIPTION_BYTES: usize = 767;
 /// Maximum size of any other value, such as a field's path, a subject or a name.
 const VALUE_BYTES: usize = 255;
@@ -33,7 +35,8 @@ const REASON_BYTES: usize = 63;
 /// Maximum size of all metadata together.
 const METADATA_BYTES: usize = 512;
 
-/// Cuts `text` at a character boundary to at most `bytes` bytes, including an ellipsis if anything was cut.
+/// Cuts `text` at a character boundary to at most `bytes` bytes, including an ellipsis if anything
+/// was cut.
 pub fn capped(text: &str, bytes: usize) -> String {
     const ELLIPSIS: &str = "…";
     if text.len() <= bytes {
@@ -67,9 +70,11 @@ pub(super) struct Room {
 }
 
 impl Room {
-    /// Computes the space left beside `text`, which is sent twice: percent-encoded in a header, and in the details.
+    /// Computes the space left beside `text`, which is sent twice: percent-encoded in a header, and
+    /// in the details.
     pub(super) fn beside_text(text: &str) -> Self {
-        let encoded: usize = text.bytes().map(|byte| if byte.is_ascii_alphanumeric() { 1 } else { 3 }).sum();
+        let encoded: usize =
+            text.bytes().map(|byte| if byte.is_ascii_alphanumeric() { 1 } else { 3 }).sum();
         let base64 = HEADER_LIST_BYTES - OTHER_HEADERS - encoded;
         let free = (base64 / 4 * 3).saturating_sub(text.len() + ENVELOPE + LAST_VIOLATION);
         Self { free, taken: 0 }
@@ -81,7 +86,10 @@ impl Room {
     }
 
     /// Takes the metadata, except entries that do not fit.
-    pub(super) fn take_metadata(&mut self, metadata: BTreeMap<String, String>) -> BTreeMap<String, String> {
+    pub(super) fn take_metadata(
+        &mut self,
+        metadata: BTreeMap<String, String>,
+    ) -> BTreeMap<String, String> {
         let mut room = METADATA_BYTES.min(self.free);
         let before = room;
         let kept = metadata
@@ -104,10 +112,12 @@ impl Room {
         self.taken += kept.len();
         let left_out = asked - kept.len();
         if left_out > 0 {
-            // Space for this one is reserved. No space is left for further lists, so a status with several lists has at
-            // most one such violation for each.
+            // Space for this one is reserved. No space is left for further lists, so a status with
+            // several lists has at most one such violation for each.
             self.free = 0;
-            kept.push(V::left_out(format!("{left_out} more are omitted, because the response would be too large")));
+            kept.push(V::left_out(format!(
+                "{left_out} more are omitted, because the response would be too large"
+            )));
         }
         kept
     }

@@ -13,7 +13,8 @@ pub enum Reason {
     RequestInvalid,
     /// A registrant has an address that cannot be dialled.
     RegistrantAddressInvalid,
-    /// The executor may not pass its own credentials to an adapter; each adapter is a `PreconditionFailure` violation.
+    /// The executor may not pass its own credentials to an adapter; each adapter is a
+    /// `PreconditionFailure` violation.
     AdapterNotAllowed,
     /// The plan contradicts itself or the API.
     PlanInvalid,
@@ -21,7 +22,8 @@ pub enum Reason {
     PlanIncomplete,
     /// The plan does not match its id.
     PlanDigestMismatch,
-    /// The plan uses something that this executor does not know; each is a `PreconditionFailure` violation.
+    /// The plan uses something that this executor does not know; each is a `PreconditionFailure`
+    /// violation.
     PlanTooNew,
     /// A cluster cannot be used; each is a `PreconditionFailure` violation.
     ClusterUnusable,
@@ -41,7 +43,8 @@ pub enum Reason {
     RunUnknown,
     /// The run has fewer events than the requested sequence.
     SequenceUnknown,
-    /// An object has changed since the caller observed it; each is a `PreconditionFailure` violation.
+    /// An object has changed since the caller observed it; each is a `PreconditionFailure`
+    /// violation.
     StateChanged,
     /// There is no such method.
     MethodUnknown,
@@ -114,11 +117,16 @@ impl FromStr for Reason {
     type Err = UnknownReason;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        TABLE.iter().find(|(_, name, _)| *name == text).map(|(reason, ..)| *reason).ok_or(UnknownReason)
+        TABLE
+            .iter()
+            .find(|(_, name, _)| *name == text)
+            .map(|(reason, ..)| *reason)
+            .ok_or(UnknownReason)
     }
 }
 
-/// Further reasons for refusing an RPC. They are not in [`Reason`], because programs may match that exhaustively.
+/// Further reasons for refusing an RPC. They are not in [`Reason`], because programs may match that
+/// exhaustively.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ExtendedReason {
@@ -185,7 +193,8 @@ mod tests {
     #[test]
     fn every_reason_is_in_the_contract() {
         let names = (1..).map_while(|value| ErrorReason::try_from(value).ok());
-        let mut names: Vec<_> = names.filter_map(|code| code.as_str_name().strip_prefix("ERROR_REASON_")).collect();
+        let mut names: Vec<_> =
+            names.filter_map(|code| code.as_str_name().strip_prefix("ERROR_REASON_")).collect();
         let mut reasons: Vec<_> = Reason::all().map(Reason::as_str).collect();
         reasons.extend(ExtendedReason::all().map(ExtendedReason::as_str));
         names.sort_unstable();

@@ -16,18 +16,21 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 const TRACEPARENT: &str = "traceparent";
 const TRACESTATE: &str = "tracestate";
 
-/// Makes `span` continue the trace in `metadata`, if there is one. Must be called before `span` is entered.
+/// Makes `span` continue the trace in `metadata`, if there is one. Must be called before `span` is
+/// entered.
 pub fn set_parent_from_metadata(span: &Span, metadata: &MetadataMap) {
     set_parent(span, metadata.as_ref());
 }
 
-/// Makes `span` continue the trace in a plan's `traceparent`. Must be called before `span` is entered.
+/// Makes `span` continue the trace in a plan's `traceparent`. Must be called before `span` is
+/// entered.
 ///
-/// If `traceparent` is malformed or empty, `span` keeps its parent, or starts a new trace. If this process does not
-/// export spans, the trace is marked as not sampled: a planner that does not export spans cannot decide that for
-/// others.
+/// If `traceparent` is malformed or empty, `span` keeps its parent, or starts a new trace. If this
+/// process does not export spans, the trace is marked as not sampled: a planner that does not
+/// export spans cannot decide that for others.
 pub fn set_parent_from_plan(span: &Span, traceparent: &str) {
-    let traceparent = if super::exports() { Cow::Borrowed(traceparent) } else { with_flags(traceparent, "00") };
+    let traceparent =
+        if super::exports() { Cow::Borrowed(traceparent) } else { with_flags(traceparent, "00") };
     let mut headers = HeaderMap::with_capacity(1);
     if let Ok(value) = HeaderValue::from_str(&traceparent) {
         headers.insert(HeaderName::from_static(TRACEPARENT), value);
@@ -35,9 +38,10 @@ pub fn set_parent_from_plan(span: &Span, traceparent: &str) {
     set_parent(span, &headers);
 }
 
-/// Returns the `traceparent` for a plan, so that its executor continues the current span. `metadata` is that of the
-/// Plan call, which decides whether the trace is sampled. If it does not, and this process does not export spans, the
-/// trace is marked as sampled, which leaves the decision to the executor.
+/// Returns the `traceparent` for a plan, so that its executor continues the current span.
+/// `metadata` is that of the Plan call, which decides whether the trace is sampled. If it does not,
+/// and this process does not export spans, the trace is marked as sampled, which leaves the
+/// decision to the executor.
 pub fn traceparent_for_plan(metadata: &MetadataMap) -> Option<String> {
     let traceparent = traceparent_of(&Span::current())?;
     let decided = super::exports() || parent(metadata.as_ref()).is_some();
@@ -52,7 +56,8 @@ fn with_flags<'a>(traceparent: &'a str, flags: &str) -> Cow<'a, str> {
     }
 }
 
-/// Returns the `traceparent` with which another program can continue `span`, or `None` if `span` is not traced.
+/// Returns the `traceparent` with which another program can continue `span`, or `None` if `span` is
+/// not traced.
 pub fn traceparent_of(span: &Span) -> Option<String> {
     span_context(span).map(|context| spelled(&context))
 }
@@ -84,10 +89,11 @@ pub fn trace_id_of(span: &Span) -> Option<String> {
     span_context(span).map(|context| context.trace_id().to_string())
 }
 
-/// Adds `traceparent` and `tracestate` to the headers of an outgoing call, so that the call continues `span`, or the
-/// current span if `span` is disabled.
+/// Adds `traceparent` and `tracestate` to the headers of an outgoing call, so that the call
+/// continues `span`, or the current span if `span` is disabled.
 pub fn inject(span: &Span, headers: &mut HeaderMap) {
-    let context = if span.is_disabled() { span_context(&Span::current()) } else { span_context(span) };
+    let context =
+        if span.is_disabled() { span_context(&Span::current()) } else { span_context(span) };
     let Some(context) = context else { return };
     let traceparent = HeaderValue::from_str(&spelled(&context)).expect("hex digits and dashes");
     headers.insert(HeaderName::from_static(TRACEPARENT), traceparent);
@@ -104,7 +110,8 @@ pub fn inject_current(headers: &mut HeaderMap) {
     inject(&Span::current(), headers);
 }
 
-/// Adds `traceparent` and `tracestate` to the metadata of an outgoing gRPC call, so that the call continues `span`.
+/// Adds `traceparent` and `tracestate` to the metadata of an outgoing gRPC call, so that the call
+/// continues `span`.
 pub fn inject_metadata(span: &Span, metadata: &mut MetadataMap) {
     let mut headers = HeaderMap::with_capacity(2);
     inject(span, &mut headers);
@@ -121,8 +128,8 @@ pub fn inject_metadata(span: &Span, metadata: &mut MetadataMap) {
 /// Makes `span` continue the trace in `headers`. Returns `false` if there is none.
 pub(crate) fn set_parent(span: &Span, headers: &HeaderMap) -> bool {
     let Some(parent) = parent(headers) else { return false };
-    // Fails for a span that is not traced, which needs no parent, and for one that was already entered, which callers
-    // must not pass.
+    // Fails for a span that is not traced, which needs no parent, and for one that was already
+    // entered, which callers must not pass.
     let _ = span.set_parent(parent);
     true
 }
@@ -133,15 +140,18 @@ fn parent(headers: &HeaderMap) -> Option<Context> {
     if !is_well_formed(named) {
         return None;
     }
-    // With an empty context instead of the current one, so that an invalid header never results in an unrelated parent.
-    let context = TraceContextPropagator::new().extract_with_context(&Context::new(), &HeadersRead(headers));
+    // With an empty context instead of the current one, so that an invalid header never results in
+    // an unrelated parent.
+    let context =
+        TraceContextPropagator::new().extract_with_context(&Context::new(), &HeadersRead(headers));
     context.span().span_context().is_valid().then_some(context)
 }
 
 /// Checks lengths and digits. The propagator does not: it accepts `00-1-1-1`.
 fn is_well_formed(traceparent: &str) -> bool {
     let digits = |part: &str, length| {
-        part.len() == length && part.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte))
+        part.len() == length
+            && part.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte))
     };
     let parts: Vec<&str> = traceparent.splitn(5, '-').collect();
     match parts.as_slice() {
@@ -182,7 +192,10 @@ mod tests {
     #[test]
     fn only_flags_are_replaced() {
         let traceparent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
-        assert_eq!(with_flags(traceparent, "00"), "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00");
+        assert_eq!(
+            with_flags(traceparent, "00"),
+            "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
+        );
         for odd in ["", "nonsense", "00-1-1-01"] {
             assert_eq!(with_flags(odd, "00"), odd);
         }

@@ -1,8 +1,9 @@
 //! The OTLP exporter, configured by the standard variables.
 //!
-//! The SDK reads most of them by itself: `OTEL_EXPORTER_OTLP_[TRACES_]HEADERS`, `_TIMEOUT`, `_COMPRESSION`,
-//! `OTEL_TRACES_SAMPLER[_ARG]`, `OTEL_BSP_*`, `OTEL_SPAN_*_LIMIT`, `OTEL_RESOURCE_ATTRIBUTES`, `OTEL_SERVICE_NAME`.
-//! This module handles the rest: whether to export at all, the endpoint, the protocol, and certificates.
+//! The SDK reads most of them by itself: `OTEL_EXPORTER_OTLP_[TRACES_]HEADERS`, `_TIMEOUT`,
+//! `_COMPRESSION`, `OTEL_TRACES_SAMPLER[_ARG]`, `OTEL_BSP_*`, `OTEL_SPAN_*_LIMIT`,
+//! `OTEL_RESOURCE_ATTRIBUTES`, `OTEL_SERVICE_NAME`. This module handles the rest: whether to export
+//! at all, the endpoint, the protocol, and certificates.
 
 mod http;
 
@@ -12,14 +13,19 @@ use opentelemetry_otlp::{Protocol, SpanExporter, WithExportConfig, WithTonicConf
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
 // The variable for traces, and the one for all signals, which it overrides.
-pub(super) const ENDPOINT: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"];
-pub(super) const TIMEOUT: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "OTEL_EXPORTER_OTLP_TIMEOUT"];
-pub(super) const AUTHORITY: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE", "OTEL_EXPORTER_OTLP_CERTIFICATE"];
+pub(super) const ENDPOINT: [&str; 2] =
+    ["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"];
+pub(super) const TIMEOUT: [&str; 2] =
+    ["OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "OTEL_EXPORTER_OTLP_TIMEOUT"];
+pub(super) const AUTHORITY: [&str; 2] =
+    ["OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE", "OTEL_EXPORTER_OTLP_CERTIFICATE"];
 pub(super) const CLIENT_CERTIFICATE: [&str; 2] =
     ["OTEL_EXPORTER_OTLP_TRACES_CLIENT_CERTIFICATE", "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE"];
-pub(super) const CLIENT_KEY: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY", "OTEL_EXPORTER_OTLP_CLIENT_KEY"];
+pub(super) const CLIENT_KEY: [&str; 2] =
+    ["OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY", "OTEL_EXPORTER_OTLP_CLIENT_KEY"];
 
-/// Reason why traces cannot be exported. Endpoints are left out, because they can contain a password.
+/// Reason why traces cannot be exported. Endpoints are left out, because they can contain a
+/// password.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Trouble {
     #[error("{variable} is {asked}, but only {known} is supported")]
@@ -52,28 +58,37 @@ pub(super) fn from_environment() -> Result<Option<SpanExporter>, Trouble> {
             });
         }
     }
-    // In the OpenTelemetry specification, the default endpoint is on localhost. Here, nothing is exported without an
-    // endpoint.
+    // In the OpenTelemetry specification, the default endpoint is on localhost. Here, nothing is
+    // exported without an endpoint.
     let Some((variable, endpoint)) = first_of(ENDPOINT) else {
         return Ok(None);
     };
-    let is_http = match first_of(["OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"]) {
-        None => false,
-        Some((_, protocol)) if protocol.eq_ignore_ascii_case("grpc") => false,
-        Some((_, protocol)) if protocol.eq_ignore_ascii_case("http/protobuf") => true,
-        Some((variable, asked)) => return Err(Trouble::Unknown { variable, asked, known: "grpc or http/protobuf" }),
-    };
+    let is_http =
+        match first_of(["OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"]) {
+            None => false,
+            Some((_, protocol)) if protocol.eq_ignore_ascii_case("grpc") => false,
+            Some((_, protocol)) if protocol.eq_ignore_ascii_case("http/protobuf") => true,
+            Some((variable, asked)) => {
+                return Err(Trouble::Unknown { variable, asked, known: "grpc or http/protobuf" });
+            }
+        };
     // Without a scheme, it is unclear whether TLS is meant, unless plaintext is asked for.
-    let is_insecure = first_of(["OTEL_EXPORTER_OTLP_TRACES_INSECURE", "OTEL_EXPORTER_OTLP_INSECURE"])
-        .is_some_and(|(_, value)| value.eq_ignore_ascii_case("true"));
-    let endpoint = if is_insecure && !endpoint.contains("://") { format!("http://{endpoint}") } else { endpoint };
+    let is_insecure =
+        first_of(["OTEL_EXPORTER_OTLP_TRACES_INSECURE", "OTEL_EXPORTER_OTLP_INSECURE"])
+            .is_some_and(|(_, value)| value.eq_ignore_ascii_case("true"));
+    let endpoint = if is_insecure && !endpoint.contains("://") {
+        format!("http://{endpoint}")
+    } else {
+        endpoint
+    };
     if !["http://", "https://"].iter().any(|scheme| endpoint.starts_with(scheme)) {
         return Err(Trouble::Scheme { variable });
     }
     if is_http {
         return self::http::exporter(variable, &endpoint).map(Some);
     }
-    let mut builder = SpanExporter::builder().with_tonic().with_protocol(Protocol::Grpc).with_endpoint(&endpoint);
+    let mut builder =
+        SpanExporter::builder().with_tonic().with_protocol(Protocol::Grpc).with_endpoint(&endpoint);
     if endpoint.starts_with("https:") {
         builder = builder.with_tls_config(tls()?);
     }
@@ -102,7 +117,9 @@ fn pem(variables: [&'static str; 2]) -> Result<Option<Vec<u8>>, Trouble> {
     }
 }
 
-pub(super) fn first_of<const N: usize>(variables: [&'static str; N]) -> Option<(&'static str, String)> {
+pub(super) fn first_of<const N: usize>(
+    variables: [&'static str; N],
+) -> Option<(&'static str, String)> {
     variables.into_iter().find_map(|variable| Some((variable, read(variable)?)))
 }
 

@@ -1,9 +1,9 @@
 //! Formats the fields of spans for log lines in JSON.
 //!
-//! The fields of every span are formatted, although few of them ever appear in a log line. `tracing_subscriber` first
-//! sorts them in a map of JSON values, and parses all of them again when another one is recorded later (an outcome, a
-//! status). That took a sixth of the executor's processor time for a component. This module writes each field once, in
-//! the order of recording.
+//! The fields of every span are formatted, although few of them ever appear in a log line.
+//! `tracing_subscriber` first sorts them in a map of JSON values, and parses all of them again when
+//! another one is recorded later (an outcome, a status). That took a sixth of the executor's
+//! processor time for a component. This module writes each field once, in the order of recording.
 
 use std::{cell::Cell, fmt};
 
@@ -22,17 +22,25 @@ thread_local! {
     static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Formats fields as a JSON object, and appends later ones at its end. A field that is recorded twice appears twice;
-/// JSON parsers use the last value.
+/// Formats fields as a JSON object, and appends later ones at its end. A field that is recorded
+/// twice appears twice; JSON parsers use the last value.
 #[derive(Debug, Default)]
 pub(super) struct Appended;
 
 impl<'writer> FormatFields<'writer> for Appended {
-    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> fmt::Result {
+    fn format_fields<R: RecordFields>(
+        &self,
+        mut writer: Writer<'writer>,
+        fields: R,
+    ) -> fmt::Result {
         write(&mut writer, "{", fields)
     }
 
-    fn add_fields(&self, current: &'writer mut FormattedFields<Self>, fields: &Record<'_>) -> fmt::Result {
+    fn add_fields(
+        &self,
+        current: &'writer mut FormattedFields<Self>,
+        fields: &Record<'_>,
+    ) -> fmt::Result {
         let object = &mut current.fields;
         object.pop();
         let before = match object.as_str() {
@@ -58,7 +66,8 @@ fn write(into: &mut dyn fmt::Write, before: &str, fields: impl RecordFields) -> 
         text.clear();
     }
     text.push(b'}');
-    let written = str::from_utf8(&text).map_err(|_| fmt::Error).and_then(|text| into.write_str(text));
+    let written =
+        str::from_utf8(&text).map_err(|_| fmt::Error).and_then(|text| into.write_str(text));
     SCRATCH.set(text);
     result.and(written)
 }
@@ -135,18 +144,30 @@ mod tests {
     struct Kept(Arc<Mutex<String>>);
 
     impl<S: tracing::Subscriber + for<'span> LookupSpan<'span>> Layer<S> for Kept {
-        fn on_close(&self, id: tracing::span::Id, context: tracing_subscriber::layer::Context<'_, S>) {
+        fn on_close(
+            &self,
+            id: tracing::span::Id,
+            context: tracing_subscriber::layer::Context<'_, S>,
+        ) {
             let span = context.span(&id).unwrap();
             let extensions = span.extensions();
-            extensions.get::<FormattedFields<Appended>>().unwrap().fields.clone_into(&mut self.0.lock().unwrap());
+            extensions
+                .get::<FormattedFields<Appended>>()
+                .unwrap()
+                .fields
+                .clone_into(&mut self.0.lock().unwrap());
         }
     }
 
     fn fields_of(make: impl FnOnce() -> tracing::Span) -> String {
         let kept = Kept::default();
-        let logs = tracing_subscriber::fmt::layer().json().fmt_fields(Appended).with_writer(io::sink);
+        let logs =
+            tracing_subscriber::fmt::layer().json().fmt_fields(Appended).with_writer(io::sink);
         // `kept` comes first, because layers are notified of a closed span in reverse order.
-        tracing::subscriber::with_default(Registry::default().with(kept.clone()).with(logs), || drop(make()));
+        tracing::subscriber::with_default(
+            Registry::default().with(kept.clone()).with(logs),
+            || drop(make()),
+        );
         kept.0.lock().unwrap().split_off(0)
     }
 
@@ -167,8 +188,14 @@ mod tests {
             )
         });
         let expected = json!({
-            "http.request.method": "PATCH", "number": 7, "negative": -7, "part": 0.5, "whole": true, "type": "raw",
-            "shown": "a \"quoted\" \\ line\nand \u{1} \u{e9}", "debugged": "Some(\"x\")",
+            "http.request.method": "PATCH",
+            "number": 7,
+            "negative": -7,
+            "part": 0.5,
+            "whole": true,
+            "type": "raw",
+            "shown": "a \"quoted\" \\ line\nand \u{1} \u{e9}",
+            "debugged": "Some(\"x\")",
         });
         assert_eq!(serde_json::from_str::<Value>(&fields).unwrap(), expected, "{fields}");
     }
@@ -191,11 +218,20 @@ mod tests {
             span
         };
         let fields = fields_of(|| {
-            later(tracing::info_span!("span", a = 1, later = tracing::field::Empty, last = tracing::field::Empty))
+            later(tracing::info_span!(
+                "span",
+                a = 1,
+                later = tracing::field::Empty,
+                last = tracing::field::Empty
+            ))
         });
         assert_eq!(fields, r#"{"a":1,"later":"}","last":2}"#);
         let fields = fields_of(|| {
-            later(tracing::info_span!("span", later = tracing::field::Empty, last = tracing::field::Empty))
+            later(tracing::info_span!(
+                "span",
+                later = tracing::field::Empty,
+                last = tracing::field::Empty
+            ))
         });
         assert_eq!(fields, r#"{"later":"}","last":2}"#);
         assert_eq!(fields_of(|| tracing::info_span!("span")), "{}");

@@ -1,5 +1,5 @@
-//! Writes log lines to standard error on the thread of `tracing-appender`. If standard error is a pipe that nobody
-//! reads, only that thread blocks, and the server continues.
+//! Writes log lines to standard error on the thread of `tracing-appender`. If standard error is a
+//! pipe that nobody reads, only that thread blocks, and the server continues.
 //!
 //! The library limits its queue in lines, which can have any length, so the bytes are counted here.
 
@@ -24,7 +24,9 @@ const LEAST: usize = 256;
 const LAST: Duration = Duration::from_secs(1);
 
 static LINES: LazyLock<Lines> = LazyLock::new(|| {
-    Lines::new(io::stderr(), |lost| tracing::warn!(lost, "log lines were dropped: standard error was not read in time"))
+    Lines::new(io::stderr(), |lost| {
+        tracing::warn!(lost, "log lines were dropped: standard error was not read in time")
+    })
 });
 
 /// Writer that never blocks. Each write is one line.
@@ -49,11 +51,17 @@ struct Output<W, R> {
 }
 
 impl Lines {
-    fn new(inner: impl Write + Send + 'static, report_lost: impl Fn(usize) + Send + 'static) -> Self {
+    fn new(
+        inner: impl Write + Send + 'static,
+        report_lost: impl Fn(usize) + Send + 'static,
+    ) -> Self {
         let counts = Arc::<Counts>::default();
-        let builder = NonBlockingBuilder::default().thread_name("log").buffered_lines_limit(MOST / LEAST);
-        let (queue, guard) = builder.finish(Output { inner, report_lost, counts: Arc::clone(&counts) });
-        // Dropping the guard would end the thread, and print to standard output, which may be the same full pipe.
+        let builder =
+            NonBlockingBuilder::default().thread_name("log").buffered_lines_limit(MOST / LEAST);
+        let (queue, guard) =
+            builder.finish(Output { inner, report_lost, counts: Arc::clone(&counts) });
+        // Dropping the guard would end the thread, and print to standard output, which may be the
+        // same full pipe.
         mem::forget(guard);
         Self { queue, counts }
     }
@@ -100,7 +108,8 @@ impl<W: Write, R: Fn(usize)> Write for Output<W, R> {
     }
 }
 
-/// Returns a writer of this process's log. The first call starts the thread, and panics if that fails.
+/// Returns a writer of this process's log. The first call starts the thread, and panics if that
+/// fails.
 pub(crate) fn writer() -> Lines {
     LINES.clone()
 }
@@ -142,7 +151,8 @@ mod tests {
             let (unblock, blocked) = mpsc::channel();
             let (report, reported) = mpsc::channel();
             let (mut reader, pipe) = io::pipe().unwrap();
-            let mut lines = Lines::new(Blocked(blocked, pipe), move |lost| report.send(lost).unwrap());
+            let mut lines =
+                Lines::new(Blocked(blocked, pipe), move |lost| report.send(lost).unwrap());
             (0..kept + 6).for_each(|_| lines.write_all(&vec![b'x'; length]).unwrap());
             lines.wait_until_written(Duration::from_millis(1));
             assert_eq!(lines.counts.bytes.load(SeqCst), MOST);

@@ -1,7 +1,7 @@
 //! Logs and counts spans that are lost (case 326).
 //!
-//! When the SDK's queue is full, it drops spans, logs that only once, and does not publish their number. So the same
-//! limit is checked here before a span reaches the queue.
+//! When the SDK's queue is full, it drops spans, logs that only once, and does not publish their
+//! number. So the same limit is checked here before a span reaches the queue.
 
 use std::{
     env,
@@ -21,8 +21,8 @@ use opentelemetry_sdk::{
 
 use crate::instruments;
 
-/// Default size of the queue of spans (`OTEL_BSP_MAX_QUEUE_SIZE`). One failure can withhold many steps, whose spans all
-/// end at once.
+/// Default size of the queue of spans (`OTEL_BSP_MAX_QUEUE_SIZE`). One failure can withhold many
+/// steps, whose spans all end at once.
 const MOST: usize = 16 * 1024;
 
 static LOST: LazyLock<Counter<u64>> = LazyLock::new(|| instruments::SPANS_LOST.counter());
@@ -40,7 +40,10 @@ fn lost(reason: &'static str, spans: usize) {
 
 /// Creates a processor that passes spans to `exporter` in batches.
 pub(super) fn batches<E: SpanExporter + 'static>(exporter: E) -> impl SpanProcessor + 'static {
-    let most = env::var("OTEL_BSP_MAX_QUEUE_SIZE").ok().and_then(|size| size.trim().parse().ok()).unwrap_or(MOST);
+    let most = env::var("OTEL_BSP_MAX_QUEUE_SIZE")
+        .ok()
+        .and_then(|size| size.trim().parse().ok())
+        .unwrap_or(MOST);
     let queued = Arc::new(AtomicUsize::new(0));
     let config = BatchConfigBuilder::default().with_max_queue_size(most).build();
     let exporter = Counted { inner: exporter, queued: queued.clone() };

@@ -1,7 +1,8 @@
 //! Log filter: applies `--log`, and limits the exporter to one warning of each kind per minute.
 //!
-//! While a collector is down, the exporter logs every lost batch, which can be one every few seconds. Other events are
-//! not limited, and one kind of warning does not suppress another (case 326).
+//! While a collector is down, the exporter logs every lost batch, which can be one every few
+//! seconds. Other events are not limited, and one kind of warning does not suppress another (case
+//! 326).
 
 use std::{
     collections::HashMap,
@@ -9,7 +10,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tracing::{Event, Level, Metadata, Subscriber, level_filters::LevelFilter, subscriber::Interest};
+use tracing::{
+    Event, Level, Metadata, Subscriber, level_filters::LevelFilter, subscriber::Interest,
+};
 use tracing_subscriber::{
     EnvFilter,
     layer::{Context, Filter},
@@ -56,18 +59,29 @@ impl<S: Subscriber + for<'span> LookupSpan<'span>> Filter<S> for Quiet {
 
     fn event_enabled(&self, event: &Event<'_>, context: &Context<'_, S>) -> bool {
         Filter::event_enabled(&self.inner, event, context)
-            && (!is_warning(event.metadata()) || self.may_warn(event.metadata().name(), Instant::now()))
+            && (!is_warning(event.metadata())
+                || self.may_warn(event.metadata().name(), Instant::now()))
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
         Filter::<S>::max_level_hint(&self.inner)
     }
 
-    fn on_new_span(&self, attributes: &tracing::span::Attributes<'_>, id: &tracing::span::Id, context: Context<'_, S>) {
+    fn on_new_span(
+        &self,
+        attributes: &tracing::span::Attributes<'_>,
+        id: &tracing::span::Id,
+        context: Context<'_, S>,
+    ) {
         Filter::on_new_span(&self.inner, attributes, id, context);
     }
 
-    fn on_record(&self, id: &tracing::span::Id, values: &tracing::span::Record<'_>, context: Context<'_, S>) {
+    fn on_record(
+        &self,
+        id: &tracing::span::Id,
+        values: &tracing::span::Record<'_>,
+        context: Context<'_, S>,
+    ) {
         Filter::on_record(&self.inner, id, values, context);
     }
 

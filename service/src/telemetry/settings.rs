@@ -19,7 +19,8 @@ const NUMBERS: [&str; 11] = [
 const LISTS: [&str; 3] =
     ["OTEL_RESOURCE_ATTRIBUTES", "OTEL_EXPORTER_OTLP_HEADERS", "OTEL_EXPORTER_OTLP_TRACES_HEADERS"];
 
-const COMPRESSIONS: [&str; 2] = ["OTEL_EXPORTER_OTLP_COMPRESSION", "OTEL_EXPORTER_OTLP_TRACES_COMPRESSION"];
+const COMPRESSIONS: [&str; 2] =
+    ["OTEL_EXPORTER_OTLP_COMPRESSION", "OTEL_EXPORTER_OTLP_TRACES_COMPRESSION"];
 
 const SAMPLER: &str = "OTEL_TRACES_SAMPLER";
 const SAMPLER_ARGUMENT: &str = "OTEL_TRACES_SAMPLER_ARG";
@@ -32,38 +33,50 @@ const SAMPLERS: [&str; 6] = [
     "parentbased_traceidratio",
 ];
 
-/// Returns a warning for each invalid value. `read` returns the value of a variable. Lists are not quoted, because they
-/// may contain credentials.
+/// Returns a warning for each invalid value. `read` returns the value of a variable. Lists are not
+/// quoted, because they may contain credentials.
 pub(super) fn troubles(read: impl Fn(&str) -> Option<String>) -> Vec<String> {
     let mut troubles = Vec::new();
     for variable in NUMBERS {
         if let Some(value) = read(variable).filter(|value| value.parse::<u64>().is_err()) {
-            troubles.push(format!("{variable} is {value:?}, which is not a whole number; using the default"));
+            troubles.push(format!(
+                "{variable} is {value:?}, which is not a whole number; using the default"
+            ));
         }
     }
     for variable in LISTS {
-        if read(variable)
-            .is_some_and(|value| !value.split(',').all(|pair| pair.trim().is_empty() || pair.contains('=')))
-        {
-            troubles.push(format!("{variable} has an entry that is not of the form key=value; ignoring that entry"));
+        if read(variable).is_some_and(|value| {
+            !value.split(',').all(|pair| pair.trim().is_empty() || pair.contains('='))
+        }) {
+            troubles.push(format!(
+                "{variable} has an entry that is not of the form key=value; ignoring that entry"
+            ));
         }
     }
     for variable in COMPRESSIONS {
-        if let Some(value) = read(variable).filter(|value| !matches!(&*value.to_lowercase(), "gzip" | "none")) {
-            troubles.push(format!("{variable} is {value:?}, but must be gzip or none; ignoring it"));
+        if let Some(value) =
+            read(variable).filter(|value| !matches!(&*value.to_lowercase(), "gzip" | "none"))
+        {
+            troubles
+                .push(format!("{variable} is {value:?}, but must be gzip or none; ignoring it"));
         }
     }
     if let Some(sampler) = read(SAMPLER) {
         let ratio = read(SAMPLER_ARGUMENT);
         if !SAMPLERS.contains(&sampler.as_str()) {
             let known = SAMPLERS.join(", ");
-            troubles.push(format!("{SAMPLER} is {sampler:?}, but must be one of {known}; using parentbased_always_on"));
+            troubles.push(format!(
+                "{SAMPLER} is {sampler:?}, but must be one of {known}; using parentbased_always_on"
+            ));
         } else if sampler.ends_with("ratio")
-            && !ratio.as_deref().is_some_and(|ratio| ratio.parse().is_ok_and(|ratio| (0.0..=1.0).contains(&ratio)))
+            && !ratio
+                .as_deref()
+                .is_some_and(|ratio| ratio.parse().is_ok_and(|ratio| (0.0..=1.0).contains(&ratio)))
         {
             let ratio = ratio.unwrap_or_default();
             troubles.push(format!(
-                "{SAMPLER_ARGUMENT} is {ratio:?}, which is not a number from 0 to 1; sampling everything"
+                "{SAMPLER_ARGUMENT} is {ratio:?}, which is not a number from 0 to 1; sampling \
+                 everything"
             ));
         }
     }
@@ -75,7 +88,9 @@ mod tests {
     use super::*;
 
     fn warnings(variables: &[(&str, &str)]) -> Vec<String> {
-        troubles(|name| variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned()))
+        troubles(|name| {
+            variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
+        })
     }
 
     #[test]
@@ -93,11 +108,19 @@ mod tests {
 
     #[test]
     fn values_that_are_understood_are_not_reported() {
-        let sampler = |ratio| [("OTEL_TRACES_SAMPLER", "parentbased_traceidratio"), ("OTEL_TRACES_SAMPLER_ARG", ratio)];
+        let sampler = |ratio| {
+            [
+                ("OTEL_TRACES_SAMPLER", "parentbased_traceidratio"),
+                ("OTEL_TRACES_SAMPLER_ARG", ratio),
+            ]
+        };
         assert_eq!(warnings(&sampler("0.25")), Vec::<String>::new());
         assert_eq!(warnings(&sampler("2")).len(), 1);
         assert_eq!(
-            warnings(&[("OTEL_RESOURCE_ATTRIBUTES", "a=b, c=d"), ("OTEL_BSP_SCHEDULE_DELAY", "200")]),
+            warnings(&[
+                ("OTEL_RESOURCE_ATTRIBUTES", "a=b, c=d"),
+                ("OTEL_BSP_SCHEDULE_DELAY", "200")
+            ]),
             Vec::<String>::new()
         );
     }

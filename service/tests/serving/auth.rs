@@ -19,7 +19,10 @@ use http_body::Frame;
 use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair, SanType};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair,
+    SanType,
+};
 use serde_json::{Value, json};
 use switchyard_service::{
     Shutdown, attributes,
@@ -79,7 +82,8 @@ enum Mode {
     Renewed,
 }
 
-/// Mock of the review APIs. It accepts tokens `canary-NAME`, and allows everything on the cluster `east`.
+/// Mock of the review APIs. It accepts tokens `canary-NAME`, and allows everything on the cluster
+/// `east`.
 #[derive(Default)]
 struct Reviews {
     mode: Mutex<Mode>,
@@ -90,11 +94,15 @@ struct Reviews {
 }
 
 impl Reviews {
-    async fn respond(self: Arc<Self>, request: Request<Incoming>) -> io::Result<Response<Full<Bytes>>> {
+    async fn respond(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+    ) -> io::Result<Response<Full<Bytes>>> {
         let refusal = |code: u16| Response::builder().status(code).header(header::RETRY_AFTER, 0);
         let mode = *self.mode.lock().unwrap();
         match mode {
-            Mode::Renewed if request.headers()[header::AUTHORIZATION] == "Bearer renewed-canary" => {}
+            Mode::Renewed
+                if request.headers()[header::AUTHORIZATION] == "Bearer renewed-canary" => {}
             Mode::Renewed => return Ok(refusal(401).body(Full::default()).unwrap()),
             Mode::ThrottlingOnce => {
                 self.set(Mode::Working);
@@ -115,14 +123,27 @@ impl Reviews {
         review["status"] = match (mode, name) {
             (Mode::Disconnecting, _) => return Err(io::Error::other("disconnecting")),
             (Mode::Echoing(code), _) => return Ok(refusal(code).body(Full::new(body)).unwrap()),
-            (Mode::Failing, _) if token.is_empty() => json!({"allowed": false, "evaluationError": "webhook is down"}),
+            (Mode::Failing, _) if token.is_empty() => {
+                json!({"allowed": false, "evaluationError": "webhook is down"})
+            }
             _ if token.is_empty() => {
-                json!({"allowed": mode == Mode::Working && spec["resourceAttributes"]["name"] == "east"})
+                json!({
+                    "allowed": mode == Mode::Working && spec["resourceAttributes"]["name"] == "east",
+                })
             }
             (Mode::Working | Mode::Renewed, Some(name)) => json!({
                 "authenticated": true,
-                "user": {"username": name, "uid": "7", "groups": ["team"], "extra": {"scope": ["all"]}},
-                "audiences": match name { "elsewhere" => json!(["other"]), "nowhere" => json!(null), _ => json!(["yard"]) },
+                "user": {
+                    "username": name,
+                    "uid": "7",
+                    "groups": ["team"],
+                    "extra": {"scope": ["all"]},
+                },
+                "audiences": match name {
+                    "elsewhere" => json!(["other"]),
+                    "nowhere" => json!(null),
+                    _ => json!(["yard"]),
+                },
             }),
             _ => json!({"user": {}, "error": format!("invalid token {token}")}),
         };
@@ -139,7 +160,10 @@ impl Reviews {
 
     async fn until_count(&self, count: usize) {
         let mut asked = self.asked.subscribe();
-        tokio::time::timeout(support::LIMIT, asked.wait_for(|asked| asked.len() >= count)).await.unwrap().unwrap();
+        tokio::time::timeout(support::LIMIT, asked.wait_for(|asked| asked.len() >= count))
+            .await
+            .unwrap()
+            .unwrap();
     }
 }
 
@@ -190,13 +214,18 @@ struct Setup {
 
 async fn start(more: &[&str]) -> Setup {
     static LOGGING: Once = Once::new();
-    LOGGING.call_once(|| tracing_subscriber::fmt().json().with_env_filter("trace").with_writer(|| Log).init());
+    LOGGING.call_once(|| {
+        tracing_subscriber::fmt().json().with_env_filter("trace").with_writer(|| Log).init()
+    });
 
     let reviews = Arc::new(Reviews::default());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let kubeconfig = json!({
         "contexts": [{"name": "home", "context": {"cluster": "home", "user": "home"}}],
-        "clusters": [{"name": "home", "cluster": {"server": format!("http://{}", listener.local_addr().unwrap())}}],
+        "clusters": [{
+            "name": "home",
+            "cluster": {"server": format!("http://{}", listener.local_addr().unwrap())},
+        }],
         "users": [{"name": "home", "user": {"token": "own-canary"}}],
     });
     let mock = Arc::clone(&reviews);
@@ -215,23 +244,35 @@ async fn start(more: &[&str]) -> Setup {
     let auth = Auth::new(&flags.auth, Some(&path)).await.unwrap().unwrap();
     let listener = TcpListener::bind(flags.serve.listen).await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(Server::new(&flags.serve, Shutdown::new()).add(Echo).auth(Some(auth.clone()), &[WHO]).serve(listener));
+    tokio::spawn(
+        Server::new(&flags.serve, Shutdown::new())
+            .add(Echo)
+            .auth(Some(auth.clone()), &[WHO])
+            .serve(listener),
+    );
     let channel = Channel::from_shared(format!("http://{address}")).unwrap().connect_lazy();
     Setup { reviews, auth, address, channel, folder }
 }
 
-/// Returns a request whose body never ends, so that only a server that does not wait for it can answer.
+/// Returns a request whose body never ends, so that only a server that does not wait for it can
+/// answer.
 fn request(path: &str, authorization: &[&str]) -> Request<Body> {
-    let mut request = Request::post(format!("http://localhost{path}")).header(header::CONTENT_TYPE, "application/grpc");
+    let mut request = Request::post(format!("http://localhost{path}"))
+        .header(header::CONTENT_TYPE, "application/grpc");
     for value in authorization {
         request = request.header(header::AUTHORIZATION, value.as_bytes());
     }
-    request.body(Body::new(StreamBody::new(futures::stream::pending::<Result<Frame<Bytes>, Status>>()))).unwrap()
+    request
+        .body(Body::new(
+            StreamBody::new(futures::stream::pending::<Result<Frame<Bytes>, Status>>()),
+        ))
+        .unwrap()
 }
 
 /// Returns the caller as the service saw it, or the reason of the refusal.
 async fn call(channel: &Channel, path: &str, authorization: &[&str]) -> Result<Identity, String> {
-    let response = channel.clone().oneshot(request(path, authorization)).await.map_err(|_| "no connection")?;
+    let response =
+        channel.clone().oneshot(request(path, authorization)).await.map_err(|_| "no connection")?;
     let status = Status::from_header_map(response.headers()).unwrap();
     assert!(!format!("{status:?}").contains(SECRET), "{status:?}");
     match status.code() {
@@ -243,12 +284,15 @@ async fn call(channel: &Channel, path: &str, authorization: &[&str]) -> Result<I
 impl Setup {
     /// Returns the name of the token's user, or the reason of the refusal.
     async fn who(&self, token: &str) -> String {
-        call(&self.channel, WHO, &[&format!("Bearer {token}")]).await.map_or_else(|reason| reason, |caller| caller.name)
+        call(&self.channel, WHO, &[&format!("Bearer {token}")])
+            .await
+            .map_or_else(|reason| reason, |caller| caller.name)
     }
 }
 
 fn jwt(name: &str, expiry: SystemTime) -> String {
-    let claims = json!({"exp": expiry.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs_f64()});
+    let claims =
+        json!({"exp": expiry.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs_f64()});
     format!("canary-{name}.{}.signature", URL_SAFE_NO_PAD.encode(claims.to_string()))
 }
 
@@ -261,8 +305,14 @@ async fn a_token_is_reviewed_once_for_concurrent_and_repeated_calls() {
     let setup = start(&["--auth-cache", "1h", "--auth-audience", "else,yard"]).await;
     assert_eq!(join_all((0..10).map(|_| setup.who("canary-ann"))).await, ["ann"; 10]);
     let caller = call(&setup.channel, WHO, &["bearer canary-ann"]).await.unwrap();
-    assert_eq!(json!(caller), json!({"name": "ann", "uid": "7", "groups": ["team"], "extra": {"scope": ["all"]}}));
-    assert_eq!(*setup.reviews.asked.borrow(), [json!({"token": "canary-ann", "audiences": ["else", "yard"]})]);
+    assert_eq!(
+        json!(caller),
+        json!({"name": "ann", "uid": "7", "groups": ["team"], "extra": {"scope": ["all"]}})
+    );
+    assert_eq!(
+        *setup.reviews.asked.borrow(),
+        [json!({"token": "canary-ann", "audiences": ["else", "yard"]})]
+    );
     assert_eq!(setup.who("canary-bob").await, "bob");
 }
 
@@ -285,10 +335,16 @@ async fn bad_tokens_are_refused_without_waiting_for_the_body() {
         &[&huge],
     ];
     for (number, headers) in without_review.into_iter().enumerate() {
-        assert_eq!(call(&setup.channel, WHO, headers).await.unwrap_err(), "UNAUTHENTICATED", "case {number}");
+        assert_eq!(
+            call(&setup.channel, WHO, headers).await.unwrap_err(),
+            "UNAUTHENTICATED",
+            "case {number}"
+        );
     }
     assert_eq!(setup.reviews.count(), 0);
-    for token in ["wrong-canary", "canary-elsewhere", "canary-nowhere", "canary-system:anonymous", "canary-"] {
+    for token in
+        ["wrong-canary", "canary-elsewhere", "canary-nowhere", "canary-system:anonymous", "canary-"]
+    {
         assert_eq!(setup.who(token).await, "UNAUTHENTICATED", "{token}");
     }
     assert_eq!(setup.who(&format!("canary-ann.{}", "x".repeat(16_000))).await, "ann");
@@ -309,7 +365,10 @@ async fn a_cached_identity_ends_with_its_token() {
         lifetime *= 2;
         assert!(lifetime < support::LIMIT);
     };
-    tokio::time::sleep(expiry.duration_since(SystemTime::now()).unwrap_or_default() + Duration::from_millis(10)).await;
+    tokio::time::sleep(
+        expiry.duration_since(SystemTime::now()).unwrap_or_default() + Duration::from_millis(10),
+    )
+    .await;
     assert_eq!(setup.who(&token).await, "UNAUTHENTICATED");
 }
 
@@ -329,9 +388,16 @@ async fn after_the_cache_time_only_a_new_response_gives_access() {
         let by_permission = setup.auth.require(&ann, &wanted).await;
         let status = Status::from(by_permission.unwrap_err());
         if mode == Mode::Revoked {
-            assert_eq!((by_token.as_str(), status.code()), ("UNAUTHENTICATED", Code::PermissionDenied));
+            assert_eq!(
+                (by_token.as_str(), status.code()),
+                ("UNAUTHENTICATED", Code::PermissionDenied)
+            );
         } else {
-            assert_eq!((by_token.as_str(), status.code()), ("AUTH_UNAVAILABLE", Code::Unavailable), "{mode:?}");
+            assert_eq!(
+                (by_token.as_str(), status.code()),
+                ("AUTH_UNAVAILABLE", Code::Unavailable),
+                "{mode:?}"
+            );
             assert!(status.get_details_retry_info().is_some());
         }
     }
@@ -356,7 +422,8 @@ async fn renewed_credentials_of_the_server_need_no_restart() {
     let setup = start(&[]).await;
     assert_eq!(setup.who("canary-ann").await, "ann");
     let path = setup.folder.path().join("kubeconfig");
-    fs::write(&path, fs::read_to_string(&path).unwrap().replace("own-canary", "renewed-canary")).unwrap();
+    fs::write(&path, fs::read_to_string(&path).unwrap().replace("own-canary", "renewed-canary"))
+        .unwrap();
     setup.reviews.set(Mode::Renewed);
     assert_eq!(setup.who("canary-bob").await, "bob");
 }
@@ -388,12 +455,14 @@ async fn a_flood_of_bad_tokens_is_throttled_and_delays_no_known_caller() {
 async fn only_health_is_open_and_a_method_without_a_rule_is_denied() {
     let setup = start(&[]).await;
     assert!(support::health_of(setup.channel.clone(), "test.Echo").await.is_ok());
-    let reflection =
-        ["v1", "v1alpha"].map(|version| format!("/grpc.reflection.{version}.ServerReflection/ServerReflectionInfo"));
+    let reflection = ["v1", "v1alpha"]
+        .map(|version| format!("/grpc.reflection.{version}.ServerReflection/ServerReflectionInfo"));
     for path in [&reflection[0], &reflection[1], "/test.Echo/New", "/test.Other/Who", "/"] {
         assert_eq!(call(&setup.channel, path, &[]).await.unwrap_err(), "UNAUTHENTICATED", "{path}");
     }
-    for (path, reason) in [("/test.Echo/New", "PERMISSION_DENIED"), ("/test.Other/Who", "METHOD_UNKNOWN")] {
+    for (path, reason) in
+        [("/test.Echo/New", "PERMISSION_DENIED"), ("/test.Other/Who", "METHOD_UNKNOWN")]
+    {
         assert_eq!(call(&setup.channel, path, &["Bearer canary-ann"]).await.unwrap_err(), reason);
     }
 }
@@ -414,13 +483,17 @@ async fn web_pages_can_send_a_token_and_read_a_refusal() {
         let mut request = request(WHO, authorization);
         *request.method_mut() = method;
         request.headers_mut().insert(header::ORIGIN, PAGE.parse().unwrap());
-        request.headers_mut().insert(header::CONTENT_TYPE, "application/grpc-web+proto".parse().unwrap());
+        request
+            .headers_mut()
+            .insert(header::CONTENT_TYPE, "application/grpc-web+proto".parse().unwrap());
         let headers = setup.channel.clone().oneshot(request).await.unwrap().headers().clone();
         assert_eq!(headers[header::ACCESS_CONTROL_ALLOW_ORIGIN], PAGE);
         headers
     };
     let preflight = send(Method::OPTIONS, &[]).await;
-    assert!(preflight[header::ACCESS_CONTROL_ALLOW_HEADERS].to_str().unwrap().contains("authorization"));
+    assert!(
+        preflight[header::ACCESS_CONTROL_ALLOW_HEADERS].to_str().unwrap().contains("authorization")
+    );
     assert_eq!(send(Method::POST, &[]).await["grpc-status"], "16");
     assert_eq!(send(Method::POST, &["Bearer canary-ann"]).await["grpc-status"], "0");
 }
@@ -432,20 +505,45 @@ async fn permissions_are_cached_per_identity_and_all_missing_ones_are_listed() {
     for _ in 0..3 {
         setup.auth.require(&ann, &[deploy("east"), deploy("east")]).await.unwrap();
     }
-    let attributes = json!({"group": "switchyard.dev", "resource": "clusters", "name": "east", "verb": "deploy"});
-    let review = json!({"user": "ann", "uid": "7", "groups": ["team"], "extra": {"scope": ["all"]}, "resourceAttributes": attributes});
+    let attributes = json!({
+        "group": "switchyard.dev",
+        "resource": "clusters",
+        "name": "east",
+        "verb": "deploy",
+    });
+    let review = json!({
+        "user": "ann",
+        "uid": "7",
+        "groups": ["team"],
+        "extra": {"scope": ["all"]},
+        "resourceAttributes": attributes,
+    });
     assert_eq!(setup.reviews.asked.borrow()[1..], [review]);
-    setup.auth.require(&Identity::new("ann".to_owned(), Vec::new()), &[deploy("east")]).await.unwrap();
+    setup
+        .auth
+        .require(&Identity::new("ann".to_owned(), Vec::new()), &[deploy("east")])
+        .await
+        .unwrap();
     assert_eq!(setup.reviews.count(), 3, "the same name with other groups is another caller");
 
     let all = Permission::on_cluster(Verb::Get, None);
-    let wanted = [deploy("west"), deploy("east"), all, deploy("west"), deploy("north"), Permission::use_kubeconfigs()];
+    let wanted = [
+        deploy("west"),
+        deploy("east"),
+        all,
+        deploy("west"),
+        deploy("north"),
+        Permission::use_kubeconfigs(),
+    ];
     let error = setup.auth.require(&ann, &wanted).await.unwrap_err();
     assert!(matches!(&error, Error::Denied { caller, .. } if caller == "ann"));
     let violations = Status::from(error).get_details_precondition_failure().unwrap().violations;
     assert!(violations.iter().all(|violation| violation.r#type == "PERMISSION"));
     let subjects: Vec<_> = violations.iter().map(|violation| violation.subject.as_str()).collect();
-    assert_eq!(subjects, ["deploy clusters/west", "get clusters", "deploy clusters/north", "use kubeconfigs"]);
+    assert_eq!(
+        subjects,
+        ["deploy clusters/west", "get clusters", "deploy clusters/north", "use kubeconfigs"]
+    );
 }
 
 #[tokio::test]
@@ -461,8 +559,14 @@ async fn the_span_names_the_caller_and_a_denial_is_one_log_line() {
     let lines: Vec<Value> = lines.map(|line| serde_json::from_str(line).unwrap()).collect();
     let echo = lines.iter().find(|line| line["fields"]["message"] == "echo for logged").unwrap();
     assert_eq!(echo["span"][attributes::CALLER], "logged");
-    let denials = lines.iter().map(|line| &line["fields"]).filter(|fields| fields[attributes::CALLER] == "logged");
-    assert_eq!(denials.map(|fields| &fields["reason"]).collect::<Vec<_>>(), ["PERMISSION_DENIED"; 2]);
+    let denials = lines
+        .iter()
+        .map(|line| &line["fields"])
+        .filter(|fields| fields[attributes::CALLER] == "logged");
+    assert_eq!(
+        denials.map(|fields| &fields["reason"]).collect::<Vec<_>>(),
+        ["PERMISSION_DENIED"; 2]
+    );
     assert!(!log.contains(SECRET));
 }
 
@@ -478,34 +582,46 @@ async fn a_verified_certificate_names_the_caller_unless_there_is_a_token() {
         if let Some(name) = name {
             params.distinguished_name.push(DnType::CommonName, name);
         }
-        params.subject_alt_names.extend(uris.iter().map(|uri| SanType::URI((*uri).try_into().unwrap())));
+        params
+            .subject_alt_names
+            .extend(uris.iter().map(|uri| SanType::URI((*uri).try_into().unwrap())));
         let key = KeyPair::generate().unwrap();
         (params.signed_by(&key, &authority).unwrap().pem(), key.serialize_pem())
     };
     let folder = tempfile::tempdir().unwrap();
     let (certificate, key) = issue(Some("server"), &[]);
-    let [certificate, key, ca] = [("cert", certificate), ("key", key), ("ca", authority.pem())].map(|(name, pem)| {
-        let path = folder.path().join(name);
-        fs::write(&path, pem).unwrap();
-        path.display().to_string()
-    });
+    let [certificate, key, ca] = [("cert", certificate), ("key", key), ("ca", authority.pem())]
+        .map(|(name, pem)| {
+            let path = folder.path().join(name);
+            fs::write(&path, pem).unwrap();
+            path.display().to_string()
+        });
     let connect = |setup: &Setup, client: Option<(String, String)>| {
-        let mut tls =
-            ClientTlsConfig::new().ca_certificate(Certificate::from_pem(authority.pem())).domain_name("localhost");
+        let mut tls = ClientTlsConfig::new()
+            .ca_certificate(Certificate::from_pem(authority.pem()))
+            .domain_name("localhost");
         if let Some((certificate, key)) = client {
             tls = tls.identity(transport::Identity::from_pem(certificate, key));
         }
-        Channel::from_shared(format!("https://{}", setup.address)).unwrap().tls_config(tls).unwrap().connect_lazy()
+        Channel::from_shared(format!("https://{}", setup.address))
+            .unwrap()
+            .tls_config(tls)
+            .unwrap()
+            .connect_lazy()
     };
     let identity = |name: &str, groups: &[&str]| {
         Ok(Identity::new(name.to_owned(), groups.iter().map(|group| (*group).to_owned()).collect()))
     };
 
-    let mutual = start(&["--tls-cert", &certificate, "--tls-key", &key, "--tls-client-ca", &ca]).await;
+    let mutual =
+        start(&["--tls-cert", &certificate, "--tls-key", &key, "--tls-client-ca", &ca]).await;
     let id = "spiffe://example.com/ci";
     let other = "spiffe://example.com/other";
     for (client, expected) in [
-        (issue(Some("carl"), &["https://example.com"]), identity("carl", &["shop", "system:authenticated"])),
+        (
+            issue(Some("carl"), &["https://example.com"]),
+            identity("carl", &["shop", "system:authenticated"]),
+        ),
         (issue(Some("carl"), &[id]), identity(id, &["system:authenticated"])),
         (issue(Some("carl"), &[id, other]), Err("UNAUTHENTICATED".to_owned())),
         (issue(Some("system:anonymous"), &[]), Err("UNAUTHENTICATED".to_owned())),
@@ -525,7 +641,10 @@ async fn a_verified_certificate_names_the_caller_unless_there_is_a_token() {
     let one_way = start(&["--tls-cert", &certificate, "--tls-key", &key]).await;
     let unverified = connect(&one_way, Some(issue(Some("carl"), &[])));
     assert_eq!(call(&unverified, WHO, &[]).await.unwrap_err(), "UNAUTHENTICATED");
-    assert_eq!(call(&connect(&one_way, None), WHO, &["Bearer canary-ann"]).await.unwrap().name, "ann");
+    assert_eq!(
+        call(&connect(&one_way, None), WHO, &["Bearer canary-ann"]).await.unwrap().name,
+        "ann"
+    );
 }
 
 #[tokio::test]
@@ -538,7 +657,8 @@ async fn flags_that_cannot_be_honoured_are_refused() {
     assert!(Auth::new(&off, None).await.unwrap().is_none());
 
     let setup = start(&[]).await;
-    let [good, broken, absent] = ["kubeconfig", "broken", "absent"].map(|name| setup.folder.path().join(name));
+    let [good, broken, absent] =
+        ["kubeconfig", "broken", "absent"].map(|name| setup.folder.path().join(name));
     fs::write(&broken, "users: [{token: canary").unwrap();
     let args = flags(&["--auth-cluster", "away"]).unwrap().auth;
     for (path, expected) in [

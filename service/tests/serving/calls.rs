@@ -26,7 +26,10 @@ async fn a_panic_in_a_handler_is_an_internal_error_of_that_call_only() {
 
     let status = client.plan(ask("panic")).await.unwrap_err();
 
-    assert_eq!((status.code(), status::reason_of(&status)), (Code::Internal, Some(Reason::Internal)));
+    assert_eq!(
+        (status.code(), status::reason_of(&status)),
+        (Code::Internal, Some(Reason::Internal))
+    );
     assert!(!status.message().contains("as asked for"));
     assert!(client.plan(ask("one part")).await.is_ok());
 }
@@ -77,7 +80,10 @@ async fn a_message_that_is_none_is_refused_in_the_contracts_terms() {
 
     let status = grpc.server_streaming(wrong, path, codec).await.unwrap_err();
 
-    assert_eq!((status.code(), status::reason_of(&status)), (Code::InvalidArgument, Some(Reason::RequestInvalid)));
+    assert_eq!(
+        (status.code(), status::reason_of(&status)),
+        (Code::InvalidArgument, Some(Reason::RequestInvalid))
+    );
     assert!(status.message().contains("PlanRequest.design"), "{}", status.message());
 }
 
@@ -86,7 +92,10 @@ async fn statuses_of_services_arrive_as_they_are() {
     let running = start(&[]).await;
     let mut client = running.client().await;
     let status = client.plan(ask("something else")).await.unwrap_err();
-    assert_eq!((status.code(), status.message()), (Code::InvalidArgument, "cannot do something else"));
+    assert_eq!(
+        (status.code(), status.message()),
+        (Code::InvalidArgument, "cannot do something else")
+    );
     let mut stream = client.plan(ask("refuse in the stream")).await.unwrap().into_inner();
     assert!(stream.message().await.unwrap().is_some());
     assert_eq!(stream.message().await.unwrap_err().code(), Code::DataLoss);
@@ -94,11 +103,13 @@ async fn statuses_of_services_arrive_as_they_are() {
 
 #[tokio::test]
 async fn the_fullest_refusal_reaches_a_client_with_its_details() {
-    // tonic's client reads 16 KiB of headers by default; a refusal that does not fit would arrive as another error.
+    // tonic's client reads 16 KiB of headers by default; a refusal that does not fit would arrive
+    // as another error.
     let running = start(&[]).await;
     let mut client = running.client().await;
     let whole = client.plan(ask("the fullest refusal")).await.unwrap_err();
-    let mut stream = client.plan(ask("the fullest refusal, in the stream")).await.unwrap().into_inner();
+    let mut stream =
+        client.plan(ask("the fullest refusal, in the stream")).await.unwrap().into_inner();
     assert!(stream.message().await.unwrap().is_some());
     let trailing = stream.message().await.unwrap_err();
     for status in [whole, trailing] {
@@ -120,28 +131,49 @@ async fn reflection_in_both_versions_lists_what_is_served_and_nothing_else() {
         "switchyard.v1.PlannerService",
     ];
 
-    let mut newer = v1::server_reflection_client::ServerReflectionClient::new(running.channel().await);
-    let ask = |request| v1::ServerReflectionRequest { host: String::new(), message_request: Some(request) };
+    let mut newer =
+        v1::server_reflection_client::ServerReflectionClient::new(running.channel().await);
+    let ask = |request| v1::ServerReflectionRequest {
+        host: String::new(),
+        message_request: Some(request),
+    };
     let requests = [
         ask(v1::server_reflection_request::MessageRequest::ListServices(String::new())),
-        ask(v1::server_reflection_request::MessageRequest::FileContainingSymbol("switchyard.v1.PlanRequest".into())),
+        ask(v1::server_reflection_request::MessageRequest::FileContainingSymbol(
+            "switchyard.v1.PlanRequest".into(),
+        )),
     ];
-    let responses = newer.server_reflection_info(tokio_stream::iter(requests)).await.unwrap().into_inner();
-    let responses: Vec<_> = responses.map(|response| response.unwrap().message_response.unwrap()).collect().await;
-    let v1::server_reflection_response::MessageResponse::ListServicesResponse(list) = &responses[0] else { panic!() };
+    let responses =
+        newer.server_reflection_info(tokio_stream::iter(requests)).await.unwrap().into_inner();
+    let responses: Vec<_> =
+        responses.map(|response| response.unwrap().message_response.unwrap()).collect().await;
+    let v1::server_reflection_response::MessageResponse::ListServicesResponse(list) = &responses[0]
+    else {
+        panic!()
+    };
     let mut names: Vec<_> = list.service.iter().map(|service| service.name.as_str()).collect();
     names.sort_unstable();
     assert_eq!(names, wanted);
-    assert!(matches!(responses[1], v1::server_reflection_response::MessageResponse::FileDescriptorResponse(_)));
+    assert!(matches!(
+        responses[1],
+        v1::server_reflection_response::MessageResponse::FileDescriptorResponse(_)
+    ));
 
-    let mut older = v1alpha::server_reflection_client::ServerReflectionClient::new(running.channel().await);
+    let mut older =
+        v1alpha::server_reflection_client::ServerReflectionClient::new(running.channel().await);
     let request = v1alpha::ServerReflectionRequest {
         host: String::new(),
-        message_request: Some(v1alpha::server_reflection_request::MessageRequest::ListServices(String::new())),
+        message_request: Some(v1alpha::server_reflection_request::MessageRequest::ListServices(
+            String::new(),
+        )),
     };
-    let mut responses = older.server_reflection_info(tokio_stream::iter([request])).await.unwrap().into_inner();
+    let mut responses =
+        older.server_reflection_info(tokio_stream::iter([request])).await.unwrap().into_inner();
     let response = responses.message().await.unwrap().unwrap().message_response.unwrap();
-    let v1alpha::server_reflection_response::MessageResponse::ListServicesResponse(list) = response else { panic!() };
+    let v1alpha::server_reflection_response::MessageResponse::ListServicesResponse(list) = response
+    else {
+        panic!()
+    };
     assert_eq!(list.service.len(), wanted.len());
 }
 
@@ -153,7 +185,9 @@ async fn a_port_open_to_others_is_not_served_without_permission() {
 
     let listener = TcpListener::bind("0.0.0.0:0").await.unwrap();
     let shutdown = Shutdown::new();
-    let served = tokio::spawn(Server::new(&support::args(&["--insecure-listen"]), shutdown.clone()).serve(listener));
+    let served = tokio::spawn(
+        Server::new(&support::args(&["--insecure-listen"]), shutdown.clone()).serve(listener),
+    );
     shutdown.drain();
     assert!(tokio::time::timeout(support::LIMIT, served).await.unwrap().unwrap().is_ok());
 }
@@ -166,17 +200,25 @@ async fn a_method_that_is_not_there_gets_a_sentence_in_response() {
 
     let status = executor.list_runs(ListRunsRequest::default()).await.unwrap_err();
 
-    assert_eq!((status.code(), status::reason_of(&status)), (Code::Unimplemented, Some(Reason::MethodUnknown)));
-    assert!(status.message().contains("/switchyard.v1.ExecutorService/ListRuns"), "{}", status.message());
+    assert_eq!(
+        (status.code(), status::reason_of(&status)),
+        (Code::Unimplemented, Some(Reason::MethodUnknown))
+    );
+    assert!(
+        status.message().contains("/switchyard.v1.ExecutorService/ListRuns"),
+        "{}",
+        status.message()
+    );
 }
 
-/// When the memory budget is exhausted, health probes and small requests still work, and large requests are refused
-/// with a retry delay.
+/// When the memory budget is exhausted, health probes and small requests still work, and large
+/// requests are refused with a retry delay.
 #[tokio::test]
 async fn probes_get_through_when_all_that_may_be_held_is_held() {
     let running = start(&[]).await;
     let mut client = running.client().await;
-    let _held = client.plan(ask("a part, then nothing, holding all that may be held")).await.unwrap();
+    let _held =
+        client.plan(ask("a part, then nothing, holding all that may be held")).await.unwrap();
 
     assert_eq!(health_of(running.channel().await, "").await, Ok(ServingStatus::Serving));
     client.plan(ask("one part")).await.unwrap();

@@ -30,8 +30,16 @@ fn defaults_are_those_of_the_contract() {
 
 #[test]
 fn flags_are_read_with_their_units() {
-    let line =
-        ["--listen", "[::1]:0", "--grace-period", "1m30s", "--max-message-bytes", "1MiB", "--log-format", "json"];
+    let line = [
+        "--listen",
+        "[::1]:0",
+        "--grace-period",
+        "1m30s",
+        "--max-message-bytes",
+        "1MiB",
+        "--log-format",
+        "json",
+    ];
     let args = parse(&line).unwrap().serve;
     assert_eq!(args.listen.port(), 0);
     assert_eq!(args.grace_period().as_secs(), 90);
@@ -103,7 +111,10 @@ async fn a_port_file_that_cannot_be_written_is_named() {
     let line = ["--listen", "127.0.0.1:0", "--port-file", "/no/such/folder/port"];
     let error = listen::bind(&parse(&line).unwrap().serve).await.unwrap_err();
     assert_eq!(error.to_string(), "could not write the port file /no/such/folder/port");
-    assert!(matches!(program::Error::from(error), program::Error::Usage(text) if text.contains("No such file")));
+    assert!(matches!(
+        program::Error::from(error),
+        program::Error::Usage(text) if text.contains("No such file"),
+    ));
 }
 
 /// Case 333.
@@ -112,7 +123,9 @@ fn metrics_open_to_others_need_permission() {
     for open in ["0.0.0.0:9100", "192.0.2.1:9100", "[::]:9100"] {
         let error = refusal(&["--metrics-listen", open]);
         assert!(
-            error.contains(open) && error.contains("--metrics-listen") && error.contains("--insecure-listen"),
+            error.contains(open)
+                && error.contains("--metrics-listen")
+                && error.contains("--insecure-listen"),
             "{error}"
         );
         // TLS protects only the calls, not the metrics.
@@ -135,6 +148,7 @@ fn what_is_refused_is_said_in_one_sentence_with_flag_and_value() {
         assert!(error.contains(line[0]) && error.contains(line[1]), "{error}");
     }
     assert!(
-        refusal(&["--listen", "localhost:7001"]).contains("expected an IP address and a port, such as 127.0.0.1:7001")
+        refusal(&["--listen", "localhost:7001"])
+            .contains("expected an IP address and a port, such as 127.0.0.1:7001")
     );
 }

@@ -35,7 +35,8 @@ async fn an_idle_or_old_connection_is_told_to_go_and_finishes_its_calls() {
     let running = start(&["--max-connection-age", "3s"]).await;
     let (channel, dials) = counted(&running);
     let mut client = PlannerServiceClient::new(channel);
-    let mut open = client.plan(ask("a part, and the last at the drain")).await.unwrap().into_inner();
+    let mut open =
+        client.plan(ask("a part, and the last at the drain")).await.unwrap().into_inner();
     assert!(open.message().await.unwrap().is_some());
     let began = Instant::now();
     while dials.load(Ordering::Relaxed) < 2 {
@@ -50,8 +51,13 @@ async fn an_idle_or_old_connection_is_told_to_go_and_finishes_its_calls() {
     let running = start(&["--max-connection-idle", "100ms"]).await;
     let stream = TcpStream::connect(running.address).await.unwrap();
     let (_sender, connection) =
-        http2::handshake::<_, _, Empty<bytes::Bytes>>(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
-    assert!(timeout(LIMIT, connection).await.unwrap().is_ok(), "it must be closed without an error");
+        http2::handshake::<_, _, Empty<bytes::Bytes>>(TokioExecutor::new(), TokioIo::new(stream))
+            .await
+            .unwrap();
+    assert!(
+        timeout(LIMIT, connection).await.unwrap().is_ok(),
+        "it must be closed without an error"
+    );
 }
 
 #[tokio::test]
@@ -60,7 +66,8 @@ async fn a_connection_with_a_call_is_not_idle() {
     let running = start(&["--max-connection-idle", "3s"]).await;
     let (channel, dials) = counted(&running);
     let mut client = PlannerServiceClient::new(channel);
-    let mut open = client.plan(ask("a part, and the last at the drain")).await.unwrap().into_inner();
+    let mut open =
+        client.plan(ask("a part, and the last at the drain")).await.unwrap().into_inner();
     assert!(open.message().await.unwrap().is_some());
     // Only the open call keeps the connection from being idle meanwhile.
     tokio::time::sleep(idle * 2).await;
@@ -85,5 +92,8 @@ async fn http_1_gets_a_response_in_http_1() {
     let response = response.await.unwrap();
     let (head, body) = response.split_once("\r\n\r\n").unwrap();
     assert!(head.starts_with("HTTP/1.1 426 "), "{response}");
-    assert!(head.contains(&format!("content-length: {}", body.len())) && body.contains("gRPC"), "{response}");
+    assert!(
+        head.contains(&format!("content-length: {}", body.len())) && body.contains("gRPC"),
+        "{response}"
+    );
 }

@@ -10,7 +10,9 @@ use switchyard_service::{
 };
 use tokio::net::TcpStream;
 use tonic::Code;
-use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient};
+use tonic_health::pb::{
+    HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
+};
 use tonic_types::StatusExt;
 
 fn whole_server() -> HealthCheckRequest {
@@ -21,12 +23,22 @@ fn whole_server() -> HealthCheckRequest {
 async fn every_service_is_ready_until_the_drain_and_not_after() {
     let running = start(&[]).await;
     let channel = running.channel().await;
-    let mut stream = running.client().await.plan(ask("a part, and the last at the drain")).await.unwrap().into_inner();
-    let mut holding = running.client().await.plan(ask("a part, then nothing")).await.unwrap().into_inner();
+    let mut stream = running
+        .client()
+        .await
+        .plan(ask("a part, and the last at the drain"))
+        .await
+        .unwrap()
+        .into_inner();
+    let mut holding =
+        running.client().await.plan(ask("a part, then nothing")).await.unwrap().into_inner();
     for service in ["", "switchyard.v1.PlannerService"] {
         assert_eq!(health_of(channel.clone(), service).await, Ok(ServingStatus::Serving));
     }
-    assert_eq!(health_of(channel.clone(), "switchyard.v1.ExecutorService").await, Err(Code::NotFound));
+    assert_eq!(
+        health_of(channel.clone(), "switchyard.v1.ExecutorService").await,
+        Err(Code::NotFound)
+    );
 
     running.shutdown.drain();
     while stream.message().await.unwrap().is_some() {}
@@ -58,7 +70,13 @@ async fn new_calls_are_refused_while_old_ones_end() {
 #[tokio::test]
 async fn streams_that_listen_to_the_drain_end_it_early() {
     let running = start(&["--grace-period", "1h"]).await;
-    let mut stream = running.client().await.plan(ask("a part, and the last at the drain")).await.unwrap().into_inner();
+    let mut stream = running
+        .client()
+        .await
+        .plan(ask("a part, and the last at the drain"))
+        .await
+        .unwrap()
+        .into_inner();
     assert!(stream.message().await.unwrap().is_some());
 
     running.shutdown.drain();
@@ -71,7 +89,11 @@ async fn streams_that_listen_to_the_drain_end_it_early() {
 #[tokio::test]
 async fn an_open_watch_and_an_idle_connection_do_not_hold_up_the_end() {
     let running = start(&["--grace-period", "1h"]).await;
-    let mut watch = HealthClient::new(running.channel().await).watch(whole_server()).await.unwrap().into_inner();
+    let mut watch = HealthClient::new(running.channel().await)
+        .watch(whole_server())
+        .await
+        .unwrap()
+        .into_inner();
     assert_eq!(watch.message().await.unwrap().unwrap().status(), ServingStatus::Serving);
     let _idle = TcpStream::connect(running.address).await.unwrap();
 
@@ -91,7 +113,8 @@ async fn an_open_watch_and_an_idle_connection_do_not_hold_up_the_end() {
 #[tokio::test]
 async fn the_grace_period_bounds_streams_that_do_not_end() {
     let running = start(&["--grace-period", "300ms"]).await;
-    let mut stream = running.client().await.plan(ask("a part, then nothing")).await.unwrap().into_inner();
+    let mut stream =
+        running.client().await.plan(ask("a part, then nothing")).await.unwrap().into_inner();
     assert!(stream.message().await.unwrap().is_some());
     let mut waiting = running.client().await;
     let pending = tokio::spawn(async move { waiting.plan(ask("never a header")).await });
@@ -137,7 +160,13 @@ async fn a_client_that_never_reads_does_not_hold_up_the_end() {
 async fn tasks_are_waited_for_although_no_call_is_left() {
     let running = start(&["--grace-period", "1h"]).await;
     let started = Instant::now();
-    let mut stream = running.client().await.plan(ask("a task that goes on for 300 ms")).await.unwrap().into_inner();
+    let mut stream = running
+        .client()
+        .await
+        .plan(ask("a task that goes on for 300 ms"))
+        .await
+        .unwrap()
+        .into_inner();
     while stream.message().await.unwrap().is_some() {}
 
     running.shutdown.drain();
@@ -159,7 +188,8 @@ async fn the_second_signal_ends_it_at_once() {
     assert_eq!(running.end().await, Drained::Aborted);
 }
 
-/// A task that ends because of the second signal was cut off, however quickly it ends. That is not a clean drain.
+/// A task that ends because of the second signal was cut off, however quickly it ends. That is not
+/// a clean drain.
 #[tokio::test]
 async fn who_ends_only_because_of_the_second_signal_was_not_waited_for() {
     let running = start(&["--grace-period", "1h"]).await;

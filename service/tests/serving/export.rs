@@ -1,8 +1,8 @@
 //! Spans reach a collector, however the process ends and whatever runtime it uses.
 //!
-//! Telemetry is configured by environment variables and set up once per process, so each case runs in its own process.
-//! That is this test binary again, with only one of the `child_…` tests, which do nothing unless they are started in
-//! this way.
+//! Telemetry is configured by environment variables and set up once per process, so each case runs
+//! in its own process. That is this test binary again, with only one of the `child_…` tests, which
+//! do nothing unless they are started in this way.
 
 #[path = "export/over_http.rs"]
 mod over_http;
@@ -53,7 +53,10 @@ async fn child_that_waits_for_its_input() {
     if is_child() {
         let guard = telemetry::init(&support::PROGRAM, &support::args(&["--log", "debug"]));
         tracing::info_span!("work").in_scope(|| ());
-        tokio::task::spawn_blocking(|| std::io::read_to_string(std::io::stdin())).await.unwrap().unwrap();
+        tokio::task::spawn_blocking(|| std::io::read_to_string(std::io::stdin()))
+            .await
+            .unwrap()
+            .unwrap();
         guard.shutdown().await;
     }
 }
@@ -61,8 +64,10 @@ async fn child_that_waits_for_its_input() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_exporter_does_not_export_its_own_exporting() {
     let collector = Collector::default();
-    let environment =
-        vec![("OTEL_EXPORTER_OTLP_ENDPOINT", collector.start().await), ("OTEL_BSP_SCHEDULE_DELAY", "50".to_owned())];
+    let environment = vec![
+        ("OTEL_EXPORTER_OTLP_ENDPOINT", collector.start().await),
+        ("OTEL_BSP_SCHEDULE_DELAY", "50".to_owned()),
+    ];
     let output = in_a_process("export::child_that_goes_on_for_a_while", environment).await;
     assert!(output.status.success(), "{output:?}");
     assert_eq!(collector.span_names(), ["work"]);
@@ -99,11 +104,16 @@ async fn the_environment_wins_over_what_we_know_of_ourselves() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_exported_when_the_environment_says_so() {
-    for off in [("OTEL_SDK_DISABLED", "true"), ("OTEL_TRACES_EXPORTER", "none"), ("OTEL_TRACES_SAMPLER", "always_off")]
-    {
+    for off in [
+        ("OTEL_SDK_DISABLED", "true"),
+        ("OTEL_TRACES_EXPORTER", "none"),
+        ("OTEL_TRACES_SAMPLER", "always_off"),
+    ] {
         let collector = Collector::default();
         let endpoint = ("OTEL_EXPORTER_OTLP_ENDPOINT", collector.start().await);
-        let output = in_a_process("export::child_on_one_thread", vec![endpoint, (off.0, off.1.to_owned())]).await;
+        let output =
+            in_a_process("export::child_on_one_thread", vec![endpoint, (off.0, off.1.to_owned())])
+                .await;
         assert!(output.status.success(), "{output:?}");
         assert!(collector.span_names().is_empty(), "{off:?}");
     }
@@ -120,7 +130,9 @@ async fn a_collector_that_is_down_or_silent_holds_up_nobody() {
                 ("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.clone()),
                 ("OTEL_EXPORTER_OTLP_TIMEOUT", "3600000".to_owned()),
             ];
-            let output = tokio::time::timeout(support::LIMIT, in_a_process(child, environment)).await.expect("it ends");
+            let output = tokio::time::timeout(support::LIMIT, in_a_process(child, environment))
+                .await
+                .expect("it ends");
             assert!(output.status.success(), "{output:?}");
         }
     }
@@ -136,7 +148,9 @@ async fn a_telemetry_setting_that_cannot_be_met_is_said_and_does_not_stop_the_pr
     let log = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{output:?}");
     assert!(
-        log.contains("OTEL_EXPORTER_OTLP_PROTOCOL is http/json, but only grpc or http/protobuf is supported"),
+        log.contains(
+            "OTEL_EXPORTER_OTLP_PROTOCOL is http/json, but only grpc or http/protobuf is supported"
+        ),
         "{log}"
     );
     assert!(!log.contains("hunter2"), "{log}");
@@ -146,7 +160,8 @@ async fn a_telemetry_setting_that_cannot_be_met_is_said_and_does_not_stop_the_pr
     let output = in_a_process("export::child_on_one_thread", environment).await;
     let log = String::from_utf8_lossy(&output.stderr);
     assert!(
-        output.status.success() && log.contains("OTEL_EXPORTER_OTLP_ENDPOINT needs a scheme: http://"),
+        output.status.success()
+            && log.contains("OTEL_EXPORTER_OTLP_ENDPOINT needs a scheme: http://"),
         "{output:?}"
     );
 }
@@ -163,7 +178,11 @@ async fn settings_that_would_be_ignored_are_reported() {
     ];
     let output = in_a_process("export::child_on_one_thread", environment).await;
     let log = String::from_utf8_lossy(&output.stderr);
-    for warning in ["OTEL_TRACES_SAMPLER is", "OTEL_BSP_SCHEDULE_DELAY is", "OTEL_EXPORTER_OTLP_COMPRESSION is"] {
+    for warning in [
+        "OTEL_TRACES_SAMPLER is",
+        "OTEL_BSP_SCHEDULE_DELAY is",
+        "OTEL_EXPORTER_OTLP_COMPRESSION is",
+    ] {
         assert!(log.contains(warning), "{log}");
     }
 }

@@ -1,7 +1,7 @@
 //! Tests of a whole program: exit codes, error messages, and the export of the last spans.
 //!
-//! Each case runs in its own process: this test binary again, with the test `child`, which calls `program::main`. Its
-//! flags come from the environment.
+//! Each case runs in its own process: this test binary again, with the test `child`, which calls
+//! `program::main`. Its flags come from the environment.
 
 use std::{
     process::{Child, Command, ExitCode, Output},
@@ -48,7 +48,9 @@ fn child() {
         tracing::info_span!("start").in_scope(|| ());
         match args.does.as_str() {
             "serve" => Ok(support::serve(&args.serve, listener, shutdown).await?),
-            "read a file" => Err(Error::usage("could not read /etc/registry.yaml: it is not there")),
+            "read a file" => {
+                Err(Error::usage("could not read /etc/registry.yaml: it is not there"))
+            }
             "fail" => Err(Error::failed("the world is not as it should be")),
             "panic" => panic!("as asked for"),
             "hang" => std::future::pending().await,
@@ -88,8 +90,10 @@ async fn start(mut environment: Vec<(&'static str, String)>) -> Running {
 
 impl Running {
     fn signal(&self, name: &str) {
-        let sent =
-            Command::new("/bin/sh").args(["-c", "kill $0 $1", name, &self.process.id().to_string()]).status().unwrap();
+        let sent = Command::new("/bin/sh")
+            .args(["-c", "kill $0 $1", name, &self.process.id().to_string()])
+            .status()
+            .unwrap();
         assert!(sent.success());
     }
 
@@ -113,7 +117,8 @@ impl Running {
 
 async fn run(environment: Vec<(&'static str, String)>) -> Output {
     let process = command("program::child", environment).spawn().unwrap();
-    let running = Running { process, address: String::new(), _folder: tempfile::tempdir().unwrap() };
+    let running =
+        Running { process, address: String::new(), _folder: tempfile::tempdir().unwrap() };
     // With a time limit, so that the test fails if the program keeps running.
     running.end().await
 }
@@ -150,7 +155,8 @@ async fn a_second_signal_ends_the_program_at_once() {
     let running = start(environment).await;
     let mut client = PlannerServiceClient::new(running.channel().await);
     let _stream = client.plan(ask("a part, then nothing")).await.unwrap();
-    let mut until_drain = client.plan(ask("a part, and the last at the drain")).await.unwrap().into_inner();
+    let mut until_drain =
+        client.plan(ask("a part, and the last at the drain")).await.unwrap().into_inner();
     running.signal("-TERM");
     while until_drain.message().await.unwrap().is_some() {}
 
@@ -206,7 +212,10 @@ async fn what_is_wrong_is_said_in_one_sentence_that_names_the_file() {
     environment.push(("SWITCHYARD_LOG", "off".to_owned()));
     let output = run(environment).await;
     assert_eq!(output.status.code(), Some(2));
-    assert_eq!(log(&output), "switchyard-test: could not read /etc/registry.yaml: it is not there\n");
+    assert_eq!(
+        log(&output),
+        "switchyard-test: could not read /etc/registry.yaml: it is not there\n"
+    );
 
     let mut environment = self::environment("serve");
     environment.extend([
@@ -216,14 +225,16 @@ async fn what_is_wrong_is_said_in_one_sentence_that_names_the_file() {
     ]);
     let output = run(environment).await;
     assert_eq!(output.status.code(), Some(2));
-    let wanted =
-        "switchyard-test: --tls-cert: could not read /no/such/cert.pem: No such file or directory (os error 2)\n";
+    let wanted = "switchyard-test: --tls-cert: could not read /no/such/cert.pem: No such file or \
+                  directory (os error 2)\n";
     assert_eq!(log(&output), wanted);
 }
 
 #[tokio::test]
 async fn a_wrong_setting_in_the_environment_is_a_wrong_command_line() {
-    for (variable, value) in [("SWITCHYARD_LISTEN", "0.0.0.0:0"), ("SWITCHYARD_METRICS_LISTEN", "9000")] {
+    for (variable, value) in
+        [("SWITCHYARD_LISTEN", "0.0.0.0:0"), ("SWITCHYARD_METRICS_LISTEN", "9000")]
+    {
         let mut environment = environment("serve");
         environment.push((variable, value.to_owned()));
         let output = run(environment).await;

@@ -27,7 +27,8 @@ impl Authority {
         self.0.pem()
     }
 
-    /// Issues a certificate for `localhost` that is valid until the given year; certificate and key in PEM.
+    /// Issues a certificate for `localhost` that is valid until the given year; certificate and key
+    /// in PEM.
     fn issue(&self, until: i32) -> (String, String) {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
@@ -60,7 +61,10 @@ impl Files {
         if client_authority {
             flags.push(("--tls-client-ca", "ca.pem"));
         }
-        flags.into_iter().flat_map(|(flag, name)| [flag.to_owned(), self.path(name).display().to_string()]).collect()
+        flags
+            .into_iter()
+            .flat_map(|(flag, name)| [flag.to_owned(), self.path(name).display().to_string()])
+            .collect()
     }
 }
 
@@ -69,15 +73,28 @@ async fn start(files: &Files, client_authority: bool) -> Running {
     support::start(&flags.iter().map(String::as_str).collect::<Vec<_>>()).await
 }
 
-/// Makes one call that trusts the authority `server` and presents the client certificate `identity`.
-async fn call(running: &Running, server: &Authority, identity: Option<(String, String)>) -> Result<(), String> {
-    let mut tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(server.pem())).domain_name("localhost");
+/// Makes one call that trusts the authority `server` and presents the client certificate
+/// `identity`.
+async fn call(
+    running: &Running,
+    server: &Authority,
+    identity: Option<(String, String)>,
+) -> Result<(), String> {
+    let mut tls = ClientTlsConfig::new()
+        .ca_certificate(Certificate::from_pem(server.pem()))
+        .domain_name("localhost");
     if let Some((certificate, key)) = identity {
         tls = tls.identity(Identity::from_pem(certificate, key));
     }
-    let endpoint = Channel::from_shared(format!("https://{}", running.address)).unwrap().tls_config(tls).unwrap();
+    let endpoint = Channel::from_shared(format!("https://{}", running.address))
+        .unwrap()
+        .tls_config(tls)
+        .unwrap();
     let channel = endpoint.connect().await.map_err(|error| format!("{error:?}"))?;
-    PlannerServiceClient::new(channel).plan(ask("one part")).await.map_err(|status| status.to_string())?;
+    PlannerServiceClient::new(channel)
+        .plan(ask("one part"))
+        .await
+        .map_err(|status| status.to_string())?;
     Ok(())
 }
 
@@ -90,10 +107,17 @@ async fn a_server_with_a_certificate_is_trusted_by_its_authority_only() {
     assert_eq!(call(&running, &authority, None).await, Ok(()));
     assert!(call(&running, &Authority::new(), None).await.is_err());
     assert!(
-        Channel::from_shared(format!("http://{}", running.address)).unwrap().connect().await.is_err() || {
-            let plain = Channel::from_shared(format!("http://{}", running.address)).unwrap().connect_lazy();
-            PlannerServiceClient::new(plain).plan(ask("one part")).await.is_err()
-        }
+        Channel::from_shared(format!("http://{}", running.address))
+            .unwrap()
+            .connect()
+            .await
+            .is_err()
+            || {
+                let plain = Channel::from_shared(format!("http://{}", running.address))
+                    .unwrap()
+                    .connect_lazy();
+                PlannerServiceClient::new(plain).plan(ask("one part")).await.is_err()
+            }
     );
 }
 
@@ -151,7 +175,11 @@ async fn a_client_that_does_not_shake_hands_holds_up_nobody() {
     let response = tokio::time::timeout(support::LIMIT, call(&running, &authority, None)).await;
     assert_eq!(response.unwrap(), Ok(()));
     let first = silent[0].try_read(&mut [0]).map_err(|error| error.kind());
-    assert_eq!(first, Err(std::io::ErrorKind::WouldBlock), "the call is answered before a silent client is dropped");
+    assert_eq!(
+        first,
+        Err(std::io::ErrorKind::WouldBlock),
+        "the call is answered before a silent client is dropped"
+    );
     running.shutdown.drain();
     running.end().await;
 }
@@ -195,5 +223,9 @@ async fn certificate_that_has_expired_is_refused() {
     let args = support::args(&flags.iter().map(String::as_str).collect::<Vec<_>>());
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let error = support::serve(&args, listener, Shutdown::new()).await.unwrap_err().to_string();
-    assert!(error.starts_with("--tls-cert: the certificate in ") && error.ends_with("cert.pem has expired"), "{error}");
+    assert!(
+        error.starts_with("--tls-cert: the certificate in ")
+            && error.ends_with("cert.pem has expired"),
+        "{error}"
+    );
 }

@@ -12,9 +12,15 @@ use tokio::net::TcpStream;
 const PAGE: &str = "https://deploy.example.com";
 
 /// Sends a request over HTTP/2, as a browser does.
-async fn asked(running: &Running, method: Method, origin: Option<&str>, what: &str) -> (Response<()>, Bytes) {
+async fn asked(
+    running: &Running,
+    method: Method,
+    origin: Option<&str>,
+    what: &str,
+) -> (Response<()>, Bytes) {
     let stream = TcpStream::connect(running.address).await.unwrap();
-    let (mut sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
+    let (mut sender, connection) =
+        http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
     let message = ask(what).encode_to_vec();
     let mut body = BytesMut::new();
@@ -29,22 +35,33 @@ async fn asked(running: &Running, method: Method, origin: Option<&str>, what: &s
     if let Some(origin) = origin {
         request = request.header(header::ORIGIN, origin);
     }
-    let response = sender.send_request(request.body(Full::new(body.freeze())).unwrap()).await.unwrap();
+    let response =
+        sender.send_request(request.body(Full::new(body.freeze())).unwrap()).await.unwrap();
     let (parts, body) = response.into_parts();
     (Response::from_parts(parts, ()), body.collect().await.unwrap().to_bytes())
 }
 
 fn allowed(response: &Response<()>) -> Option<&str> {
-    response.headers().get(header::ACCESS_CONTROL_ALLOW_ORIGIN).map(|origin| origin.to_str().unwrap())
+    response
+        .headers()
+        .get(header::ACCESS_CONTROL_ALLOW_ORIGIN)
+        .map(|origin| origin.to_str().unwrap())
 }
 
 #[tokio::test]
 async fn pages_of_named_origins_may_call() {
-    let running = start(&["--grpc-web-origins", "https://other.example.com,https://deploy.example.com"]).await;
+    let running =
+        start(&["--grpc-web-origins", "https://other.example.com,https://deploy.example.com"])
+            .await;
 
     let (response, _) = asked(&running, Method::OPTIONS, Some(PAGE), "").await;
     assert_eq!((response.status(), allowed(&response)), (StatusCode::NO_CONTENT, Some(PAGE)));
-    assert!(response.headers()[header::ACCESS_CONTROL_ALLOW_HEADERS].to_str().unwrap().contains("x-grpc-web"));
+    assert!(
+        response.headers()[header::ACCESS_CONTROL_ALLOW_HEADERS]
+            .to_str()
+            .unwrap()
+            .contains("x-grpc-web")
+    );
 
     let (response, body) = asked(&running, Method::POST, Some(PAGE), "one part").await;
     assert_eq!((response.status(), allowed(&response)), (StatusCode::OK, Some(PAGE)));
@@ -80,6 +97,9 @@ async fn nothing_but_grpc_is_spoken_unless_origins_are_named() {
     for method in [Method::OPTIONS, Method::POST] {
         let (response, _) = asked(&running, method, Some(PAGE), "one part").await;
         assert_eq!(allowed(&response), None);
-        assert_ne!(response.headers().get(header::CONTENT_TYPE).unwrap(), "application/grpc-web+proto");
+        assert_ne!(
+            response.headers().get(header::CONTENT_TYPE).unwrap(),
+            "application/grpc-web+proto"
+        );
     }
 }

@@ -18,7 +18,8 @@ use opentelemetry_proto::tonic::{
     common::v1::any_value::Value,
 };
 use switchyard_proto::v1::{
-    PlanHeader, PlanRequest, PlanResponse, PlannerServiceGetCapabilitiesRequest, PlannerServiceGetCapabilitiesResponse,
+    PlanHeader, PlanRequest, PlanResponse, PlannerServiceGetCapabilitiesRequest,
+    PlannerServiceGetCapabilitiesResponse,
     plan_response::Part,
     planner_service_client::PlannerServiceClient,
     planner_service_server::{PlannerService, PlannerServiceServer},
@@ -35,18 +36,23 @@ use tokio::{net::TcpListener, sync::Notify, task::JoinHandle};
 use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::task::TaskTracker;
 use tonic::{Code, Request, Response, Status, transport::Channel};
-use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient};
+use tonic_health::pb::{
+    HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
+};
 use tracing::Instrument;
 
-/// Limit for everything that must happen, so that a hang fails its test. What must not be waited for takes an hour.
+/// Limit for everything that must happen, so that a hang fails its test. What must not be waited
+/// for takes an hour.
 pub(crate) const LIMIT: Duration = Duration::from_secs(120);
 
 /// Notified when a call for "never a header" has reached the stub.
 pub(crate) static PENDING_CALL: Notify = Notify::const_new();
-/// Notified when "parts without end" has made enough parts to fill a client's flow-control window of 2 MiB.
+/// Notified when "parts without end" has made enough parts to fill a client's flow-control window
+/// of 2 MiB.
 pub(crate) static WINDOW_FULL: Notify = Notify::const_new();
 
-pub const PROGRAM: Program = Program { name: "switchyard-test", version: "1.2.3", listen: "127.0.0.1:7001" };
+pub const PROGRAM: Program =
+    Program { name: "switchyard-test", version: "1.2.3", listen: "127.0.0.1:7001" };
 
 #[derive(Debug, clap::Parser)]
 pub struct Args {
@@ -77,7 +83,10 @@ pub type Plan = Pin<Box<dyn Stream<Item = Result<PlanResponse, Status>> + Send>>
 
 pub fn part(plan_id: &str) -> PlanResponse {
     PlanResponse {
-        part: Some(Part::Header(PlanHeader { plan_id: plan_id.to_owned(), ..PlanHeader::default() })),
+        part: Some(Part::Header(PlanHeader {
+            plan_id: plan_id.to_owned(),
+            ..PlanHeader::default()
+        })),
         strategy: None,
     }
 }
@@ -100,10 +109,12 @@ impl PlannerService for Stub {
         let plan: Plan = match request.clusters[0].as_str() {
             "one part" => Box::pin(first),
             "a part, then nothing" => Box::pin(first.chain(stream::pending())),
-            "a part, and the last at the drain" => Box::pin(first.chain(stream::once(async move {
-                shutdown.draining().await;
-                Ok(part("last"))
-            }))),
+            "a part, and the last at the drain" => {
+                Box::pin(first.chain(stream::once(async move {
+                    shutdown.draining().await;
+                    Ok(part("last"))
+                })))
+            }
             "parts without end" => Box::pin(stream::iter(1_u64..).map(|number| {
                 if number == 32 {
                     WINDOW_FULL.notify_one();
@@ -124,15 +135,18 @@ impl PlannerService for Stub {
             }
             "panic" => panic!("as asked for"),
             "panic in the stream" => Box::pin(first.chain(stream::once(async {
-                // tonic collects parts that are ready in one frame, which a panic would discard. So the first part is
-                // sent before.
+                // tonic collects parts that are ready in one frame, which a panic would discard. So
+                // the first part is sent before.
                 tokio::time::sleep(Duration::from_millis(20)).await;
                 panic!("as asked for")
             }))),
-            "refuse in the stream" => Box::pin(first.chain(stream::iter([Err(Status::data_loss("as asked for"))]))),
+            "refuse in the stream" => {
+                Box::pin(first.chain(stream::iter([Err(Status::data_loss("as asked for"))])))
+            }
             "a task with a span" => {
                 let task = tokio::spawn(
-                    async { tracing::info_span!("spawned").in_scope(|| ()) }.instrument(tracing::Span::current()),
+                    async { tracing::info_span!("spawned").in_scope(|| ()) }
+                        .instrument(tracing::Span::current()),
                 );
                 Box::pin(first.chain(stream::once(async move {
                     task.await.unwrap();
@@ -143,7 +157,9 @@ impl PlannerService for Stub {
                 })))
             }
             "the fullest refusal" => return Err(fullest_refusal()),
-            "the fullest refusal, in the stream" => Box::pin(first.chain(stream::iter([Err(fullest_refusal())]))),
+            "the fullest refusal, in the stream" => {
+                Box::pin(first.chain(stream::iter([Err(fullest_refusal())])))
+            }
             "a task that goes on for 300 ms" => {
                 self.tasks.spawn(tokio::time::sleep(Duration::from_millis(300)));
                 Box::pin(first)
@@ -159,11 +175,16 @@ impl PlannerService for Stub {
 }
 
 /// Serves the stub, like the `run` function of a program.
-pub async fn serve(args: &ServeArgs, listener: TcpListener, shutdown: Shutdown) -> Result<Drained, Error> {
+pub async fn serve(
+    args: &ServeArgs,
+    listener: TcpListener,
+    shutdown: Shutdown,
+) -> Result<Drained, Error> {
     let tasks = TaskTracker::new();
     let server = Server::new(args, shutdown.clone());
     let stub = Stub { shutdown, tasks: tasks.clone(), budget: server.budget() };
-    let service = PlannerServiceServer::new(stub).max_decoding_message_size(args.max_message_bytes());
+    let service =
+        PlannerServiceServer::new(stub).max_decoding_message_size(args.max_message_bytes());
     server.add(service).tasks(tasks).serve(listener).await
 }
 
@@ -197,7 +218,11 @@ impl Running {
 
     /// Waits until the server has ended. Panics if that takes longer than [`LIMIT`].
     pub async fn end(self) -> Drained {
-        tokio::time::timeout(LIMIT, self.served).await.expect("should have ended by now").unwrap().unwrap()
+        tokio::time::timeout(LIMIT, self.served)
+            .await
+            .expect("should have ended by now")
+            .unwrap()
+            .unwrap()
     }
 }
 
@@ -208,7 +233,8 @@ pub fn ask(what: &str) -> PlanRequest {
 /// Returns the health of a service, as a probe sees it.
 pub async fn health_of(channel: Channel, service: &str) -> Result<ServingStatus, Code> {
     let request = HealthCheckRequest { service: service.to_owned() };
-    let response = HealthClient::new(channel).check(request).await.map_err(|status| status.code())?;
+    let response =
+        HealthClient::new(channel).check(request).await.map_err(|status| status.code())?;
     Ok(response.into_inner().status())
 }
 
@@ -217,7 +243,8 @@ pub fn fullest_refusal() -> Status {
     let text = "ü<".repeat(4_000);
     let mut refusal = status::refusal(Reason::DesignInvalid, text.clone());
     for n in 0..100 {
-        refusal = refusal.metadata(format!("key{n}"), text.clone()).violation(text.clone(), text.clone());
+        refusal =
+            refusal.metadata(format!("key{n}"), text.clone()).violation(text.clone(), text.clone());
     }
     refusal.into_status()
 }
@@ -241,7 +268,8 @@ impl Collector {
     pub async fn start(&self) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let server = tonic::transport::Server::builder().add_service(TraceServiceServer::new(self.clone()));
+        let server =
+            tonic::transport::Server::builder().add_service(TraceServiceServer::new(self.clone()));
         tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
         format!("http://{address}")
     }

@@ -1,17 +1,18 @@
 //! Deploys or undeploys a design, or does a dry run:
 //! `client [--token-file FILE] deploy|undeploy|dry-run DESIGN CLUSTER[=KUBECONFIG]...`
 //!
-//! PLANNER and EXECUTOR are the addresses of the two services. A second start with the same REQUEST_ID joins the first one's run.
+//! PLANNER and EXECUTOR are the addresses of the two services. A second start with the same
+//! REQUEST_ID joins the first one's run.
 
 use std::{collections::HashMap, env, fs, net::SocketAddr, process::ExitCode, time::Duration};
 
 use anyhow::{Context as _, bail};
 use futures::{StreamExt as _, stream};
 use switchyard_proto::v1::{
-    self, Cancel, CancelRunRequest, ClusterAccess, ExecuteRequest, ExecuteResponse, OnDisconnect, Operation,
-    PlanRequest, RunOptions, Start, Verdict, WatchRunRequest, cluster_access, execute_request::Part,
-    execute_response::Event, executor_service_client::ExecutorServiceClient, plan_response,
-    planner_service_client::PlannerServiceClient, target_result::Target,
+    self, Cancel, CancelRunRequest, ClusterAccess, ExecuteRequest, ExecuteResponse, OnDisconnect,
+    Operation, PlanRequest, RunOptions, Start, Verdict, WatchRunRequest, cluster_access,
+    execute_request::Part, execute_response::Event, executor_service_client::ExecutorServiceClient,
+    plan_response, planner_service_client::PlannerServiceClient, target_result::Target,
 };
 use tokio::{signal::ctrl_c, time::sleep};
 use tonic::{
@@ -47,7 +48,10 @@ async fn run(arguments: &[String]) -> anyhow::Result<Verdict> {
         _ => (Token(None), arguments),
     };
     let [command, design, clusters @ ..] = arguments else {
-        bail!("usage: client [--token-file FILE] deploy|undeploy|dry-run DESIGN CLUSTER[=KUBECONFIG]...")
+        bail!(
+            "usage: client [--token-file FILE] deploy|undeploy|dry-run DESIGN \
+             CLUSTER[=KUBECONFIG]..."
+        )
     };
     let request_id = env::var("REQUEST_ID").unwrap_or_else(|_| uuid::Uuid::new_v4().to_string());
     let mut parts = vec![Part::Start(Start { request_id, ..Start::default() })];
@@ -63,33 +67,45 @@ async fn run(arguments: &[String]) -> anyhow::Result<Verdict> {
         }
     }
     let request = PlanRequest {
-        design: Some(v1::Design { source: Some(v1::design::Source::Document(fs::read_to_string(design)?)) }),
-        operation: if command == "undeploy" { Operation::Undeploy } else { Operation::Deploy }.into(),
+        design: Some(v1::Design {
+            source: Some(v1::design::Source::Document(fs::read_to_string(design)?)),
+        }),
+        operation: if command == "undeploy" { Operation::Undeploy } else { Operation::Deploy }
+            .into(),
         dry_run: command == "dry-run",
         clusters: names,
         problems_as_parts: true,
-        // Encoded, so that fields of a newer planner, which these protos lack, reach the executor too.
+        // Encoded, so that fields of a newer planner, which these protos lack, reach the executor
+        // too.
         encoded: true,
         // The run goes on if the connection is lost, and the client reconnects.
-        options: Some(RunOptions { on_disconnect: OnDisconnect::Continue.into(), ..RunOptions::default() }),
+        options: Some(RunOptions {
+            on_disconnect: OnDisconnect::Continue.into(),
+            ..RunOptions::default()
+        }),
         ..PlanRequest::default()
     };
     parts.extend(plan(request, &token).await?);
     let executor = dial("EXECUTOR", "localhost:7002", &token)?;
     let executor = ExecutorServiceClient::new(executor).max_decoding_message_size(MAX_MESSAGE);
-    Caller { executor, parts, names: HashMap::new(), run_id: String::new(), last: 0, verdict: None }.follow().await
+    Caller { executor, parts, names: HashMap::new(), run_id: String::new(), last: 0, verdict: None }
+        .follow()
+        .await
 }
 
-/// Sends the token of a file, if there is one. The file is read for each call, because tokens are rotated.
+/// Sends the token of a file, if there is one. The file is read for each call, because tokens are
+/// rotated.
 #[derive(Clone)]
 struct Token(Option<String>);
 
 impl Interceptor for Token {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let Some(path) = &self.0 else { return Ok(request) };
-        let token = fs::read_to_string(path).map_err(|error| Status::unauthenticated(format!("{path}: {error}")))?;
+        let token = fs::read_to_string(path)
+            .map_err(|error| Status::unauthenticated(format!("{path}: {error}")))?;
         let value = AsciiMetadataValue::try_from(format!("Bearer {}", token.trim()));
-        let mut value = value.map_err(|_| Status::unauthenticated(format!("{path} must hold only the token")))?;
+        let mut value = value
+            .map_err(|_| Status::unauthenticated(format!("{path} must hold only the token")))?;
         value.set_sensitive(true);
         request.metadata_mut().insert("authorization", value);
         Ok(request)
@@ -108,9 +124,12 @@ fn dial(variable: &str, address: &str, token: &Token) -> anyhow::Result<Connecti
         bail!("this client has no TLS, so it sends a token only to loopback, not to {address}");
     }
     // A run can be silent for minutes, so a lost connection is only noticed with keepalive.
-    let endpoint =
-        Channel::from_shared(format!("http://{address}"))?.http2_keep_alive_interval(Duration::from_secs(30));
-    Ok(InterceptedService::new(endpoint.keep_alive_timeout(Duration::from_secs(10)).connect_lazy(), token.clone()))
+    let endpoint = Channel::from_shared(format!("http://{address}"))?
+        .http2_keep_alive_interval(Duration::from_secs(30));
+    Ok(InterceptedService::new(
+        endpoint.keep_alive_timeout(Duration::from_secs(10)).connect_lazy(),
+        token.clone(),
+    ))
 }
 
 /// Plans the design. Prints each problem of a refused design with its line and column.
@@ -118,7 +137,8 @@ async fn plan(request: PlanRequest, token: &Token) -> anyhow::Result<Vec<Part>> 
     let planner = PlannerServiceClient::new(dial("PLANNER", "localhost:7001", token)?);
     let mut request = Request::new(request);
     request.set_timeout(Duration::from_secs(60));
-    let mut responses = planner.max_decoding_message_size(MAX_MESSAGE).plan(request).await?.into_inner();
+    let mut responses =
+        planner.max_decoding_message_size(MAX_MESSAGE).plan(request).await?.into_inner();
     let mut parts = Vec::new();
     while let Some(response) = responses.message().await? {
         match response.part {
@@ -169,7 +189,9 @@ impl Caller {
                 ctrl_c().await.ok();
                 Part::Cancel(Cancel { reason: "Ctrl-C".to_owned() })
             });
-            let parts = stream::iter(self.parts.clone()).chain(cancel).map(|part| ExecuteRequest { part: Some(part) });
+            let parts = stream::iter(self.parts.clone())
+                .chain(cancel)
+                .map(|part| ExecuteRequest { part: Some(part) });
             let mut events = self.executor.execute(parts).await?.into_inner();
             while let Some(event) = events.message().await? {
                 self.take(event);
@@ -185,7 +207,10 @@ impl Caller {
                     None => return Ok(()),
                 },
                 _ = ctrl_c() => {
-                    let request = CancelRunRequest { run_id: self.run_id.clone(), reason: "Ctrl-C".to_owned() };
+                    let request = CancelRunRequest {
+                        run_id: self.run_id.clone(),
+                        reason: "Ctrl-C".to_owned(),
+                    };
                     self.executor.cancel_run(request).await?;
                 }
             }
@@ -202,14 +227,21 @@ impl Caller {
                 self.run_id = started.run_id;
             }
             Some(Event::StepStarted(step)) => drop(self.names.insert(step.step_id, step.component)),
-            Some(Event::StepProgress(step)) => println!("{} waits for {}", name(&step.step_id), step.waiting_for),
+            Some(Event::StepProgress(step)) => {
+                println!("{} waits for {}", name(&step.step_id), step.waiting_for)
+            }
             Some(Event::TargetResult(result)) => {
-                let Some(Target::Cluster(place) | Target::AdapterAddress(place)) = &result.target else { return };
+                let Some(Target::Cluster(place) | Target::AdapterAddress(place)) = &result.target
+                else {
+                    return;
+                };
                 let outcome = result.outcome().as_str_name();
                 let change = result.change().as_str_name();
                 let why = result.error.as_ref().map_or("", |error| &error.message);
                 println!("{} on {place} {outcome} {change} {why}", name(&result.step_id));
-                result.diff.iter().for_each(|diff| println!("  {}: {} -> {}", diff.path, diff.before, diff.after));
+                result.diff.iter().for_each(|diff| {
+                    println!("  {}: {} -> {}", diff.path, diff.before, diff.after)
+                });
             }
             Some(Event::Summary(summary)) => {
                 for row in &summary.rows {

@@ -1,4 +1,5 @@
-//! Gets tools of the sandbox and prints their paths: `sandbox-tools buf grpcurl`. Four arguments stand for groups:
+//! Gets tools of the sandbox and prints their paths: `sandbox-tools buf grpcurl`. Four arguments
+//! stand for groups:
 //!
 //! - `tests`: everything that the tests need; prints no paths.
 //! - `demo`: the programs of the clusters of `cargo demo`, from conda-forge if possible.
@@ -26,8 +27,10 @@ async fn main() -> ExitCode {
 }
 
 async fn run() -> anyhow::Result<()> {
-    let (groups, named): (Vec<_>, Vec<_>) = std::env::args().skip(1).partition(|name| GROUPS.contains(&name.as_str()));
-    let [tests, demo, clients, postgres] = GROUPS.map(|group| groups.iter().any(|name| name == group));
+    let (groups, named): (Vec<_>, Vec<_>) =
+        std::env::args().skip(1).partition(|name| GROUPS.contains(&name.as_str()));
+    let [tests, demo, clients, postgres] =
+        GROUPS.map(|group| groups.iter().any(|name| name == group));
     let named = named.iter().map(|name| name.parse()).collect::<anyhow::Result<Vec<Tool>>>()?;
     let tools = if named.is_empty() && groups.is_empty() { Tool::ALL.to_vec() } else { named };
     print(&tools, &Toolbox::get(&tools).await?)?;

@@ -1,6 +1,7 @@
 //! Starts a control plane to experiment with, and keeps it up until Ctrl-C: `sandbox-up east west`.
 //!
-//! Prints `pid=…` for each process, `kubeconfig=…` (a file with a context for each cluster), and then `ready`.
+//! Prints `pid=…` for each process, `kubeconfig=…` (a file with a context for each cluster), and
+//! then `ready`.
 
 use std::process::ExitCode;
 
@@ -9,8 +10,10 @@ use switchyard_tests::sandbox::{ControlPlane, Folder};
 const HELP: &str = "\
 usage: sandbox-up [NAME]...
 
-Starts one API server for each NAME (default: main) on a shared etcd, and keeps them up until Ctrl-C.
-There are no controllers: no pods run, nothing becomes ready, and deleted Namespaces stay in Terminating.";
+Starts one API server for each NAME (default: main) on a shared etcd, and keeps them up until \
+                    Ctrl-C.
+There are no controllers: no pods run, nothing becomes ready, and deleted Namespaces stay in \
+                    Terminating.";
 
 #[tokio::main]
 async fn main() -> ExitCode {

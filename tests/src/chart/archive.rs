@@ -39,7 +39,13 @@ impl Archive {
         self.entry(path, EntryType::Regular, text.len() as u64, text.as_bytes())
     }
 
-    fn entry(mut self, path: &str, kind: EntryType, size: u64, content: impl std::io::Read) -> anyhow::Result<Self> {
+    fn entry(
+        mut self,
+        path: &str,
+        kind: EntryType,
+        size: u64,
+        content: impl std::io::Read,
+    ) -> anyhow::Result<Self> {
         let mut header = Header::new_ustar();
         // Written directly, because the builder refuses paths that lead out of the archive.
         header.as_old_mut().name[..path.len()].copy_from_slice(path.as_bytes());

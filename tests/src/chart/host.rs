@@ -51,7 +51,8 @@ pub enum Serving {
 
 type Files = Mutex<BTreeMap<String, Serving>>;
 
-/// A host that serves until this value is dropped. It runs in the runtime of the test that starts it.
+/// A host that serves until this value is dropped. It runs in the runtime of the test that starts
+/// it.
 #[derive(Debug)]
 pub struct Host {
     address: SocketAddr,
@@ -68,12 +69,17 @@ struct Shared {
 impl Host {
     /// Starts a host with a certificate from `authority`.
     pub async fn start(authority: &Authority) -> anyhow::Result<Self> {
-        let acceptor = server::acceptor(&authority.server(&["127.0.0.1", "localhost"])?, &["http/1.1"])?;
+        let acceptor =
+            server::acceptor(&authority.server(&["127.0.0.1", "localhost"])?, &["http/1.1"])?;
         let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
         let address = listener.local_addr()?;
         let shared = Arc::<Shared>::default();
         let end = CancellationToken::new();
-        tokio::spawn(end.clone().run_until_cancelled_owned(accept(listener, acceptor, shared.clone())));
+        tokio::spawn(end.clone().run_until_cancelled_owned(accept(
+            listener,
+            acceptor,
+            shared.clone(),
+        )));
         Ok(Self { address, shared, _end: end.drop_guard() })
     }
 
@@ -91,7 +97,11 @@ impl Host {
 
     /// Sets the response to requests for a file, and returns the file's URL.
     pub fn respond_with(&self, name: &str, serving: Serving) -> String {
-        self.shared.files.lock().unwrap_or_else(PoisonError::into_inner).insert(format!("/{name}"), serving);
+        self.shared
+            .files
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(format!("/{name}"), serving);
         self.url(name)
     }
 
@@ -118,7 +128,10 @@ async fn accept(listener: TcpListener, acceptor: TlsAcceptor, shared: Arc<Shared
             // A caller that goes away is part of what is tested.
             let Ok(stream) = acceptor.accept(stream).await else { return };
             let service = service_fn(|request| respond(shared.clone(), request));
-            auto::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service).await.ok();
+            auto::Builder::new(TokioExecutor::new())
+                .serve_connection(TokioIo::new(stream), service)
+                .await
+                .ok();
         });
     }
 }
@@ -131,7 +144,10 @@ fn redirect(target: &str) -> Response<ResponseBody> {
     response
 }
 
-async fn respond(shared: Arc<Shared>, request: Request<Incoming>) -> Result<Response<ResponseBody>, Infallible> {
+async fn respond(
+    shared: Arc<Shared>,
+    request: Request<Incoming>,
+) -> Result<Response<ResponseBody>, Infallible> {
     let path = request.uri().path().to_owned();
     let asked = {
         let mut asked = shared.asked.lock().unwrap_or_else(PoisonError::into_inner);
@@ -150,8 +166,13 @@ async fn respond(shared: Arc<Shared>, request: Request<Incoming>) -> Result<Resp
         Some(Serving::Bytes(bytes)) => Response::new(body::whole(bytes)),
         Some(Serving::Guarded(bytes, login)) => {
             let wanted = format!("Basic {}", BASE64_STANDARD.encode(login));
-            let given = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-            if given == Some(&wanted) { Response::new(body::whole(bytes)) } else { nothing(StatusCode::UNAUTHORIZED) }
+            let given =
+                request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
+            if given == Some(&wanted) {
+                Response::new(body::whole(bytes))
+            } else {
+                nothing(StatusCode::UNAUTHORIZED)
+            }
         }
         Some(Serving::Busy(times, _)) if asked <= times => nothing(StatusCode::SERVICE_UNAVAILABLE),
         Some(Serving::Busy(_, bytes)) => Response::new(body::whole(bytes)),

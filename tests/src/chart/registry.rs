@@ -24,7 +24,8 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// Starts a registry with a certificate from `authority`. With a `login` (name and password), all requests must have it.
+    /// Starts a registry with a certificate from `authority`. With a `login` (name and password),
+    /// all requests must have it.
     pub async fn start(authority: &Authority, login: Option<(&str, &str)>) -> anyhow::Result<Self> {
         let folder = Folder::new("registry")?;
         let identity = authority.server(&["127.0.0.1", "localhost"])?;
@@ -44,7 +45,10 @@ impl Registry {
             }
             process.check_running()?;
             if Instant::now() >= deadline {
-                bail!("the registry did not write its address within {START:?}:\n{}", process.log_tail());
+                bail!(
+                    "the registry did not write its address within {START:?}:\n{}",
+                    process.log_tail()
+                );
             }
             tokio::time::sleep(POLL).await;
         };
@@ -62,7 +66,12 @@ impl Registry {
         let (path, _folder) = chart.package().await?;
         let mut command = Toolbox::get(&[Tool::Helm]).await?.command(Tool::Helm)?;
         let url = format!("oci://{}/charts", self.address);
-        command.arg("push").arg(path).arg(&url).arg("--ca-file").arg(self.folder.path().join("authority.pem"));
+        command
+            .arg("push")
+            .arg(path)
+            .arg(&url)
+            .arg("--ca-file")
+            .arg(self.folder.path().join("authority.pem"));
         command.env("HOME", self.folder.path());
         if let Some((user, password)) = &self.login {
             command.args(["--username", user, "--password", password]);

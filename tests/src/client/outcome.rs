@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use switchyard_proto::v1::{
-    self, ExecuteResponse, RunStarted, RunSummary, StepResult, TargetResult, execute_response::Event,
+    self, ExecuteResponse, RunStarted, RunSummary, StepResult, TargetResult,
+    execute_response::Event,
 };
 use tonic::Status;
 
@@ -12,8 +13,8 @@ use tonic::Status;
 pub struct Outcome {
     /// The events in the order of arrival.
     pub events: Vec<ExecuteResponse>,
-    /// The steps' results in the order in which the steps ended. The second result of a step that was rolled back replaces
-    /// the first.
+    /// The steps' results in the order in which the steps ended. The second result of a step that
+    /// was rolled back replaces the first.
     pub results: Vec<StepResult>,
     /// The summary, merged if it came in several messages.
     pub summary: RunSummary,
@@ -25,7 +26,11 @@ impl Outcome {
         match &event.event {
             Some(Event::StepResult(result)) => {
                 let is_second = !result.rolled_back.is_empty();
-                match self.results.iter_mut().find(|known| is_second && known.step_id == result.step_id) {
+                match self
+                    .results
+                    .iter_mut()
+                    .find(|known| is_second && known.step_id == result.step_id)
+                {
                     Some(known) => *known = result.clone(),
                     None => self.results.push(result.clone()),
                 }
@@ -75,10 +80,12 @@ impl Outcome {
     pub fn target(&self, component: &str, cluster: &str) -> Option<&TargetResult> {
         let step_id = &self.result(component)?.step_id;
         let name = v1::target_result::Target::Cluster(cluster.to_owned());
-        self.targets().find(|target| target.step_id == *step_id && target.target.as_ref() == Some(&name))
+        self.targets()
+            .find(|target| target.step_id == *step_id && target.target.as_ref() == Some(&name))
     }
 
-    /// Returns the outcome of each component, by name. If several share a name, the last to end counts.
+    /// Returns the outcome of each component, by name. If several share a name, the last to end
+    /// counts.
     pub fn outcomes(&self) -> BTreeMap<&str, v1::Outcome> {
         self.results.iter().map(|result| (name_of(result), result.outcome())).collect()
     }

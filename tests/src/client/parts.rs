@@ -18,9 +18,11 @@ pub struct PlanParts {
 }
 
 impl PlanParts {
-    /// Collects the parts that Plan returns. A stream that is not one header, steps and one trailer is an error (DATA_LOSS).
+    /// Collects the parts that Plan returns. A stream that is not one header, steps and one trailer
+    /// is an error (DATA_LOSS).
     pub(crate) async fn collect(mut parts: Streaming<PlanResponse>) -> Result<Self, Status> {
-        let wrong = |what: &str| Status::data_loss(format!("the planner's answer is not a plan: {what}"));
+        let wrong =
+            |what: &str| Status::data_loss(format!("the planner's answer is not a plan: {what}"));
         let Some(Part::Header(header)) = parts.message().await?.and_then(|first| first.part) else {
             return Err(wrong("it does not begin with a header"));
         };
@@ -31,9 +33,13 @@ impl PlanParts {
                 Some(Part::Trailer(trailer)) => break trailer,
                 Some(Part::Header(_)) => return Err(wrong("it has two headers")),
                 Some(Part::Problem(_)) => {
-                    return Err(wrong("it contains a problem, although problems as parts were not requested"));
+                    return Err(wrong(
+                        "it contains a problem, although problems as parts were not requested",
+                    ));
                 }
-                Some(Part::Encoded(_)) => return Err(wrong("it is encoded, although that was not requested")),
+                Some(Part::Encoded(_)) => {
+                    return Err(wrong("it is encoded, although that was not requested"));
+                }
                 None => return Err(wrong("it ends without a trailer")),
             }
         };
@@ -61,10 +67,14 @@ impl PlanParts {
     /// Updates the id and the counts of a plan after a change.
     #[must_use]
     pub fn resealed(mut self) -> Self {
-        let are_variants = |one: &PlanStep, next: &PlanStep| one.id == next.id && next.variant.is_some();
+        let are_variants =
+            |one: &PlanStep, next: &PlanStep| one.id == next.id && next.variant.is_some();
         self.header.step_count = self.steps.chunk_by(are_variants).count() as u32;
         self.header.plan_id = digest::plan_id(&self.header, &self.steps);
-        self.trailer = PlanTrailer { plan_id: self.header.plan_id.clone(), step_count: self.header.step_count };
+        self.trailer = PlanTrailer {
+            plan_id: self.header.plan_id.clone(),
+            step_count: self.header.step_count,
+        };
         self
     }
 

@@ -43,7 +43,11 @@ pub(super) fn passed_on(body: Incoming) -> ResponseBody {
 
 /// Returns the beginning of a body, followed by `end`.
 pub(crate) fn broken(beginning: Bytes, end: End) -> ResponseBody {
-    BodyExt::boxed(Broken { beginning: Some(beginning).filter(|bytes| !bytes.is_empty()), end, pause: None })
+    BodyExt::boxed(Broken {
+        beginning: Some(beginning).filter(|bytes| !bytes.is_empty()),
+        end,
+        pause: None,
+    })
 }
 
 /// Returns the body at one byte per second.
@@ -69,7 +73,10 @@ impl Body for Broken {
     type Data = Bytes;
     type Error = io::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, io::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, io::Error>>> {
         if let Some(beginning) = self.beginning.take() {
             return Poll::Ready(Some(Ok(Frame::data(beginning))));
         }
@@ -97,7 +104,10 @@ impl Body for Dripping {
     type Data = Bytes;
     type Error = io::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, io::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, io::Error>>> {
         if self.rest.is_empty() {
             return Poll::Ready(None);
         }

@@ -32,8 +32,8 @@ impl Seen {
         self.method == Method::PATCH && self.path.ends_with(end)
     }
 
-    /// Reports whether it could have changed something. Asking who the user is, or what they may do, takes a POST but stores
-    /// nothing.
+    /// Reports whether it could have changed something. Asking who the user is, or what they may
+    /// do, takes a POST but stores nothing.
     pub fn is_write(&self) -> bool {
         self.method != Method::GET && !self.path.contains("/selfsubject")
     }
@@ -54,6 +54,7 @@ impl Seen {
     pub fn is_discovery(&self) -> bool {
         let depth = self.path.trim_matches('/').split('/').count();
         self.method == Method::GET
-            && (self.path.starts_with("/apis") && depth <= 3 || self.path.starts_with("/api") && depth <= 2)
+            && (self.path.starts_with("/apis") && depth <= 3
+                || self.path.starts_with("/api") && depth <= 2)
     }
 }

@@ -72,7 +72,8 @@ impl Shared {
     }
 }
 
-/// A proxy in front of one cluster, until this value is dropped. It runs in the runtime of the test that starts it.
+/// A proxy in front of one cluster, until this value is dropped. It runs in the runtime of the test
+/// that starts it.
 pub struct Proxy {
     shared: Arc<Shared>,
     authority: Authority,
@@ -96,9 +97,14 @@ impl Proxy {
         Self::start(cluster, Identity::Administrator, &["http/1.1"]).await
     }
 
-    async fn start(cluster: &Cluster, identity: Identity, protocols: &[&str]) -> anyhow::Result<Self> {
+    async fn start(
+        cluster: &Cluster,
+        identity: Identity,
+        protocols: &[&str],
+    ) -> anyhow::Result<Self> {
         let authority = Authority::new("proxy-ca")?;
-        let acceptor = server::acceptor(&authority.server(&["127.0.0.1", "localhost"])?, protocols)?;
+        let acceptor =
+            server::acceptor(&authority.server(&["127.0.0.1", "localhost"])?, protocols)?;
         let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
         let shared = Arc::new(Shared {
             upstream: Upstream::new(cluster, identity).await?,
@@ -109,12 +115,14 @@ impl Proxy {
             accept_mode: watch::Sender::new(AcceptMode::Open),
         });
         let end = CancellationToken::new();
-        tokio::spawn(end.clone().run_until_cancelled_owned(server::accept(shared.clone(), listener)));
+        tokio::spawn(
+            end.clone().run_until_cancelled_owned(server::accept(shared.clone(), listener)),
+        );
         Ok(Self { shared, authority, cluster: cluster.name().to_owned(), _end: end.drop_guard() })
     }
 
-    /// Records the requests [about locks](Seen::is_about_a_lock) apart, so that all others that are seen and counted belong to the
-    /// plan. Rules and cuts still hit them.
+    /// Records the requests [about locks](Seen::is_about_a_lock) apart, so that all others that are
+    /// seen and counted belong to the plan. Rules and cuts still hit them.
     #[must_use]
     pub fn with_locks_apart(self) -> Self {
         self.shared.change(|state| state.about_locks = Some(Vec::new()));
@@ -177,7 +185,8 @@ impl Proxy {
         self.shared.state().dials
     }
 
-    /// Returns the number of connections that callers have closed after they were met with [silence](Self::mute).
+    /// Returns the number of connections that callers have closed after they were met with
+    /// [silence](Self::mute).
     pub fn abandoned(&self) -> usize {
         self.shared.state().abandoned
     }
@@ -204,7 +213,11 @@ impl Proxy {
     }
 
     /// Waits until `number` requests that match `wanted` have arrived.
-    pub async fn wait_for(&self, number: usize, wanted: impl Fn(&Seen) -> bool) -> anyhow::Result<()> {
+    pub async fn wait_for(
+        &self,
+        number: usize,
+        wanted: impl Fn(&Seen) -> bool,
+    ) -> anyhow::Result<()> {
         /// Generous, for a busy machine.
         const LIMIT: Duration = Duration::from_secs(120);
         let mut changed = self.shared.changed.subscribe();
@@ -212,8 +225,15 @@ impl Proxy {
         while self.count(&wanted) < number {
             let waited = tokio::time::timeout_at(deadline, changed.changed()).await;
             if !matches!(waited, Ok(Ok(()))) {
-                let paths: Vec<_> = self.seen().iter().map(|seen| format!("{} {}", seen.method, seen.path)).collect();
-                bail!("fewer than {number} such requests reached the proxy within {LIMIT:?}; it received {paths:?}");
+                let paths: Vec<_> = self
+                    .seen()
+                    .iter()
+                    .map(|seen| format!("{} {}", seen.method, seen.path))
+                    .collect();
+                bail!(
+                    "fewer than {number} such requests reached the proxy within {LIMIT:?}; it \
+                     received {paths:?}"
+                );
             }
         }
         Ok(())

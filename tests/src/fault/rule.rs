@@ -23,7 +23,8 @@ impl Canned {
         Self { status, headers: HeaderMap::new(), body: Bytes::new() }
     }
 
-    /// Creates an error as API servers return it: a `Status` with reason, message and, if not null, details.
+    /// Creates an error as API servers return it: a `Status` with reason, message and, if not null,
+    /// details.
     pub fn refusal(code: u16, reason: &str, message: &str, details: Value) -> Self {
         let status = json!({
             "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
@@ -50,7 +51,8 @@ impl Canned {
     #[must_use]
     pub fn header(mut self, name: &str, value: &str) -> Self {
         let name: HeaderName = name.parse().expect("tests use valid header names");
-        self.headers.append(name, HeaderValue::from_str(value).expect("tests use valid header values"));
+        self.headers
+            .append(name, HeaderValue::from_str(value).expect("tests use valid header values"));
         self
     }
 
@@ -71,7 +73,8 @@ impl Canned {
 pub enum Loss {
     /// The connection is closed before the answer's first byte.
     BeforeHeaders,
-    /// The request's stream is reset before the answer's first byte. The connection and its other requests stay.
+    /// The request's stream is reset before the answer's first byte. The connection and its other
+    /// requests stay.
     Reset,
     /// The connection is closed after the answer's headers.
     AfterHeaders,
@@ -106,7 +109,8 @@ pub enum Fault {
     Ignore,
     /// The request is not forwarded, and the connection is closed.
     Cut,
-    /// At most this number of requests of the rule are forwarded at once; further ones get this answer.
+    /// At most this number of requests of the rule are forwarded at once; further ones get this
+    /// answer.
     Crowd(usize, Canned),
     /// The function is called. The request is neither forwarded nor answered.
     Before(Arc<dyn Fn() + Send + Sync>),

@@ -94,7 +94,10 @@ async fn serve(shared: Arc<Shared>, stream: TcpStream, cut: CancellationToken) {
     // Tests include callers that do not trust the certificate, or go away.
     let Ok(stream) = shared.acceptor.accept(stream).await else { return };
     let service = service_fn(|request| handle(shared.clone(), request, cut.clone()));
-    auto::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service).await.ok();
+    auto::Builder::new(TokioExecutor::new())
+        .serve_connection(TokioIo::new(stream), service)
+        .await
+        .ok();
 }
 
 /// Counts a request as in flight until it is dropped.
@@ -122,7 +125,9 @@ async fn handle(
 ) -> Result<Response<ResponseBody>, io::Error> {
     let (head, body) = request.into_parts();
     let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
-    let header = |name| head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();
+    let header = |name| {
+        head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned()
+    };
     let seen = Seen {
         method: head.method,
         path: head.uri.path().to_owned(),
@@ -143,7 +148,9 @@ async fn handle(
             let rule = &mut state.rules[rule];
             rule.in_flight += 1;
             match &rule.fault {
-                Fault::Crowd(room, refusal) if rule.in_flight > *room => Fault::Respond(refusal.clone()),
+                Fault::Crowd(room, refusal) if rule.in_flight > *room => {
+                    Fault::Respond(refusal.clone())
+                }
                 fault => fault.clone(),
             }
         });
@@ -202,11 +209,17 @@ async fn handle(
             match loss {
                 Loss::BeforeHeaders => break_off().await,
                 Loss::Reset => return Err(io::Error::other("reset on purpose")),
-                Loss::AfterHeaders => respond(canned, |_| body::broken(Bytes::new(), End::Cut(cut.clone()))),
-                Loss::HalfBody => respond(canned, |bytes| body::broken(bytes.slice(..bytes.len() / 2), End::Break)),
+                Loss::AfterHeaders => {
+                    respond(canned, |_| body::broken(Bytes::new(), End::Cut(cut.clone())))
+                }
+                Loss::HalfBody => respond(canned, |bytes| {
+                    body::broken(bytes.slice(..bytes.len() / 2), End::Break)
+                }),
                 Loss::GatewayTimeout => respond(Canned::status(504), body::whole),
                 Loss::Silence => std::future::pending().await,
-                Loss::SilenceAfterHeaders => respond(canned, |_| body::broken(Bytes::new(), End::Silence)),
+                Loss::SilenceAfterHeaders => {
+                    respond(canned, |_| body::broken(Bytes::new(), End::Silence))
+                }
                 Loss::Drip => respond(canned, body::dripping),
             }
         }

@@ -45,31 +45,60 @@ impl Upstream {
         let mut http = HttpConnector::new();
         http.enforce_http(false);
         http.set_nodelay(true);
-        let https = HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http2().wrap_connector(http);
+        let https = HttpsConnectorBuilder::new()
+            .with_tls_config(tls)
+            .https_only()
+            .enable_http2()
+            .wrap_connector(http);
         let client = Client::builder(TokioExecutor::new()).http2_only(true).build(https);
         Ok(Self { client, authority: format!("127.0.0.1:{}", cluster.port()), identity })
     }
 
     /// Forwards a request and returns the API server's whole answer.
-    pub(super) async fn send(&self, seen: &Seen, headers: &http::HeaderMap) -> anyhow::Result<Canned> {
+    pub(super) async fn send(
+        &self,
+        seen: &Seen,
+        headers: &http::HeaderMap,
+    ) -> anyhow::Result<Canned> {
         let (head, body) = self.open(seen, headers).await?.into_parts();
         let body = body.collect().await.context("the API server's answer broke off")?.to_bytes();
         Ok(Canned { status: head.status, headers: head.headers, body })
     }
 
     /// Forwards a request and returns the answer as soon as its headers have arrived.
-    pub(super) async fn open(&self, seen: &Seen, headers: &http::HeaderMap) -> anyhow::Result<Response<Incoming>> {
-        let target = if seen.query.is_empty() { seen.path.clone() } else { format!("{}?{}", seen.path, seen.query) };
-        let uri = Uri::builder().scheme("https").authority(self.authority.as_str()).path_and_query(target).build()?;
-        let mut request = Request::builder().method(seen.method.clone()).uri(uri).body(Full::new(seen.body.clone()))?;
+    pub(super) async fn open(
+        &self,
+        seen: &Seen,
+        headers: &http::HeaderMap,
+    ) -> anyhow::Result<Response<Incoming>> {
+        let target = if seen.query.is_empty() {
+            seen.path.clone()
+        } else {
+            format!("{}?{}", seen.path, seen.query)
+        };
+        let uri = Uri::builder()
+            .scheme("https")
+            .authority(self.authority.as_str())
+            .path_and_query(target)
+            .build()?;
+        let mut request = Request::builder()
+            .method(seen.method.clone())
+            .uri(uri)
+            .body(Full::new(seen.body.clone()))?;
         for (name, value) in headers {
-            let hop_by_hop = [header::HOST, header::CONNECTION, header::CONTENT_LENGTH, header::TRANSFER_ENCODING];
+            let hop_by_hop = [
+                header::HOST,
+                header::CONNECTION,
+                header::CONTENT_LENGTH,
+                header::TRANSFER_ENCODING,
+            ];
             let ours = *name == header::AUTHORIZATION && self.identity == Identity::Administrator;
             if !hop_by_hop.contains(name) && !ours {
                 request.headers_mut().append(name, value.clone());
             }
         }
-        let mut response = self.client.request(request).await.context("the API server did not answer")?;
+        let mut response =
+            self.client.request(request).await.context("the API server did not answer")?;
         response.headers_mut().remove(header::CONNECTION);
         response.headers_mut().remove(header::TRANSFER_ENCODING);
         Ok(response)

@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use switchyard_proto::v1::{
-    ExecuteResponse, WatchRunRequest, WatchRunResponse, executor_service_client::ExecutorServiceClient,
+    ExecuteResponse, WatchRunRequest, WatchRunResponse,
+    executor_service_client::ExecutorServiceClient,
 };
 use tonic::{Code, Status, Streaming, transport::Endpoint};
 
 use crate::{client::Outcome, sandbox::START};
 
-/// Follows a run with WatchRun. When the stream breaks, it connects again and asks for the events after the last one.
+/// Follows a run with WatchRun. When the stream breaks, it connects again and asks for the events
+/// after the last one.
 #[derive(Debug)]
 pub struct Watcher {
     endpoint: Endpoint,
@@ -34,7 +36,8 @@ impl Watcher {
         &self.outcome
     }
 
-    /// Returns the next event, or `None` after the summary. A gap, a repeated event and a long silence are errors.
+    /// Returns the next event, or `None` after the summary. A gap, a repeated event and a long
+    /// silence are errors.
     pub async fn next(&mut self) -> anyhow::Result<Option<ExecuteResponse>> {
         if self.outcome.summary.complete {
             return Ok(None);
@@ -54,10 +57,18 @@ impl Watcher {
         let run = &self.run_id;
         let due = self.outcome.events.len() as u64 + 1;
         let Ok(received) = received else {
-            bail!("event {due} of run {run} did not come within {START:?}; the last break was {last_break:?}");
+            bail!(
+                "event {due} of run {run} did not come within {START:?}; the last break was \
+                 {last_break:?}"
+            );
         };
-        let event = received?.with_context(|| format!("the stream of run {run} ended without a summary"))?;
-        ensure!(event.sequence == due, "received event {} of run {run} instead of {due}", event.sequence);
+        let event = received?
+            .with_context(|| format!("the stream of run {run} ended without a summary"))?;
+        ensure!(
+            event.sequence == due,
+            "received event {} of run {run} instead of {due}",
+            event.sequence
+        );
         self.outcome.take(event.clone());
         Ok(Some(event))
     }
@@ -72,17 +83,24 @@ impl Watcher {
         let stream = match &mut self.stream {
             Some(stream) => stream,
             None => {
-                let channel = self.endpoint.connect().await.map_err(|error| Status::unavailable(error.to_string()))?;
+                let channel = self
+                    .endpoint
+                    .connect()
+                    .await
+                    .map_err(|error| Status::unavailable(error.to_string()))?;
                 let after_sequence = self.outcome.events.len() as u64;
                 let request = WatchRunRequest { run_id: self.run_id.clone(), after_sequence };
-                self.stream.insert(ExecutorServiceClient::new(channel).watch_run(request).await?.into_inner())
+                self.stream.insert(
+                    ExecutorServiceClient::new(channel).watch_run(request).await?.into_inner(),
+                )
             }
         };
         Ok(stream.message().await?.and_then(|response| response.event))
     }
 }
 
-/// Reports whether a call may be repeated. Errors of the transport have various codes, but only they have a source.
+/// Reports whether a call may be repeated. Errors of the transport have various codes, but only
+/// they have a source.
 fn is_break(status: &Status) -> bool {
     status.code() == Code::Unavailable || std::error::Error::source(status).is_some()
 }

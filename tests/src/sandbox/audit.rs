@@ -10,9 +10,11 @@ use std::{
 use anyhow::Context as _;
 use serde::Deserialize;
 
-/// Audit policy: one line for each request after its answer, without bodies. The API server's requests to itself are left out.
-pub(crate) const POLICY: &str = "apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages: [RequestReceived]\n\
-    rules:\n- {level: None, users: ['system:apiserver']}\n- level: Metadata\n";
+/// Audit policy: one line for each request after its answer, without bodies. The API server's
+/// requests to itself are left out.
+pub(crate) const POLICY: &str = "apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages: \
+                                 [RequestReceived]\nrules:\n- {level: None, users: \
+                                 ['system:apiserver']}\n- level: Metadata\n";
 
 /// One request in the audit log.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -23,7 +25,8 @@ pub struct Event {
     pub audit_id: String,
     /// `ResponseComplete` for most, `ResponseStarted` for a watch.
     pub stage: String,
-    /// `get`, `list`, `watch`, `create`, `update`, `patch`, `delete` …; a server-side apply is a `patch`.
+    /// `get`, `list`, `watch`, `create`, `update`, `patch`, `delete` …; a server-side apply is a
+    /// `patch`.
     pub verb: String,
     /// Path and query.
     #[serde(rename = "requestURI")]
@@ -52,16 +55,22 @@ impl Event {
         self.response.as_ref().map_or(0, |response| response.code)
     }
 
-    /// Reports whether the request is for objects of this resource (plural, as in `configmaps`) in this namespace.
+    /// Reports whether the request is for objects of this resource (plural, as in `configmaps`) in
+    /// this namespace.
     pub fn is_about(&self, resource: &str, namespace: &str) -> bool {
-        self.object.as_ref().is_some_and(|object| object.resource == resource && object.namespace == namespace)
+        self.object
+            .as_ref()
+            .is_some_and(|object| object.resource == resource && object.namespace == namespace)
     }
 
-    /// Reports whether the request could have changed something. Asking who the user is, or what they may do, takes a `create`
-    /// but stores nothing.
+    /// Reports whether the request could have changed something. Asking who the user is, or what
+    /// they may do, takes a `create` but stores nothing.
     pub fn is_write(&self) -> bool {
         !self.uri.contains("/selfsubject")
-            && matches!(self.verb.as_str(), "create" | "update" | "patch" | "delete" | "deletecollection")
+            && matches!(
+                self.verb.as_str(),
+                "create" | "update" | "patch" | "delete" | "deletecollection"
+            )
     }
 }
 
@@ -106,7 +115,8 @@ pub struct Response {
     pub reason: String,
 }
 
-/// An audit log, as far as it has been read. That of a shared cluster grows too long to be parsed anew for each question.
+/// An audit log, as far as it has been read. That of a shared cluster grows too long to be parsed
+/// anew for each question.
 #[derive(Debug)]
 pub(crate) struct Log {
     path: PathBuf,
@@ -133,7 +143,10 @@ impl Log {
         // The last line may not have been written whole yet.
         let whole = added.iter().rposition(|&byte| byte == b'\n').map_or(0, |end| end + 1);
         for line in str::from_utf8(&added[..whole])?.split_inclusive('\n') {
-            self.events.push(serde_json::from_str(line).with_context(|| format!("not an audit event: {line}"))?);
+            self.events.push(
+                serde_json::from_str(line)
+                    .with_context(|| format!("not an audit event: {line}"))?,
+            );
             self.offset += line.len() as u64;
         }
         Ok(&self.events)

@@ -2,7 +2,8 @@
 
 use anyhow::Context as _;
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
 };
 
 /// A certificate and its private key, both as PEM.
@@ -35,7 +36,8 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
         let key = KeyPair::generate().context("failed to create the authority's key")?;
-        let certificate = params.self_signed(&key).context("failed to create the authority's certificate")?.pem();
+        let certificate =
+            params.self_signed(&key).context("failed to create the authority's certificate")?.pem();
         Ok(Self { certificate, issuer: Issuer::new(params, key) })
     }
 
@@ -58,7 +60,10 @@ impl Authority {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, user);
         // rcgen supports each kind of entry only once in a name, and only with one value.
-        anyhow::ensure!(groups.len() <= 1, "a client certificate holds one group; use a token user for {groups:?}");
+        anyhow::ensure!(
+            groups.len() <= 1,
+            "a client certificate holds one group; use a token user for {groups:?}"
+        );
         if let Some(&group) = groups.first() {
             params.distinguished_name.push(DnType::OrganizationName, group);
         }
@@ -67,10 +72,12 @@ impl Authority {
     }
 
     fn issue(&self, mut params: CertificateParams) -> anyhow::Result<Identity> {
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
+        params.key_usages =
+            vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
         params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate().context("failed to create a key")?;
-        let certificate = params.signed_by(&key, &self.issuer).context("failed to sign a certificate")?.pem();
+        let certificate =
+            params.signed_by(&key, &self.issuer).context("failed to sign a certificate")?.pem();
         Ok(Identity { certificate, key: key.serialize_pem() })
     }
 }

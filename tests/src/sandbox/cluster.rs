@@ -63,7 +63,12 @@ pub struct Cluster {
 
 impl Cluster {
     /// Starts an API server on `etcd` and waits until it is ready.
-    pub(crate) async fn start(program: PathBuf, etcd: &str, name: &str, settings: &Settings) -> anyhow::Result<Self> {
+    pub(crate) async fn start(
+        program: PathBuf,
+        etcd: &str,
+        name: &str,
+        settings: &Settings,
+    ) -> anyhow::Result<Self> {
         for _ in 1..ATTEMPTS {
             match Self::try_start(&program, etcd, name, settings).await {
                 Err(error) if is_clash(&error) => {}
@@ -73,7 +78,12 @@ impl Cluster {
         Self::try_start(&program, etcd, name, settings).await
     }
 
-    async fn try_start(program: &Path, etcd: &str, name: &str, settings: &Settings) -> anyhow::Result<Self> {
+    async fn try_start(
+        program: &Path,
+        etcd: &str,
+        name: &str,
+        settings: &Settings,
+    ) -> anyhow::Result<Self> {
         let folder = Folder::new(&format!("cluster-{name}"))?;
         let [port] = ports::free()?;
         let authority = Authority::new(&format!("{name}-ca"))?;
@@ -88,7 +98,9 @@ impl Cluster {
             command: Vec::new(),
             program: program.to_owned(),
             port,
-            audit_log: settings.audit.then(|| Mutex::new(audit::Log::at(folder.path().join("audit.log")))),
+            audit_log: settings
+                .audit
+                .then(|| Mutex::new(audit::Log::at(folder.path().join("audit.log")))),
             folder,
         };
         cluster.command = cluster.arguments(etcd, settings)?;
@@ -98,10 +110,15 @@ impl Cluster {
 
     fn arguments(&self, etcd: &str, settings: &Settings) -> anyhow::Result<Vec<String>> {
         let Settings { otlp, audit: _, service_accounts, token_users, flags } = settings;
-        let file =
-            |name: &str, text: &str| Ok::<_, anyhow::Error>(self.folder.write(name, text)?.display().to_string());
-        let server =
-            self.authority.server(&["127.0.0.1", "localhost", "kubernetes.default.svc", "kubernetes.default"])?;
+        let file = |name: &str, text: &str| {
+            Ok::<_, anyhow::Error>(self.folder.write(name, text)?.display().to_string())
+        };
+        let server = self.authority.server(&[
+            "127.0.0.1",
+            "localhost",
+            "kubernetes.default.svc",
+            "kubernetes.default",
+        ])?;
         let signing = SigningKey::new()?;
         let mut arguments = vec![
             format!("--etcd-servers={etcd}"),
@@ -113,8 +130,14 @@ impl Cluster {
             format!("--tls-cert-file={}", file("server.crt", &server.certificate)?),
             format!("--tls-private-key-file={}", file("server.key", &server.key)?),
             format!("--client-ca-file={}", file("ca.crt", self.authority.certificate())?),
-            format!("--service-account-key-file={}", file("service-accounts.pub", &signing.public)?),
-            format!("--service-account-signing-key-file={}", file("service-accounts.key", &signing.private)?),
+            format!(
+                "--service-account-key-file={}",
+                file("service-accounts.pub", &signing.public)?
+            ),
+            format!(
+                "--service-account-signing-key-file={}",
+                file("service-accounts.key", &signing.private)?
+            ),
             "--service-account-issuer=https://kubernetes.default.svc".to_owned(),
             "--service-cluster-ip-range=10.0.0.0/24".to_owned(),
             "--authorization-mode=RBAC".to_owned(),
@@ -122,21 +145,25 @@ impl Cluster {
             "--shutdown-delay-duration=0s".to_owned(),
         ];
         if !service_accounts {
-            // Without a controller manager there are no service accounts, and pods would be refused.
+            // Without a controller manager there are no service accounts, and pods would be
+            // refused.
             arguments.push("--disable-admission-plugins=ServiceAccount".to_owned());
         }
         if !token_users.is_empty() {
             let lines: String = token_users
                 .iter()
-                .map(|TokenUser { token, user, groups }| format!("{token},{user},{user},\"{}\"\n", groups.join(",")))
+                .map(|TokenUser { token, user, groups }| {
+                    format!("{token},{user},{user},\"{}\"\n", groups.join(","))
+                })
                 .collect();
             arguments.push(format!("--token-auth-file={}", file("tokens.csv", &lines)?));
         }
         if let Some(otlp) = otlp {
-            // The rate is for requests that are not part of a sampled trace, such as those of the server's own controllers.
+            // The rate is for requests that are not part of a sampled trace, such as those of the
+            // server's own controllers.
             let tracing = format!(
-                "apiVersion: apiserver.config.k8s.io/v1\nkind: TracingConfiguration\nendpoint: {otlp}\n\
-                 samplingRatePerMillion: 0\n"
+                "apiVersion: apiserver.config.k8s.io/v1\nkind: TracingConfiguration\nendpoint: \
+                 {otlp}\nsamplingRatePerMillion: 0\n"
             );
             arguments.push(format!("--tracing-config-file={}", file("tracing.yaml", &tracing)?));
         }
@@ -150,13 +177,15 @@ impl Cluster {
         Ok(arguments)
     }
 
-    /// Starts the API server again after [`stop_api_server`](Self::stop_api_server), on the same port.
+    /// Starts the API server again after [`stop_api_server`](Self::stop_api_server), on the same
+    /// port.
     pub async fn start_api_server(&self) -> anyhow::Result<()> {
         let mut command = Command::new(&self.program);
         command.args(&self.command);
         keep_on_loopback(&mut command);
         if !are_pinned() {
-            // Fewer garbage collections leave more of the processor to the tests. Measurements use Go's default.
+            // Fewer garbage collections leave more of the processor to the tests. Measurements use
+            // Go's default.
             command.env("GOGC", "200");
         }
         let log = self.folder.path().join("kube-apiserver.log");
@@ -177,7 +206,8 @@ impl Cluster {
                 process.check_running()?;
             }
             let request = http::Request::get("/readyz").body(Vec::new())?;
-            let response = tokio::time::timeout(Duration::from_secs(30), client.request_text(request)).await;
+            let response =
+                tokio::time::timeout(Duration::from_secs(30), client.request_text(request)).await;
             if matches!(response, Ok(Ok(_))) {
                 return Ok(());
             }
@@ -261,7 +291,8 @@ impl Drop for Cluster {
 
 /// Gives an API server a proxy that refuses every connection. Go sends all requests there, except
 /// those for loopback. The server would otherwise look up and dial the addresses of the webhooks,
-/// APIServices and nodes that a test deploys, and reach whatever has them in this machine's network.
+/// APIServices and nodes that a test deploys, and reach whatever has them in this machine's
+/// network.
 fn keep_on_loopback(api_server: &mut Command) {
     let proxy = format!("http://{}", closed_address());
 

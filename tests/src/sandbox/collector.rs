@@ -33,7 +33,8 @@ use tonic::transport::{Server, server::TcpIncoming};
 
 use super::{jaeger::Jaeger, process::POLL, tools, trace::Trace};
 
-/// A running collector: a real Jaeger if the pinned programs are used, and otherwise a receiver in this process.
+/// A running collector: a real Jaeger if the pinned programs are used, and otherwise a receiver in
+/// this process.
 #[derive(Debug)]
 pub struct Collector(Kind);
 
@@ -53,14 +54,19 @@ impl Collector {
         let (http, http_listener) = listen()?;
         let spans = Spans::default();
         let stop = CancellationToken::new();
-        let serving = stop.clone().run_until_cancelled_owned(serve(spans.clone(), grpc_listener, http_listener));
+        let serving = stop.clone().run_until_cancelled_owned(serve(
+            spans.clone(),
+            grpc_listener,
+            http_listener,
+        ));
         // On a thread of its own, since the runtime of the test that starts it ends with that test.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         thread::spawn(move || runtime.block_on(serving));
         Ok(Self(Kind::InProcess { grpc, http, spans, _stop: stop.drop_guard() }))
     }
 
-    /// Returns the endpoint for OTLP over gRPC as `host:port`, the form that Kubernetes and etcd need.
+    /// Returns the endpoint for OTLP over gRPC as `host:port`, the form that Kubernetes and etcd
+    /// need.
     pub fn otlp_endpoint(&self) -> String {
         match &self.0 {
             Kind::Jaeger(jaeger) => jaeger.otlp_endpoint(),
@@ -129,7 +135,10 @@ impl Spans {
     }
 
     fn of(&self, trace_id: &str) -> anyhow::Result<Vec<ResourceSpans>> {
-        self.lock().get(trace_id).cloned().with_context(|| format!("no span of trace {trace_id} has arrived"))
+        self.lock()
+            .get(trace_id)
+            .cloned()
+            .with_context(|| format!("no span of trace {trace_id} has arrived"))
     }
 
     fn add(&self, request: ExportTraceServiceRequest) {
@@ -148,7 +157,10 @@ impl Spans {
     async fn add_from_http(&self, request: http::Request<Incoming>) -> anyhow::Result<()> {
         let (head, body) = request.into_parts();
         let has = |name, value| head.headers.get(name).is_some_and(|sent| sent == value);
-        ensure!(head.method == http::Method::POST && head.uri.path() == "/v1/traces", "only traces are accepted");
+        ensure!(
+            head.method == http::Method::POST && head.uri.path() == "/v1/traces",
+            "only traces are accepted"
+        );
         ensure!(has(header::CONTENT_TYPE, "application/x-protobuf"), "only protobuf is accepted");
         let mut body = body.collect().await?.to_bytes();
         if has(header::CONTENT_ENCODING, "gzip") {
@@ -173,26 +185,37 @@ impl TraceService for Spans {
 }
 
 fn listen() -> anyhow::Result<(SocketAddr, TcpListener)> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("failed to listen on loopback")?;
+    let listener =
+        TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("failed to listen on loopback")?;
     listener.set_nonblocking(true)?;
     Ok((listener.local_addr()?, listener))
 }
 
 async fn serve(spans: Spans, grpc: TcpListener, http: TcpListener) -> anyhow::Result<()> {
-    let incoming = TcpIncoming::from(tokio::net::TcpListener::from_std(grpc)?).with_nodelay(Some(true));
-    tokio::spawn(Server::builder().add_service(TraceServiceServer::new(spans.clone())).serve_with_incoming(incoming));
+    let incoming =
+        TcpIncoming::from(tokio::net::TcpListener::from_std(grpc)?).with_nodelay(Some(true));
+    tokio::spawn(
+        Server::builder()
+            .add_service(TraceServiceServer::new(spans.clone()))
+            .serve_with_incoming(incoming),
+    );
     let http = tokio::net::TcpListener::from_std(http)?;
     loop {
         let Ok((stream, _)) = http.accept().await else { continue };
         let spans = spans.clone();
         let service = service_fn(move |request| respond(spans.clone(), request));
         tokio::spawn(async move {
-            auto::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service).await
+            auto::Builder::new(TokioExecutor::new())
+                .serve_connection(TokioIo::new(stream), service)
+                .await
         });
     }
 }
 
-async fn respond(spans: Spans, request: http::Request<Incoming>) -> Result<http::Response<Full<Bytes>>, Infallible> {
+async fn respond(
+    spans: Spans,
+    request: http::Request<Incoming>,
+) -> Result<http::Response<Full<Bytes>>, Infallible> {
     let mut response = http::Response::default();
     if let Err(error) = spans.add_from_http(request).await {
         *response.status_mut() = StatusCode::BAD_REQUEST;

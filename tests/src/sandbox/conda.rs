@@ -11,7 +11,8 @@ use anyhow::{Context as _, ensure};
 
 use super::{cache::Entry, postgres, progress, tools::Tool};
 
-/// A package with its version, and its build for linux-64. Other platforms have other build strings.
+/// A package with its version, and its build for linux-64. Other platforms have other build
+/// strings.
 type Package = (&'static str, &'static str);
 
 const POSTGRES: Package = ("postgresql=18.6", "hcb5e64f_3");
@@ -22,8 +23,8 @@ const HELMFILE: Package = ("helmfile=1.5.2", "hfc2019e_0");
 const NODE: Package = ("kubernetes-node=1.34.3", "h6950dcc_0");
 pub(crate) const NODE_PROGRAMS: [&str; 2] = ["kubelet", "kube-proxy"];
 
-/// Installs a tool unless it is cached, and returns its path. Returns `None` if conda-forge has no suitable package, or there
-/// is no installer, or installing the package has already failed.
+/// Installs a tool unless it is cached, and returns its path. Returns `None` if conda-forge has no
+/// suitable package, or there is no installer, or installing the package has already failed.
 pub(crate) fn install(tool: Tool) -> Option<anyhow::Result<PathBuf>> {
     static FAILED: Mutex<Vec<Package>> = Mutex::new(Vec::new());
     let servers = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
@@ -51,7 +52,8 @@ pub(crate) fn install(tool: Tool) -> Option<anyhow::Result<PathBuf>> {
 
 fn installer() -> Option<&'static str> {
     let path = env::var_os("PATH").unwrap_or_default();
-    let is_installed = |name: &&str| env::split_paths(&path).any(|folder| folder.join(name).is_file());
+    let is_installed =
+        |name: &&str| env::split_paths(&path).any(|folder| folder.join(name).is_file());
     ["micromamba", "mamba", "conda"].into_iter().find(is_installed)
 }
 
@@ -82,7 +84,11 @@ pub(crate) fn kubelet() -> anyhow::Result<PathBuf> {
     environment(NODE, &NODE_PROGRAMS, false)
 }
 
-fn environment((package, build): Package, programs: &[&str], for_all_users: bool) -> anyhow::Result<PathBuf> {
+fn environment(
+    (package, build): Package,
+    programs: &[&str],
+    for_all_users: bool,
+) -> anyhow::Result<PathBuf> {
     let spec = match cfg!(all(target_os = "linux", target_arch = "x86_64")) {
         true => format!("{package}={build}"),
         false => package.to_owned(),
@@ -93,11 +99,25 @@ fn environment((package, build): Package, programs: &[&str], for_all_users: bool
     entry.fill(|prefix| {
         let installer = installer().context("none of micromamba, mamba and conda is on PATH")?;
         let mut command = Command::new(installer);
-        command.args(["create", "--yes", "--override-channels", "--channel", "conda-forge", "--prefix"]);
+        command.args([
+            "create",
+            "--yes",
+            "--override-channels",
+            "--channel",
+            "conda-forge",
+            "--prefix",
+        ]);
         command.arg(prefix).arg(&spec);
-        progress::run(&format!("installing {package} from conda-forge with {installer}"), &command)?;
+        progress::run(
+            &format!("installing {package} from conda-forge with {installer}"),
+            &command,
+        )?;
         for name in programs {
-            ensure!(bin.join(name).is_file(), "{installer} did not install {name} in {}", bin.display());
+            ensure!(
+                bin.join(name).is_file(),
+                "{installer} did not install {name} in {}",
+                bin.display()
+            );
         }
         Ok(())
     })?;

@@ -14,10 +14,11 @@ use super::{
     tools::{Tool, Toolbox, version_of},
 };
 
-/// Limits the control planes that start at once. Each keeps about two cores busy, and an API server exits if its own startup
-/// hooks time out.
-static STARTS: LazyLock<Semaphore> =
-    LazyLock::new(|| Semaphore::new(thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))));
+/// Limits the control planes that start at once. Each keeps about two cores busy, and an API server
+/// exits if its own startup hooks time out.
+static STARTS: LazyLock<Semaphore> = LazyLock::new(|| {
+    Semaphore::new(thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2)))
+});
 
 /// An etcd with one or more API servers. Everything ends with this value, or with the process.
 #[derive(Debug)]
@@ -56,7 +57,9 @@ impl ControlPlane {
 
     /// Returns an administrator's kubeconfig with a context for each cluster.
     pub fn kubeconfig(&self) -> Kubeconfig {
-        self.clusters.iter().fold(Kubeconfig::new(), |all, cluster| all.merge(cluster.kubeconfig_admin()))
+        self.clusters
+            .iter()
+            .fold(Kubeconfig::new(), |all, cluster| all.merge(cluster.kubeconfig_admin()))
     }
 
     /// Returns the ids of all processes.
@@ -85,7 +88,8 @@ impl Builder {
         self
     }
 
-    /// Makes etcd and the API servers send the spans of sampled traces to `otlp`, the `host:port` of an OTLP receiver over gRPC.
+    /// Makes etcd and the API servers send the spans of sampled traces to `otlp`, the `host:port`
+    /// of an OTLP receiver over gRPC.
     #[must_use]
     pub fn tracing(mut self, otlp: &str) -> Self {
         self.settings.otlp = Some(otlp.to_owned());
@@ -117,16 +121,17 @@ impl Builder {
         self
     }
 
-    /// Adds a controller manager to each cluster. Without one, namespaces are never removed, garbage is not collected and
-    /// Deployments create no pods. Pods then need a service account, as in real clusters.
+    /// Adds a controller manager to each cluster. Without one, namespaces are never removed,
+    /// garbage is not collected and Deployments create no pods. Pods then need a service account,
+    /// as in real clusters.
     #[must_use]
     pub fn controller_manager(mut self) -> Self {
         self.controller_manager = true;
         self.service_accounts()
     }
 
-    /// Makes service accounts mandatory for pods, as in real clusters. Without a controller manager, namespaces have no account
-    /// `default`.
+    /// Makes service accounts mandatory for pods, as in real clusters. Without a controller
+    /// manager, namespaces have no account `default`.
     #[must_use]
     pub fn service_accounts(mut self) -> Self {
         self.settings.service_accounts = true;
@@ -163,7 +168,15 @@ impl Builder {
 
     /// Starts everything and waits until it is ready.
     pub async fn start(self) -> anyhow::Result<ControlPlane> {
-        let Self { mut clusters, api_server, mut settings, controller_manager, scheduler, kwok, toolbox } = self;
+        let Self {
+            mut clusters,
+            api_server,
+            mut settings,
+            controller_manager,
+            scheduler,
+            kwok,
+            toolbox,
+        } = self;
         let api_server = api_server.unwrap_or(Tool::KubeApiserver);
         if clusters.is_empty() {
             clusters.push("main".to_owned());
@@ -178,8 +191,8 @@ impl Builder {
         };
 
         if version_of(Tool::Etcd, tools.path(Tool::Etcd)?).is_some_and(|version| version < (3, 5)) {
-            // The watch cache needs etcd's progress notifications to catch up. Without them, a watch from the most recent
-            // resource version fails with "Too large resource version".
+            // The watch cache needs etcd's progress notifications to catch up. Without them, a
+            // watch from the most recent resource version fails with "Too large resource version".
             settings.flags.push("--watch-cache=false".to_owned());
         }
 
@@ -187,7 +200,9 @@ impl Builder {
         let folder = Folder::new("etcd")?;
         let etcd = Etcd::start(&tools, &folder, settings.otlp.as_deref()).await?;
         let api_server = tools.path(api_server)?;
-        let starting = clusters.iter().map(|name| Cluster::start(api_server.to_owned(), etcd.url(), name, &settings));
+        let starting = clusters
+            .iter()
+            .map(|name| Cluster::start(api_server.to_owned(), etcd.url(), name, &settings));
         let clusters = try_join_all(starting).await?;
         let tools = &tools;
         let companions = clusters.iter().map(async |cluster| {

@@ -30,8 +30,9 @@ pub(crate) async fn controller_manager(cluster: &Cluster, tools: &Toolbox) -> an
     command
         // Not needed: nodes have no addresses, and there are no bootstrap tokens.
         .arg("--controllers=*,-nodeipam,-bootstrap-signer-controller")
-        // A simulated node must never count as lost: its pods would be marked as not ready, and kwok does not make them ready
-        // again. Its heartbeats are a little over ten minutes apart, and later on a busy machine.
+        // A simulated node must never count as lost: its pods would be marked as not ready, and
+        // kwok does not make them ready again. Its heartbeats are a little over ten minutes apart,
+        // and later on a busy machine.
         .arg("--node-monitor-grace-period=8760h")
         .arg("--service-account-private-key-file")
         .arg(folder.join("service-accounts.key"))
@@ -40,7 +41,8 @@ pub(crate) async fn controller_manager(cluster: &Cluster, tools: &Toolbox) -> an
     start(cluster, Tool::KubeControllerManager, &command)?;
     // Pods can be created as soon as this account exists.
     let accounts: Api<ServiceAccount> = Api::namespaced(cluster.client().await?, "default");
-    until(cluster, "the default service account", async || accounts.get("default").await.is_ok()).await
+    until(cluster, "the default service account", async || accounts.get("default").await.is_ok())
+        .await
 }
 
 /// Starts a scheduler.
@@ -61,16 +63,18 @@ pub(crate) async fn kwok(cluster: &Cluster, tools: &Toolbox) -> anyhow::Result<(
     create_node(nodes.clone().into_client(), "pretended").await?;
     until(cluster, "the node to be ready", async || {
         let conditions = nodes.get("pretended").await.ok().and_then(|node| node.status?.conditions);
-        conditions.is_some_and(|all| all.iter().any(|one| one.type_ == "Ready" && one.status == "True"))
+        conditions
+            .is_some_and(|all| all.iter().any(|one| one.type_ == "Ready" && one.status == "True"))
     })
     .await
 }
 
 async fn create_node(client: Client, name: &str) -> anyhow::Result<()> {
     // Room for the pods of all tests that share the cluster.
-    let capacity: BTreeMap<String, Quantity> = [("cpu", "32"), ("memory", "256Gi"), ("pods", "10000")]
-        .map(|(resource, amount)| (resource.to_owned(), Quantity(amount.to_owned())))
-        .into();
+    let capacity: BTreeMap<String, Quantity> =
+        [("cpu", "32"), ("memory", "256Gi"), ("pods", "10000")]
+            .map(|(resource, amount)| (resource.to_owned(), Quantity(amount.to_owned())))
+            .into();
     let node = Node {
         metadata: ObjectMeta { name: Some(name.to_owned()), ..ObjectMeta::default() },
         status: Some(NodeStatus {
@@ -80,7 +84,10 @@ async fn create_node(client: Client, name: &str) -> anyhow::Result<()> {
         }),
         ..Node::default()
     };
-    Api::all(client).create(&PostParams::default(), &node).await.context("failed to create a node")?;
+    Api::all(client)
+        .create(&PostParams::default(), &node)
+        .await
+        .context("failed to create a node")?;
     Ok(())
 }
 
@@ -110,7 +117,11 @@ fn start(cluster: &Cluster, tool: Tool, command: &Command) -> anyhow::Result<()>
     Ok(())
 }
 
-async fn until(cluster: &Cluster, what: &str, mut done: impl AsyncFnMut() -> bool) -> anyhow::Result<()> {
+async fn until(
+    cluster: &Cluster,
+    what: &str,
+    mut done: impl AsyncFnMut() -> bool,
+) -> anyhow::Result<()> {
     let deadline = Instant::now() + START;
     while !done().await {
         cluster.check_companions()?;
@@ -122,7 +133,8 @@ async fn until(cluster: &Cluster, what: &str, mut done: impl AsyncFnMut() -> boo
     Ok(())
 }
 
-/// Finds the files with the life cycle of kwok's nodes and pods. They are in its module, and kwok does not start without them.
+/// Finds the files with the life cycle of kwok's nodes and pods. They are in its module, and kwok
+/// does not start without them.
 fn stages() -> anyhow::Result<Vec<PathBuf>> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
@@ -135,12 +147,15 @@ fn stages() -> anyhow::Result<Vec<PathBuf>> {
         .stdin(Stdio::null())
         .output()
         .context("failed to run `go`, which finds the stage files in kwok's module: install Go")?;
-    let Module { dir } = serde_json::from_slice(&output.stdout)
-        .with_context(|| format!("failed to find kwok's module: {}", String::from_utf8_lossy(&output.stderr)))?;
+    let Module { dir } = serde_json::from_slice(&output.stdout).with_context(|| {
+        format!("failed to find kwok's module: {}", String::from_utf8_lossy(&output.stderr))
+    })?;
     let mut files = Vec::new();
     for kind in ["pod/fast", "node/fast", "node/heartbeat-with-lease"] {
         let folder = dir.join("kustomize/stage").join(kind);
-        for entry in fs::read_dir(&folder).with_context(|| format!("failed to read {}", folder.display()))? {
+        for entry in
+            fs::read_dir(&folder).with_context(|| format!("failed to read {}", folder.display()))?
+        {
             let path = entry?.path();
             let is_stage = path.extension().is_some_and(|extension| extension == "yaml")
                 && path.file_stem().is_some_and(|stem| stem != "kustomization");

@@ -21,8 +21,13 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    /// Starts etcd and waits until it answers. Spans are sent to `otlp`, given as `host:port`, from etcd 3.5 on.
-    pub async fn start(tools: &Toolbox, folder: &Folder, otlp: Option<&str>) -> anyhow::Result<Self> {
+    /// Starts etcd and waits until it answers. Spans are sent to `otlp`, given as `host:port`, from
+    /// etcd 3.5 on.
+    pub async fn start(
+        tools: &Toolbox,
+        folder: &Folder,
+        otlp: Option<&str>,
+    ) -> anyhow::Result<Self> {
         for _ in 1..ATTEMPTS {
             match Self::try_start(tools, folder, otlp).await {
                 Err(error) if is_clash(&error) => {}
@@ -32,7 +37,11 @@ impl Etcd {
         Self::try_start(tools, folder, otlp).await
     }
 
-    async fn try_start(tools: &Toolbox, folder: &Folder, otlp: Option<&str>) -> anyhow::Result<Self> {
+    async fn try_start(
+        tools: &Toolbox,
+        folder: &Folder,
+        otlp: Option<&str>,
+    ) -> anyhow::Result<Self> {
         let [client, peer] = ports::free()?;
         let url = format!("http://127.0.0.1:{client}");
         let peer = format!("http://127.0.0.1:{peer}");
@@ -67,12 +76,14 @@ impl Etcd {
             ]);
         }
         if !are_pinned() {
-            // Fewer garbage collections leave more of the processor to the tests. Measurements use Go's default.
+            // Fewer garbage collections leave more of the processor to the tests. Measurements use
+            // Go's default.
             command.env("GOGC", "400");
         }
         let log = folder.path().join("etcd.log");
         fs::write(&log, "").context("failed to clear etcd's log")?;
-        let mut etcd = Self { process: Process::start("etcd", &command, &log)?, url, traced: otlp.is_some() };
+        let mut etcd =
+            Self { process: Process::start("etcd", &command, &log)?, url, traced: otlp.is_some() };
         etcd.ready().await?;
         Ok(etcd)
     }

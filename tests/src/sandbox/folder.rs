@@ -7,7 +7,8 @@ use tempfile::TempDir;
 
 use super::guardian::Guardian;
 
-/// If this variable is set, the folders (with logs, certificates and audit logs) are kept and their paths printed.
+/// If this variable is set, the folders (with logs, certificates and audit logs) are kept and their
+/// paths printed.
 const KEEP: &str = "SWITCHYARD_SANDBOX_KEEP";
 
 /// A temporary folder that is removed when this value is dropped, or when the process ends.

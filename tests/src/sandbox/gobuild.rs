@@ -1,4 +1,5 @@
-//! Builds programs from the Go modules in `sandbox/go` and `k8s/helm`, once for each state of their files.
+//! Builds programs from the Go modules in `sandbox/go` and `k8s/helm`, once for each state of their
+//! files.
 
 use std::{
     env, fs, io,
@@ -14,13 +15,18 @@ use super::{
     report,
 };
 
-/// Environment of every Go build, so that shared packages are compiled once. Fewer garbage collections and no debug information
-/// make the compiler faster.
-pub(crate) const ENVIRONMENT: [(&str, &str); 4] =
-    [("CGO_ENABLED", "0"), ("GOWORK", "off"), ("GOGC", "400"), ("GOFLAGS", "-gcflags=all=-dwarf=false -trimpath")];
+/// Environment of every Go build, so that shared packages are compiled once. Fewer garbage
+/// collections and no debug information make the compiler faster.
+pub(crate) const ENVIRONMENT: [(&str, &str); 4] = [
+    ("CGO_ENABLED", "0"),
+    ("GOWORK", "off"),
+    ("GOGC", "400"),
+    ("GOFLAGS", "-gcflags=all=-dwarf=false -trimpath"),
+];
 
 /// Large modules whose speed nothing measures. Without optimisation they build much faster.
-const UNOPTIMISED: [&str; 6] = ["buf", "grpcurl", "jaeger", "kubernetes-1.27", "kubernetes-1.30", "kwok"];
+const UNOPTIMISED: [&str; 6] =
+    ["buf", "grpcurl", "jaeger", "kubernetes-1.27", "kubernetes-1.30", "kwok"];
 
 /// Instructions for building one program.
 #[derive(Debug, Clone, Copy)]
@@ -47,14 +53,21 @@ impl Recipe {
     pub(crate) fn entry(&self) -> anyhow::Result<Entry> {
         let os = env::consts::OS;
         let arch = env::consts::ARCH;
-        Entry::new(self.name, &files(&self.source())?, &format!("{os} {arch} {} {}", self.package, self.ldflags))
+        Entry::new(
+            self.name,
+            &files(&self.source())?,
+            &format!("{os} {arch} {} {}", self.package, self.ldflags),
+        )
     }
 }
 
-/// Returns all files below a folder, sorted. Most modules have only `go.mod` and `go.sum`; some have sources too.
+/// Returns all files below a folder, sorted. Most modules have only `go.mod` and `go.sum`; some
+/// have sources too.
 fn files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let context = || format!("failed to read {}", folder.display());
-    let entries = fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>).with_context(context)?;
+    let entries = fs::read_dir(folder)
+        .and_then(Iterator::collect::<io::Result<Vec<_>>>)
+        .with_context(context)?;
     let mut files = Vec::with_capacity(entries.len());
     for entry in entries {
         match entry.file_type().with_context(context)?.is_dir() {
@@ -66,7 +79,8 @@ fn files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Returns the folder of a pinned Go module. The one of helm is in `k8s`, because the images contain the same helm.
+/// Returns the folder of a pinned Go module. The one of helm is in `k8s`, because the images
+/// contain the same helm.
 pub(crate) fn module_folder(module: &str) -> PathBuf {
     let folder = if module == "helm" { "../k8s" } else { "sandbox/go" };
     Path::new(env!("CARGO_MANIFEST_DIR")).join(folder).join(module)
@@ -89,15 +103,20 @@ pub(crate) fn go(module: &str) -> Command {
 /// Builds the programs that are missing, and returns the paths of all.
 pub(crate) fn build(recipes: &[Recipe]) -> anyhow::Result<Vec<PathBuf>> {
     let entries = recipes.iter().map(Recipe::entry).collect::<anyhow::Result<Vec<_>>>()?;
-    let todo: Vec<_> = recipes.iter().zip(&entries).filter(|(_, entry)| !entry.is_complete()).collect();
+    let todo: Vec<_> =
+        recipes.iter().zip(&entries).filter(|(_, entry)| !entry.is_complete()).collect();
     if !todo.is_empty() {
         let names = todo.iter().map(|(recipe, _)| recipe.name).collect::<Vec<_>>().join(", ");
         let go = require_go(&names)?;
         let time = minutes(todo.iter().map(|(recipe, _)| recipe.cold_seconds).sum());
-        report(&format!("sandbox: building {names} with {go}, once; about {time} on two cores with an empty Go cache"));
+        report(&format!(
+            "sandbox: building {names} with {go}, once; about {time} on two cores with an empty \
+             Go cache"
+        ));
     }
     for (index, (recipe, entry)) in todo.iter().enumerate() {
-        entry.fill(|folder| build_one(recipe, folder, &format!("[{}/{}]", index + 1, todo.len())))?;
+        entry
+            .fill(|folder| build_one(recipe, folder, &format!("[{}/{}]", index + 1, todo.len())))?;
     }
     Ok(recipes.iter().zip(&entries).map(|(recipe, entry)| entry.path().join(recipe.name)).collect())
 }
@@ -112,7 +131,8 @@ fn require_go(missing: &str) -> anyhow::Result<String> {
         return Ok(text.split_whitespace().nth(2).unwrap_or("go").to_owned());
     }
     bail!(
-        "cannot build {missing} without Go: install Go 1.26 or newer, or set KUBEBUILDER_ASSETS to a folder that has the programs"
+        "cannot build {missing} without Go: install Go 1.26 or newer, or set KUBEBUILDER_ASSETS \
+         to a folder that has the programs"
     )
 }
 
@@ -128,6 +148,9 @@ fn build_one(recipe: &Recipe, folder: &Path, place: &str) -> anyhow::Result<()> 
         .arg("-o")
         .arg(folder.join(recipe.name))
         .arg(recipe.package);
-    progress::run(&format!("{place} {} (about {} if cold)", recipe.name, minutes(recipe.cold_seconds)), &command)
-        .with_context(|| format!("failed to build {} from {}", recipe.name, recipe.source().display()))
+    progress::run(
+        &format!("{place} {} (about {} if cold)", recipe.name, minutes(recipe.cold_seconds)),
+        &command,
+    )
+    .with_context(|| format!("failed to build {} from {}", recipe.name, recipe.source().display()))
 }

@@ -1,9 +1,10 @@
 //! A separate process that cleans up after this one has ended.
 //!
-//! Destructors cannot be relied on to end the children of a test run: statics are never dropped, and `kill -9` runs no
-//! code. `PR_SET_PDEATHSIG` needs `unsafe` (`pre_exec`), fires when the *thread* that started the child ends, and
-//! removes no folders. A pipe has none of these problems: the kernel closes our end in any case, and the guardian (a
-//! shell script, so that it needs no binary of ours) reads end of file.
+//! Destructors cannot be relied on to end the children of a test run: statics are never dropped,
+//! and `kill -9` runs no code. `PR_SET_PDEATHSIG` needs `unsafe` (`pre_exec`), fires when the
+//! *thread* that started the child ends, and removes no folders. A pipe has none of these problems:
+//! the kernel closes our end in any case, and the guardian (a shell script, so that it needs no
+//! binary of ours) reads end of file.
 
 use std::{
     io::Write as _,
@@ -35,7 +36,8 @@ impl Guardian {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .current_dir("/")
-            // In a process group of its own, so that a signal to ours (from a terminal or a CI runner) does not kill it.
+            // In a process group of its own, so that a signal to ours (from a terminal or a CI
+            // runner) does not kill it.
             .process_group(0)
             .spawn()
             .context("failed to start the sandbox's guardian with /bin/sh")?;
@@ -48,7 +50,8 @@ impl Guardian {
         self.send(&format!("+pid {pid}"))
     }
 
-    /// Has an adopted process get SIGQUIT before it is killed. It must not be waited for, since its id could then be reused.
+    /// Has an adopted process get SIGQUIT before it is killed. It must not be waited for, since its
+    /// id could then be reused.
     pub(crate) fn quit_first(&self, pid: u32) -> anyhow::Result<()> {
         self.send(&format!("+quit {pid}"))
     }

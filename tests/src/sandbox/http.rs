@@ -20,13 +20,18 @@ pub(crate) async fn get(url: &str) -> anyhow::Result<Bytes> {
 }
 
 /// Returns status and body of the response.
-pub(crate) async fn send(request: http::Request<Full<Bytes>>) -> anyhow::Result<(http::StatusCode, Bytes)> {
-    // A new client for each request, since a shared one would be tied to the runtime of the first test.
+pub(crate) async fn send(
+    request: http::Request<Full<Bytes>>,
+) -> anyhow::Result<(http::StatusCode, Bytes)> {
+    // A new client for each request, since a shared one would be tied to the runtime of the first
+    // test.
     let client = Client::builder(TokioExecutor::new()).build_http();
     let url = request.uri().clone();
     let exchange = async {
         let response = client.request(request).await?;
         Ok((response.status(), response.into_body().collect().await?.to_bytes()))
     };
-    tokio::time::timeout(LIMIT, exchange).await.with_context(|| format!("{url} did not answer within {LIMIT:?}"))?
+    tokio::time::timeout(LIMIT, exchange)
+        .await
+        .with_context(|| format!("{url} did not answer within {LIMIT:?}"))?
 }

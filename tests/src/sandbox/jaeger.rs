@@ -54,7 +54,9 @@ impl Jaeger {
                 },
             },
             "extensions": {
-                "jaeger_storage": { "backends": { "memory": { "memory": { "max_traces": 100_000 } } } },
+                "jaeger_storage": {
+                    "backends": { "memory": { "memory": { "max_traces": 100_000 } } },
+                },
                 "jaeger_query": {
                     "storage": { "traces": "memory" },
                     "http": { "endpoint": at(query) },
@@ -62,7 +64,12 @@ impl Jaeger {
                 },
             },
             "receivers": {
-                "otlp": { "protocols": { "grpc": { "endpoint": at(grpc) }, "http": { "endpoint": at(http) } } },
+                "otlp": {
+                    "protocols": {
+                        "grpc": { "endpoint": at(grpc) },
+                        "http": { "endpoint": at(http) },
+                    },
+                },
             },
             "exporters": { "jaeger_storage_exporter": { "trace_storage": "memory" } },
         });
@@ -92,7 +99,8 @@ impl Jaeger {
         }
     }
 
-    /// Returns the endpoint for OTLP over gRPC as `host:port`, the form that Kubernetes and etcd need.
+    /// Returns the endpoint for OTLP over gRPC as `host:port`, the form that Kubernetes and etcd
+    /// need.
     pub fn otlp_endpoint(&self) -> String {
         format!("127.0.0.1:{}", self.grpc)
     }
@@ -120,7 +128,8 @@ impl Jaeger {
     /// Returns a trace as Jaeger's JSON text.
     pub async fn trace_text(&self, trace_id: &str) -> anyhow::Result<String> {
         let url = format!("{}/api/v3/traces/{trace_id}", self.query_url());
-        let body = http::get(&url).await.with_context(|| format!("failed to read trace {trace_id}"))?;
+        let body =
+            http::get(&url).await.with_context(|| format!("failed to read trace {trace_id}"))?;
         Ok(String::from_utf8(body.into())?)
     }
 

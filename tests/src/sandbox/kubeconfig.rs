@@ -10,7 +10,8 @@ use super::certs::Identity;
 /// Returns the settings for a client of a cluster on loopback. kube takes `HTTPS_PROXY` even for
 /// loopback, so no client could be made on a machine that has a proxy.
 pub async fn client_config(kubeconfig: kube::config::Kubeconfig) -> anyhow::Result<Config> {
-    let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
+    let mut config =
+        Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
     config.proxy_url = None;
     Ok(config)
 }
@@ -34,7 +35,8 @@ struct Entry {
     credential: Credential,
 }
 
-/// A kubeconfig with inline data. [`Display`](fmt::Display) writes it as YAML. The first context is the current one.
+/// A kubeconfig with inline data. [`Display`](fmt::Display) writes it as YAML. The first context is
+/// the current one.
 #[derive(Debug, Clone, Default)]
 pub struct Kubeconfig(Vec<Entry>);
 
@@ -46,7 +48,13 @@ impl Kubeconfig {
 
     /// Adds a context, with a cluster and a user of the same name.
     #[must_use]
-    pub fn context(mut self, name: &str, server: &str, authority_pem: &str, credential: Credential) -> Self {
+    pub fn context(
+        mut self,
+        name: &str,
+        server: &str,
+        authority_pem: &str,
+        credential: Credential,
+    ) -> Self {
         self.0.push(Entry {
             context: name.to_owned(),
             server: server.to_owned(),
@@ -79,7 +87,10 @@ impl fmt::Display for Kubeconfig {
         }
         writeln!(f, "contexts:")?;
         for Entry { context, .. } in entries {
-            writeln!(f, "- name: {context}\n  context:\n    cluster: {context}\n    user: {context}")?;
+            writeln!(
+                f,
+                "- name: {context}\n  context:\n    cluster: {context}\n    user: {context}"
+            )?;
         }
         writeln!(f, "users:")?;
         for Entry { context, credential, .. } in entries {
@@ -88,7 +99,11 @@ impl fmt::Display for Kubeconfig {
                 Credential::Certificate(Identity { certificate, key }) => {
                     let certificate = BASE64_STANDARD.encode(certificate);
                     let key = BASE64_STANDARD.encode(key);
-                    writeln!(f, "  user:\n    client-certificate-data: {certificate}\n    client-key-data: {key}")?;
+                    writeln!(
+                        f,
+                        "  user:\n    client-certificate-data: {certificate}\n    \
+                         client-key-data: {key}"
+                    )?;
                 }
                 Credential::Token(token) => writeln!(f, "  user:\n    token: {token}")?,
                 Credential::Nothing => writeln!(f, "  user: {{}}")?,

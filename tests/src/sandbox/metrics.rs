@@ -21,13 +21,16 @@ impl Metrics {
         self.0
             .iter()
             .filter(|sample| sample.name == name)
-            .filter(|sample| labels.iter().all(|(k, v)| sample.labels.iter().any(|(sk, sv)| sk == k && sv == v)))
+            .filter(|sample| {
+                labels.iter().all(|(k, v)| sample.labels.iter().any(|(sk, sv)| sk == k && sv == v))
+            })
             .map(|sample| sample.value)
             .sum()
     }
 
-    /// Returns the number of answered requests for a resource (`configmaps`). The verb is as in the metric's label: `APPLY`
-    /// for a server-side apply, `PATCH` for other patches, `GET`, `LIST`, `WATCH`, `POST`, `PUT`, `DELETE`.
+    /// Returns the number of answered requests for a resource (`configmaps`). The verb is as in the
+    /// metric's label: `APPLY` for a server-side apply, `PATCH` for other patches, `GET`, `LIST`,
+    /// `WATCH`, `POST`, `PUT`, `DELETE`.
     pub fn requests(&self, verb: &str, resource: &str) -> u64 {
         // Exact, since the counter is a whole number far below 2^52.
         self.sum("apiserver_request_total", &[("verb", verb), ("resource", resource)]) as u64

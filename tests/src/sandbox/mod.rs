@@ -1,4 +1,5 @@
-//! Kubernetes, a collector of traces and PostgreSQL on this machine, for the duration of a test binary.
+//! Kubernetes, a collector of traces and PostgreSQL on this machine, for the duration of a test
+//! binary.
 
 use std::io::Write as _;
 
@@ -51,8 +52,8 @@ pub use prometheus::Prometheus;
 pub use tools::{Tool, Toolbox, are_pinned, use_pinned};
 pub use trace::{Link, Span, SpanEvent, Trace};
 
-/// The environment that all tests of one binary share: the clusters `east` and `west` on one etcd, and a collector that
-/// receives their spans.
+/// The environment that all tests of one binary share: the clusters `east` and `west` on one etcd,
+/// and a collector that receives their spans.
 #[derive(Debug)]
 pub struct Sandbox {
     control_plane: ControlPlane,

@@ -1,4 +1,5 @@
-//! A cluster with one real node: a kubelet, containerd and runc, in namespaces of their own and with no route out.
+//! A cluster with one real node: a kubelet, containerd and runc, in namespaces of their own and
+//! with no route out.
 //!
 //! It has no DNS, no StorageClass and no registry, and does not enforce NetworkPolicies.
 
@@ -35,10 +36,16 @@ use crate::prerequisites::Prerequisite;
 /// The node's address in its own network.
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 88, 0, 1);
 const API_PORT: u16 = 6443;
-const TOOLS: [Tool; 5] =
-    [Tool::Etcd, Tool::KubeApiserver, Tool::KubeControllerManager, Tool::KubeScheduler, Tool::Kubectl];
+const TOOLS: [Tool; 5] = [
+    Tool::Etcd,
+    Tool::KubeApiserver,
+    Tool::KubeControllerManager,
+    Tool::KubeScheduler,
+    Tool::Kubectl,
+];
 /// The programs of the machine that a node needs.
-const PROGRAMS: [&str; 9] = ["containerd", "ctr", "runc", "busybox", "iptables", "ip", "nsenter", "unshare", "pgrep"];
+const PROGRAMS: [&str; 9] =
+    ["containerd", "ctr", "runc", "busybox", "iptables", "ip", "nsenter", "unshare", "pgrep"];
 const SYSTEM_PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// A running cluster with one real node. It ends with this value, or with the process.
@@ -56,19 +63,23 @@ pub struct Node {
 }
 
 impl Node {
-    /// An image with busybox, which every node has. Any other name below `localhost:5000` is an image that cannot be pulled.
+    /// An image with busybox, which every node has. Any other name below `localhost:5000` is an
+    /// image that cannot be pulled.
     pub const BUSYBOX: &str = "localhost:5000/busybox:1";
     /// The name of the context in its kubeconfigs.
     pub const CONTEXT: &str = "node";
 
-    /// Returns the node that all tests of this process share. Where none can run, the test is reported as skipped.
+    /// Returns the node that all tests of this process share. Where none can run, the test is
+    /// reported as skipped.
     ///
     /// # Panics
     ///
     /// Panics if the node does not start.
     pub async fn shared() -> Option<&'static Self> {
         static SHARED: OnceCell<Result<Node, String>> = OnceCell::const_new();
-        if let Some(missing) = [Prerequisite::Root, Prerequisite::Containerd].into_iter().find(|need| !need.is_met()) {
+        if let Some(missing) =
+            [Prerequisite::Root, Prerequisite::Containerd].into_iter().find(|need| !need.is_met())
+        {
             missing.skip();
             return None;
         }
@@ -78,8 +89,12 @@ impl Node {
 
     /// Reports whether the programs are installed that a node takes from the machine.
     pub(crate) fn has_programs() -> bool {
-        let is_installed = |name: &&str| SYSTEM_PATH.split(':').any(|folder| Path::new(folder).join(name).is_file());
-        PROGRAMS.iter().all(is_installed) && Path::new("/usr/lib/cni/bridge").is_file() && conda::kubelet().is_ok()
+        let is_installed = |name: &&str| {
+            SYSTEM_PATH.split(':').any(|folder| Path::new(folder).join(name).is_file())
+        };
+        PROGRAMS.iter().all(is_installed)
+            && Path::new("/usr/lib/cni/bridge").is_file()
+            && conda::kubelet().is_ok()
     }
 
     /// Starts a node, and waits until it can run pods.
@@ -99,8 +114,12 @@ impl Node {
             .spawn()
             .context("failed to run bash")?;
         let mut pid = String::new();
-        BufReader::new(script.stdout.take().context("the script has no output")?).read_line(&mut pid)?;
-        let pid = pid.trim().parse().map_err(|_| anyhow!("the node did not start:\n{}", log_tails(&folder)))?;
+        BufReader::new(script.stdout.take().context("the script has no output")?)
+            .read_line(&mut pid)?;
+        let pid = pid
+            .trim()
+            .parse()
+            .map_err(|_| anyhow!("the node did not start:\n{}", log_tails(&folder)))?;
         let network = Network::of(pid)?;
         let url = format!("https://{}", network.forward((ADDRESS, API_PORT).into())?);
         let node = Self { script, pid, network, authority, url, folder };
@@ -112,8 +131,12 @@ impl Node {
         node.import(&Image::pause()?)?;
         node.import(&Image::busybox(Self::BUSYBOX)?)?;
         let nodes = Api::<core::Node>::all(node.client().await?);
-        let is_schedulable = |found: core::Node| found.spec.is_some_and(|spec| spec.taints.is_none());
-        node.until("the node to be ready", async || nodes.get("node").await.is_ok_and(is_schedulable)).await?;
+        let is_schedulable =
+            |found: core::Node| found.spec.is_some_and(|spec| spec.taints.is_none());
+        node.until("the node to be ready", async || {
+            nodes.get("node").await.is_ok_and(is_schedulable)
+        })
+        .await?;
         Ok(node)
     }
 
@@ -125,12 +148,19 @@ impl Node {
     /// Returns the kubeconfig of a user with at most one group.
     pub fn kubeconfig_for(&self, user: &str, groups: &[&str]) -> anyhow::Result<Kubeconfig> {
         let credential = Credential::Certificate(self.authority.client(user, groups)?);
-        Ok(Kubeconfig::new().context(Self::CONTEXT, &self.url, self.authority.certificate(), credential))
+        Ok(Kubeconfig::new().context(
+            Self::CONTEXT,
+            &self.url,
+            self.authority.certificate(),
+            credential,
+        ))
     }
 
-    /// Returns a client with an administrator's rights, which is tied to the runtime of the calling test.
+    /// Returns a client with an administrator's rights, which is tied to the runtime of the calling
+    /// test.
     pub async fn client(&self) -> anyhow::Result<Client> {
-        let kubeconfig = kube::config::Kubeconfig::from_yaml(&self.kubeconfig_admin()?.to_string())?;
+        let kubeconfig =
+            kube::config::Kubeconfig::from_yaml(&self.kubeconfig_admin()?.to_string())?;
         Ok(Client::try_from(client_config(kubeconfig).await?)?)
     }
 
@@ -142,17 +172,21 @@ impl Node {
         Api::all(client.clone()).create(&PostParams::default(), &namespace).await?;
         let accounts = Api::<ServiceAccount>::namespaced(client.clone(), name);
         let config_maps = Api::<ConfigMap>::namespaced(client, name);
-        let is_furnished =
-            async || accounts.get("default").await.is_ok() && config_maps.get("kube-root-ca.crt").await.is_ok();
+        let is_furnished = async || {
+            accounts.get("default").await.is_ok()
+                && config_maps.get("kube-root-ca.crt").await.is_ok()
+        };
         self.until("the default objects of a namespace", is_furnished).await
     }
 
-    /// Returns an address on this machine's loopback that leads to `target` in the node's network, such as a Service.
+    /// Returns an address on this machine's loopback that leads to `target` in the node's network,
+    /// such as a Service.
     pub fn forward(&self, target: SocketAddr) -> anyhow::Result<SocketAddr> {
         self.network.forward(target)
     }
 
-    /// Returns an address at which pods reach `target` on this machine's loopback, such as a database.
+    /// Returns an address at which pods reach `target` on this machine's loopback, such as a
+    /// database.
     pub fn expose(&self, target: SocketAddr) -> anyhow::Result<SocketAddr> {
         self.network.expose(ADDRESS, target)
     }
@@ -161,14 +195,23 @@ impl Node {
     pub fn import(&self, image: &Image) -> anyhow::Result<()> {
         let import = ["--namespace", "k8s.io", "images", "import", "-"];
         let ran = self.command("ctr").args(import).stdin(image.archive()?).output()?;
-        ensure!(ran.status.success(), "failed to import an image: {}", String::from_utf8_lossy(&ran.stderr));
+        ensure!(
+            ran.status.success(),
+            "failed to import an image: {}",
+            String::from_utf8_lossy(&ran.stderr)
+        );
         Ok(())
     }
 
     /// Returns a command that runs as the node's root, in all its namespaces.
     fn command(&self, program: &str) -> Command {
         let mut command = Command::new("nsenter");
-        command.env_clear().env("PATH", SYSTEM_PATH).args(["--all", "--target", &self.pid.to_string(), program]);
+        command.env_clear().env("PATH", SYSTEM_PATH).args([
+            "--all",
+            "--target",
+            &self.pid.to_string(),
+            program,
+        ]);
         command
     }
 
@@ -197,12 +240,18 @@ fn furnish(folder: &Folder, authority: &Authority, tools: &Toolbox) -> anyhow::R
         let entry = entry?;
         fs::copy(entry.path(), folder.path().join(entry.file_name()))?;
     }
-    let server = authority.server(&["127.0.0.1", &ADDRESS.to_string(), "10.96.0.1", "kubernetes.default.svc"])?;
+    let server = authority.server(&[
+        "127.0.0.1",
+        &ADDRESS.to_string(),
+        "10.96.0.1",
+        "kubernetes.default.svc",
+    ])?;
     let admin = authority.client("admin", &["system:masters"])?;
     let accounts = SigningKey::new()?;
     let url = format!("https://{ADDRESS}:{API_PORT}");
     let credential = Credential::Certificate(admin.clone());
-    let kubeconfig = Kubeconfig::new().context(Node::CONTEXT, &url, authority.certificate(), credential);
+    let kubeconfig =
+        Kubeconfig::new().context(Node::CONTEXT, &url, authority.certificate(), credential);
     for (name, text) in [
         ("ca.crt", authority.certificate()),
         ("server.crt", &server.certificate),
@@ -233,7 +282,11 @@ fn log_tails(folder: &Folder) -> String {
     let tail = |file: fs::DirEntry| {
         let log = fs::read_to_string(file.path()).ok()?;
         let lines: Vec<_> = log.lines().collect();
-        Some(format!("{}:\n{}\n", file.file_name().display(), lines[lines.len().saturating_sub(5)..].join("\n")))
+        Some(format!(
+            "{}:\n{}\n",
+            file.file_name().display(),
+            lines[lines.len().saturating_sub(5)..].join("\n")
+        ))
     };
     files.filter_map(tail).collect()
 }

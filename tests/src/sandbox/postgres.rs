@@ -54,22 +54,26 @@ impl Postgres {
     /// The password in every [URL](Self::url). The server checks it.
     pub const PASSWORD: &str = "sandbox-database-password";
 
-    /// Returns the server that all tests of this process share, each with its own [database](Self::database). A test that stops
-    /// the server, changes its settings or counts its connections has to [start](Self::start) its own.
+    /// Returns the server that all tests of this process share, each with its own
+    /// [database](Self::database). A test that stops the server, changes its settings or counts its
+    /// connections has to [start](Self::start) its own.
     pub async fn shared() -> anyhow::Result<Option<&'static Self>> {
         static SHARED: OnceCell<Postgres> = OnceCell::const_new();
         let Some(programs) = Self::programs_or_skip().await? else { return Ok(None) };
         let start = async || {
             let mut postgres = Self::start_with(programs).await?;
             postgres.is_shared = true;
-            // A static is never dropped, and after SIGKILL the server would leave its shared memory behind.
-            Guardian::get()?.quit_first(postgres.server.as_ref().context("PostgreSQL was not started")?.id())?;
+            // A static is never dropped, and after SIGKILL the server would leave its shared memory
+            // behind.
+            Guardian::get()?
+                .quit_first(postgres.server.as_ref().context("PostgreSQL was not started")?.id())?;
             anyhow::Ok(postgres)
         };
         SHARED.get_or_try_init(start).await.map(Some)
     }
 
-    /// Starts an empty server. If PostgreSQL cannot be had, says so and returns `None`, or fails if `CI` is set.
+    /// Starts an empty server. If PostgreSQL cannot be had, says so and returns `None`, or fails if
+    /// `CI` is set.
     pub async fn start() -> anyhow::Result<Option<Self>> {
         let Some(programs) = Self::programs_or_skip().await? else { return Ok(None) };
         Self::start_with(programs).await.map(Some)
@@ -118,7 +122,9 @@ impl Postgres {
         static FOUND: OnceLock<anyhow::Result<PathBuf>> = OnceLock::new();
         match FOUND.get_or_init(|| installed().map_or_else(conda::postgres, Ok)) {
             Ok(folder) => Ok(folder),
-            Err(error) => bail!("PostgreSQL is not installed, and could not be had from conda-forge: {error:#}"),
+            Err(error) => bail!(
+                "PostgreSQL is not installed, and could not be had from conda-forge: {error:#}"
+            ),
         }
     }
 
@@ -134,7 +140,10 @@ impl Postgres {
         let password = Self::PASSWORD;
         // The parameter `host` replaces the host, which a URL with a user must have.
         let socket = self.folder.path().display();
-        format!("postgres://{USER}:{password}@localhost:{}/{database}?host={socket}", self.port.unwrap_or(5432))
+        format!(
+            "postgres://{USER}:{password}@localhost:{}/{database}?host={socket}",
+            self.port.unwrap_or(5432)
+        )
     }
 
     /// Restarts the server so that it also listens on loopback. Earlier URLs no longer lead to it.
@@ -166,7 +175,10 @@ impl Postgres {
         let before = self.sql(&url, "SELECT pg_conf_load_time()").await?;
         self.sql(&url, "SELECT pg_reload_conf()").await?;
         while self.sql(&url, "SELECT pg_conf_load_time()").await? == before {
-            ensure!(Instant::now() < deadline, "PostgreSQL did not read its settings within {START:?}");
+            ensure!(
+                Instant::now() < deadline,
+                "PostgreSQL did not read its settings within {START:?}"
+            );
         }
         Ok(())
     }
@@ -176,15 +188,32 @@ impl Postgres {
         let script = format!("DROP SCHEMA public CASCADE; CREATE SCHEMA public;\n{dump}");
         let file = self.folder.write(&format!("{}.sql", uuid::Uuid::new_v4()), &script)?;
         let mut psql = self.command("psql");
-        psql.args(["--no-psqlrc", "--set=ON_ERROR_STOP=1", "--single-transaction", "--dbname", url, "--file"])
-            .arg(file);
+        psql.args([
+            "--no-psqlrc",
+            "--set=ON_ERROR_STOP=1",
+            "--single-transaction",
+            "--dbname",
+            url,
+            "--file",
+        ])
+        .arg(file);
         output(psql).await.map(drop)
     }
 
-    /// Runs SQL in the database at `url`. Returns a line for each row, with `|` between the columns.
+    /// Runs SQL in the database at `url`. Returns a line for each row, with `|` between the
+    /// columns.
     pub async fn sql(&self, url: &str, sql: &str) -> anyhow::Result<String> {
         let mut psql = self.command("psql");
-        psql.args(["--no-psqlrc", "--no-align", "--tuples-only", "--quiet", "--dbname", url, "--command", sql]);
+        psql.args([
+            "--no-psqlrc",
+            "--no-align",
+            "--tuples-only",
+            "--quiet",
+            "--dbname",
+            url,
+            "--command",
+            sql,
+        ]);
         Ok(output(psql).await?.trim_end().to_owned())
     }
 
@@ -200,12 +229,16 @@ impl Postgres {
         if let Some(mut server) = self.server.take() {
             // With SIGTERM it would wait for its clients to disconnect.
             server.signal(Signal::INT);
-            server.wait(START).await.with_context(|| format!("PostgreSQL did not stop:\n{}", server.log_tail()))?;
+            server
+                .wait(START)
+                .await
+                .with_context(|| format!("PostgreSQL did not stop:\n{}", server.log_tail()))?;
         }
         Ok(())
     }
 
-    /// Restarts the server so that commits wait for the disk, which tests do not need and measurements do.
+    /// Restarts the server so that commits wait for the disk, which tests do not need and
+    /// measurements do.
     pub async fn make_durable(&mut self) -> anyhow::Result<()> {
         self.is_durable = true;
         self.restart().await
@@ -221,9 +254,9 @@ impl Postgres {
         command.arg("--max_connections=500");
         // With mmap, a killed server leaves nothing in /dev/shm.
         command.args(["--listen_addresses=", "--dynamic_shared_memory_type=mmap"]);
-        command.args(
-            self.port.iter().flat_map(|port| ["--listen_addresses=127.0.0.1".to_owned(), format!("--port={port}")]),
-        );
+        command.args(self.port.iter().flat_map(|port| {
+            ["--listen_addresses=127.0.0.1".to_owned(), format!("--port={port}")]
+        }));
         let url = self.url("postgres");
         let log = self.folder.path().join("log");
         self.server = Some(Process::start_as(unprivileged(), "postgres", &command, &log)?);
@@ -234,7 +267,10 @@ impl Postgres {
             match connected {
                 Ok(_) => return Ok(()),
                 Err(error) if Instant::now() >= deadline => {
-                    bail!("PostgreSQL accepted no connection within {START:?} ({error}):\n{}", server.log_tail())
+                    bail!(
+                        "PostgreSQL accepted no connection within {START:?} ({error}):\n{}",
+                        server.log_tail()
+                    )
                 }
                 Err(_) => server.check_running()?,
             }
@@ -245,7 +281,9 @@ impl Postgres {
     fn command(&self, program: &str) -> Command {
         let mut command = Command::new(self.programs.join(program));
         // Variables such as PGHOSTADDR would lead to another server.
-        for (name, _) in env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG")) {
+        for (name, _) in
+            env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG"))
+        {
             command.env_remove(name);
         }
         command.current_dir(self.folder.path()).env("HOME", self.folder.path());
@@ -255,7 +293,8 @@ impl Postgres {
 
 impl Drop for Postgres {
     fn drop(&mut self) {
-        // After SIGQUIT, unlike SIGKILL, the server waits for its children and frees its shared memory.
+        // After SIGQUIT, unlike SIGKILL, the server waits for its children and frees its shared
+        // memory.
         let Some(server) = &mut self.server else { return };
         server.signal(Signal::QUIT);
         let deadline = Instant::now() + START;
@@ -287,6 +326,10 @@ async fn output(mut command: Command) -> anyhow::Result<String> {
     let program = command.get_program().display().to_string();
     let output = tokio::task::spawn_blocking(move || command.stdin(Stdio::null()).output()).await?;
     let output = output.with_context(|| format!("failed to run {program}"))?;
-    ensure!(output.status.success(), "{program} failed: {}", String::from_utf8_lossy(&output.stderr));
+    ensure!(
+        output.status.success(),
+        "{program} failed: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     Ok(String::from_utf8(output.stdout)?)
 }

@@ -18,11 +18,12 @@ use super::guardian::Guardian;
 /// Interval for polling.
 pub(crate) const POLL: Duration = Duration::from_millis(20);
 
-/// Limit for the start of a program. Seconds are usual; only a program that hangs should reach it, even on a busy machine.
+/// Limit for the start of a program. Seconds are usual; only a program that hangs should reach it,
+/// even on a busy machine.
 pub(crate) const START: Duration = Duration::from_secs(300);
 
-/// Exit status and resource usage of a process. The kernel's figure for memory is left out, because it includes the parent's
-/// memory at the start.
+/// Exit status and resource usage of a process. The kernel's figure for memory is left out, because
+/// it includes the parent's memory at the start.
 #[derive(Debug, Clone, Copy)]
 pub struct Ended {
     /// The exit status.
@@ -31,7 +32,8 @@ pub struct Ended {
     pub cpu: Duration,
 }
 
-/// A child process in a process group of its own. It is killed when this value is dropped, or when this process ends.
+/// A child process in a process group of its own. It is killed when this value is dropped, or when
+/// this process ends.
 #[derive(Debug)]
 pub struct Process {
     name: String,
@@ -43,20 +45,24 @@ pub struct Process {
 impl Process {
     /// Starts `command` with standard output and error going to the file `log`.
     ///
-    /// The child first waits for a line from us, and only then executes `command`. The line is sent after the guardian
-    /// has its id, so that the command never runs without a guardian.
+    /// The child first waits for a line from us, and only then executes `command`. The line is sent
+    /// after the guardian has its id, so that the command never runs without a guardian.
     pub fn start(name: &str, command: &Command, log: &Path) -> anyhow::Result<Self> {
         Self::start_as(None, name, command, log)
     }
 
     /// Does the same as another user, if one is given, whose id is also that of the group.
-    pub(crate) fn start_as(user: Option<u32>, name: &str, command: &Command, log: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn start_as(
+        user: Option<u32>,
+        name: &str,
+        command: &Command,
+        log: &Path,
+    ) -> anyhow::Result<Self> {
         let guardian = Guardian::get()?;
-        let output = File::options()
-            .create(true)
-            .append(true)
-            .open(log)
-            .with_context(|| format!("failed to create the log of {name}, {}", log.display()))?;
+        let output =
+            File::options().create(true).append(true).open(log).with_context(|| {
+                format!("failed to create the log of {name}, {}", log.display())
+            })?;
         let mut gate = Command::new("/bin/sh");
         gate.args(["-c", r#"read -r go && exec "$@" </dev/null"#, name])
             .arg(command.get_program())
@@ -105,7 +111,9 @@ impl Process {
 
     /// Returns the content of the log file so far.
     pub fn log(&self) -> String {
-        fs::read(&self.log).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
+        fs::read(&self.log)
+            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+            .unwrap_or_default()
     }
 
     /// Returns the last lines of the log, indented, for error messages.
@@ -129,7 +137,9 @@ impl Process {
     /// Fails with the tail of the log if the process has ended.
     pub fn check_running(&mut self) -> anyhow::Result<()> {
         match self.exited() {
-            Some(status) => bail!("{} ended ({}):\n{}", self.name, describe(status), self.log_tail()),
+            Some(status) => {
+                bail!("{} ended ({}):\n{}", self.name, describe(status), self.log_tail())
+            }
             None => Ok(()),
         }
     }
@@ -148,13 +158,15 @@ impl Process {
         }
     }
 
-    /// Waits until the process has ended, and returns its resource usage. After `limit` it is killed.
+    /// Waits until the process has ended, and returns its resource usage. After `limit` it is
+    /// killed.
     pub async fn ended_by_itself(mut self, limit: Duration) -> anyhow::Result<Ended> {
         let name = self.name.clone();
         let pid = self.pid();
         let waiting = tokio::task::spawn_blocking(move || {
             // The resource usage is only available when the process is reaped.
-            let usage = self.child.wait4().with_context(|| format!("failed to wait for {}", self.name))?;
+            let usage =
+                self.child.wait4().with_context(|| format!("failed to wait for {}", self.name))?;
             self.ended(usage.status);
             let cpu = usage.rusage.utime + usage.rusage.stime;
             anyhow::Ok((Ended { status: usage.status, cpu }, self))
@@ -197,7 +209,8 @@ impl Process {
             return status;
         }
         kill_process_group(self.pid(), Signal::KILL).ok();
-        let status = self.child.wait().unwrap_or_else(|_| ExitStatus::from_raw(Signal::KILL.as_raw()));
+        let status =
+            self.child.wait().unwrap_or_else(|_| ExitStatus::from_raw(Signal::KILL.as_raw()));
         self.ended(status);
         status
     }
@@ -230,7 +243,8 @@ fn describe(status: ExitStatus) -> String {
 
 /// Reports whether a process with this id exists and is not a zombie.
 pub fn is_alive(pid: u32) -> bool {
-    // The state is the first field after the program's name, which is in parentheses and may itself contain some.
+    // The state is the first field after the program's name, which is in parentheses and may itself
+    // contain some.
     fs::read_to_string(format!("/proc/{pid}/stat"))
         .ok()
         .and_then(|stat| stat.rsplit_once(") ").map(|(_, rest)| !rest.starts_with(['Z', 'X'])))

@@ -40,7 +40,8 @@ struct Progress {
 impl Progress {
     fn start(text: String) -> Self {
         let now = Instant::now();
-        let progress = Self { text, started: now, reported: now, terminal: io::stderr().is_terminal() };
+        let progress =
+            Self { text, started: now, reported: now, terminal: io::stderr().is_terminal() };
         if !progress.terminal {
             report(&progress.text);
         }
@@ -64,7 +65,11 @@ impl Progress {
     fn finish(self, how: &str) {
         let back = if self.terminal { "\r" } else { "" };
         let clear = if self.terminal { "\x1b[K" } else { "" };
-        report(&format!("{back}{}: {how} in {}{clear}", self.text, minutes(self.started.elapsed().as_secs())));
+        report(&format!(
+            "{back}{}: {how} in {}{clear}",
+            self.text,
+            minutes(self.started.elapsed().as_secs())
+        ));
     }
 }
 

@@ -37,15 +37,17 @@ impl Prometheus {
         let find = || {
             conda::prometheus().or_else(|error| {
                 let path = env::var_os("PATH").unwrap_or_default();
-                let installed =
-                    env::split_paths(&path).map(|folder| folder.join("prometheus")).find(|file| file.is_file());
+                let installed = env::split_paths(&path)
+                    .map(|folder| folder.join("prometheus"))
+                    .find(|file| file.is_file());
                 installed.ok_or_else(|| format!("there is no Prometheus: {error:#}"))
             })
         };
         FOUND.get_or_init(find).as_deref().map_err(|error| anyhow!("{error}"))
     }
 
-    /// Starts one that scrapes nothing, and waits until it answers. Where there is none, the test is reported as skipped.
+    /// Starts one that scrapes nothing, and waits until it answers. Where there is none, the test
+    /// is reported as skipped.
     pub async fn start() -> anyhow::Result<Option<Self>> {
         if !Prerequisite::Prometheus.is_met() {
             Prerequisite::Prometheus.skip();
@@ -56,7 +58,11 @@ impl Prometheus {
 
     /// Starts one that scrapes this address every second, and waits until it answers.
     pub async fn scraping(target: SocketAddr) -> anyhow::Result<Self> {
-        let job = json!({"job_name": "target", "scrape_interval": "1s", "static_configs": [{"targets": [target]}]});
+        let job = json!({
+            "job_name": "target",
+            "scrape_interval": "1s",
+            "static_configs": [{"targets": [target]}],
+        });
         Self::with_config(&json!({"scrape_configs": [job]})).await
     }
 
@@ -77,13 +83,18 @@ impl Prometheus {
         command.arg("--config.file").arg(folder.write("config.yaml", &config.to_string())?);
         command.arg("--storage.tsdb.path").arg(folder.path().join("data"));
         command.arg(format!("--web.listen-address=127.0.0.1:{port}"));
-        let process = Process::start("prometheus", &command, &folder.path().join("prometheus.log"))?;
-        let mut prometheus = Self { process, url: format!("http://127.0.0.1:{port}"), _folder: folder };
+        let process =
+            Process::start("prometheus", &command, &folder.path().join("prometheus.log"))?;
+        let mut prometheus =
+            Self { process, url: format!("http://127.0.0.1:{port}"), _folder: folder };
         let deadline = Instant::now() + START;
         while http::get(&format!("{}/-/ready", prometheus.url)).await.is_err() {
             prometheus.process.check_running()?;
             if Instant::now() >= deadline {
-                bail!("Prometheus did not answer within {START:?}:\n{}", prometheus.process.log_tail());
+                bail!(
+                    "Prometheus did not answer within {START:?}:\n{}",
+                    prometheus.process.log_tail()
+                );
             }
             tokio::time::sleep(POLL).await;
         }

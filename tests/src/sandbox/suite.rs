@@ -1,4 +1,5 @@
-//! Everything that the end-to-end tests need, built before they proceed so that no compiler competes with them.
+//! Everything that the end-to-end tests need, built before they proceed so that no compiler
+//! competes with them.
 
 use std::{env, sync::Once};
 
@@ -6,18 +7,29 @@ use super::{Postgres, Prometheus, Tool, Toolbox, helmfile, report, sops};
 use crate::{clients::Language, programs};
 
 /// Tools that only `cargo compare` and ignored tests use. The tests need all others.
-const NOT_NEEDED: [Tool; 5] =
-    [Tool::CliUtilsApply, Tool::FluxApply, Tool::Jaeger, Tool::KubeApiserver127, Tool::KubeApiserver130];
+const NOT_NEEDED: [Tool; 5] = [
+    Tool::CliUtilsApply,
+    Tool::FluxApply,
+    Tool::Jaeger,
+    Tool::KubeApiserver127,
+    Tool::KubeApiserver130,
+];
 
-/// Builds everything that the tests need: Go programs, Rust programs, and the clients whose toolchains are installed.
+/// Builds everything that the tests need: Go programs, Rust programs, and the clients whose
+/// toolchains are installed.
 pub fn build() -> anyhow::Result<()> {
-    let tools: Vec<Tool> = Tool::ALL.into_iter().filter(|tool| !NOT_NEEDED.contains(tool)).collect();
+    let tools: Vec<Tool> =
+        Tool::ALL.into_iter().filter(|tool| !NOT_NEEDED.contains(tool)).collect();
     Toolbox::resolve(&tools)?;
     programs::build_for_tests()?;
-    for error in
-        [Postgres::programs().err(), Prometheus::program().err(), sops::programs().err(), helmfile::program().err()]
-            .into_iter()
-            .flatten()
+    for error in [
+        Postgres::programs().err(),
+        Prometheus::program().err(),
+        sops::programs().err(),
+        helmfile::program().err(),
+    ]
+    .into_iter()
+    .flatten()
     {
         report(&format!("sandbox: {error}"));
     }
@@ -27,7 +39,8 @@ pub fn build() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// In a run of all end-to-end tests, blocks until everything is built. Elsewhere, each program is built on first use.
+/// In a run of all end-to-end tests, blocks until everything is built. Elsewhere, each program is
+/// built on first use.
 pub fn wait() {
     static BUILT: Once = Once::new();
     BUILT.call_once(|| {
@@ -36,7 +49,9 @@ pub fn wait() {
         if is_whole_suite(arguments)
             && let Err(error) = build()
         {
-            report(&format!("sandbox: a build failed; the tests that do not need it go on: {error:#}"));
+            report(&format!(
+                "sandbox: a build failed; the tests that do not need it go on: {error:#}"
+            ));
         }
     });
 }
@@ -53,7 +68,10 @@ fn is_whole_suite(mut arguments: impl Iterator<Item = String>) -> bool {
             return false;
         }
     }
-    program.rsplit('/').next().is_some_and(|name| name.starts_with("it-") || name.starts_with("hostile-"))
+    program
+        .rsplit('/')
+        .next()
+        .is_some_and(|name| name.starts_with("it-") || name.starts_with("hostile-"))
 }
 
 #[cfg(test)]

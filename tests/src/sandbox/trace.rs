@@ -84,8 +84,10 @@ impl Trace {
     pub(crate) fn parse(text: &str) -> anyhow::Result<Self> {
         let mut spans = Vec::new();
         // A large trace comes as several successive documents.
-        for response in serde_json::Deserializer::from_str(text).into_iter::<wire::TraceResponse>() {
-            let wire::TraceResponse { result } = response.context("failed to parse Jaeger's answer")?;
+        for response in serde_json::Deserializer::from_str(text).into_iter::<wire::TraceResponse>()
+        {
+            let wire::TraceResponse { result } =
+                response.context("failed to parse Jaeger's answer")?;
             for resource in result.resource_spans {
                 let attributes = map(resource.resource.attributes);
                 let service = attributes.get("service.name").cloned().unwrap_or_default();
@@ -120,7 +122,9 @@ impl Trace {
     /// Returns the spans whose parent is not in the trace.
     pub fn roots(&self) -> impl Iterator<Item = &Span> {
         let ids: BTreeSet<&str> = self.spans.iter().map(|span| span.id.as_str()).collect();
-        self.spans.iter().filter(move |span| span.parent.as_deref().is_none_or(|parent| !ids.contains(parent)))
+        self.spans
+            .iter()
+            .filter(move |span| span.parent.as_deref().is_none_or(|parent| !ids.contains(parent)))
     }
 
     /// Reports whether `span` is a descendant of `ancestor`.
@@ -138,7 +142,8 @@ impl Trace {
         false
     }
 
-    /// Returns the trace as a tree of durations, services and names, with children in order of time.
+    /// Returns the trace as a tree of durations, services and names, with children in order of
+    /// time.
     pub fn tree(&self) -> String {
         let mut below: BTreeMap<&str, Vec<&Span>> = BTreeMap::new();
         for span in &self.spans {
@@ -150,9 +155,15 @@ impl Trace {
         let mut todo: Vec<(&Span, String, &str)> =
             roots.into_iter().rev().map(|span| (span, String::new(), "")).collect();
         while let Some((span, indent, branch)) = todo.pop() {
-            let error_suffix = span.error.as_ref().map_or_else(String::new, |error| format!("  !! {error}"));
+            let error_suffix =
+                span.error.as_ref().map_or_else(String::new, |error| format!("  !! {error}"));
             let duration = format!("{:.1?}", span.duration());
-            writeln!(text, "{duration:>9}  {indent}{branch}{}: {}{error_suffix}", span.service, span.name).ok();
+            writeln!(
+                text,
+                "{duration:>9}  {indent}{branch}{}: {}{error_suffix}",
+                span.service, span.name
+            )
+            .ok();
             let children = below.remove(span.id.as_str()).unwrap_or_default();
             let indent = match branch {
                 "" => indent,
@@ -160,13 +171,9 @@ impl Trace {
                 _ => indent + "│ ",
             };
             let last = children.len().saturating_sub(1);
-            todo.extend(
-                children
-                    .into_iter()
-                    .enumerate()
-                    .rev()
-                    .map(|(index, child)| (child, indent.clone(), if index == last { "└ " } else { "├ " })),
-            );
+            todo.extend(children.into_iter().enumerate().rev().map(|(index, child)| {
+                (child, indent.clone(), if index == last { "└ " } else { "├ " })
+            }));
         }
         text
     }
@@ -191,13 +198,18 @@ impl Span {
             kinds: kinds(&span.attributes),
             attributes: map(span.attributes),
             error: failed.then_some(span.status.message),
-            links: links.map(|l| Link { trace_id: hex_id(&l.trace_id), span_id: hex_id(&l.span_id) }).collect(),
-            events: events.map(|e| SpanEvent { name: e.name, attributes: map(e.attributes) }).collect(),
+            links: links
+                .map(|l| Link { trace_id: hex_id(&l.trace_id), span_id: hex_id(&l.span_id) })
+                .collect(),
+            events: events
+                .map(|e| SpanEvent { name: e.name, attributes: map(e.attributes) })
+                .collect(),
         }
     }
 }
 
-/// Returns an id in hex. OTLP's JSON has ids in hex, protobuf's own JSON in base64; Jaeger's version decides which one is used.
+/// Returns an id in hex. OTLP's JSON has ids in hex, protobuf's own JSON in base64; Jaeger's
+/// version decides which one is used.
 fn hex_id(id: &str) -> String {
     let is_hex = matches!(id.len(), 0 | 16 | 32) && id.chars().all(|c| c.is_ascii_hexdigit());
     match BASE64_STANDARD.decode(id) {
@@ -211,17 +223,21 @@ fn nanos(value: &Value) -> u64 {
 }
 
 fn kinds(attributes: &[wire::KeyValue]) -> BTreeMap<String, String> {
-    let kind = |pair: &wire::KeyValue| pair.value.as_object().and_then(|of_type| of_type.keys().next().cloned());
+    let kind = |pair: &wire::KeyValue| {
+        pair.value.as_object().and_then(|of_type| of_type.keys().next().cloned())
+    };
     attributes.iter().map(|pair| (pair.key.clone(), kind(pair).unwrap_or_default())).collect()
 }
 
 fn map(attributes: Vec<wire::KeyValue>) -> BTreeMap<String, String> {
     let text = |value: Value| match value {
         // `{"stringValue": "…"}`, `{"intValue": "5"}`, `{"boolValue": true}` …
-        Value::Object(of_type) => of_type.into_iter().next().map_or_else(String::new, |(_, value)| match value {
-            Value::String(text) => text,
-            other => other.to_string(),
-        }),
+        Value::Object(of_type) => {
+            of_type.into_iter().next().map_or_else(String::new, |(_, value)| match value {
+                Value::String(text) => text,
+                other => other.to_string(),
+            })
+        }
         other => other.to_string(),
     };
     attributes.into_iter().map(|pair| (pair.key, text(pair.value))).collect()
@@ -235,9 +251,15 @@ mod tests {
     fn a_trace_is_drawn_as_a_tree() {
         let span = |id: &str, parent: &str, name: &str, start: u64| {
             serde_json::json!({
-                "traceId": "0af7651916cd43dd8448eb211c80319c", "spanId": id, "parentSpanId": parent, "name": name,
-                "startTimeUnixNano": start.to_string(), "endTimeUnixNano": (start + 1_500_000).to_string(),
-                "status": if name == "c" { serde_json::json!({"code": 2, "message": "no"}) } else { Value::from(()) },
+                "traceId": "0af7651916cd43dd8448eb211c80319c",
+                "spanId": id,
+                "parentSpanId": parent,
+                "name": name,
+                "startTimeUnixNano": start.to_string(),
+                "endTimeUnixNano": (start + 1_500_000).to_string(),
+                "status": if name == "c" {
+                    serde_json::json!({"code": 2, "message": "no"})
+                } else { Value::from(()) },
             })
         };
         let mut spans = vec![
@@ -250,12 +272,15 @@ mod tests {
             let map = span.as_object_mut().unwrap();
             map.retain(|_, value| !value.is_null());
         });
-        let resource = serde_json::json!({"attributes": [{"key": "service.name", "value": {"stringValue": "s"}}]});
+        let resource = serde_json::json!({
+            "attributes": [{"key": "service.name", "value": {"stringValue": "s"}}],
+        });
         let response = serde_json::json!({"result": {"resourceSpans": [
             {"resource": resource, "scopeSpans": [{"spans": spans}]}
         ]}});
         let trace = Trace::parse(&response.to_string()).unwrap();
-        let expected = "    1.5ms  s: a\n    1.5ms  ├ s: b\n    1.5ms  │ └ s: c  !! no\n    1.5ms  └ s: d\n";
+        let expected =
+            "    1.5ms  s: a\n    1.5ms  ├ s: b\n    1.5ms  │ └ s: c  !! no\n    1.5ms  └ s: d\n";
         assert_eq!(trace.tree(), expected);
         assert!(trace.is_below(&trace.spans[2], &trace.spans[0]));
         assert!(!trace.is_below(&trace.spans[3], &trace.spans[1]));

@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use switchyard_proto::v1::{
-    AdapterRoute, Component, DirectRoute, PlanHeader, PlanStep, execute_request::Part, plan_step::Route,
+    AdapterRoute, Component, DirectRoute, PlanHeader, PlanStep, execute_request::Part,
+    plan_step::Route,
 };
 use switchyard_service::status::{Reason, reason_of};
 use switchyard_tests::client::{self, Execution};
@@ -14,7 +15,8 @@ const MIB: usize = 1 << 20;
 
 fn step(id: &str, clusters: &[String]) -> PlanStep {
     let manifest = r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"a"}}"#;
-    let route = Route::Direct(DirectRoute { clusters: clusters.to_vec(), manifest: manifest.to_owned() });
+    let route =
+        Route::Direct(DirectRoute { clusters: clusters.to_vec(), manifest: manifest.to_owned() });
     PlanStep { id: id.to_owned(), route: Some(route), ..PlanStep::default() }
 }
 
@@ -30,7 +32,8 @@ fn access(name: usize, text: String) -> Part {
 /// Returns `number` steps, and `each` more that refer to all of these.
 fn edges(number: usize, each: usize) -> Vec<PlanStep> {
     let clusters = ["c".to_owned()];
-    let mut steps: Vec<_> = (0..number).map(|number| step(&number.to_string(), &clusters)).collect();
+    let mut steps: Vec<_> =
+        (0..number).map(|number| step(&number.to_string(), &clusters)).collect();
     let ids: Vec<_> = steps.iter().map(|step| step.id.clone()).collect();
     steps.extend((0..each).map(|number| PlanStep {
         depends_on: ids.clone(),
@@ -44,11 +47,14 @@ fn edges(number: usize, each: usize) -> Vec<PlanStep> {
 fn deep(depth: usize) -> String {
     let open = "[".repeat(depth);
     let close = "]".repeat(depth);
-    format!(r#"{{"apiVersion":"v1","kind":"ConfigMap","metadata":{{"name":"a"}},"data":{open}{close}}}"#)
+    format!(
+        r#"{{"apiVersion":"v1","kind":"ConfigMap","metadata":{{"name":"a"}},"data":{open}{close}}}"#
+    )
 }
 
 fn aliases() -> String {
-    let mut text = "apiVersion: v1\nkind: Config\na0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned();
+    let mut text =
+        "apiVersion: v1\nkind: Config\na0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned();
     for level in 1..12 {
         let below = vec![format!("*a{}", level - 1); 10].join(", ");
         text.push_str(&format!("a{level}: &a{level} [{below}]\n"));
@@ -62,7 +68,13 @@ fn one(steps: Vec<PlanStep>) -> Vec<Part> {
 
 fn adapter(declaration: String) -> PlanStep {
     let clusters = vec!["c".to_owned()];
-    let route = AdapterRoute { host: "h".to_owned(), port: 1, clusters, declaration, ..AdapterRoute::default() };
+    let route = AdapterRoute {
+        host: "h".to_owned(),
+        port: 1,
+        clusters,
+        declaration,
+        ..AdapterRoute::default()
+    };
     PlanStep { route: Some(Route::Adapter(route)), ..step("a", &[]) }
 }
 
@@ -76,7 +88,8 @@ fn on_thousands_of_clusters() -> Vec<Part> {
     plan(&names, (0..20).map(|number| step(&number.to_string(), &thousands)).collect()).0
 }
 
-/// Function for the messages of a case. They are created one case at a time, since together they would take much memory here.
+/// Function for the messages of a case. They are created one case at a time, since together they
+/// would take much memory here.
 type Make = fn() -> Vec<Part>;
 
 const CASES: [(&str, Make, Reason); 14] = [
@@ -85,8 +98,16 @@ const CASES: [(&str, Make, Reason); 14] = [
         || (0..100).map(|number| access(number, "x".repeat(MIB - 100))).collect(),
         Reason::MessageTooLarge,
     ),
-    ("a kubeconfig of 15 MiB", || with_header(vec![access(0, "x".repeat(15 * MIB))]), Reason::MessageTooLarge),
-    ("access to a stranger", || with_header(vec![access(0, "x".repeat(MIB / 2))]), Reason::PlanInvalid),
+    (
+        "a kubeconfig of 15 MiB",
+        || with_header(vec![access(0, "x".repeat(15 * MIB))]),
+        Reason::MessageTooLarge,
+    ),
+    (
+        "access to a stranger",
+        || with_header(vec![access(0, "x".repeat(MIB / 2))]),
+        Reason::PlanInvalid,
+    ),
     (
         "a bomb of aliases",
         || {
@@ -96,7 +117,11 @@ const CASES: [(&str, Make, Reason); 14] = [
         },
         Reason::ClusterUnusable,
     ),
-    ("an id of 8 MiB", || one(vec![PlanStep { id: "i".repeat(8 * MIB), ..step("a", &[]) }]), Reason::PlanInvalid),
+    (
+        "an id of 8 MiB",
+        || one(vec![PlanStep { id: "i".repeat(8 * MIB), ..step("a", &[]) }]),
+        Reason::PlanInvalid,
+    ),
     (
         "a name of 8 MiB",
         || {
@@ -121,14 +146,22 @@ const CASES: [(&str, Make, Reason); 14] = [
     ("four million edges", || one(edges(20_000, 100)), Reason::ClusterUnusable),
     (
         "200,000 steps",
-        || one((0..200_000).map(|number: usize| step(&number.to_string(), &["c".to_owned()])).collect()),
+        || {
+            one((0..200_000)
+                .map(|number: usize| step(&number.to_string(), &["c".to_owned()]))
+                .collect())
+        },
         Reason::ClusterUnusable,
     ),
     ("10,000 clusters in 20 steps", on_thousands_of_clusters, Reason::ClusterUnusable),
     // Only the head is read; the API server refuses the rest.
     ("a manifest that is deep", || one(vec![with_manifest(deep(MIB))]), Reason::ClusterUnusable),
     ("a declaration that is deep", || one(vec![adapter(deep(MIB))]), Reason::PlanInvalid),
-    ("a declaration of zeros", || one(vec![adapter(format!("[{}0]", "0,".repeat(7 * MIB)))]), Reason::ClusterUnusable),
+    (
+        "a declaration of zeros",
+        || one(vec![adapter(format!("[{}0]", "0,".repeat(7 * MIB)))]),
+        Reason::ClusterUnusable,
+    ),
 ];
 
 /// Cases 247 and 244, and similar ones: each is refused, takes little memory, and delays nobody.
@@ -138,14 +171,16 @@ async fn what_is_made_to_grow_is_refused_before_it_has_grown() {
     for (what, make, reason) in CASES {
         let parts = make();
         let sent = parts.iter().map(Part::encoded_len).sum();
-        let mut victim = Victim::start(&["--max-held-bytes", "2GiB", "--max-plan-bytes", "1GiB"]).await;
+        let mut victim =
+            Victim::start(&["--max-held-bytes", "2GiB", "--max-plan-bytes", "1GiB"]).await;
         let (status, ()) = tokio::join!(refusal(&victim.client, parts), victim.serves_others());
         assert_eq!(reason_of(&status), Some(reason), "{what}: {status:?}");
         victim.took_little(sent, what);
     }
 }
 
-/// Case 323: plans that never end take no more than the budget, and leave room for an ordinary plan.
+/// Case 323: plans that never end take no more than the budget, and leave room for an ordinary
+/// plan.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn plans_that_never_end_leave_room_for_others() {
@@ -162,7 +197,9 @@ async fn plans_that_never_end_leave_room_for_others() {
                 "x".repeat(MIB)
             ))
         });
-        let steps = steps.enumerate().map(|(number, step)| Part::Step(PlanStep { id: number.to_string(), ..step }));
+        let steps = steps
+            .enumerate()
+            .map(|(number, step)| Part::Step(PlanStep { id: number.to_string(), ..step }));
         let parts: Vec<_> = std::iter::once(Part::Header(header)).chain(steps).collect();
         sent += parts.iter().map(Part::encoded_len).sum::<usize>();
         let mut execution = victim.client.open(parts).await.unwrap();

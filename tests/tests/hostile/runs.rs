@@ -16,15 +16,22 @@ use super::victim::Victim;
 const LIMIT: std::time::Duration = std::time::Duration::from_secs(600);
 
 fn config_map(name: &str) -> serde_json::Value {
-    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "default"}})
+    json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": name, "namespace": "default"},
+    })
 }
 
 /// Returns a plan with a step that fails, and `number` steps that depend on it.
 fn fan(number: usize) -> Draft {
-    (0..number).fold(Draft::on(&["east"]).apply("root", &[], &config_map("root")), |draft, number| {
-        let name = format!("map-{number}");
-        draft.apply(&name, &["root"], &config_map(&name))
-    })
+    (0..number).fold(
+        Draft::on(&["east"]).apply("root", &[], &config_map("root")),
+        |draft, number| {
+            let name = format!("map-{number}");
+            draft.apply(&name, &["root"], &config_map(&name))
+        },
+    )
 }
 
 fn parts(draft: &Draft, proxy: &Proxy) -> (Vec<Part>, usize) {
@@ -43,7 +50,13 @@ async fn finish(execution: Execution) -> client::Outcome {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_refusal_with_many_causes_and_dependents_is_reported_briefly() {
     let east = Proxy::before(Sandbox::shared().await.unwrap().east()).await.unwrap();
-    let cause = |number| json!({"field": format!("spec.f{number}"), "reason": "FieldValueInvalid", "message": "m".repeat(1000)});
+    let cause = |number| {
+        json!({
+            "field": format!("spec.f{number}"),
+            "reason": "FieldValueInvalid",
+            "message": "m".repeat(1000),
+        })
+    };
     let causes: Vec<_> = (0..300).map(cause).collect();
     let refusal = Canned::refusal(422, "Invalid", &"no ".repeat(1000), json!({"causes": causes}));
     east.add(Rule::patch("/root", Fault::Respond(refusal)));
@@ -57,7 +70,8 @@ async fn a_refusal_with_many_causes_and_dependents_is_reported_briefly() {
     let error = root.targets[0].error.as_ref().unwrap();
     assert!(error.causes.len() <= 21, "{}", error.causes.len());
     assert!(error.causes.last().unwrap().message.starts_with("and "), "{:?}", error.causes.last());
-    let withheld = outcome.results.iter().find(|result| result.outcome() == Outcome::Withheld).unwrap();
+    let withheld =
+        outcome.results.iter().find(|result| result.outcome() == Outcome::Withheld).unwrap();
     let root_error = withheld.withheld.as_ref().unwrap().root_error.as_ref().unwrap();
     assert_eq!((root_error.reason.as_str(), root_error.causes.len()), ("INVALID", 0));
     assert!(!root_error.message.is_empty() && root_error.message.len() <= 256);
@@ -66,7 +80,8 @@ async fn a_refusal_with_many_causes_and_dependents_is_reported_briefly() {
     victim.took_little(sent, "a refusal with 300 causes");
 }
 
-/// A reason of several megabytes is not repeated for every component, and thousands of cancels do not block.
+/// A reason of several megabytes is not repeated for every component, and thousands of cancels do
+/// not block.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn cancels_with_long_reasons_and_by_the_thousand_are_reported_briefly() {
@@ -76,7 +91,9 @@ async fn cancels_with_long_reasons_and_by_the_thousand_are_reported_briefly() {
     let mut victim = Victim::start(&[]).await;
     let (parts, mut sent) = parts(&fan(2_000), &east);
     let mut execution = victim.client.open(parts).await.unwrap();
-    let Some(Event::RunStarted(started)) = execution.next().await.unwrap().unwrap().event else { panic!() };
+    let Some(Event::RunStarted(started)) = execution.next().await.unwrap().unwrap().event else {
+        panic!()
+    };
     let reason = "r".repeat(1 << 20);
     for _ in 0..3 {
         sent += reason.len();
@@ -102,11 +119,16 @@ async fn cancels_with_long_reasons_and_by_the_thousand_are_reported_briefly() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn readers_who_do_not_read_hold_up_nobody() {
     let east = Proxy::before(Sandbox::shared().await.unwrap().east()).await.unwrap();
-    east.add(Rule::patch("/root", Fault::Respond(Canned::refusal(403, "Forbidden", &"no ".repeat(1000), json!(null)))));
+    east.add(Rule::patch(
+        "/root",
+        Fault::Respond(Canned::refusal(403, "Forbidden", &"no ".repeat(1000), json!(null))),
+    ));
     let mut victim = Victim::start(&[]).await;
     let (parts, sent) = parts(&fan(2_000), &east);
     let mut execution = victim.client.open(parts).await.unwrap();
-    let Some(Event::RunStarted(started)) = execution.next().await.unwrap().unwrap().event else { panic!() };
+    let Some(Event::RunStarted(started)) = execution.next().await.unwrap().unwrap().event else {
+        panic!()
+    };
     let idle = client::Client::connect(&victim.url(), &victim.url()).await.unwrap();
     let mut unread = Vec::new();
     for _ in 0..200 {
@@ -122,7 +144,8 @@ async fn readers_who_do_not_read_hold_up_nobody() {
     victim.took_little(sent, "readers who do not read");
 }
 
-/// Case 249: a result with many changes fits into a message of 4 MiB, and its changes are with its targets.
+/// Case 249: a result with many changes fits into a message of 4 MiB, and its changes are with its
+/// targets.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_dry_run_that_changes_much_is_reported_in_messages_that_fit() {
@@ -130,9 +153,15 @@ async fn a_dry_run_that_changes_much_is_reported_in_messages_that_fit() {
     let east = Proxy::before(world.east()).await.unwrap();
     let name = format!("much-{}", uuid::Uuid::new_v4().simple());
     let map = |letter: &str| {
-        let data: serde_json::Map<_, _> =
-            (0..200).map(|number| (format!("{}{number}", "k".repeat(200)), json!(letter.repeat(4_000)))).collect();
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "default"}, "data": data})
+        let data: serde_json::Map<_, _> = (0..200)
+            .map(|number| (format!("{}{number}", "k".repeat(200)), json!(letter.repeat(4_000))))
+            .collect();
+        json!({
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": {"name": name, "namespace": "default"},
+            "data": data,
+        })
     };
     let mut victim = Victim::start(&[]).await;
     let draft = |letter: &str| Draft::on(&["east"]).design(&name).apply(&name, &[], &map(letter));
@@ -148,7 +177,11 @@ async fn a_dry_run_that_changes_much_is_reported_in_messages_that_fit() {
         _ => None,
     });
     assert_eq!(reported, Some(200), "{:?}", outcome.summary);
-    assert_eq!(outcome.results[0].targets[0].diff.len(), 200, "the step's result has the diff while it fits");
+    assert_eq!(
+        outcome.results[0].targets[0].diff.len(),
+        200,
+        "the step's result has the diff while it fits"
+    );
     assert!(outcome.events.iter().all(|event| prost_len(event) <= 2 << 20));
     victim.took_little(first + second, "a dry run that changes much");
 }

@@ -24,7 +24,8 @@ const LIMIT: u64 = 3 << 30;
 pub(super) const CASE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Each test keeps a core busy, so no more of them run at once than there are cores.
-static CORES: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, usize::from)));
+static CORES: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, usize::from)));
 
 pub(super) struct Victim {
     running: Running,
@@ -38,10 +39,15 @@ impl Victim {
     pub(super) async fn start(flags: &[&str]) -> Self {
         let core = CORES.acquire().await.unwrap();
         let preparation = Program::Executor.prepare().arg("--adapter-allow=*:*");
-        let mut running =
-            flags.iter().fold(preparation, |preparation, flag| preparation.arg(flag)).start().await.unwrap();
+        let mut running = flags
+            .iter()
+            .fold(preparation, |preparation, flag| preparation.arg(flag))
+            .start()
+            .await
+            .unwrap();
         let pid = Pid::from_raw(running.process().id() as i32);
-        prlimit(pid, Resource::Data, Rlimit { current: Some(LIMIT), maximum: Some(LIMIT) }).unwrap();
+        prlimit(pid, Resource::Data, Rlimit { current: Some(LIMIT), maximum: Some(LIMIT) })
+            .unwrap();
         let client = Client::connect(&running.url(), &running.url()).await.unwrap();
         let mut victim = Self { running, before: 0, client, _core: core };
         victim.serves_others().await;
@@ -78,7 +84,10 @@ impl Victim {
         let took = self.peak() - self.before;
         let may = AT_LEAST + TIMES * sent;
         eprintln!("{what}: {took} bytes for {sent}");
-        assert!(took <= may, "{what}: {took} bytes were taken for {sent} bytes; at most {may} are to be");
+        assert!(
+            took <= may,
+            "{what}: {took} bytes were taken for {sent} bytes; at most {may} are to be"
+        );
     }
 
     /// Checks that a new caller on a separate connection is served.
@@ -87,7 +96,8 @@ impl Victim {
             let channel = Channel::from_shared(self.url()).unwrap().connect().await.unwrap();
             let mut executor = ExecutorServiceClient::new(channel.clone());
             executor.list_runs(ListRunsRequest::default()).await.unwrap();
-            // The cluster is unknown to the executor, which it finds out only after accepting the whole plan.
+            // The cluster is unknown to the executor, which it finds out only after accepting the
+            // whole plan.
             let (parts, _) = plan(&["unknown"], Vec::new());
             let status = refusal(&self.client, parts).await;
             assert_eq!(reason_of(&status), Some(Reason::ClusterUnusable), "{status:?}");
@@ -98,7 +108,8 @@ impl Victim {
 
 /// Sends the parts and returns the refusal.
 pub(super) async fn refusal(client: &Client, parts: Vec<Part>) -> Status {
-    let refused = async { client.open(parts).await?.finish().await.map(|outcome| format!("{outcome:?}")) };
+    let refused =
+        async { client.open(parts).await?.finish().await.map(|outcome| format!("{outcome:?}")) };
     tokio::time::timeout(CASE_TIMEOUT, refused)
         .await
         .expect("the request is answered")

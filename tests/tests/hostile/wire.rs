@@ -25,7 +25,12 @@ const MIB: usize = 1 << 20;
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Starts a call with these bytes and without an end.
-async fn call(channel: &Channel, url: &str, method: &str, first: Vec<Bytes>) -> Result<http::Response<Body>, String> {
+async fn call(
+    channel: &Channel,
+    url: &str,
+    method: &str,
+    first: Vec<Bytes>,
+) -> Result<http::Response<Body>, String> {
     let frames = stream::iter(first.into_iter().map(|bytes| Ok::<_, Status>(Frame::data(bytes))));
     let body = Body::new(StreamBody::new(frames.chain(stream::pending())));
     let request = http::Request::post(format!("{url}/switchyard.v1.ExecutorService/{method}"))
@@ -56,7 +61,8 @@ async fn messages_that_never_become_whole_hold_no_more_than_the_budget() {
     let mut refusals = Vec::new();
     for _ in 0..16 {
         let channel = Endpoint::from_shared(victim.url()).unwrap().connect().await.unwrap();
-        let mut response = call(&channel, &victim.url(), "Execute", beginning(15 * MIB)).await.unwrap();
+        let mut response =
+            call(&channel, &victim.url(), "Execute", beginning(15 * MIB)).await.unwrap();
         // Refused, or waiting for the rest.
         open.spawn(async move {
             let _channel = channel;
@@ -70,7 +76,9 @@ async fn messages_that_never_become_whole_hold_no_more_than_the_budget() {
         });
         // Three of these messages exceed the budget, so one of them must be refused.
         if open.len() == 3 {
-            refusals.extend(tokio::time::timeout(LIMIT, open.join_next()).await.expect("one is refused"));
+            refusals.extend(
+                tokio::time::timeout(LIMIT, open.join_next()).await.expect("one is refused"),
+            );
         }
     }
     victim.serves_others().await;
@@ -81,11 +89,13 @@ async fn messages_that_never_become_whole_hold_no_more_than_the_budget() {
     victim.took_little(0, "messages that never become whole");
 }
 
-/// Case 322: clients that connect and send nothing, or send slowly, are disconnected, and block nobody meanwhile.
+/// Case 322: clients that connect and send nothing, or send slowly, are disconnected, and block
+/// nobody meanwhile.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn connections_that_say_nothing_are_closed() {
-    let mut victim = Victim::start(&["--max-connections", "400", "--max-connections-per-peer", "300"]).await;
+    let mut victim =
+        Victim::start(&["--max-connections", "400", "--max-connections-per-peer", "300"]).await;
     let address = victim.address();
     let mut silent: Vec<_> = (0..250).map(|_| TcpStream::connect(address).unwrap()).collect();
     let mut slow = TcpStream::connect(address).unwrap();
@@ -95,12 +105,19 @@ async fn connections_that_say_nothing_are_closed() {
     let last = silent.last().unwrap();
     last.set_nonblocking(true).unwrap();
     let peeked = last.peek(&mut [0]).map_err(|error| error.kind());
-    assert_eq!(peeked, Err(std::io::ErrorKind::WouldBlock), "others are served before these are closed");
+    assert_eq!(
+        peeked,
+        Err(std::io::ErrorKind::WouldBlock),
+        "others are served before these are closed"
+    );
     last.set_nonblocking(false).unwrap();
     for stream in &mut silent {
         stream.set_read_timeout(Some(LIMIT)).unwrap();
         let read = stream.read(&mut [0]);
-        assert!(matches!(read, Ok(0)) || read.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionReset));
+        assert!(
+            matches!(read, Ok(0))
+                || read.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionReset)
+        );
     }
     victim.took_little(0, "connections that say nothing");
 }
@@ -108,22 +125,29 @@ async fn connections_that_say_nothing_are_closed() {
 /// Case 322: no peer can take all connections.
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_have_a_bound() {
-    let mut victim = Victim::start(&["--max-connections", "20", "--max-connections-per-peer", "10"]).await;
+    let mut victim =
+        Victim::start(&["--max-connections", "20", "--max-connections-per-peer", "10"]).await;
     let address = victim.address();
     let mut held: Vec<_> = (0..10).map(|_| TcpStream::connect(address).unwrap()).collect();
     let is_refused = || {
         let mut more = TcpStream::connect(address).unwrap();
         more.set_read_timeout(Some(LIMIT)).unwrap();
         // A connection that has a place answers this; one that has none is closed.
-        let responded = more.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").and_then(|()| more.read_exact(&mut [0]));
-        assert!(!responded.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock), "it hangs");
+        let responded = more
+            .write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n")
+            .and_then(|()| more.read_exact(&mut [0]));
+        assert!(
+            !responded.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock),
+            "it hangs"
+        );
         responded.is_err()
     };
     let is_open = |connection: &&TcpStream| {
         connection.set_nonblocking(true).unwrap();
         connection.peek(&mut [0]).is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
     };
-    // A connection from the start of the executor may give up its place only now, after some of these were refused.
+    // A connection from the start of the executor may give up its place only now, after some of
+    // these were refused.
     while !is_refused() {
         assert!(held.iter().filter(is_open).count() < 10, "one peer has more than ten connections");
         assert!(held.len() < 100, "connections are closed although there are free places");
@@ -143,7 +167,8 @@ async fn connections_have_a_bound() {
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn out_of_file_descriptors_the_executor_rests_and_comes_back() {
-    let mut victim = Victim::start(&["--max-connections", "10000", "--max-connections-per-peer", "10000"]).await;
+    let mut victim =
+        Victim::start(&["--max-connections", "10000", "--max-connections-per-peer", "10000"]).await;
     let pid = victim.pid();
     let limit = Rlimit { current: Some(40), maximum: Some(40) };
     prlimit(Pid::from_raw(pid as i32), Resource::Nofile, limit).unwrap();
@@ -158,7 +183,12 @@ async fn out_of_file_descriptors_the_executor_rests_and_comes_back() {
     let took = processor_time(pid) - before;
     // Each unit is a hundredth of a second; a busy loop would take two hundred.
     assert!(took < 60, "{took} hundredths of a second of processor time in 2 s");
-    assert_eq!(victim.log().matches("connections cannot be accepted").count(), 1, "{}", victim.log());
+    assert_eq!(
+        victim.log().matches("connections cannot be accepted").count(),
+        1,
+        "{}",
+        victim.log()
+    );
     drop(held);
     victim.serves_others().await;
     victim.took_little(0, "out of file descriptors");
@@ -184,11 +214,14 @@ async fn floods_of_resets_and_headers_end_the_connection_and_nothing_else() {
     }
     victim.serves_others().await;
     let channel = Endpoint::from_shared(victim.url()).unwrap().connect().await.unwrap();
-    let mut request = http::Request::post(format!("{}/switchyard.v1.ExecutorService/ListRuns", victim.url()))
-        .body(Body::empty())
-        .unwrap();
+    let mut request =
+        http::Request::post(format!("{}/switchyard.v1.ExecutorService/ListRuns", victim.url()))
+            .body(Body::empty())
+            .unwrap();
     request.headers_mut().insert("x-large", "x".repeat(MIB).parse().unwrap());
-    let refused = tokio::time::timeout(LIMIT, channel.clone().ready().await.unwrap().call(request)).await.unwrap();
+    let refused = tokio::time::timeout(LIMIT, channel.clone().ready().await.unwrap().call(request))
+        .await
+        .unwrap();
     assert!(refused.is_err() || !refused.unwrap().status().is_success());
     victim.serves_others().await;
     victim.took_little(MIB, "floods of resets and headers");

@@ -1,5 +1,5 @@
-//! The adapter path against a real peer: a grpc-go adapter that writes to the clusters it is given, and misbehaves on demand in
-//! the ways that real adapters do.
+//! The adapter path against a real peer: a grpc-go adapter that writes to the clusters it is given,
+//! and misbehaves on demand in the ways that real adapters do.
 
 mod check;
 mod foreign;
@@ -16,8 +16,8 @@ use k8s_openapi::{
 };
 use kube::{Api, api::PostParams};
 use switchyard_proto::v1::{
-    AdapterProtocol, Change, Operation, PlanRequest, Registry, Route, RunOptions, StepResult, TargetResult, Verdict,
-    target_result::Target,
+    AdapterProtocol, Change, Operation, PlanRequest, Registry, Route, RunOptions, StepResult,
+    TargetResult, Verdict, target_result::Target,
 };
 use switchyard_tests::{
     adapter::{self, Adapter},
@@ -51,16 +51,26 @@ fn config_map(namespace: &str) -> String {
 }
 
 fn policy(namespace: &str) -> String {
-    format!("{{metadata: {{namespace: {namespace}}}, spec: {{podSelector: {{}}, policyTypes: [Egress]}}}}")
+    format!(
+        "{{metadata: {{namespace: {namespace}}}, spec: {{podSelector: {{}}, policyTypes: \
+         [Egress]}}}}"
+    )
 }
 
 /// Extension for designs with components that an adapter carries out.
 pub(crate) trait ThroughAdapter {
-    fn mesh(self, name: &str, kind: (&str, &str), depends_on: &[&str], configuration: &str) -> Self;
+    fn mesh(self, name: &str, kind: (&str, &str), depends_on: &[&str], configuration: &str)
+    -> Self;
 }
 
 impl ThroughAdapter for Design {
-    fn mesh(self, name: &str, kind: (&str, &str), depends_on: &[&str], configuration: &str) -> Self {
+    fn mesh(
+        self,
+        name: &str,
+        kind: (&str, &str),
+        depends_on: &[&str],
+        configuration: &str,
+    ) -> Self {
         self.of_model("mesh", name, kind, depends_on, configuration)
     }
 }
@@ -90,19 +100,32 @@ async fn adapter(knobs: &[&str]) -> Adapter {
 }
 
 async fn run(request: PlanRequest) -> Outcome {
-    Pair::shared().await.client().await.run(request, vec![]).await.expect("the run is reported to its end")
+    Pair::shared()
+        .await
+        .client()
+        .await
+        .run(request, vec![])
+        .await
+        .expect("the run is reported to its end")
 }
 
 /// Returns the result of the adapter's own work on a component.
 fn by_adapter<'a>(outcome: &'a Outcome, component: &str) -> &'a TargetResult {
     let result = outcome.result(component).expect("every component has a result");
     let own = |target: &&TargetResult| matches!(target.target, Some(Target::AdapterAddress(_)));
-    result.targets.iter().find(own).unwrap_or_else(|| panic!("no target with an address: {result:#?}"))
+    result
+        .targets
+        .iter()
+        .find(own)
+        .unwrap_or_else(|| panic!("no target with an address: {result:#?}"))
 }
 
 /// Returns reason and message of the failure of an adapter's work.
 fn failure(outcome: &Outcome, component: &str) -> (String, String) {
-    let failure = by_adapter(outcome, component).error.clone().unwrap_or_else(|| panic!("{:#?}", outcome.summary));
+    let failure = by_adapter(outcome, component)
+        .error
+        .clone()
+        .unwrap_or_else(|| panic!("{:#?}", outcome.summary));
     (failure.reason, failure.message)
 }
 
@@ -111,17 +134,23 @@ async fn get(cluster: &Cluster, namespace: &str, name: &str) -> Option<ConfigMap
     Api::namespaced(client, namespace).get_opt(name).await.expect("the cluster answers")
 }
 
-/// Checks that with an adapter that has the quirks of real ones, a design is deployed, deployed again without a change, undeployed, and
-/// undeployed again without a call.
+/// Checks that with an adapter that has the quirks of real ones, a design is deployed, deployed
+/// again without a change, undeployed, and undeployed again without a call.
 async fn up_and_down(request: &PlanRequest) {
-    let adapter = adapter(&["--namespace-on-delete", "--fail-on-absent", "--swallow-immutable"]).await;
-    let default_namespace =
-        request.options.as_ref().map(|options| options.default_namespace.clone()).unwrap_or_default();
+    let adapter =
+        adapter(&["--namespace-on-delete", "--fail-on-absent", "--swallow-immutable"]).await;
+    let default_namespace = request
+        .options
+        .as_ref()
+        .map(|options| options.default_namespace.clone())
+        .unwrap_or_default();
     let options = Some(RunOptions { default_namespace, ..RunOptions::default() });
     let request = PlanRequest { registry: Some(of(&adapter)), options, ..request.clone() };
     let of_adapter = |outcome: &Outcome| {
         let steps = outcome.results.iter().filter(|result| result.route() == Route::Adapter);
-        steps.map(|result| result.component.clone().expect("a result names its component").name).collect::<Vec<_>>()
+        steps
+            .map(|result| result.component.clone().expect("a result names its component").name)
+            .collect::<Vec<_>>()
     };
     for change in [None, Some(Change::Unchanged)] {
         let up = run(request.clone()).await;

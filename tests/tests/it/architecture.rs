@@ -1,4 +1,5 @@
-//! Checks the imports between modules: no cycles at any depth, and none that would make a pure decision depend on I/O.
+//! Checks the imports between modules: no cycles at any depth, and none that would make a pure
+//! decision depend on I/O.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,7 +13,8 @@ use syn::{
     visit::{self, Visit},
 };
 
-/// For each module, by its path in the crate such as `policy::proof`, the modules that its own file uses.
+/// For each module, by its path in the crate such as `policy::proof`, the modules that its own file
+/// uses.
 type Uses = BTreeMap<String, BTreeSet<String>>;
 
 /// For each module, the [`Paths`] in its own file.
@@ -20,7 +22,8 @@ type PathsByModule = BTreeMap<String, BTreeSet<String>>;
 
 fn is_for_tests(attributes: &[syn::Attribute]) -> bool {
     attributes.iter().any(|attribute| {
-        attribute.path().is_ident("cfg") && attribute.parse_args::<syn::Ident>().is_ok_and(|what| what == "test")
+        attribute.path().is_ident("cfg")
+            && attribute.parse_args::<syn::Ident>().is_ok_and(|what| what == "test")
     })
 }
 
@@ -48,12 +51,16 @@ impl<'ast> Visit<'ast> for Paths {
     fn visit_visibility(&mut self, _: &'ast syn::Visibility) {}
 
     fn visit_use_glob(&mut self, _: &'ast syn::UseGlob) {
-        assert!(!["crate::", "super::"].contains(&&*self.prefix), "a module does not import everything of another");
+        assert!(
+            !["crate::", "super::"].contains(&&*self.prefix),
+            "a module does not import everything of another"
+        );
     }
 
     fn visit_attribute(&mut self, attribute: &'ast syn::Attribute) {
         if attribute.path().is_ident("derive") {
-            let derived = attribute.parse_args_with(Punctuated::<syn::Path, syn::Token![,]>::parse_terminated);
+            let derived = attribute
+                .parse_args_with(Punctuated::<syn::Path, syn::Token![,]>::parse_terminated);
             derived.unwrap().iter().for_each(|path| self.visit_path(path));
         }
     }
@@ -70,12 +77,19 @@ impl<'ast> Visit<'ast> for Paths {
     }
 
     fn visit_path(&mut self, path: &'ast syn::Path) {
-        self.found.insert(path.segments.iter().map(|segment| segment.ident.to_string()).collect::<Vec<_>>().join("::"));
+        self.found.insert(
+            path.segments
+                .iter()
+                .map(|segment| segment.ident.to_string())
+                .collect::<Vec<_>>()
+                .join("::"),
+        );
         visit::visit_path(self, path);
     }
 }
 
-/// Returns the paths in each module of a crate, except in modules that only tests have. The root is left out: it connects them.
+/// Returns the paths in each module of a crate, except in modules that only tests have. The root is
+/// left out: it connects them.
 fn modules(krate: &str) -> PathsByModule {
     // Parsing takes seconds, and several tests need the same crates.
     static PARSED: Mutex<BTreeMap<String, PathsByModule>> = Mutex::new(BTreeMap::new());
@@ -93,11 +107,16 @@ fn parse_modules(krate: &str) -> PathsByModule {
                 && child.content.is_none()
                 && !is_for_tests(&child.attrs)
             {
-                let child = format!("{module}::{}", child.ident).trim_start_matches("::").to_owned();
+                let child =
+                    format!("{module}::{}", child.ident).trim_start_matches("::").to_owned();
                 let path = folder.join(child.replace("::", "/"));
-                let file =
-                    [path.with_extension("rs"), path.join("mod.rs")].into_iter().find(|candidate| candidate.is_file());
-                open.push((child.clone(), file.unwrap_or_else(|| panic!("{krate}::{child} has no file"))));
+                let file = [path.with_extension("rs"), path.join("mod.rs")]
+                    .into_iter()
+                    .find(|candidate| candidate.is_file());
+                open.push((
+                    child.clone(),
+                    file.unwrap_or_else(|| panic!("{krate}::{child} has no file")),
+                ));
             }
         }
         let mut paths = Paths::default();
@@ -113,7 +132,8 @@ fn parent(module: &str) -> &str {
 }
 
 fn is_within(module: &str, outer: &str) -> bool {
-    outer.is_empty() || module.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
+    outer.is_empty()
+        || module.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
 /// Returns the modules that each module uses. A path belongs to the innermost module that it names.
@@ -135,18 +155,23 @@ fn uses(modules: &BTreeMap<String, BTreeSet<String>>) -> Uses {
         Some(module).filter(|module| !module.is_empty() && module != from)
     };
     let of = |from: &str, paths: &BTreeSet<String>| {
-        paths.iter().filter(|path| path.contains("::")).filter_map(|path| resolve(from, path)).collect()
+        paths
+            .iter()
+            .filter(|path| path.contains("::"))
+            .filter_map(|path| resolve(from, path))
+            .collect()
     };
     modules.iter().map(|(module, paths)| (module.clone(), of(module, paths))).collect()
 }
 
-/// Returns the modules that `outer` or a module within it uses, directly or through others. Using a module counts as using all
-/// within it, since these may add methods to its types.
+/// Returns the modules that `outer` or a module within it uses, directly or through others. Using a
+/// module counts as using all within it, since these may add methods to its types.
 fn reached<'a>(uses: &'a Uses, outer: &'a str) -> BTreeSet<&'a str> {
     let mut reached = BTreeSet::new();
     let mut open = vec![outer];
     while let Some(next) = open.pop() {
-        let used = uses.iter().filter(|(module, _)| is_within(module, next)).flat_map(|(_, used)| used);
+        let used =
+            uses.iter().filter(|(module, _)| is_within(module, next)).flat_map(|(_, used)| used);
         open.extend(used.map(String::as_str).filter(|used| reached.insert(*used)));
     }
     reached
@@ -156,7 +181,8 @@ fn reached<'a>(uses: &'a Uses, outer: &'a str) -> BTreeSet<&'a str> {
 fn cycles(uses: &Uses) -> Uses {
     let mut siblings = Uses::new();
     for (from, to) in uses.iter().flat_map(|(from, used)| used.iter().map(move |to| (from, to))) {
-        // The outermost module around one that is not around the other; none if one is within the other.
+        // The outermost module around one that is not around the other; none if one is within the
+        // other.
         let side = |one: &str, other: &str| {
             uses.keys().find(|module| is_within(one, module) && !is_within(other, module)).cloned()
         };
@@ -164,7 +190,8 @@ fn cycles(uses: &Uses) -> Uses {
             siblings.entry(from).or_default().insert(to);
         }
     }
-    // What remains if modules that use no remaining one, or that none uses, are removed again and again.
+    // What remains if modules that use no remaining one, or that none uses, are removed again and
+    // again.
     loop {
         let before = siblings.clone();
         siblings.values_mut().for_each(|used| used.retain(|sibling| before.contains_key(sibling)));
@@ -181,10 +208,19 @@ fn cycles(uses: &Uses) -> Uses {
 const FORBIDDEN: &[(&str, &[&str], &[&str])] = &[
     // Planning needs no gRPC.
     ("planner", &["plan", "registry"], &["service", "convert"]),
-    // Decisions are pure. `policy::responses` classifies the errors of adapters and helm, so it may name their types.
+    // Decisions are pure. `policy::responses` classifies the errors of adapters and helm, so it may
+    // name their types.
     (
         "executor",
-        &["plan", "run::schedule", "run::limit", "policy::proof", "policy::readiness", "mask", "wire"],
+        &[
+            "plan",
+            "run::schedule",
+            "run::limit",
+            "policy::proof",
+            "policy::readiness",
+            "mask",
+            "wire",
+        ],
         &["kubernetes", "clients", "run::journal", "telemetry::metrics"],
     ),
     ("executor", &["policy", "rollout"], &["kubernetes", "store", "actions", "run"]),
@@ -205,7 +241,11 @@ const FORBIDDEN: &[(&str, &[&str], &[&str])] = &[
     ("executor", &["actions::inventory::list"], &["actions::context", "actions::task"]),
     // What is shown of a run does not depend on how it is shown, and showing it needs no service.
     ("cli", &["model"], &["render", "report", "connect"]),
-    ("cli", &["render", "report", "picture"], &["connect", "store", "history", "deployment", "commands"]),
+    (
+        "cli",
+        &["render", "report", "picture"],
+        &["connect", "store", "history", "deployment", "commands"],
+    ),
     // A deployment can come from elsewhere than a subcommand.
     ("cli", &["deployment", "project"], &["commands"]),
     // The decisions about a project need no file and no cluster.
@@ -218,7 +258,8 @@ const FORBIDDEN: &[(&str, &[&str], &[&str])] = &[
 
 #[test]
 fn no_module_uses_what_it_must_not() {
-    let crates = BTreeMap::from(["planner", "executor", "cli"].map(|krate| (krate, uses(&modules(krate)))));
+    let crates =
+        BTreeMap::from(["planner", "executor", "cli"].map(|krate| (krate, uses(&modules(krate)))));
     for (krate, modules, forbidden) in FORBIDDEN {
         let uses = &crates[krate];
         for module in modules.iter().chain(*forbidden) {
@@ -242,9 +283,13 @@ fn only_the_edge_of_the_executor_knows_calls_and_flags() {
         ("tonic::Status", &["api::grpc", "clients::adapter"]),
         ("tonic::Streaming", &["api::grpc"]),
     ] {
-        let users = modules.iter().filter(|(_, paths)| paths.iter().any(|path| path.starts_with(item)));
+        let users =
+            modules.iter().filter(|(_, paths)| paths.iter().any(|path| path.starts_with(item)));
         let outer = |user: &'_ str| {
-            allowed.iter().find(|module| is_within(user, module)).map_or(user.to_owned(), |module| module.to_string())
+            allowed
+                .iter()
+                .find(|module| is_within(user, module))
+                .map_or(user.to_owned(), |module| module.to_string())
         };
         let users: BTreeSet<_> = users.map(|(user, _)| outer(user)).collect();
         assert_eq!(Vec::from_iter(users), allowed, "{item}");
@@ -259,12 +304,13 @@ fn no_two_modules_know_each_other() {
     }
 }
 
-/// Elsewhere a module may use the types that its parent defines. `Engine` holds everything, so a file that took it would hide
-/// what it needs.
+/// Elsewhere a module may use the types that its parent defines. `Engine` holds everything, so a
+/// file that took it would hide what it needs.
 #[test]
 fn phases_of_a_run_do_not_use_the_engine() {
     let uses = uses(&modules("executor"));
-    let users = uses.iter().filter(|(module, used)| is_within(module, "engine") && used.contains("engine"));
+    let users =
+        uses.iter().filter(|(module, used)| is_within(module, "engine") && used.contains("engine"));
     assert_eq!(users.map(|(module, _)| module).collect::<Vec<_>>(), [""; 0]);
 }
 
@@ -281,6 +327,7 @@ fn cycle_between_nested_modules_is_found() {
         ]
         .map(|(module, paths)| (module.to_owned(), paths)),
     );
-    let expected = Uses::from([("a::b".to_owned(), of(&["a::c"])), ("a::c".to_owned(), of(&["a::b"]))]);
+    let expected =
+        Uses::from([("a::b".to_owned(), of(&["a::c"])), ("a::c".to_owned(), of(&["a::b"]))]);
     assert_eq!(cycles(&uses(&modules)), expected);
 }

@@ -57,8 +57,11 @@ async fn grpc(url: String) -> Grpc<Channel> {
 async fn pass_on(pair: &Pair, request: PlanRequest) -> Result<Vec<ExecuteResponse>, Status> {
     let plan = PathAndQuery::from_static("/switchyard.v1.PlannerService/Plan");
     let codec = ProstCodec::<PlanRequest, Carried>::default();
-    let mut parts =
-        grpc(pair.planner.url()).await.server_streaming(Request::new(request), plan, codec).await?.into_inner();
+    let mut parts = grpc(pair.planner.url())
+        .await
+        .server_streaming(Request::new(request), plan, codec)
+        .await?
+        .into_inner();
     let mut carried = Vec::new();
     while let Some(part) = parts.message().await? {
         carried.push(part);
@@ -66,7 +69,8 @@ async fn pass_on(pair: &Pair, request: PlanRequest) -> Result<Vec<ExecuteRespons
     let execute = PathAndQuery::from_static("/switchyard.v1.ExecutorService/Execute");
     let codec = ProstCodec::<Carried, ExecuteResponse>::default();
     let request = Request::new(futures::stream::iter(carried));
-    let mut events = grpc(pair.executor.url()).await.streaming(request, execute, codec).await?.into_inner();
+    let mut events =
+        grpc(pair.executor.url()).await.streaming(request, execute, codec).await?.into_inner();
     let mut reported = Vec::new();
     while let Some(event) = events.message().await? {
         reported.push(event);
@@ -82,7 +86,10 @@ async fn plan_in_bytes_survives_a_client_with_older_protos() {
     let request = client::deploy(design.text(), &["east"]);
 
     let refused = pass_on(pair, request.clone()).await.unwrap_err();
-    assert_eq!(switchyard_service::status::reason_of(&refused).unwrap().as_str(), "PLAN_DIGEST_MISMATCH");
+    assert_eq!(
+        switchyard_service::status::reason_of(&refused).unwrap().as_str(),
+        "PLAN_DIGEST_MISMATCH"
+    );
     assert!(refused.message().contains("protos are older"), "{refused:?}");
 
     let reported = pass_on(pair, PlanRequest { encoded: true, ..request }).await.unwrap();

@@ -104,29 +104,53 @@ impl Stage {
         assert_eq!(status.code(), Some(1), "{said}");
         for missing in ["nobody", "nowhere"] {
             let text = design.text();
-            let (line, column) =
-                (1..).zip(text.lines()).find_map(|(at, line)| Some((at, line.find(missing)? + 1))).unwrap();
+            let (line, column) = (1..)
+                .zip(text.lines())
+                .find_map(|(at, line)| Some((at, line.find(missing)? + 1)))
+                .unwrap();
             assert!(said.contains(&format!("{line}:{column}: UNKNOWN_DEPENDENCY: ")), "{said}");
         }
     }
 
-    /// Tests one run whose connection is cut: another caller joins the run, and a third one wants to deploy the same design meanwhile.
+    /// Tests one run whose connection is cut: another caller joins the run, and a third one wants
+    /// to deploy the same design meanwhile.
     async fn deploys_once_whatever_happens_on_the_way(&self, design: &Design) {
         let gate = Gate::shut();
-        self.east.add(Rule::patch(&format!("/{}/configmaps/last", self.namespace), Fault::Hold(gate.clone())).times(1));
+        self.east.add(
+            Rule::patch(&format!("/{}/configmaps/last", self.namespace), Fault::Hold(gate.clone()))
+                .times(1),
+        );
         let executor = self.pair.executor.address();
         let relay = Relay::before(executor).await.unwrap();
-        let mut first =
-            self.start(&relay.address().to_string(), "deploy", design, &format!("first-{}", self.namespace));
+        let mut first = self.start(
+            &relay.address().to_string(),
+            "deploy",
+            design,
+            &format!("first-{}", self.namespace),
+        );
         says(&mut first, "last waits for").await;
-        let run = first.log().lines().find_map(|line| line.strip_prefix("run ").map(str::to_owned)).unwrap();
+        let run = first
+            .log()
+            .lines()
+            .find_map(|line| line.strip_prefix("run ").map(str::to_owned))
+            .unwrap();
 
-        let mut other = self.start(&executor.to_string(), "deploy", design, &format!("other-{}", self.namespace));
+        let mut other = self.start(
+            &executor.to_string(),
+            "deploy",
+            design,
+            &format!("other-{}", self.namespace),
+        );
         says(&mut other, "retrying in").await;
         assert!(other.log().contains(&run), "whose turn it is: {}", other.log());
         relay.cut();
         says(&mut first, "retrying in").await;
-        let mut second = self.start(&executor.to_string(), "deploy", design, &format!("first-{}", self.namespace));
+        let mut second = self.start(
+            &executor.to_string(),
+            "deploy",
+            design,
+            &format!("first-{}", self.namespace),
+        );
         says(&mut second, "first on east OUTCOME_SUCCEEDED CHANGE_CREATED").await;
         assert_eq!(self.east.applies("/configmaps/first"), 1, "both follow one run");
 
@@ -135,44 +159,73 @@ impl Stage {
             let (status, said) = ended(process).await;
             assert!(status.success(), "{said}");
             assert_eq!(said.matches(&format!("run {run}\n")).count(), 1, "{said}");
-            assert_eq!(said.matches("last on east OUTCOME_SUCCEEDED CHANGE_CREATED").count(), 1, "{said}");
+            assert_eq!(
+                said.matches("last on east OUTCOME_SUCCEEDED CHANGE_CREATED").count(),
+                1,
+                "{said}"
+            );
             assert!(said.contains("VERDICT_SUCCEEDED"), "{said}");
         }
         let (status, said) = ended(other).await;
-        assert!(status.success() && said.contains("last on east OUTCOME_SUCCEEDED CHANGE_UNCHANGED"), "{said}");
+        assert!(
+            status.success() && said.contains("last on east OUTCOME_SUCCEEDED CHANGE_UNCHANGED"),
+            "{said}"
+        );
         // Unchanged objects need no write (L4).
         for name in ["first", "last"] {
-            assert!((1..=2).contains(&self.east.applies(&format!("/configmaps/{name}"))), "at most one a run");
+            assert!(
+                (1..=2).contains(&self.east.applies(&format!("/configmaps/{name}"))),
+                "at most one a run"
+            );
         }
-        let request = v1::ListRunsRequest { design_id: design.id(), ..v1::ListRunsRequest::default() };
-        let listed = self.pair.client().await.executor().list_runs(request).await.unwrap().into_inner();
+        let request =
+            v1::ListRunsRequest { design_id: design.id(), ..v1::ListRunsRequest::default() };
+        let listed =
+            self.pair.client().await.executor().list_runs(request).await.unwrap().into_inner();
         assert_eq!(listed.runs.len(), 2, "one for two callers, and one for the third");
     }
 
     async fn tells_what_would_change(&self, design: &Design) {
-        let configuration = format!("{{metadata: {{namespace: {}}}, data: {{colour: red}}}}", self.namespace);
-        let design = design.next_version().component("first", ("v1", "ConfigMap"), &[], &configuration);
+        let configuration =
+            format!("{{metadata: {{namespace: {}}}, data: {{colour: red}}}}", self.namespace);
+        let design =
+            design.next_version().component("first", ("v1", "ConfigMap"), &[], &configuration);
         let (status, said) = self.run("dry-run", &design).await;
-        assert!(status.success() && said.contains("  data.colour: \"blue\" -> \"red\"\n"), "{said}");
+        assert!(
+            status.success() && said.contains("  data.colour: \"blue\" -> \"red\"\n"),
+            "{said}"
+        );
     }
 
     async fn stops_a_run_on_ctrl_c(&self) {
         let design = Design::new().config_map("held", &self.namespace, &[]);
         let design = design.config_map("never", &self.namespace, &["held"]);
         let gate = Gate::shut();
-        self.east.add(Rule::patch(&format!("/{}/configmaps/held", self.namespace), Fault::Hold(gate.clone())));
+        self.east.add(Rule::patch(
+            &format!("/{}/configmaps/held", self.namespace),
+            Fault::Hold(gate.clone()),
+        ));
         let executor = self.pair.executor.address().to_string();
         let mut client = self.start(&executor, "deploy", &design, &Uuid::new_v4().to_string());
         says(&mut client, "run ").await;
-        let run_id = client.log().lines().find_map(|line| line.strip_prefix("run ").map(str::to_owned)).unwrap();
+        let run_id = client
+            .log()
+            .lines()
+            .find_map(|line| line.strip_prefix("run ").map(str::to_owned))
+            .unwrap();
         self.east.wait_for(1, |seen: &Seen| seen.is_apply_of("/configmaps/held")).await.unwrap();
         client.signal(Signal::INT);
         let request = v1::WatchRunRequest { run_id, after_sequence: 0 };
-        let mut events = self.pair.client().await.executor().watch_run(request).await.unwrap().into_inner();
+        let mut events =
+            self.pair.client().await.executor().watch_run(request).await.unwrap().into_inner();
         let cancelled = async {
             loop {
-                let event = events.message().await.unwrap().unwrap().event.and_then(|event| event.event);
-                if matches!(event, Some(Event::StepResult(step)) if step.outcome() == v1::Outcome::Cancelled) {
+                let event =
+                    events.message().await.unwrap().unwrap().event.and_then(|event| event.event);
+                if matches!(
+                    event,
+                    Some(Event::StepResult(step)) if step.outcome() == v1::Outcome::Cancelled,
+                ) {
                     break;
                 }
             }
@@ -189,8 +242,8 @@ impl Stage {
     async fn takes_a_design_down(&self, design: &Design) {
         let (status, said) = self.run("undeploy", design).await;
         assert!(status.success(), "{said}");
-        let [first, last] =
-            ["first", "last"].map(|name| said.find(&format!("{name} on east OUTCOME_SUCCEEDED CHANGE_REMOVED")));
+        let [first, last] = ["first", "last"]
+            .map(|name| said.find(&format!("{name} on east OUTCOME_SUCCEEDED CHANGE_REMOVED")));
         assert!(last.unwrap() < first.unwrap(), "dependents first: {said}");
     }
 }

@@ -24,7 +24,10 @@ pub(crate) use crate::user::{Going, Ran, User};
 use crate::world::World;
 
 pub(crate) fn config_map(name: &str, value: &str) -> String {
-    format!("---\napiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: {name}\ndata:\n  mode: \"{value}\"\n")
+    format!(
+        "---\napiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: {name}\n\
+         data:\n  mode: \"{value}\"\n"
+    )
 }
 
 /// A Deployment whose pods find no node, so that it never becomes ready.
@@ -45,16 +48,25 @@ async fn config_maps(cluster: &Cluster, namespace: &str) -> Api<ConfigMap> {
     Api::namespaced(cluster.client().await.unwrap(), namespace)
 }
 
-/// Returns kind and namespace of the Leases and revisions of a deployment, such as `Lease kube-system`, sorted.
+/// Returns kind and namespace of the Leases and revisions of a deployment, such as
+/// `Lease kube-system`, sorted.
 async fn records(cluster: &Cluster, name: &str) -> Vec<String> {
     let api = crate::deletion::Api::of(cluster).await;
     let mut found = Vec::new();
-    let start = crate::deletion::lease(&switchyard_proto::derived::id(name, ""))["metadata"]["name"].clone();
-    for (kind, path) in [("Lease", "/apis/coordination.k8s.io/v1/leases"), ("Secret", "/api/v1/secrets")] {
+    let start =
+        crate::deletion::lease(&switchyard_proto::derived::id(name, ""))["metadata"]["name"]
+            .clone();
+    for (kind, path) in
+        [("Lease", "/apis/coordination.k8s.io/v1/leases"), ("Secret", "/api/v1/secrets")]
+    {
         let path = format!("{path}?labelSelector=app.kubernetes.io/managed-by=switchyard");
-        for item in api.send("GET", &path, &Value::Null).await.unwrap()["items"].as_array().unwrap() {
-            let [name, namespace] = ["name", "namespace"].map(|key| item["metadata"][key].as_str().unwrap());
-            found.extend(name.starts_with(start.as_str().unwrap()).then(|| format!("{kind} {namespace}")));
+        for item in api.send("GET", &path, &Value::Null).await.unwrap()["items"].as_array().unwrap()
+        {
+            let [name, namespace] =
+                ["name", "namespace"].map(|key| item["metadata"][key].as_str().unwrap());
+            found.extend(
+                name.starts_with(start.as_str().unwrap()).then(|| format!("{kind} {namespace}")),
+            );
         }
     }
     found.sort();
@@ -69,41 +81,64 @@ async fn mode(cluster: &Cluster, namespace: &str) -> String {
 async fn manifests_are_deployed_compared_pruned_and_undeployed_by_name() {
     let cluster = World::shared().await.cluster();
     let (user, ns) = User::of(cluster, "command-life").await;
-    let secret =
-        |pin| format!("---\napiVersion: v1\nkind: Secret\nmetadata: {{name: login}}\nstringData: {{pin: {pin}}}\n");
-    user.write("a.yaml", &(config_map("one", "a") + &config_map("two", "a") + &secret("first-secret")));
+    let secret = |pin| {
+        format!(
+            "---\napiVersion: v1\nkind: Secret\nmetadata: {{name: login}}\n\
+             stringData: {{pin: {pin}}}\n"
+        )
+    };
+    user.write(
+        "a.yaml",
+        &(config_map("one", "a") + &config_map("two", "a") + &secret("first-secret")),
+    );
     let deploy = "switchyard deploy -f a.yaml --name life";
     let diff = "switchyard diff -f - --name life < a.yaml";
 
     user.run(deploy).await.ends(2, &[]).notes(&["--yes"]);
     user.run(&format!("{deploy} --dry-run")).await.ends(0, &["3 to create"]);
     user.run(diff).await.ends(1, &[&format!("+ create ConfigMap {ns}/one"), "3 to create"]);
-    user.run(&format!("{deploy} -y")).await.ends(0, &[&format!("created ConfigMap {ns}/two"), ": 3 created"]);
+    user.run(&format!("{deploy} -y"))
+        .await
+        .ends(0, &[&format!("created ConfigMap {ns}/two"), ": 3 created"]);
     user.run(diff).await.ends(0, &["nothing to change, 3 unchanged"]);
 
     user.write("a.yaml", &(config_map("one", r"b\e[2J") + &secret("second-secret")));
     let differs = user.run(&format!("{diff} --prune --report diff.html")).await;
-    differs.ends(1, &[r#"data.mode: "a" → "b\u001b[2J""#, "data.pin", &format!("- DELETE ConfigMap {ns}/two")]);
+    differs.ends(
+        1,
+        &[r#"data.mode: "a" → "b\u001b[2J""#, "data.pin", &format!("- DELETE ConfigMap {ns}/two")],
+    );
     let deployed = user.run(&format!("{deploy} -y --prune -o json")).await;
-    assert_eq!(deployed.ends(0, &[]).json().last().unwrap()["summary"]["verdict"], "VERDICT_SUCCEEDED");
+    assert_eq!(
+        deployed.ends(0, &[]).json().last().unwrap()["summary"]["verdict"],
+        "VERDICT_SUCCEEDED"
+    );
     let plan = user.run("switchyard plan -f a.yaml -o json").await;
     assert_eq!(plan.ends(0, &[]).json().len(), 3);
     let report = std::fs::read_to_string(user.folder.path().join("diff.html")).unwrap();
     for text in [&differs.out, &deployed.out, &plan.out, &report] {
         assert!(
-            !["-secret", "c2Vjb25k", "Zmlyc3Qt", "\x1b"].iter().any(|forbidden| text.contains(forbidden)),
+            !["-secret", "c2Vjb25k", "Zmlyc3Qt", "\x1b"]
+                .iter()
+                .any(|forbidden| text.contains(forbidden)),
             "{text}"
         );
     }
     let maps = config_maps(cluster, &ns).await;
     assert!(maps.get_opt("two").await.unwrap().is_none());
 
-    user.run("switchyard undeploy --name life -n default -y").await.ends(4, &[]).notes(&["another --namespace"]);
+    user.run("switchyard undeploy --name life -n default -y")
+        .await
+        .ends(4, &[])
+        .notes(&["another --namespace"]);
     user.run("switchyard undeploy --name life -y")
         .await
         .ends(0, &[&format!("deleted Secret {ns}/login"), ": 2 deleted"]);
     assert!(maps.get_opt("one").await.unwrap().is_none());
-    user.run("switchyard undeploy --name life -y").await.ends(0, &[]).notes(&["nothing is deployed under this name"]);
+    user.run("switchyard undeploy --name life -y")
+        .await
+        .ends(0, &[])
+        .notes(&["nothing is deployed under this name"]);
 }
 
 #[tokio::test]
@@ -116,7 +151,9 @@ async fn equal_diffs_of_two_clusters_are_shown_once_and_an_instance_is_a_second_
     let prod = format!("{both} -n command-prod");
     let staging = format!("{both} -n command-staging --instance staging");
     for copy in [&prod, &staging] {
-        user.run(&format!("switchyard deploy -f a.yaml {copy} --create-namespace -y")).await.ends(0, &["2 created"]);
+        user.run(&format!("switchyard deploy -f a.yaml {copy} --create-namespace -y"))
+            .await
+            .ends(0, &["2 created"]);
     }
 
     user.write("b.yaml", &config_map("one", "b"));
@@ -132,9 +169,15 @@ async fn equal_diffs_of_two_clusters_are_shown_once_and_an_instance_is_a_second_
 async fn failure_names_its_cause_and_what_it_withheld() {
     let cluster = World::shared().await.cluster();
     let (user, ns) = User::of(cluster, "command-failure").await;
-    let depends = format!("  annotations: {{config.kubernetes.io/depends-on: /namespaces/{ns}/Service/web}}\ndata:");
-    let service = "---\napiVersion: v1\nkind: Service\nmetadata: {name: web}\nspec: {ports: [{port: 80000}]}\n";
-    user.write("a.yaml", &(config_map("after", "a").replace("\ndata:", &format!("\n{depends}")) + service));
+    let depends = format!(
+        "  annotations: {{config.kubernetes.io/depends-on: /namespaces/{ns}/Service/web}}\ndata:"
+    );
+    let service = "---\napiVersion: v1\nkind: Service\nmetadata: {name: web}\n\
+                   spec: {ports: [{port: 80000}]}\n";
+    user.write(
+        "a.yaml",
+        &(config_map("after", "a").replace("\ndata:", &format!("\n{depends}")) + service),
+    );
 
     let ran = user.run("switchyard deploy -f a.yaml --name failure -y").await;
 
@@ -150,20 +193,31 @@ async fn failure_names_its_cause_and_what_it_withheld() {
 async fn interrupt_cancels_and_shows_the_summary_and_no_socket_listens() {
     let (user, ns) = User::of(World::shared().await.cluster(), "command-interrupt").await;
     user.write("a.yaml", NEVER_READY);
-    let mut going = user.start("switchyard deploy -f a.yaml --name interrupt --wait --timeout 1h -y").await;
+    let mut going =
+        user.start("switchyard deploy -f a.yaml --name interrupt --wait --timeout 1h -y").await;
     going.until(&format!("Deployment {ns}/web on ")).await;
 
     let process = format!("/proc/{}", going.pid());
-    let open =
-        std::fs::read_dir(format!("{process}/fd")).unwrap().flatten().filter_map(|fd| fd.path().read_link().ok());
+    let open = std::fs::read_dir(format!("{process}/fd"))
+        .unwrap()
+        .flatten()
+        .filter_map(|fd| fd.path().read_link().ok());
     let open: Vec<_> = open.map(|target| target.display().to_string()).collect();
-    let tables = ["tcp", "tcp6"]
-        .map(|protocol| std::fs::read_to_string(format!("{process}/net/{protocol}")).unwrap_or_default());
-    let sockets =
-        tables.iter().flat_map(|table| table.lines().skip(1)).map(|row| row.split_whitespace().collect::<Vec<_>>());
-    let states: Vec<_> =
-        sockets.filter(|row| open.contains(&format!("socket:[{}]", row[9]))).map(|row| row[3]).collect();
-    assert!(!states.is_empty() && !states.contains(&"0A"), "0A is a socket that listens: {states:?}");
+    let tables = ["tcp", "tcp6"].map(|protocol| {
+        std::fs::read_to_string(format!("{process}/net/{protocol}")).unwrap_or_default()
+    });
+    let sockets = tables
+        .iter()
+        .flat_map(|table| table.lines().skip(1))
+        .map(|row| row.split_whitespace().collect::<Vec<_>>());
+    let states: Vec<_> = sockets
+        .filter(|row| open.contains(&format!("socket:[{}]", row[9])))
+        .map(|row| row[3])
+        .collect();
+    assert!(
+        !states.is_empty() && !states.contains(&"0A"),
+        "0A is a socket that listens: {states:?}"
+    );
 
     going.interrupt();
     going.end().await.ends(130, &["stopped by: caller"]);

@@ -21,7 +21,8 @@ const ONCE: usize = 12;
 /// User name of the executor on the API server.
 const USER: &str = "comparison";
 
-/// One PATCH per component and nothing else that grows with their number (D12); none for unchanged objects (L4).
+/// One PATCH per component and nothing else that grows with their number (D12); none for unchanged
+/// objects (L4).
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn component_costs_one_request_and_a_run_at_most_a_dozen_more() -> anyhow::Result<()> {
@@ -36,7 +37,8 @@ async fn component_costs_one_request_and_a_run_at_most_a_dozen_more() -> anyhow:
     let executor = Program::Executor.prepare().start().await?;
     let client = Client::connect(&planner.url(), &executor.url()).await?;
     for round in 0..ROUNDS {
-        let work = Work { namespace: format!("floor-{round}"), objects: OBJECTS, shape: Shape::Flat };
+        let work =
+            Work { namespace: format!("floor-{round}"), objects: OBJECTS, shape: Shape::Flat };
         work.prepare(&admin).await?;
         let objects = folder.write("objects", &work.lines())?;
         let before = patches(cluster).await?;
@@ -45,20 +47,33 @@ async fn component_costs_one_request_and_a_run_at_most_a_dozen_more() -> anyhow:
         work.verify(&admin).await?;
         work.clear(&admin).await?;
 
-        let work = Work { namespace: format!("switchyard-{round}"), objects: OBJECTS, shape: Shape::Fan };
+        let work =
+            Work { namespace: format!("switchyard-{round}"), objects: OBJECTS, shape: Shape::Fan };
         work.prepare(&admin).await?;
         for (again, change) in [(false, v1::Change::Created), (true, v1::Change::Unchanged)] {
             let before = (patches(cluster).await?, asked(cluster)?);
             let access = vec![client::kubeconfig(cluster.name(), kubeconfig.as_str())];
-            let outcome = client.run(client::deploy(work.design(), &[cluster.name()]), access).await?;
+            let outcome =
+                client.run(client::deploy(work.design(), &[cluster.name()]), access).await?;
             assert_eq!(outcome.verdict(), v1::Verdict::Succeeded);
-            assert_eq!(outcome.targets().filter(|target| target.change() == change).count(), OBJECTS, "{change:?}");
+            assert_eq!(
+                outcome.targets().filter(|target| target.change() == change).count(),
+                OBJECTS,
+                "{change:?}"
+            );
             let needed = if again { 0 } else { OBJECTS };
             let patched = patches(cluster).await? - before.0;
-            assert_eq!(patched, needed as u64, "PATCHes for {OBJECTS} components, round {round}, again: {again}");
+            assert_eq!(
+                patched, needed as u64,
+                "PATCHes for {OBJECTS} components, round {round}, again: {again}"
+            );
             let asked = asked(cluster)? - before.1;
             ensure!(asked >= needed, "the audit log holds {asked} of at least {needed} requests");
-            ensure!(asked - needed <= ONCE, "{} requests beside the PATCHes, more than {ONCE}", asked - needed);
+            ensure!(
+                asked - needed <= ONCE,
+                "{} requests beside the PATCHes, more than {ONCE}",
+                asked - needed
+            );
             work.verify(&admin).await?;
         }
         work.clear(&admin).await?;
@@ -68,8 +83,9 @@ async fn component_costs_one_request_and_a_run_at_most_a_dozen_more() -> anyhow:
     Ok(())
 }
 
-/// A component costs the API server as much as a bare PATCH. This is measured by allocations, which vary by a few percent. A
-/// `traceparent` marked as sampled, although nobody records it, would cost a fifth more.
+/// A component costs the API server as much as a bare PATCH. This is measured by allocations, which
+/// vary by a few percent. A `traceparent` marked as sampled, although nobody records it, would cost
+/// a fifth more.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn component_costs_the_api_server_what_a_bare_patch_does() -> anyhow::Result<()> {
@@ -108,7 +124,11 @@ async fn component_costs_the_api_server_what_a_bare_patch_does() -> anyhow::Resu
     work.verify(&admin).await?;
 
     let each = |all: f64| all / OBJECTS as f64;
-    ensure!(each(bare) > 500.0, "{} allocations for a PATCH: that is not what an API server does", each(bare));
+    ensure!(
+        each(bare) > 500.0,
+        "{} allocations for a PATCH: that is not what an API server does",
+        each(bare)
+    );
     ensure!(
         ours <= 1.1 * bare,
         "a component costs the API server {:.0} allocations, a bare PATCH {:.0}",
@@ -120,11 +140,13 @@ async fn component_costs_the_api_server_what_a_bare_patch_does() -> anyhow::Resu
     Ok(())
 }
 
-/// `cargo compare apps` with a custom resource that comes before its CRD and its Namespace, and with text that Helm would take
-/// for a template. Flux is left out, because no other test needs its long build.
+/// `cargo compare apps` with a custom resource that comes before its CRD and its Namespace, and
+/// with text that Helm would take for a template. Flux is left out, because no other test needs its
+/// long build.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn application_is_deployed_by_each_contestant_and_its_patches_are_counted() -> anyhow::Result<()> {
+async fn application_is_deployed_by_each_contestant_and_its_patches_are_counted()
+-> anyhow::Result<()> {
     const OBJECTS: &str = "\
 apiVersion: shop.example/v1
 kind: Shelf
@@ -164,13 +186,22 @@ metadata: {name: shop}
 
     let log = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{log}");
-    let samples: Vec<serde_json::Value> = serde_json::from_slice(&std::fs::read(out.path().join("apps.json"))?)?;
+    let samples: Vec<serde_json::Value> =
+        serde_json::from_slice(&std::fs::read(out.path().join("apps.json"))?)?;
     let counts = samples.iter().map(|sample| {
-        (sample["who"].as_str(), sample["deployed"]["objects"].as_u64(), sample["deployed"]["patches"].as_f64())
+        (
+            sample["who"].as_str(),
+            sample["deployed"]["objects"].as_u64(),
+            sample["deployed"]["patches"].as_f64(),
+        )
     });
     // Helm does not upgrade CRDs.
     let expected = [("switchyard", 0.0), ("kubectl", 4.0), ("helm", 3.0)];
-    assert_eq!(counts.collect::<Vec<_>>(), expected.map(|(who, patches)| (Some(who), Some(4), Some(patches))), "{log}");
+    assert_eq!(
+        counts.collect::<Vec<_>>(),
+        expected.map(|(who, patches)| (Some(who), Some(4), Some(patches))),
+        "{log}"
+    );
     assert!(String::from_utf8_lossy(&output.stdout).contains("shop, 4 objects"));
     Ok(())
 }
@@ -194,7 +225,12 @@ async fn patches(cluster: &Cluster) -> anyhow::Result<u64> {
 /// Returns the number of the user's requests so far.
 fn asked(cluster: &Cluster) -> anyhow::Result<usize> {
     let is_theirs = |event: &audit::Event| event.user.username == USER;
-    Ok(cluster.audit().context("there is an audit log")?.iter().filter(|event| is_theirs(event)).count())
+    Ok(cluster
+        .audit()
+        .context("there is an audit log")?
+        .iter()
+        .filter(|event| is_theirs(event))
+        .count())
 }
 
 #[tokio::test]
@@ -203,7 +239,11 @@ async fn list_takes_one_request() -> anyhow::Result<()> {
     let _turn = crate::world::heavy().await;
     let out = Folder::new("compare-records")?;
     let mut compare = tokio::process::Command::new(env!("CARGO_BIN_EXE_compare"));
-    compare.arg("records").arg(crate::readme::root().join("tests/examples/web.yaml")).arg("--out").arg(out.path());
+    compare
+        .arg("records")
+        .arg(crate::readme::root().join("tests/examples/web.yaml"))
+        .arg("--out")
+        .arg(out.path());
     compare.args(["--rounds", "1", "--deployments", "3"]);
     let output = compare.env("SWITCHYARD_SANDBOX_CLI", programs::command().await?).output().await?;
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -1,9 +1,11 @@
-//! An executor that is killed costs nothing (L2): another one runs the same plan again, and the cluster ends up as if nothing had
-//! happened. The kill comes right before or right after any request to the API server.
+//! An executor that is killed costs nothing (L2): another one runs the same plan again, and the
+//! cluster ends up as if nothing had happened. The kill comes right before or right after any
+//! request to the API server.
 //!
-//! Each trial takes one design through its life: it is deployed, then a version that changes, drops and renames components, and
-//! then it is undeployed. First nothing happens to the executor. In later lives it is killed once in each of the three runs. All
-//! lives use the same names and plans, so the states after each run can be compared as they are.
+//! Each trial takes one design through its life: it is deployed, then a version that changes, drops
+//! and renames components, and then it is undeployed. First nothing happens to the executor. In
+//! later lives it is killed once in each of the three runs. All lives use the same names and plans,
+//! so the states after each run can be compared as they are.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -47,29 +49,37 @@ struct Trial {
 fn versions(space: &str) -> [Design; 2] {
     let group = format!("{space}.example");
     let crd = format!(
-        "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: gadget, kind: Gadget}}, versions: \
-         [{{name: v1, served: true, storage: true, schema: {{openAPIV3Schema: {{type: object, \
-         x-kubernetes-preserve-unknown-fields: true}}}}}}]}}}}"
+        "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: gadget, \
+         kind: Gadget}}, versions: [{{name: v1, served: true, storage: true, schema: \
+         {{openAPIV3Schema: {{type: object, x-kubernetes-preserve-unknown-fields: true}}}}}}]}}}}"
     );
     let gadget = format!("{group}/v1");
     let gadgets = format!("gadgets.{group}");
     let config_map = ("v1", "ConfigMap");
-    let add = |design: Design, name: &str, kind: (&str, &str), depends_on: &[&str], content: &str| {
-        let configuration = format!("{{metadata: {{namespace: {space}}}, {content}}}");
-        design.with_id(name, ("kubernetes", name), kind, depends_on, &configuration)
-    };
+    let add =
+        |design: Design, name: &str, kind: (&str, &str), depends_on: &[&str], content: &str| {
+            let configuration = format!("{{metadata: {{namespace: {space}}}, {content}}}");
+            design.with_id(name, ("kubernetes", name), kind, depends_on, &configuration)
+        };
     // What both versions have.
     let common = |design: Design, colour: &str, size: u32| {
-        let design = design.with_id("space", ("kubernetes", space), ("v1", "Namespace"), &[], "{}").with_id(
-            "gadgets",
-            ("kubernetes", &gadgets),
-            ("apiextensions.k8s.io/v1", "CustomResourceDefinition"),
-            &[],
-            &crd,
-        );
+        let design =
+            design.with_id("space", ("kubernetes", space), ("v1", "Namespace"), &[], "{}").with_id(
+                "gadgets",
+                ("kubernetes", &gadgets),
+                ("apiextensions.k8s.io/v1", "CustomResourceDefinition"),
+                &[],
+                &crd,
+            );
         let design = add(design, "base", config_map, &[], &format!("data: {{colour: {colour}}}"));
         let design = add(design, "key", ("v1", "Secret"), &["base"], "stringData: {key: value}");
-        let design = add(design, "gadget", (&gadget, "Gadget"), &["key"], &format!("spec: {{size: {size}}}"));
+        let design = add(
+            design,
+            "gadget",
+            (&gadget, "Gadget"),
+            &["key"],
+            &format!("spec: {{size: {size}}}"),
+        );
         let design = add(design, "web", config_map, &["gadget"], "data: {colour: green}");
         add(design, "other", config_map, &[], "data: {colour: white}")
     };
@@ -77,10 +87,17 @@ fn versions(space: &str) -> [Design; 2] {
     let second = first.next_version();
     let first = common(first, "blue", 1);
     let first = add(first, "old", config_map, &["base"], "data: {}");
-    let first = add(first, "account", ("v1", "ServiceAccount"), &["old"], "automountServiceAccountToken: false");
+    let first = add(
+        first,
+        "account",
+        ("v1", "ServiceAccount"),
+        &["old"],
+        "automountServiceAccountToken: false",
+    );
     let first = add(first, "before", config_map, &[], "data: {}");
     let second = common(second, "red", 2);
-    let second = add(second, "viewer", ("rbac.authorization.k8s.io/v1", "Role"), &["base"], "rules: []");
+    let second =
+        add(second, "viewer", ("rbac.authorization.k8s.io/v1", "Role"), &["base"], "rules: []");
     // The same component with another name.
     let content = format!("{{metadata: {{namespace: {space}}}, data: {{}}}}");
     let second = second.with_id("before", ("kubernetes", "after"), config_map, &[], &content);
@@ -98,7 +115,8 @@ impl Trial {
             step_timeout: LIMIT.try_into().ok(),
             ..RunOptions::default()
         });
-        let second = client::deploy(second.text().replace("version: 0.0.7", "version: 0.0.8"), &["main"]);
+        let second =
+            client::deploy(second.text().replace("version: 0.0.7", "version: 0.0.8"), &["main"]);
         let second = PlanRequest { options, ..second };
         let undeploy = PlanRequest { operation: Operation::Undeploy.into(), ..second.clone() };
         let mut plans = Vec::new();
@@ -141,21 +159,28 @@ impl Trial {
     async fn disturbed(&self, seed: u64) {
         let mut dice = Dice(seed);
         let mut executor = Program::Executor.prepare().start().await.unwrap();
-        for (number, (plan, (wanted, requests))) in self.plans.iter().zip(&self.wanted).enumerate() {
+        for (number, (plan, (wanted, requests))) in self.plans.iter().zip(&self.wanted).enumerate()
+        {
             let request = dice.below(*requests);
             let is_after = dice.percent(50);
             let side = if is_after { "after" } else { "before" };
-            let about = format!("seed {seed}, run {number}, killed {side} request {request} of about {requests}");
+            let about = format!(
+                "seed {seed}, run {number}, killed {side} request {request} of about {requests}"
+            );
             self.run_and_kill(&mut executor, plan, request, is_after).await;
             executor = Program::Executor.prepare().start().await.unwrap();
             let outcome = self.run_when_free(&executor, plan).await;
             assert_eq!(outcome.verdict(), Verdict::Succeeded, "{about}: {:#?}", outcome.summary);
             let state = self.state().await;
             let differ = |path: &&String| state.get(*path) != wanted.get(*path);
-            let differences =
-                wanted.keys().chain(state.keys().filter(|path| !wanted.contains_key(*path))).filter(differ);
+            let differences = wanted
+                .keys()
+                .chain(state.keys().filter(|path| !wanted.contains_key(*path)))
+                .filter(differ);
             let differences = differences.map(|path| {
-                let show = |state: &State| state.get(path).map_or("nothing".to_owned(), |object| format!("{object:#}"));
+                let show = |state: &State| {
+                    state.get(path).map_or("nothing".to_owned(), |object| format!("{object:#}"))
+                };
                 format!("{path} is {}\ninstead of {}", show(&state), show(wanted))
             });
             let differences: Vec<_> = differences.collect();
@@ -164,12 +189,19 @@ impl Trial {
     }
 
     /// Runs a plan, and kills the executor right before or right after one of the run's requests.
-    async fn run_and_kill(&self, executor: &mut Running, plan: &PlanParts, request: usize, is_after: bool) {
+    async fn run_and_kill(
+        &self,
+        executor: &mut Running,
+        plan: &PlanParts,
+        request: usize,
+        is_after: bool,
+    ) {
         let process = Pid::from_raw(executor.process().id() as i32).unwrap();
         let kill = Arc::new(move || kill_process(process, Signal::KILL).unwrap());
         let fault = if is_after { Fault::After(kill) } else { Fault::Before(kill) };
         self.proxy.add(Rule::any("", fault).after(request as u32).times(1));
-        // The order of requests varies, and with it their number. A run with fewer of them ends, and is killed after that.
+        // The order of requests varies, and with it their number. A run with fewer of them ends,
+        // and is killed after that.
         self.run(executor, plan).await.ok();
         executor.process().kill();
         self.proxy.clear();
@@ -178,11 +210,13 @@ impl Trial {
             assert!(Instant::now() < deadline, "requests of a killed executor go on");
             sleep(Duration::from_millis(10)).await;
         }
-        // Its Lease would be held for half a minute more. `locks::lock_of_a_dead_executor_ends_by_itself` is about that.
+        // Its Lease would be held for half a minute more.
+        // `locks::lock_of_a_dead_executor_ends_by_itself` is about that.
         if let Some(lease) = self.lease().await {
             let path = format!("{LEASES}/{}", lease["metadata"]["name"].as_str().unwrap());
             let patch = json!({"spec": {"leaseDurationSeconds": 1}}).to_string().into_bytes();
-            let request = http::Request::patch(path).header("content-type", "application/merge-patch+json");
+            let request =
+                http::Request::patch(path).header("content-type", "application/merge-patch+json");
             let client = World::shared().await.cluster().client().await.unwrap();
             client.request::<Value>(request.body(patch).unwrap()).await.unwrap();
         }
@@ -240,8 +274,9 @@ impl Trial {
 
     async fn lease(&self) -> Option<Value> {
         let purpose = format!("one run of design {} at a time", self.id);
-        let is_its =
-            |lease: &Value| lease["metadata"]["annotations"]["switchyard.meshery.io/purpose"] == purpose.as_str();
+        let is_its = |lease: &Value| {
+            lease["metadata"]["annotations"]["switchyard.meshery.io/purpose"] == purpose.as_str()
+        };
         list(LEASES).await.into_iter().find(is_its)
     }
 }
@@ -259,8 +294,8 @@ async fn list(path: &str) -> Vec<Value> {
     }
 }
 
-/// Removes from an object what differs between two objects that were made alike: uid, resource version, times, and the status,
-/// which the API server and controllers write.
+/// Removes from an object what differs between two objects that were made alike: uid, resource
+/// version, times, and the status, which the API server and controllers write.
 fn simplify(object: &mut Value) {
     object.as_object_mut().unwrap().remove("status");
     let metadata = object["metadata"].as_object_mut().unwrap();

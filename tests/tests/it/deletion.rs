@@ -10,7 +10,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-use switchyard_proto::v1::{self, Change, Operation, PlanRequest, Prune, RunOptions, Verdict, execute_response::Event};
+use switchyard_proto::v1::{
+    self, Change, Operation, PlanRequest, Prune, RunOptions, Verdict, execute_response::Event,
+};
 use switchyard_tests::{
     client::{self, Outcome},
     sandbox::Cluster,
@@ -18,7 +20,8 @@ use switchyard_tests::{
 
 use crate::world::{LIMIT, World};
 
-/// Step timeout in seconds for the runs of seeded histories in which a step may hang. Many of them wait for all of it.
+/// Step timeout in seconds for the runs of seeded histories in which a step may hang. Many of them
+/// wait for all of it.
 pub(crate) const HISTORY_TIMEOUT: i64 = 20;
 
 /// A client for what other actors do to a cluster.
@@ -41,10 +44,13 @@ impl Api {
         let mut response = Err(429);
         // The storage of a new CRD answers 429 until it is ready.
         until(async || {
-            let request = http::Request::builder().method(method).uri(path).header("content-type", content);
-            response = self.0.request(request.body(body.clone()).unwrap()).await.map_err(|error| match error {
-                kube::Error::Api(status) => status.code,
-                error => panic!("{method} {path}: {error}"),
+            let request =
+                http::Request::builder().method(method).uri(path).header("content-type", content);
+            response = self.0.request(request.body(body.clone()).unwrap()).await.map_err(|error| {
+                match error {
+                    kube::Error::Api(status) => status.code,
+                    error => panic!("{method} {path}: {error}"),
+                }
             });
             response != Err(429)
         })
@@ -53,7 +59,10 @@ impl Api {
     }
 
     pub(crate) async fn get(&self, object: &Value) -> Option<Value> {
-        self.send("GET", &path(object), &Value::Null).await.inspect_err(|code| assert_eq!(*code, 404)).ok()
+        self.send("GET", &path(object), &Value::Null)
+            .await
+            .inspect_err(|code| assert_eq!(*code, 404))
+            .ok()
     }
 
     /// Reports whether the object exists and is not terminating.
@@ -112,8 +121,10 @@ pub(crate) fn path(object: &Value) -> String {
     let version = text(&object["apiVersion"]);
     let metadata = &object["metadata"];
     let root = if version.contains('/') { "apis" } else { "api" };
-    let namespace =
-        metadata["namespace"].as_str().map(|namespace| format!("/namespaces/{namespace}")).unwrap_or_default();
+    let namespace = metadata["namespace"]
+        .as_str()
+        .map(|namespace| format!("/namespaces/{namespace}"))
+        .unwrap_or_default();
     let kind = text(&object["kind"]).to_lowercase();
     let plural = if kind.ends_with('s') { "es" } else { "s" };
     format!("/{root}/{version}{namespace}/{kind}{plural}/{}", text(&metadata["name"]))
@@ -122,24 +133,45 @@ pub(crate) fn path(object: &Value) -> String {
 /// Returns a valid object without a namespace. Widgets are in `group`, and the CRD defines them.
 pub(crate) fn object(kind: &str, name: &str, group: &str) -> Value {
     let schema = json!({"openAPIV3Schema": {"type": "object"}});
-    let pod = json!({"metadata": {"labels": {"app": name}}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+    let pod = json!({
+        "metadata": {"labels": {"app": name}},
+        "spec": {"containers": [{"name": "c", "image": "i"}]},
+    });
     let mut object = match kind {
         "PersistentVolumeClaim" => {
-            json!({"spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}})
+            json!({
+                "spec": {
+                    "accessModes": ["ReadWriteOnce"],
+                    "resources": {"requests": {"storage": "1Gi"}},
+                },
+            })
         }
         "Deployment" => {
-            json!({"apiVersion": "apps/v1", "spec": {"replicas": 0, "selector": {"matchLabels": {"app": name}}, "template": pod}})
+            json!({
+                "apiVersion": "apps/v1",
+                "spec": {
+                    "replicas": 0,
+                    "selector": {"matchLabels": {"app": name}},
+                    "template": pod,
+                },
+            })
         }
         "ClusterRole" => json!({"apiVersion": "rbac.authorization.k8s.io/v1"}),
         "Widget" => json!({"apiVersion": format!("{group}.example/v1")}),
-        "CustomResourceDefinition" => json!({"apiVersion": "apiextensions.k8s.io/v1", "spec": {
-            "group": format!("{group}.example"), "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"},
-            "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
-        }}),
+        "CustomResourceDefinition" => json!({
+            "apiVersion": "apiextensions.k8s.io/v1",
+            "spec": {
+                "group": format!("{group}.example"),
+                "scope": "Namespaced",
+                "names": {"plural": "widgets", "kind": "Widget"},
+                "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
+            },
+        }),
         _ => json!({}),
     };
     object.as_object_mut().unwrap().entry("apiVersion").or_insert("v1".into());
-    let name = if kind == "CustomResourceDefinition" { &format!("widgets.{group}.example") } else { name };
+    let name =
+        if kind == "CustomResourceDefinition" { &format!("widgets.{group}.example") } else { name };
     object["kind"] = kind.into();
     object["metadata"] = json!({"name": name});
     object
@@ -147,7 +179,11 @@ pub(crate) fn object(kind: &str, name: &str, group: &str) -> Value {
 
 pub(crate) fn lease(design: &str) -> Value {
     let name = format!("switchyard-{}", &hex::encode(Sha256::digest(design))[..16]);
-    json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"namespace": "kube-system", "name": name}})
+    json!({
+        "apiVersion": "coordination.k8s.io/v1",
+        "kind": "Lease",
+        "metadata": {"namespace": "kube-system", "name": name},
+    })
 }
 
 /// Returns a copy with a value set at a path of keys, separated by spaces.
@@ -157,18 +193,26 @@ pub(crate) fn with(object: &Value, keys: &str, value: impl Into<Value>) -> Value
     object
 }
 
-/// Returns a design. Beside its own fields, an object may have the `id` and `dependsOn` of its component.
+/// Returns a design. Beside its own fields, an object may have the `id` and `dependsOn` of its
+/// component.
 pub(crate) fn design(id: &str, objects: &[&Value]) -> Value {
     let components = objects.iter().map(|object| {
         let mut rest = object.as_object().unwrap().clone();
         let name = &object["metadata"]["name"];
         json!({
-            "id": rest.remove("id").unwrap_or(name.clone()), "displayName": name, "model": {"name": "kubernetes"},
+            "id": rest.remove("id").unwrap_or(name.clone()),
+            "displayName": name,
+            "model": {"name": "kubernetes"},
             "component": {"kind": rest.remove("kind"), "version": rest.remove("apiVersion")},
-            "metadata": {"dependsOn": rest.remove("dependsOn").unwrap_or(json!([]))}, "configuration": rest,
+            "metadata": {"dependsOn": rest.remove("dependsOn").unwrap_or(json!([]))},
+            "configuration": rest,
         })
     });
-    json!({"id": id, "schemaVersion": "designs.meshery.io/v1beta3", "components": components.collect::<Value>()})
+    json!({
+        "id": id,
+        "schemaVersion": "designs.meshery.io/v1beta3",
+        "components": components.collect::<Value>(),
+    })
 }
 
 /// A request under construction.
@@ -205,7 +249,9 @@ impl Request {
     }
 
     fn timeout(self, seconds: i64) -> Self {
-        self.options(|options| options.step_timeout = Some(prost_types::Duration { seconds, nanos: 0 }))
+        self.options(|options| {
+            options.step_timeout = Some(prost_types::Duration { seconds, nanos: 0 })
+        })
     }
 
     pub(crate) async fn run(&self, verdict: Verdict) -> Outcome {
@@ -225,13 +271,18 @@ impl Request {
         let world = World::shared().await;
         let wanted: BTreeMap<_, _> = wanted
             .iter()
-            .map(|(object, fate)| (text(&object["metadata"]["name"]).to_owned(), (*fate).to_owned()))
+            .map(|(object, fate)| {
+                (text(&object["metadata"]["name"]).to_owned(), (*fate).to_owned())
+            })
             .collect();
         let dry = world.run(self.dry()).await;
         assert_eq!(fates(&dry), wanted, "dry run: {:#?}", dry.summary);
         if self.0.operation() != Operation::Undeploy {
             let client = world.client().await;
-            let compared = client.compare(client.plan(self.0.clone()).await.unwrap(), world.access()).await.unwrap();
+            let compared = client
+                .compare(client.plan(self.0.clone()).await.unwrap(), world.access())
+                .await
+                .unwrap();
             assert_eq!(fates(&compared), wanted, "comparison");
         }
         let outcome = self.run(verdict).await;
@@ -241,26 +292,27 @@ impl Request {
 }
 
 pub(crate) fn left_overs(outcome: &Outcome) -> impl Iterator<Item = &v1::LeftOver> {
-    outcome
-        .events
-        .iter()
-        .filter_map(|event| if let Some(Event::LeftOver(left_over)) = &event.event { Some(left_over) } else { None })
+    outcome.events.iter().filter_map(|event| {
+        if let Some(Event::LeftOver(left_over)) = &event.event { Some(left_over) } else { None }
+    })
 }
 
 /// Returns `REMOVED`, or why the object is kept or was not removed, or else `LEFT`.
 fn fate(change: Change, kept: Option<&v1::KeptObject>, error: Option<&v1::Failure>) -> String {
-    let reason = kept.map(|kept| kept.reason.clone()).or(error.map(|failure| failure.reason.clone()));
+    let reason =
+        kept.map(|kept| kept.reason.clone()).or(error.map(|failure| failure.reason.clone()));
     reason.unwrap_or(if change == Change::Removed { "REMOVED" } else { "LEFT" }.into())
 }
 
 /// Returns the [`fate`] of each left-over, and of each component that was removed or kept, by name.
 fn fates(outcome: &Outcome) -> BTreeMap<String, String> {
-    let targets = outcome
-        .results
-        .iter()
-        .flat_map(|result| result.targets.iter().map(|target| (&result.component.as_ref().unwrap().name, target)));
-    let targets = targets.filter(|(_, target)| target.change() == Change::Removed || target.kept.is_some());
-    let targets = targets.map(|(name, target)| (name.clone(), fate(target.change(), target.kept.as_ref(), None)));
+    let targets = outcome.results.iter().flat_map(|result| {
+        result.targets.iter().map(|target| (&result.component.as_ref().unwrap().name, target))
+    });
+    let targets =
+        targets.filter(|(_, target)| target.change() == Change::Removed || target.kept.is_some());
+    let targets = targets
+        .map(|(name, target)| (name.clone(), fate(target.change(), target.kept.as_ref(), None)));
     let left = left_overs(outcome).map(|left_over| {
         (
             left_over.object.clone().unwrap().name,

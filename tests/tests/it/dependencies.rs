@@ -28,8 +28,8 @@ use kube::{
     api::{ListParams, PostParams},
 };
 use switchyard_proto::v1::{
-    self, Model, Operation, PlanRequest, PrerequisiteResult, Registrant, Registry as Models, RunOptions,
-    execute_response::Event,
+    self, Model, Operation, PlanRequest, PrerequisiteResult, Registrant, Registry as Models,
+    RunOptions, execute_response::Event,
 };
 use switchyard_tests::{
     chart::{Chart, Host, Registry},
@@ -48,7 +48,8 @@ use crate::{
 
 const BOTH: [&str; 2] = ["east", "west"];
 
-/// An executor with helm that trusts one authority, and a registry with a certificate from it. Ends with the process.
+/// An executor with helm that trusts one authority, and a registry with a certificate from it. Ends
+/// with the process.
 struct Stand {
     pair: &'static Pair,
     executor: Running,
@@ -62,17 +63,24 @@ static STAND: LazyLock<OnceCell<Stand>> = LazyLock::new(OnceCell::new);
 
 impl Stand {
     async fn shared() -> &'static Self {
-        STAND.get_or_init(|| async { Self::start(None, WITHOUT_FRAMES).await.expect("the stand is set up") }).await
+        STAND
+            .get_or_init(|| async {
+                Self::start(None, WITHOUT_FRAMES).await.expect("the stand is set up")
+            })
+            .await
     }
 
-    /// Starts an executor for one test, with these settings for helm. It logs everything, so that tests can search for secrets.
+    /// Starts an executor for one test, with these settings for helm. It logs everything, so that
+    /// tests can search for secrets.
     async fn with_helm(helm: &str) -> Self {
         Self::start(Some(helm), "trace").await.expect("the stand is set up")
     }
 
     /// Starts an executor for one test, with one of the sandbox's versions of helm.
     async fn with_tool(tool: Tool) -> Self {
-        Self::start(Some(&helm_of(tool).await.to_string_lossy()), WITHOUT_FRAMES).await.expect("the stand is set up")
+        Self::start(Some(&helm_of(tool).await.to_string_lossy()), WITHOUT_FRAMES)
+            .await
+            .expect("the stand is set up")
     }
 
     async fn start(helm: Option<&str>, log: &str) -> anyhow::Result<Self> {
@@ -102,12 +110,16 @@ impl Stand {
         authority: &Authority,
     ) -> anyhow::Result<switchyard_tests::programs::Preparation> {
         let trusted = folder.write("authority.pem", authority.certificate())?;
-        let kubeconfig = folder.write("kubeconfig.yaml", &pair.world.control_plane().kubeconfig().to_string())?;
+        let kubeconfig = folder
+            .write("kubeconfig.yaml", &pair.world.control_plane().kubeconfig().to_string())?;
         let scratch = folder.path().join("scratch");
         std::fs::create_dir_all(&scratch)?;
         let prepared = Program::Executor.prepare().arg("--kubeconfig").arg(kubeconfig);
         let prepared = prepared.arg("--adapter-allow=127.0.0.1:*");
-        Ok(prepared.env("SSL_CERT_FILE", trusted).env("TMPDIR", scratch).traced(&pair.world.collector().otlp_url()))
+        Ok(prepared
+            .env("SSL_CERT_FILE", trusted)
+            .env("TMPDIR", scratch)
+            .traced(&pair.world.collector().otlp_url()))
     }
 
     async fn client(&self) -> Client {
@@ -133,8 +145,11 @@ impl Stand {
 
     /// Returns the files that are left in the temporary folder.
     fn scratch(&self) -> Vec<String> {
-        let entries = std::fs::read_dir(self.folder.path().join("scratch")).expect("the folder is there");
-        entries.map(|entry| entry.expect("it can be read").file_name().to_string_lossy().into_owned()).collect()
+        let entries =
+            std::fs::read_dir(self.folder.path().join("scratch")).expect("the folder is there");
+        entries
+            .map(|entry| entry.expect("it can be read").file_name().to_string_lossy().into_owned())
+            .collect()
     }
 }
 
@@ -180,15 +195,25 @@ impl OfModel for Design {
 
 /// Returns a request to deploy with dependencies. Each model has a chart: name, URL, version.
 fn deploy(design: &Design, clusters: &[&str], models: &[(&str, &str, &str)]) -> PlanRequest {
-    let registrant = Registrant { name: "hub".into(), kind: "artifacthub".into(), ..Registrant::default() };
+    let registrant =
+        Registrant { name: "hub".into(), kind: "artifacthub".into(), ..Registrant::default() };
     let models = models.iter().map(|(name, url, version)| Model {
         name: (*name).into(),
         registrant: "hub".into(),
-        chart: Some(v1::Chart { url: (*url).into(), version: (*version).into(), ..v1::Chart::default() }),
+        chart: Some(v1::Chart {
+            url: (*url).into(),
+            version: (*version).into(),
+            ..v1::Chart::default()
+        }),
         ..Model::default()
     });
-    let registry = Models { registrants: vec![registrant], models: models.collect(), ..Models::default() };
-    PlanRequest { include_dependencies: true, registry: Some(registry), ..client::deploy(design.text(), clusters) }
+    let registry =
+        Models { registrants: vec![registrant], models: models.collect(), ..Models::default() };
+    PlanRequest {
+        include_dependencies: true,
+        registry: Some(registry),
+        ..client::deploy(design.text(), clusters)
+    }
 }
 
 fn with(request: PlanRequest, options: RunOptions) -> PlanRequest {
@@ -222,9 +247,12 @@ fn failure(outcome: &Outcome, component: &str) -> (String, String) {
 
 /// Returns helm's records in a namespace: release, revision and status, in order.
 async fn releases(cluster: &Cluster, namespace: &str) -> Vec<(String, String, String)> {
-    let api = Api::<Secret>::namespaced(cluster.client().await.expect("the cluster answers"), namespace);
-    let records = api.list(&ListParams::default().labels("owner=helm")).await.expect("secrets can be listed");
-    let of = |labels: &BTreeMap<String, String>, key: &str| labels.get(key).cloned().unwrap_or_default();
+    let api =
+        Api::<Secret>::namespaced(cluster.client().await.expect("the cluster answers"), namespace);
+    let records =
+        api.list(&ListParams::default().labels("owner=helm")).await.expect("secrets can be listed");
+    let of =
+        |labels: &BTreeMap<String, String>, key: &str| labels.get(key).cloned().unwrap_or_default();
     let each = records.into_iter().map(|record| {
         let labels = record.metadata.labels.unwrap_or_default();
         (of(&labels, "name"), of(&labels, "version"), of(&labels, "status"))
@@ -239,7 +267,11 @@ fn one(release: &str, revision: u32, status: &str) -> (String, String, String) {
 }
 
 /// Waits until helm's records in a namespace are as expected.
-async fn wait_for_releases(cluster: &Cluster, namespace: &str, wanted: &[(String, String, String)]) {
+async fn wait_for_releases(
+    cluster: &Cluster,
+    namespace: &str,
+    wanted: &[(String, String, String)],
+) {
     let deadline = Instant::now() + LIMIT;
     loop {
         let there = releases(cluster, namespace).await;
@@ -264,10 +296,15 @@ impl Hanging {
         let release = unique("hangs");
         let chart = Chart::new(&release).endless_hook();
         let url = stand.registry.push(&chart).await.expect("the registry takes a chart");
-        let design = Design::new().needs("m", "a", &namespace, &[]).config_map("b", &namespace, &["a"]);
+        let design =
+            Design::new().needs("m", "a", &namespace, &[]).config_map("b", &namespace, &["a"]);
         let client = stand.client().await;
-        let plan = client.plan(deploy(&design, &["east"], &[("m", &url, "")])).await.expect("it can be planned");
-        let mut execution = client.execute(plan, vec![]).await.expect("the executor takes the plan");
+        let plan = client
+            .plan(deploy(&design, &["east"], &[("m", &url, "")]))
+            .await
+            .expect("it can be planned");
+        let mut execution =
+            client.execute(plan, vec![]).await.expect("the executor takes the plan");
         let begun = execution.next().await.expect("the stream goes on").expect("there is an event");
         assert!(matches!(begun.event, Some(Event::RunStarted(_))));
         let hanging = Self { execution, namespace, release };
@@ -277,7 +314,12 @@ impl Hanging {
 
     /// Waits until the release, which has one revision, has this status.
     async fn wait_for(&self, stand: &Stand, status: &str) {
-        wait_for_releases(stand.pair.world.east(), &self.namespace, &[one(&self.release, 1, status)]).await;
+        wait_for_releases(
+            stand.pair.world.east(),
+            &self.namespace,
+            &[one(&self.release, 1, status)],
+        )
+        .await;
     }
 }
 
@@ -287,15 +329,23 @@ async fn by_hand(stand: &Stand, namespace: &str, arguments: &[&str]) {
     let kubeconfig = stand.pair.world.east().kubeconfig_admin().to_string();
     let kubeconfig = folder.write("kubeconfig", &kubeconfig).expect("a file is written");
     let mut command = std::process::Command::new(real_helm().await);
-    command.args(arguments).args(["--namespace", namespace, "--kubeconfig"]).arg(kubeconfig).env("HOME", folder.path());
-    let output = tokio::task::spawn_blocking(move || command.output()).await.expect("it runs").expect("helm is there");
+    command
+        .args(arguments)
+        .args(["--namespace", namespace, "--kubeconfig"])
+        .arg(kubeconfig)
+        .env("HOME", folder.path());
+    let output = tokio::task::spawn_blocking(move || command.output())
+        .await
+        .expect("it runs")
+        .expect("helm is there");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// Installs a chart as a user would.
 async fn install_as(stand: &Stand, chart: &Chart, release: &str, namespace: &str) {
     let (path, _folder) = chart.package().await.expect("helm packages it");
-    by_hand(stand, namespace, &["install", release, &path.to_string_lossy(), "--create-namespace"]).await;
+    by_hand(stand, namespace, &["install", release, &path.to_string_lossy(), "--create-namespace"])
+        .await;
 }
 
 async fn get(cluster: &Cluster, namespace: &str, name: &str) -> Option<ConfigMap> {

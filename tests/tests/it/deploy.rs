@@ -28,7 +28,8 @@ async fn object_carries_the_ownership_metadata_and_deploying_again_changes_nothi
     let first = client.run(request.clone(), vec![]).await.unwrap();
     assert_eq!(first.verdict(), Verdict::Succeeded);
     assert_eq!(first.target("settings", "east").unwrap().change(), Change::Created);
-    let api: Api<ConfigMap> = Api::namespaced(pair.world.east().client().await.unwrap(), &namespace);
+    let api: Api<ConfigMap> =
+        Api::namespaced(pair.world.east().client().await.unwrap(), &namespace);
     let object = api.get("settings").await.unwrap();
     let label = |name: &str| object.metadata.labels.as_ref().unwrap()[name].clone();
     let annotation = |name: &str| object.metadata.annotations.as_ref().unwrap()[name].clone();
@@ -43,7 +44,10 @@ async fn object_carries_the_ownership_metadata_and_deploying_again_changes_nothi
     let second = client.run(request, vec![]).await.unwrap();
     let target = second.target("settings", "east").unwrap();
     assert_eq!(target.change(), Change::Unchanged);
-    assert_eq!(target.object.as_ref().unwrap().resource_version, object.metadata.resource_version.unwrap());
+    assert_eq!(
+        target.object.as_ref().unwrap().resource_version,
+        object.metadata.resource_version.unwrap()
+    );
 
     let changed = design.text().replace("colour: blue", "colour: green");
     let third = client.run(client::deploy(changed, &["east"]), vec![]).await.unwrap();
@@ -57,9 +61,9 @@ async fn namespace_crd_and_what_needs_them_come_in_one_design() {
     let group = format!("g{}.example", &uuid::Uuid::new_v4().simple().to_string()[..8]);
     let namespace = format!("whole-{}", &group[..9]);
     let crd = format!(
-        "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: gadget, kind: Gadget}}, versions: \
-         [{{name: v1, served: true, storage: true, schema: {{openAPIV3Schema: {{type: object, \
-         x-kubernetes-preserve-unknown-fields: true}}}}}}]}}}}"
+        "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: gadget, \
+         kind: Gadget}}, versions: [{{name: v1, served: true, storage: true, schema: \
+         {{openAPIV3Schema: {{type: object, x-kubernetes-preserve-unknown-fields: true}}}}}}]}}}}"
     );
     // The components are in an order that would fail.
     let design = Design::new()
@@ -70,7 +74,12 @@ async fn namespace_crd_and_what_needs_them_come_in_one_design() {
             &format!("{{metadata: {{namespace: {namespace}}}, spec: {{size: 3}}}}"),
         )
         .config_map("settings", &namespace, &["one"])
-        .component(&format!("gadgets.{group}"), ("apiextensions.k8s.io/v1", "CustomResourceDefinition"), &[], &crd)
+        .component(
+            &format!("gadgets.{group}"),
+            ("apiextensions.k8s.io/v1", "CustomResourceDefinition"),
+            &[],
+            &crd,
+        )
         .component(&namespace, ("v1", "Namespace"), &[], "{}")
         .drawing("a note");
     let client = pair.client().await;
@@ -83,13 +92,20 @@ async fn namespace_crd_and_what_needs_them_come_in_one_design() {
     assert_eq!(outcome.results.len(), 4);
     for cluster in [pair.world.east(), pair.world.west()] {
         let client = cluster.client().await.unwrap();
-        let kind = ApiResource::from_gvk_with_plural(&GroupVersionKind::gvk(&group, "v1", "Gadget"), "gadgets");
+        let kind = ApiResource::from_gvk_with_plural(
+            &GroupVersionKind::gvk(&group, "v1", "Gadget"),
+            "gadgets",
+        );
         let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), &namespace, &kind);
         assert_eq!(api.get("one").await.unwrap().data["spec"]["size"], 3);
         assert!(Api::<Namespace>::all(client).get_opt(&namespace).await.unwrap().is_some());
     }
     let again = client.run(request, vec![]).await.unwrap();
-    assert!(again.targets().all(|target| target.change() == Change::Unchanged), "{:#?}", again.summary);
+    assert!(
+        again.targets().all(|target| target.change() == Change::Unchanged),
+        "{:#?}",
+        again.summary
+    );
 }
 
 /// S11, S12, S14, S16: end condition 3 of the first issue.
@@ -105,13 +121,19 @@ async fn failure_in_the_middle_holds_back_its_dependents_on_both_clusters_and_no
     // On one cluster the namespace is missing, so all objects in it fail there.
     let design = Design::new()
         .config_map("cache", "default", &[])
-        .component("db", CONFIG_MAP, &["cache"], &format!("{{metadata: {{namespace: {namespace}}}, data: {{a: b}}}}"))
+        .component(
+            "db",
+            CONFIG_MAP,
+            &["cache"],
+            &format!("{{metadata: {{namespace: {namespace}}}, data: {{a: b}}}}"),
+        )
         .config_map(api, "default", &["db"])
         .config_map(web, "default", &[api])
         .config_map(jobs, "default", &["cache"])
         .component("broken", CONFIG_MAP, &[], REFUSED);
     let client = pair.client().await;
-    let outcome = client.run(client::deploy(design.text(), &["east", "west"]), vec![]).await.unwrap();
+    let outcome =
+        client.run(client::deploy(design.text(), &["east", "west"]), vec![]).await.unwrap();
     let outcomes = outcome.outcomes();
     for (name, wanted) in [
         ("cache", Outcome::Succeeded),
@@ -126,7 +148,11 @@ async fn failure_in_the_middle_holds_back_its_dependents_on_both_clusters_and_no
     assert_eq!(outcome.target("db", "east").unwrap().outcome(), Outcome::Succeeded);
     let failure = outcome.target("db", "west").unwrap().error.clone().unwrap();
     assert_eq!(failure.reason, "NAMESPACE_NOT_FOUND");
-    assert!(failure.message.contains(&namespace) && failure.message.contains("west"), "{}", failure.message);
+    assert!(
+        failure.message.contains(&namespace) && failure.message.contains("west"),
+        "{}",
+        failure.message
+    );
     let withheld = outcome.result(web).unwrap().withheld.clone().unwrap();
     assert_eq!((withheld.component.as_str(), withheld.root_component.as_str()), (api, "db"));
     assert_eq!(withheld.root_error.unwrap().reason, "NAMESPACE_NOT_FOUND");
@@ -141,10 +167,9 @@ async fn failure_in_the_middle_holds_back_its_dependents_on_both_clusters_and_no
         let written = |name: &str| {
             events.iter().any(|event| {
                 event.is_write()
-                    && event
-                        .object
-                        .as_ref()
-                        .is_some_and(|object| object.name == name && object.resource == "configmaps")
+                    && event.object.as_ref().is_some_and(|object| {
+                        object.name == name && object.resource == "configmaps"
+                    })
             })
         };
         assert!(written(jobs) && !written(api) && !written(web), "on {}", cluster.name());
@@ -157,15 +182,25 @@ async fn wrong_token_for_one_cluster_stops_the_run_before_the_other_is_touched()
     let pair = Pair::shared().await;
     let name = format!("untouched-{}", uuid::Uuid::new_v4().simple());
     let design = Design::new().config_map(&name, "default", &[]);
-    let access = vec![client::kubeconfig("west", pair.world.west().kubeconfig_wrong_token().to_string())];
-    let status = pair.client().await.run(client::deploy(design.text(), &["east", "west"]), access).await.unwrap_err();
+    let access =
+        vec![client::kubeconfig("west", pair.world.west().kubeconfig_wrong_token().to_string())];
+    let status = pair
+        .client()
+        .await
+        .run(client::deploy(design.text(), &["east", "west"]), access)
+        .await
+        .unwrap_err();
     assert_eq!(status.code(), tonic::Code::FailedPrecondition);
     let details = tonic_types::StatusExt::get_error_details(&status);
     assert_eq!(details.error_info().unwrap().reason, "CLUSTER_UNUSABLE");
     let violations = &details.precondition_failure().unwrap().violations;
     assert_eq!(violations.len(), 1);
     assert_eq!(violations[0].subject, "west");
-    assert!(violations[0].description.contains("does not accept the credentials"), "{}", violations[0].description);
+    assert!(
+        violations[0].description.contains("does not accept the credentials"),
+        "{}",
+        violations[0].description
+    );
     for cluster in [pair.world.east(), pair.world.west()] {
         let events = cluster.audit().unwrap();
         assert!(!events.iter().any(|event| event.uri.contains(&name)), "on {}", cluster.name());
@@ -183,10 +218,17 @@ async fn five_mistakes_are_named_at_once_and_no_cluster_hears_of_them() {
         .config_map("left", "default", &["right"])
         .config_map("right", "default", &["left"])
         .config_map("twin", "default", &[])
-        .component("twin", ("v1", "ConfigMap"), &[], "{metadata: {namespace: default}, data: {colour: red}}")
+        .component(
+            "twin",
+            ("v1", "ConfigMap"),
+            &[],
+            "{metadata: {namespace: default}, data: {colour: red}}",
+        )
         .component("bare", ("v1", "''"), &[], "{}");
     let text = format!(
-        "{}  - displayName: stringy\n    id: 0c0e9bd2-0000-4000-8000-000000000001\n    component: {{version: v1, kind: ConfigMap}}\n    modelReference: {{name: kubernetes}}\n    metadata: {{dependsOn: left}}\n",
+        "{}  - displayName: stringy\n    id: 0c0e9bd2-0000-4000-8000-000000000001\n    \
+         component: {{version: v1, kind: ConfigMap}}\n    \
+         modelReference: {{name: kubernetes}}\n    metadata: {{dependsOn: left}}\n",
         design.text().replace("relationships: []\n", "")
     );
     let status = pair.client().await.plan(client::deploy(text, &["east"])).await.unwrap_err();
@@ -194,14 +236,22 @@ async fn five_mistakes_are_named_at_once_and_no_cluster_hears_of_them() {
     let details = tonic_types::StatusExt::get_error_details(&status);
     assert_eq!(details.error_info().unwrap().reason, "DESIGN_INVALID");
     let violations = &details.bad_request().unwrap().field_violations;
-    let reported: Vec<_> =
-        violations.iter().map(|violation| format!("{}: {}", violation.field, violation.description)).collect();
+    let reported: Vec<_> = violations
+        .iter()
+        .map(|violation| format!("{}: {}", violation.field, violation.description))
+        .collect();
     let reported = reported.join("\n");
     for wanted in ["nobody", "left → right → left", "twin", "bare", "stringy"] {
         assert!(reported.contains(wanted), "{wanted} is not named:\n{reported}");
     }
-    assert!(violations.iter().all(|violation| violation.field.starts_with("components[")), "{reported}");
-    assert!(violations.iter().all(|violation| violation.description.contains("line ")), "{reported}");
+    assert!(
+        violations.iter().all(|violation| violation.field.starts_with("components[")),
+        "{reported}"
+    );
+    assert!(
+        violations.iter().all(|violation| violation.description.contains("line ")),
+        "{reported}"
+    );
     assert!(status.message().len() < 1024);
     let events = pair.world.east().audit().unwrap();
     assert!(!events.iter().any(|event| event.uri.contains(&marker)));
@@ -212,10 +262,16 @@ async fn unknown_field_is_named_with_its_path() {
     let world = crate::world::World::shared().await;
     let design = Design::new().component("stray", CONFIG_MAP, &[], "{data: {k: v}, rules: []}");
     for dry_run in [true, false] {
-        let request = switchyard_proto::v1::PlanRequest { dry_run, ..client::deploy(design.text(), &["main"]) };
+        let request = switchyard_proto::v1::PlanRequest {
+            dry_run,
+            ..client::deploy(design.text(), &["main"])
+        };
         let outcome = world.run(request).await;
         let error = outcome.target("stray", "main").unwrap().error.as_ref().unwrap();
         assert_eq!((error.reason.as_str(), error.causes[0].field.as_str()), ("INVALID", "rules"));
-        assert!(error.message.contains("stray on cluster main is invalid: unknown field rules;"), "{error:?}");
+        assert!(
+            error.message.contains("stray on cluster main is invalid: unknown field rules;"),
+            "{error:?}"
+        );
     }
 }

@@ -25,7 +25,13 @@ impl Design {
     }
 
     /// Adds a component of the model `kubernetes`. `configuration` is YAML in flow style.
-    pub(crate) fn component(self, name: &str, kind: (&str, &str), depends_on: &[&str], configuration: &str) -> Self {
+    pub(crate) fn component(
+        self,
+        name: &str,
+        kind: (&str, &str),
+        depends_on: &[&str],
+        configuration: &str,
+    ) -> Self {
         self.of_model("kubernetes", name, kind, depends_on, configuration)
     }
 
@@ -52,8 +58,10 @@ impl Design {
     ) -> Self {
         writeln!(
             self.components,
-            "  - id: {id}\n    displayName: {name}\n    component: {{version: {version}, kind: {kind}}}\n    \
-             modelReference: {{name: {model}}}\n    metadata: {{dependsOn: [{}]}}\n    configuration: {configuration}",
+            "  - id: {id}\n    displayName: {name}\n    \
+             component: {{version: {version}, kind: {kind}}}\n    \
+             modelReference: {{name: {model}}}\n    metadata: {{dependsOn: [{}]}}\n    \
+             configuration: {configuration}",
             depends_on.join(", ")
         )
         .expect("a string grows as needed");
@@ -62,7 +70,8 @@ impl Design {
 
     /// Adds a ConfigMap with one entry.
     pub(crate) fn config_map(self, name: &str, namespace: &str, depends_on: &[&str]) -> Self {
-        let configuration = format!("{{metadata: {{namespace: {namespace}}}, data: {{colour: blue}}}}");
+        let configuration =
+            format!("{{metadata: {{namespace: {namespace}}}, data: {{colour: blue}}}}");
         self.component(name, ("v1", "ConfigMap"), depends_on, &configuration)
     }
 
@@ -70,8 +79,9 @@ impl Design {
     pub(crate) fn drawing(mut self, name: &str) -> Self {
         writeln!(
             self.components,
-            "  - id: {}\n    displayName: {name}\n    component: {{version: core.meshery.io/v1alpha1, kind: TextBox}}\n    \
-             modelReference: {{name: meshery-core}}\n    metadata: {{isAnnotation: true, dependsOn: []}}",
+            "  - id: {}\n    displayName: {name}\n    component: {{version: \
+             core.meshery.io/v1alpha1, kind: TextBox}}\n    modelReference: {{name: \
+             meshery-core}}\n    metadata: {{isAnnotation: true, dependsOn: []}}",
             Uuid::new_v4()
         )
         .expect("a string grows as needed");
@@ -80,7 +90,8 @@ impl Design {
 
     pub(crate) fn text(&self) -> String {
         format!(
-            "id: {}\nname: Test\nschemaVersion: designs.meshery.io/v1beta3\nversion: 0.0.7\ncomponents:\n{}relationships: []\n",
+            "id: {}\nname: Test\nschemaVersion: designs.meshery.io/v1beta3\nversion: 0.0.7\n\
+             components:\n{}relationships: []\n",
             self.id, self.components
         )
     }

@@ -15,9 +15,9 @@ fn dry(design: &Design, clusters: &[&str]) -> PlanRequest {
 
 fn crd(group: &str) -> String {
     format!(
-        "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: gadget, kind: Gadget}}, versions: \
-         [{{name: v1, served: true, storage: true, schema: {{openAPIV3Schema: {{type: object, \
-         x-kubernetes-preserve-unknown-fields: true}}}}}}]}}}}"
+        "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: gadget, \
+         kind: Gadget}}, versions: [{{name: v1, served: true, storage: true, schema: \
+         {{openAPIV3Schema: {{type: object, x-kubernetes-preserve-unknown-fields: true}}}}}}]}}}}"
     )
 }
 
@@ -35,7 +35,10 @@ async fn every_component_gets_a_result_and_nothing_changes() {
 
     let taken = format!("taken-{tag}");
     client
-        .run(client::deploy(Design::new().config_map(&taken, "default", &[]).text(), &["east"]), vec![])
+        .run(
+            client::deploy(Design::new().config_map(&taken, "default", &[]).text(), &["east"]),
+            vec![],
+        )
         .await
         .unwrap();
     let version = format!("{group}/v1");
@@ -49,7 +52,12 @@ async fn every_component_gets_a_result_and_nothing_changes() {
             &[],
             &crd(&group),
         )
-        .component("gadget", (&version, "Gadget"), &[], &format!("{{metadata: {{namespace: {existing}}}}}"))
+        .component(
+            "gadget",
+            (&version, "Gadget"),
+            &[],
+            &format!("{{metadata: {{namespace: {existing}}}}}"),
+        )
         .component(
             &format!("kept-{tag}"),
             ("v1", "ConfigMap"),
@@ -74,7 +82,11 @@ async fn every_component_gets_a_result_and_nothing_changes() {
         .config_map(&taken, &namespace, &[]);
     let versions = stored(pair.world.east(), &existing).await;
     let outcome = client.run(dry(&design, &["east"]), vec![]).await.unwrap();
-    assert_eq!(stored(pair.world.east(), &existing).await, versions, "every resource version is as before");
+    assert_eq!(
+        stored(pair.world.east(), &existing).await,
+        versions,
+        "every resource version is as before"
+    );
     let outcomes = outcome.outcomes();
     for (name, wanted) in [
         (namespace.as_str(), Outcome::Succeeded),
@@ -90,10 +102,15 @@ async fn every_component_gets_a_result_and_nothing_changes() {
         assert_eq!(outcomes[name], wanted, "{name}: {:#?}", outcome.result(name));
     }
     assert_eq!(outcome.results.len(), 11);
-    let reported = |name: &str| outcome.target(name, "east").unwrap().error.clone().unwrap().message;
-    // L11: an object whose namespace is in the design is tried in an existing one, unless that has an object with its name.
+    let reported =
+        |name: &str| outcome.target(name, "east").unwrap().error.clone().unwrap().message;
+    // L11: an object whose namespace is in the design is tried in an existing one, unless that has
+    // an object with its name.
     let inside = outcome.target("inside", "east").unwrap();
-    assert_eq!((inside.change(), &*inside.object.as_ref().unwrap().namespace), (Change::Created, &*namespace));
+    assert_eq!(
+        (inside.change(), &*inside.object.as_ref().unwrap().namespace),
+        (Change::Created, &*namespace)
+    );
     assert!(
         inside.warnings.iter().any(|warning| warning.contains("tried in namespace default")),
         "{:?}",
@@ -104,10 +121,18 @@ async fn every_component_gets_a_result_and_nothing_changes() {
         "{}",
         reported("wrong")
     );
-    assert!(reported(&taken).contains(&format!("created by component {namespace}")), "{}", reported(&taken));
+    assert!(
+        reported(&taken).contains(&format!("created by component {namespace}")),
+        "{}",
+        reported(&taken)
+    );
     let gadget = outcome.target("gadget", "east").unwrap();
     let checked = format!("as checked against the schema of component gadgets.{group}");
-    assert!(gadget.warnings.iter().any(|warning| warning.starts_with(&checked)), "{:?}", gadget.warnings);
+    assert!(
+        gadget.warnings.iter().any(|warning| warning.starts_with(&checked)),
+        "{:?}",
+        gadget.warnings
+    );
     let held = outcome.result("further").unwrap().would_be_withheld.clone().unwrap();
     assert_eq!((held.component.as_str(), held.root_component.as_str()), ("behind", "broken"));
     assert!(outcome.result("gadget").unwrap().would_be_withheld.is_none());
@@ -115,10 +140,9 @@ async fn every_component_gets_a_result_and_nothing_changes() {
     let changed = outcome.target(&format!("kept-{tag}"), "east").unwrap();
     assert_eq!(changed.change(), Change::Configured);
     assert!(
-        changed
-            .diff
-            .iter()
-            .any(|field| field.path == "data.colour" && field.before == "\"blue\"" && field.after == "\"green\""),
+        changed.diff.iter().any(|field| field.path == "data.colour"
+            && field.before == "\"blue\""
+            && field.after == "\"green\""),
         "{:?}",
         changed.diff
     );
@@ -130,28 +154,36 @@ async fn every_component_gets_a_result_and_nothing_changes() {
         .audit()
         .unwrap()
         .into_iter()
-        .filter(|event| event.is_write() && (event.uri.contains(&tag) || event.uri.contains(&existing)))
+        .filter(|event| {
+            event.is_write() && (event.uri.contains(&tag) || event.uri.contains(&existing))
+        })
         .collect();
     assert!(writes.len() >= 4);
     let real: Vec<_> = writes.iter().filter(|event| !event.uri.contains("dryRun=All")).collect();
-    // Only what the test itself deployed, and three requests for the Lease beside the first of them.
+    // Only what the test itself deployed, and three requests for the Lease beside the first of
+    // them.
     assert_eq!(real.len(), 2 + 3, "{real:#?}");
-    assert!(real.iter().all(|event| !event.user_agent.contains(&outcome.summary.run_id)), "{real:#?}");
+    assert!(
+        real.iter().all(|event| !event.user_agent.contains(&outcome.summary.run_id)),
+        "{real:#?}"
+    );
 }
 
-/// L11: objects whose definition is in the design are checked without an API server, with the result that an API server would
-/// give. Then the real one confirms it.
+/// L11: objects whose definition is in the design are checked without an API server, with the
+/// result that an API server would give. Then the real one confirms it.
 #[tokio::test]
 async fn objects_of_a_crd_of_the_design_are_checked_against_its_schema() {
     let pair = Pair::shared().await;
     let tag = uuid::Uuid::new_v4().simple().to_string()[..8].to_owned();
     let group = format!("s{tag}.example");
     let namespace = format!("schema-{tag}");
-    let schema = "{type: object, properties: {spec: {type: object, required: [size], properties: {size: {type: integer, maximum: 9}, \
-                  level: {type: integer, default: 3}, tags: {type: array, items: {type: string}, x-kubernetes-list-type: set}}}}}";
+    let schema = "{type: object, properties: {spec: {type: object, required: [size], properties: \
+                  {size: {type: integer, maximum: 9}, level: {type: integer, default: 3}, tags: \
+                  {type: array, items: {type: string}, x-kubernetes-list-type: set}}}}}";
     let crd = format!(
-        "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: gadget, kind: Gadget}}, versions: \
-         [{{name: v1, served: true, storage: true, schema: {{openAPIV3Schema: {schema}}}}}]}}}}"
+        "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: gadget, \
+         kind: Gadget}}, versions: [{{name: v1, served: true, storage: true, schema: \
+         {{openAPIV3Schema: {schema}}}}}]}}}}"
     );
     let defines = format!("gadgets.{group}");
     let mut design = Design::new().component(&namespace, ("v1", "Namespace"), &[], "{}").component(
@@ -166,9 +198,21 @@ async fn objects_of_a_crd_of_the_design_are_checked_against_its_schema() {
         ("missing", "v1", namespace.clone(), "{level: 1}", Some(("INVALID", "size"))),
         ("unknown", "v1", namespace.clone(), "{size: 1, weight: 2}", Some(("INVALID", "weight"))),
         ("typed", "v1", namespace.clone(), "{size: 'canary-9'}", Some(("INVALID", "spec.size"))),
-        ("twice", "v1", namespace.clone(), "{size: 1, tags: [a, a]}", Some(("INVALID", "spec.tags"))),
+        (
+            "twice",
+            "v1",
+            namespace.clone(),
+            "{size: 1, tags: [a, a]}",
+            Some(("INVALID", "spec.tags")),
+        ),
         ("Wrong_Name", "v1", namespace.clone(), "{size: 1}", Some(("INVALID", "metadata.name"))),
-        ("elsewhere", "v1", format!("typo-{tag}"), "{size: 1}", Some(("NAMESPACE_NOT_FOUND", "typo"))),
+        (
+            "elsewhere",
+            "v1",
+            format!("typo-{tag}"),
+            "{size: 1}",
+            Some(("NAMESPACE_NOT_FOUND", "typo")),
+        ),
         ("older", "v2", namespace.clone(), "{size: 1}", Some(("KIND_UNKNOWN", "v2"))),
     ];
     for (name, version, namespace, spec, _) in &cases {
@@ -186,17 +230,31 @@ async fn objects_of_a_crd_of_the_design_are_checked_against_its_schema() {
         for (name, _, _, _, wrong) in &cases {
             let target = outcome.target(name, "east").unwrap();
             let Some((reason, text)) = wrong else {
-                assert_eq!((target.outcome(), target.change()), (Outcome::Succeeded, Change::Created), "{target:?}");
+                assert_eq!(
+                    (target.outcome(), target.change()),
+                    (Outcome::Succeeded, Change::Created),
+                    "{target:?}"
+                );
                 continue;
             };
-            let failure = target.error.as_ref().unwrap_or_else(|| panic!("{name} in dry run {is_dry}: {target:?}"));
-            assert_eq!((target.outcome(), failure.reason.as_str()), (Outcome::Failed, *reason), "{failure:?}");
+            let failure = target
+                .error
+                .as_ref()
+                .unwrap_or_else(|| panic!("{name} in dry run {is_dry}: {target:?}"));
+            assert_eq!(
+                (target.outcome(), failure.reason.as_str()),
+                (Outcome::Failed, *reason),
+                "{failure:?}"
+            );
             assert!(failure.message.contains(text), "{name}: {}", failure.message);
             assert!(!is_dry || !failure.message.contains("canary"), "{}", failure.message);
         }
     }
     let fine = asked.target("fine", "east").unwrap();
-    assert!(fine.warnings[0].starts_with(&format!("as checked against the schema of component {defines}")));
+    assert!(
+        fine.warnings[0]
+            .starts_with(&format!("as checked against the schema of component {defines}"))
+    );
     assert_eq!(fine.object.as_ref().unwrap().namespace, namespace);
 }
 
@@ -205,7 +263,9 @@ async fn stored(cluster: &Cluster, namespace: &str) -> BTreeMap<String, Option<S
     let client = cluster.client().await.unwrap();
     let api = Api::<ConfigMap>::namespaced(client, namespace);
     let objects = api.list(&ListParams::default()).await.unwrap().items.into_iter();
-    objects.map(|object| (object.metadata.name.unwrap(), object.metadata.resource_version)).collect()
+    objects
+        .map(|object| (object.metadata.name.unwrap(), object.metadata.resource_version))
+        .collect()
 }
 
 /// D20, case 79.
@@ -220,7 +280,11 @@ async fn undeploy_is_asked_too() {
     let asked = client.run(request.clone(), vec![]).await.unwrap();
     assert_eq!(asked.target("there", "east").unwrap().change(), Change::Removed);
     let again = client.run(request, vec![]).await.unwrap();
-    assert_eq!(again.target("there", "east").unwrap().change(), Change::Removed, "it was not removed");
+    assert_eq!(
+        again.target("there", "east").unwrap().change(),
+        Change::Removed,
+        "it was not removed"
+    );
     let absent = Design::new().config_map("not-there", &namespace, &[]);
     let request = PlanRequest { operation: Operation::Undeploy.into(), ..dry(&absent, &["east"]) };
     let absent = client.run(request, vec![]).await.unwrap();
@@ -232,8 +296,11 @@ async fn undeploy_is_asked_too() {
 async fn secret_values_are_masked_in_what_would_change() {
     let pair = Pair::shared().await;
     let namespace = pair.world.east().namespace_for("dry_secret").await.unwrap();
-    let secret = |value: &str| format!("{{metadata: {{namespace: {namespace}}}, stringData: {{key: {value}}}}}");
-    let design = Design::new().component("secret", ("v1", "Secret"), &[], &secret("canary-before-1"));
+    let secret = |value: &str| {
+        format!("{{metadata: {{namespace: {namespace}}}, stringData: {{key: {value}}}}}")
+    };
+    let design =
+        Design::new().component("secret", ("v1", "Secret"), &[], &secret("canary-before-1"));
     let client = pair.client().await;
     client.run(client::deploy(design.text(), &["east"]), vec![]).await.unwrap();
     let changed = design.text().replace("canary-before-1", "canary-after-22");

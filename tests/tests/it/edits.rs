@@ -1,5 +1,5 @@
-//! Seeded histories of edits to real fields, beside running controllers. After SUCCEEDED an object equals a fresh deployment of
-//! that version, and after a rollback it equals what it was.
+//! Seeded histories of edits to real fields, beside running controllers. After SUCCEEDED an object
+//! equals a fresh deployment of that version, and after a rollback it equals what it was.
 //!
 //! `SWITCHYARD_HISTORIES=100..600` chooses the seeds.
 
@@ -39,7 +39,8 @@ struct Place {
 async fn object_equals_a_fresh_deployment_after_a_success_and_what_it_was_after_a_rollback() {
     let _turn = heavy().await;
     let chosen = std::env::var("SWITCHYARD_HISTORIES").ok();
-    let (first, end) = chosen.as_deref().unwrap_or("0..12").split_once("..").expect("a range such as 0..500");
+    let (first, end) =
+        chosen.as_deref().unwrap_or("0..12").split_once("..").expect("a range such as 0..500");
     let seeds: Range<u64> = first.parse().unwrap()..end.parse().unwrap();
     let control_plane = ControlPlane::builder().controller_manager().start().await.unwrap();
     let planner = Program::Planner.prepare().start().await.unwrap();
@@ -50,8 +51,9 @@ async fn object_equals_a_fresh_deployment_after_a_success_and_what_it_was_after_
         kubeconfig: control_plane.first().kubeconfig_admin().to_string(),
     };
 
-    let histories =
-        stream::iter(seeds).map(async |seed| place.play(seed).await.map_err(|error| format!("seed {seed}: {error:#}")));
+    let histories = stream::iter(seeds).map(async |seed| {
+        place.play(seed).await.map_err(|error| format!("seed {seed}: {error:#}"))
+    });
     let results: Vec<_> = histories.buffer_unordered(4).collect().await;
 
     let failed: Vec<_> = results.iter().filter_map(|result| result.clone().err()).collect();
@@ -79,12 +81,21 @@ impl Place {
             if dice.percent(50) {
                 let outcome = self.fail(&tag, &next).await?;
                 for result in &outcome.results {
-                    let is_back = result.rolled_back.iter().all(|target| target.outcome() == Outcome::Succeeded);
+                    let is_back = result
+                        .rolled_back
+                        .iter()
+                        .all(|target| target.outcome() == Outcome::Succeeded);
                     ensure!(is_back, "{}: {:?}", story(), result.rolled_back);
                 }
                 let differs = differences(&before, &self.state(&tag, &deployed).await, |_| false);
-                ensure!(differs.is_empty(), "{}: was, and is after the rollback: {differs:#?}", story());
-                let is_back = |kind: &&str| outcome.outcomes()[kind.to_lowercase().as_str()] == Outcome::RolledBack;
+                ensure!(
+                    differs.is_empty(),
+                    "{}: was, and is after the rollback: {differs:#?}",
+                    story()
+                );
+                let is_back = |kind: &&str| {
+                    outcome.outcomes()[kind.to_lowercase().as_str()] == Outcome::RolledBack
+                };
                 rolled_back.extend(KINDS.into_iter().filter(is_back));
                 continue;
             }
@@ -112,7 +123,8 @@ impl Place {
 
     async fn deploy(&self, tag: &str, version: &Version) -> anyhow::Result<()> {
         let request = Request::of(&design(tag, &version.objects(tag).iter().collect::<Vec<_>>()));
-        let outcome = self.run(request.options(|options| options.recreate_immutable = true)).await?;
+        let outcome =
+            self.run(request.options(|options| options.recreate_immutable = true)).await?;
         let reasons: String = outcome.summary.rows.iter().map(|row| row.because.as_str()).collect();
         ensure!(outcome.verdict() == Verdict::Succeeded, "{reasons}");
         Ok(())
@@ -122,8 +134,13 @@ impl Place {
     async fn fail(&self, tag: &str, version: &Version) -> anyhow::Result<client::Outcome> {
         let broken = with(&object("ClusterRole", "broken", ""), "metadata labels !", "x");
         let broken = with(&broken, "dependsOn", KINDS.map(str::to_lowercase).to_vec());
-        let request = Request::of(&design(tag, &version.objects(tag).iter().chain([&broken]).collect::<Vec<_>>()));
-        let outcome = self.run(request.options(|options| options.set_on_failure(OnFailure::RollBack))).await?;
+        let request = Request::of(&design(
+            tag,
+            &version.objects(tag).iter().chain([&broken]).collect::<Vec<_>>(),
+        ));
+        let outcome = self
+            .run(request.options(|options| options.set_on_failure(OnFailure::RollBack)))
+            .await?;
         ensure!(outcome.verdict() != Verdict::Succeeded, "the broken component was accepted");
         Ok(outcome)
     }
@@ -132,9 +149,19 @@ impl Place {
     async fn state(&self, tag: &str, version: &Version) -> BTreeMap<String, Value> {
         let mut values = BTreeMap::new();
         for object in version.objects(tag) {
-            flatten(format!("/{}", text(&object["kind"])), self.api.get(&object).await.unwrap(), &mut values);
+            flatten(
+                format!("/{}", text(&object["kind"])),
+                self.api.get(&object).await.unwrap(),
+                &mut values,
+            );
         }
-        let changing = ["/status", "/managedFields", "/resourceVersion", "/generation", "kubernetes.io/revision"];
+        let changing = [
+            "/status",
+            "/managedFields",
+            "/resourceVersion",
+            "/generation",
+            "kubernetes.io/revision",
+        ];
         values.retain(|path, _| !changing.iter().any(|part| path.contains(part)));
         values
     }
@@ -142,8 +169,16 @@ impl Place {
 
 /// Reports whether a value is allocated, names its deployment, or is of others.
 fn is_of_one_copy(path: &str) -> bool {
-    let ends =
-        ["/uid", "-uid", "/namespace", "/creationTimestamp", "/clusterIP", "/clusterIPs/0", "odePort", OF_OTHERS];
+    let ends = [
+        "/uid",
+        "-uid",
+        "/namespace",
+        "/creationTimestamp",
+        "/clusterIP",
+        "/clusterIPs/0",
+        "odePort",
+        OF_OTHERS,
+    ];
     ends.iter().any(|end| path.ends_with(end))
         || path.contains("/design.meshery.io/")
         || path.contains("/switchyard.dev/")
@@ -152,10 +187,14 @@ fn is_of_one_copy(path: &str) -> bool {
 fn flatten(path: String, value: Value, values: &mut BTreeMap<String, Value>) {
     match value {
         Value::Object(map) if !map.is_empty() => {
-            map.into_iter().for_each(|(key, value)| flatten(format!("{path}/{key}"), value, values));
+            map.into_iter()
+                .for_each(|(key, value)| flatten(format!("{path}/{key}"), value, values));
         }
         Value::Array(items) if !items.is_empty() => {
-            items.into_iter().enumerate().for_each(|(ix, item)| flatten(format!("{path}/{ix}"), item, values));
+            items
+                .into_iter()
+                .enumerate()
+                .for_each(|(ix, item)| flatten(format!("{path}/{ix}"), item, values));
         }
         value => _ = values.insert(path, value),
     }
@@ -168,5 +207,7 @@ fn differences(
 ) -> Vec<String> {
     let paths = one.keys().chain(other.keys().filter(|path| !one.contains_key(*path)));
     let differing = paths.filter(|path| !ignores(path) && one.get(*path) != other.get(*path));
-    differing.map(|path| format!("{path}: {} / {}", json!(one.get(path)), json!(other.get(path)))).collect()
+    differing
+        .map(|path| format!("{path}: {} / {}", json!(one.get(path)), json!(other.get(path))))
+        .collect()
 }

@@ -33,7 +33,8 @@ async fn in_namespace() -> (&'static Cluster, String, Embedded) {
 }
 
 async fn execute(routes: Routes, plan: &Draft) -> Streaming<ExecuteResponse> {
-    let parts: Vec<_> = plan.seal().into_parts().map(|part| ExecuteRequest { part: Some(part) }).collect();
+    let parts: Vec<_> =
+        plan.seal().into_parts().map(|part| ExecuteRequest { part: Some(part) }).collect();
     ExecutorServiceClient::new(routes).execute(stream::iter(parts)).await.unwrap().into_inner()
 }
 
@@ -48,14 +49,22 @@ async fn outcome(mut events: Streaming<ExecuteResponse>) -> Outcome {
 #[tokio::test]
 async fn plan_is_deployed_to_the_current_context() {
     let (cluster, namespace, executor) = in_namespace().await;
-    let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a", "namespace": namespace}, "data": {"k": "v"}});
+    let object = json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "a", "namespace": namespace},
+        "data": {"k": "v"},
+    });
     let plan = Draft::on(&[&executor.current_context().unwrap()]).apply("a", &[], &object);
 
     let outcome = outcome(execute(executor.routes(), &plan).await).await;
     executor.finish().await;
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
-    let found = Api::<ConfigMap>::namespaced(cluster.client().await.unwrap(), &namespace).get("a").await.unwrap();
+    let found = Api::<ConfigMap>::namespaced(cluster.client().await.unwrap(), &namespace)
+        .get("a")
+        .await
+        .unwrap();
     assert_eq!(found.data.unwrap()["k"], "v");
 }
 
@@ -63,8 +72,12 @@ async fn plan_is_deployed_to_the_current_context() {
 async fn finish_cancels_a_run_and_releases_its_lease_while_nobody_reads() {
     let (cluster, namespace, executor) = in_namespace().await;
     // The cluster has no volumes, so the claim is never bound.
-    let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "a", "namespace": namespace},
-        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
+    let claim = json!({
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": {"name": "a", "namespace": namespace},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+    });
     let plan = Draft::on(&[&executor.current_context().unwrap()])
         .options(|options| options.require_ready = true)
         .step_timeout(3_600_000)
@@ -72,7 +85,10 @@ async fn finish_cancels_a_run_and_releases_its_lease_while_nobody_reads() {
     let leases = Api::<Lease>::namespaced(cluster.client().await.unwrap(), &namespace);
     let held = async || {
         let leases = leases.list(&ListParams::default()).await.unwrap().into_iter();
-        leases.filter_map(|lease| lease.spec?.holder_identity).filter(|holder| !holder.is_empty()).count()
+        leases
+            .filter_map(|lease| lease.spec?.holder_identity)
+            .filter(|holder| !holder.is_empty())
+            .count()
     };
     let routes = executor.routes();
     let mut events = execute(routes.clone(), &plan).await;
@@ -92,17 +108,30 @@ async fn missing_plugin_is_refused_with_its_name_and_hint_also_in_a_large_plan()
     let kubeconfig = json!({
         "contexts": [{"name": "c", "context": {"cluster": "k", "user": "u"}}],
         "clusters": [{"name": "k", "cluster": {"server": "https://cluster.invalid"}}],
-        "users": [{"name": "u", "user": {"exec": {"command": "no-such-login", "installHint": "see the wiki"}}}],
+        "users": [{
+            "name": "u",
+            "user": {"exec": {"command": "no-such-login", "installHint": "see the wiki"}},
+        }],
     });
     let executor = start(&kubeconfig.to_string(), "default").await;
     // Larger than the messages that tonic accepts by default.
-    let object =
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": {"k": "v".repeat(5 << 20)}});
+    let object = json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "a"},
+        "data": {"k": "v".repeat(5 << 20)},
+    });
 
-    let refused =
-        execute(executor.routes(), &Draft::on(&["c"]).apply("a", &[], &object)).await.message().await.unwrap_err();
+    let refused = execute(executor.routes(), &Draft::on(&["c"]).apply("a", &[], &object))
+        .await
+        .message()
+        .await
+        .unwrap_err();
 
     let (reason, message) = reason_and_message(&refused);
     assert_eq!(reason, "CLUSTER_UNUSABLE", "{message}");
-    assert!(message.ends_with("its exec plugin `no-such-login` was not found; see the wiki"), "{message}");
+    assert!(
+        message.ends_with("its exec plugin `no-such-login` was not found; see the wiki"),
+        "{message}"
+    );
 }

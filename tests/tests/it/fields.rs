@@ -21,7 +21,10 @@ struct Place {
 impl Place {
     async fn new(test: &str) -> Self {
         let cluster = World::shared().await.cluster();
-        Self { name: cluster.namespace_for(test).await.unwrap(), client: cluster.client().await.unwrap() }
+        Self {
+            name: cluster.namespace_for(test).await.unwrap(),
+            client: cluster.client().await.unwrap(),
+        }
     }
 
     fn object(&self, kind: &str, name: &str) -> Value {
@@ -32,15 +35,29 @@ impl Place {
         Request::of(&design(&self.name, objects))
     }
 
-    async fn send(&self, method: &str, content: &str, object: &Value, rest: &str, body: &Value) -> Option<Value> {
+    async fn send(
+        &self,
+        method: &str,
+        content: &str,
+        object: &Value,
+        rest: &str,
+        body: &Value,
+    ) -> Option<Value> {
         let version = text(&object["apiVersion"]);
         let metadata = &object["metadata"];
         let root = if version.contains('/') { "apis" } else { "api" };
-        let namespace =
-            metadata["namespace"].as_str().map(|namespace| format!("/namespaces/{namespace}")).unwrap_or_default();
-        let name = if method == "POST" { String::new() } else { format!("/{}", text(&metadata["name"])) };
-        let path = format!("/{root}/{version}{namespace}/{}s{name}{rest}", text(&object["kind"]).to_lowercase());
-        let request = http::Request::builder().method(method).uri(&path).header("content-type", content);
+        let namespace = metadata["namespace"]
+            .as_str()
+            .map(|namespace| format!("/namespaces/{namespace}"))
+            .unwrap_or_default();
+        let name =
+            if method == "POST" { String::new() } else { format!("/{}", text(&metadata["name"])) };
+        let path = format!(
+            "/{root}/{version}{namespace}/{}s{name}{rest}",
+            text(&object["kind"]).to_lowercase()
+        );
+        let request =
+            http::Request::builder().method(method).uri(&path).header("content-type", content);
         let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
         match self.client.request(request.body(body).unwrap()).await {
             Ok(object) => Some(object),
@@ -55,16 +72,31 @@ impl Place {
     }
 
     async fn create(&self, manager: &str, object: &Value) {
-        self.send("POST", "application/json", object, &format!("?fieldManager={manager}"), object).await;
+        self.send("POST", "application/json", object, &format!("?fieldManager={manager}"), object)
+            .await;
     }
 
     async fn edit(&self, manager: &str, object: &Value, patch: Value) {
-        self.send("PATCH", "application/merge-patch+json", object, &format!("?fieldManager={manager}"), &patch).await;
+        self.send(
+            "PATCH",
+            "application/merge-patch+json",
+            object,
+            &format!("?fieldManager={manager}"),
+            &patch,
+        )
+        .await;
     }
 
     async fn scale(&self, object: &Value, replicas: u32) {
         let patch = json!({"spec": {"replicas": replicas}});
-        self.send("PATCH", "application/merge-patch+json", object, "/scale?fieldManager=autoscaler", &patch).await;
+        self.send(
+            "PATCH",
+            "application/merge-patch+json",
+            object,
+            "/scale?fieldManager=autoscaler",
+            &patch,
+        )
+        .await;
     }
 }
 
@@ -82,15 +114,18 @@ fn force(options: &mut RunOptions) {
     options.force_conflicts = true;
 }
 
-/// Checks that the dry run, the comparison and the run agree on the change of an object, and returns the results of the dry run
-/// and of the run.
+/// Checks that the dry run, the comparison and the run agree on the change of an object, and
+/// returns the results of the dry run and of the run.
 async fn agreed(request: &Request, object: &Value, change: Change) -> [TargetResult; 2] {
     let world = World::shared().await;
     let name = text(&object["metadata"]["name"]);
     let dry = world.run(request.dry()).await.target(name, "main").unwrap().clone();
     assert_eq!(dry.change(), change, "dry run: {dry:#?}");
     let client = world.client().await;
-    let compared = client.compare(client.plan(request.0.clone()).await.unwrap(), world.access()).await.unwrap();
+    let compared = client
+        .compare(client.plan(request.0.clone()).await.unwrap(), world.access())
+        .await
+        .unwrap();
     let compared = compared.target(name, "main").unwrap();
     assert_eq!(compared.error.is_none(), change == Change::Unchanged, "comparison: {compared:#?}");
     let run = request.run(Verdict::Succeeded).await.target(name, "main").unwrap().clone();

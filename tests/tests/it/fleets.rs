@@ -11,7 +11,9 @@ use switchyard_planner::{
     embedded::{Embedded, Settings},
     fleet::Fleet,
 };
-use switchyard_proto::v1::{self, PlanRequest, fleet_input::Source, plan_response::Part, plan_step::Route};
+use switchyard_proto::v1::{
+    self, PlanRequest, fleet_input::Source, plan_response::Part, plan_step::Route,
+};
 use switchyard_tests::{
     client,
     fault::Proxy,
@@ -43,29 +45,47 @@ spec:
         volumeMounts: [{name: a, mountPath: /a}, {name: a, mountPath: /b}]
       - {name: proxy, image: proxy:1}
 ";
-const TWO: &str = "clusters:\n- {name: east, labels: {region: eu}}\n- {name: 'we*', labels: {region: us}}\n";
+const TWO: &str =
+    "clusters:\n- {name: east, labels: {region: eu}}\n- {name: 'we*', labels: {region: us}}\n";
 
-/// Plans `WEB` with one override for clusters with these labels. Returns the header and the object of each plan.
-async fn planned(labels: &[Value], select: &str, merge: &str) -> Result<Vec<(v1::PlanHeader, Value)>, tonic::Status> {
+/// Plans `WEB` with one override for clusters with these labels. Returns the header and the object
+/// of each plan.
+async fn planned(
+    labels: &[Value],
+    select: &str,
+    merge: &str,
+) -> Result<Vec<(v1::PlanHeader, Value)>, tonic::Status> {
     let cluster = |(ix, labels): (usize, &Value)| v1::FleetCluster {
         name: format!("c{ix}"),
         labels: serde_json::from_value(labels.clone()).unwrap(),
     };
-    let patches = vec![v1::Patch { target: "deployment.apps/web".into(), merge: merge.into(), ..Default::default() }];
+    let patches = vec![v1::Patch {
+        target: "deployment.apps/web".into(),
+        merge: merge.into(),
+        ..Default::default()
+    }];
     let overrides = vec![v1::Override { select: select.into(), patches, ..Default::default() }];
-    let fleet =
-        v1::Fleet { clusters: labels.iter().enumerate().map(cluster).collect(), overrides, ..Default::default() };
+    let fleet = v1::Fleet {
+        clusters: labels.iter().enumerate().map(cluster).collect(),
+        overrides,
+        ..Default::default()
+    };
     let clusters = fleet.clusters.iter().map(|cluster| cluster.name.clone()).collect();
-    let fleet = Some(v1::FleetInput { source: Some(Source::Structured(fleet)), values_applied: false });
+    let fleet =
+        Some(v1::FleetInput { source: Some(Source::Structured(fleet)), values_applied: false });
     let request = PlanRequest { name: "shop".into(), clusters, fleet, ..client::deploy(WEB, &[]) };
-    let parts: Vec<_> = Embedded::new(Settings::default()).unwrap().plan(request).await?.try_collect().await?;
+    let parts: Vec<_> =
+        Embedded::new(Settings::default()).unwrap().plan(request).await?.try_collect().await?;
     let plans = parts.chunks(3).map(|plan| {
         let [Some(Part::Header(header)), Some(Part::Step(step)), Some(Part::Trailer(_))] =
             [0, 1, 2].map(|ix| &plan[ix].part)
         else {
             panic!("{plan:?}")
         };
-        assert_eq!(header.plan_id, switchyard_proto::digest::plan_id(header, std::slice::from_ref(step)));
+        assert_eq!(
+            header.plan_id,
+            switchyard_proto::digest::plan_id(header, std::slice::from_ref(step))
+        );
         let Some(Route::Direct(route)) = &step.route else { panic!("{step:?}") };
         (header.clone(), serde_json::from_str(&route.manifest).unwrap())
     });
@@ -77,19 +97,28 @@ async fn planned(labels: &[Value], select: &str, merge: &str) -> Result<Vec<(v1:
 async fn selectors_choose_what_the_api_server_does() {
     let (user, _) = User::of(Sandbox::shared().await.unwrap().east(), "selectors").await;
     user.install(Tool::Kubectl, "kubectl").await;
-    let labels = [json!({"a": "x", "in.io/b": "y"}), json!({"a": "y"}), json!({"a": ""}), json!({})];
+    let labels =
+        [json!({"a": "x", "in.io/b": "y"}), json!({"a": "y"}), json!({"a": ""}), json!({})];
     let maps = labels.iter().enumerate().map(|(ix, labels)| {
-        json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": format!("c{ix}"), "labels": labels}})
-            .to_string()
+        json!({
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "metadata": {"name": format!("c{ix}"), "labels": labels},
+        })
+        .to_string()
     });
     user.write("all.json", &maps.collect::<String>());
     user.run("kubectl create -f all.json").await.ends(0, &[]);
-    for select in
-        "a=x; a == x ;a!=x;a;!a;! a;a=;a in (x, y);a notin(x),a;a in (x,y),!in.io/b;a=z;a,;a in x;a=x y;=x;a=(x);!a=x"
-            .split(';')
+    for select in "a=x; a == x ;a!=x;a;!a;! a;a=;a in (x, y);a notin(x),a;a in \
+                   (x,y),!in.io/b;a=z;a,;a in x;a=x y;=x;a=(x);!a=x"
+        .split(';')
     {
-        let theirs =
-            user.run(&format!("kubectl get secrets -l '{select}' -o jsonpath='{{.items[*].metadata.name}}'")).await.out;
+        let theirs = user
+            .run(&format!(
+                "kubectl get secrets -l '{select}' -o jsonpath='{{.items[*].metadata.name}}'"
+            ))
+            .await
+            .out;
         let plans = planned(&labels, select, "spec: {replicas: 6}").await.unwrap_or_default();
         let ours = plans
             .iter()
@@ -106,16 +135,25 @@ async fn patches_merge_as_with_kubectl() {
     user.write("web.yaml", WEB);
     for pod in [
         "containers: [{name: app, image: web:2, args: [c]}]",
-        "containers: [{name: app, env: [{name: A, value: null, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]}]",
-        "containers: [{name: app, env: [{name: DEBUG, $patch: delete}], ports: [{containerPort: 81, name: b}]}]",
-        "containers: [{name: app, volumeMounts: [{mountPath: /b, name: b}]}, {name: proxy}, {name: new, image: new}]",
+        "containers: [{name: app, env: [{name: A, value: null, valueFrom: {fieldRef: {fieldPath: \
+         metadata.name}}}]}]",
+        "containers: [{name: app, env: [{name: DEBUG, $patch: delete}], ports: [{containerPort: \
+         81, name: b}]}]",
+        "containers: [{name: app, volumeMounts: [{mountPath: /b, name: b}]}, {name: proxy}, \
+         {name: new, image: new}]",
         "containers: [{name: only, image: only}, {$patch: replace}]",
-        "tolerations: [{key: c}], volumes: [{name: b, emptyDir: null, secret: {secretName: b}}], hostNetwork: yes",
+        "tolerations: [{key: c}], volumes: [{name: b, emptyDir: null, secret: {secretName: b}}], \
+         hostNetwork: yes",
     ] {
         let merge = format!("spec: {{replicas: null, template: {{spec: {{{pod}}}}}}}");
-        let theirs = user.run(&format!("kubectl patch --local -f web.yaml -o json -p '{merge}'")).await;
+        let theirs =
+            user.run(&format!("kubectl patch --local -f web.yaml -o json -p '{merge}'")).await;
         let theirs: Value = serde_json::from_str(&theirs.ends(0, &[]).out).unwrap();
-        assert_eq!(planned(&[json!({"a": "x"})], "a", &merge).await.unwrap()[0].1["spec"], theirs["spec"], "{pod}");
+        assert_eq!(
+            planned(&[json!({"a": "x"})], "a", &merge).await.unwrap()[0].1["spec"],
+            theirs["spec"],
+            "{pod}"
+        );
     }
 }
 
@@ -128,7 +166,9 @@ async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
     let east = "clusters:\n- {name: east, labels: {region: eu}}\n";
     let with = |line: &str| format!("{east}overrides:\n- {line}\n");
     let stage = |line: &str| format!("{east}stages:\n- {line}\n");
-    let check = |keys: &str| stage(&format!("name: a\n  checks:\n  - {{{keys}}}\nprometheus: {{service: 'm/p:9090'}}"));
+    let check = |keys: &str| {
+        stage(&format!("name: a\n  checks:\n  - {{{keys}}}\nprometheus: {{service: 'm/p:9090'}}"))
+    };
     let patch = |target: &str, merge: &str| {
         with(&format!("select: region\n  patches:\n  - target: {target}\n    merge: {merge}"))
     };
@@ -152,13 +192,29 @@ async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
         (with("{select: region, images: {web: 'web:'}}"), "4:34", "empty tag"),
         (with("{select: region, images: {wbe: ':2'}}"), "4:34", "no container has"),
         (with("{select: region, images: [{name: web, newTag: 1.10}]}"), "4:49", "put it in quotes"),
-        (with("{select: region, images: [{name: web, newTag: , newName: a}]}"), "4:", "has no value"),
-        (with("{select: region, patches: [{target: Deployment, labelSelector: , merge: {}}]}"), "4:", "has no value"),
-        (with("{select: region, patches: [{labelSelector: a=b, merge: {}}]}"), "4:46", "hits no object"),
+        (
+            with("{select: region, images: [{name: web, newTag: , newName: a}]}"),
+            "4:",
+            "has no value",
+        ),
+        (
+            with("{select: region, patches: [{target: Deployment, labelSelector: , merge: {}}]}"),
+            "4:",
+            "has no value",
+        ),
+        (
+            with("{select: region, patches: [{labelSelector: a=b, merge: {}}]}"),
+            "4:46",
+            "hits no object",
+        ),
         (stage("{name: a, at_once: 0}"), "4:22", "from 1"),
         (stage("{name: a, at_once: }"), "4:", "has no value"),
         (stage("{name: a, atOnce: 1, at_once: 2}"), "4:24", "once more"),
-        (patch("Deployment/web", "{metadata: {annotations: {$patch: delete}}}"), "7:46", "cannot replace"),
+        (
+            patch("Deployment/web", "{metadata: {annotations: {$patch: delete}}}"),
+            "7:46",
+            "cannot replace",
+        ),
         (patch("Deployment/web", "{kind: StatefulSet}"), "7:19", "cannot replace"),
         (with("{select: region, values: [eu.yaml]}"), "4:29", "for a chart"),
         (format!("{east}stages: []\n"), "3:9", "there is no stage"),
@@ -185,8 +241,16 @@ async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
         (check("name: b, query: up, min: 2, max: 1"), "6:31", "above `max`"),
         (check("name: b, query: up, max: 1, onNoData: ok"), "6:44", "wait, pass or fail"),
         (check("name: b, query: 'rate(a[$step])', max: 1"), "6:22", "no duration"),
-        (check("name: b, query: 'a{z=\"${{ cluster.labels.zone }}\"}', max: 1"), "6:22", "has no label \"zone\""),
-        (check("name: b, query: up, max: 1}\n  - {name: b, query: up, max: 1"), "7:12", "rename one"),
+        (
+            check("name: b, query: 'a{z=\"${{ cluster.labels.zone }}\"}', max: 1"),
+            "6:22",
+            "has no label \"zone\"",
+        ),
+        (
+            check("name: b, query: up, max: 1}\n  - {name: b, query: up, max: 1"),
+            "7:12",
+            "rename one",
+        ),
         (patch("web", "{}"), "6:13", "KIND/NAME"),
         (patch("Deployment/prod/web", "{}"), "6:13", "did you mean \"Deployment/shop/web\""),
         (patch("Deployment/web", "{metadata: {name: x}}"), "7:30", "cannot replace"),
@@ -194,8 +258,15 @@ async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
         (patch("Deployment/web", "{data: {password: planted, $patch: x}}"), "7:47", "only for"),
     ] {
         user.write("fleet.yaml", &fleet);
-        let ran = user.run("switchyard deploy -f web.yaml --name shop --fleet fleet.yaml --yes").await;
-        assert!(!ran.ends(2, &[]).notes(&[&format!("fleet.yaml:{place}"), part]).err.contains("planted"), "{ran:?}");
+        let ran =
+            user.run("switchyard deploy -f web.yaml --name shop --fleet fleet.yaml --yes").await;
+        assert!(
+            !ran.ends(2, &[])
+                .notes(&[&format!("fleet.yaml:{place}"), part])
+                .err
+                .contains("planted"),
+            "{ran:?}"
+        );
     }
     user.write("fleet.yaml", &patch("Deployment/web", "{spec: {replica: 6}}"));
     user.run("switchyard validate -f web.yaml --fleet fleet.yaml --strict")
@@ -213,19 +284,24 @@ async fn mistakes_have_their_line_and_no_cluster_is_contacted() {
         .await
         .ends(0, &["on canary, prod-eu-*, prod-us-*"]);
     // The stage has no soak of its own, and gets that which the range of its query needs.
-    user.write("fleet.yaml", &examples("docs/reference/fleet-file.md", "yaml")[0].replace("soak: 10m", ""));
+    user.write(
+        "fleet.yaml",
+        &examples("docs/reference/fleet-file.md", "yaml")[0].replace("soak: 10m", ""),
+    );
     let planned = user.run("switchyard plan -f web.yaml --fleet fleet.yaml --context canary").await;
     planned.ends(0, &["soak 1m, checks errors", "all stages are rolled back"]);
 }
 
 /// Returns a user of both clusters, and a line that prints `data` of the ConfigMap `one` on each.
 async fn on_both(namespace: &str) -> (User, String) {
-    let user = User::new(&Sandbox::shared().await.unwrap().control_plane().kubeconfig().to_string());
+    let user =
+        User::new(&Sandbox::shared().await.unwrap().control_plane().kubeconfig().to_string());
     user.install(Tool::Kubectl, "kubectl").await;
     (
         user,
         format!(
-            "for it in east west; do kubectl --context $it -n {namespace} get configmap one -o jsonpath='{{.data.mode}};'; done"
+            "for it in east west; do kubectl --context $it -n {namespace} get configmap one -o \
+             jsonpath='{{.data.mode}};'; done"
         ),
     )
 }
@@ -235,12 +311,18 @@ async fn each_cluster_keeps_its_overrides_through_diff_prune_and_rollback() {
     let (user, modes) = on_both("fleet").await;
     let fleet = |mode: &str| {
         format!(
-            "{TWO}overrides:\n- {{select: region=us, patches: [{{target: ConfigMap/one, merge: {{data: {{mode: {mode}}}}}}}]}}"
+            "{TWO}overrides:\n- {{select: region=us, patches: [{{target: ConfigMap/one, \
+             merge: {{data: {{mode: {mode}}}}}}}]}}"
         )
     };
-    let run = async |line: &str| user.run(&format!("switchyard {line} --fleet fleet.yaml --name fleet -n fleet")).await;
+    let run = async |line: &str| {
+        user.run(&format!("switchyard {line} --fleet fleet.yaml --name fleet -n fleet")).await
+    };
     user.write("fleet.yaml", &fleet("first"));
-    user.write("app.yaml", &format!("{}---\n{}", config_map("one", "plain"), config_map("two", "plain")));
+    user.write(
+        "app.yaml",
+        &format!("{}---\n{}", config_map("one", "plain"), config_map("two", "plain")),
+    );
     run("deploy -f app.yaml --create-namespace --yes").await.ends(0, &["4 created"]);
     user.run(&modes).await.ends(0, &["plain;first;"]);
     run("diff -f app.yaml").await.ends(0, &[]);
@@ -261,15 +343,22 @@ async fn each_cluster_keeps_its_overrides_through_diff_prune_and_rollback() {
 async fn values_of_an_override_lie_between_those_of_files_and_of_set() {
     let (user, modes) = on_both("fleet-chart").await;
     user.install(Tool::Helm, "helm").await;
-    let template =
-        "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: one}\ndata:\n  mode: {{ .Values.a }}-{{ .Values.b }}\n";
+    let template = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: one}\n\
+                    data:\n  mode: {{ .Values.a }}-{{ .Values.b }}\n";
     user.chart(&[
         ("templates/one.yaml", template),
-        ("../env/fleet.yaml", &format!("{TWO}overrides: [{{select: region=us, values: ['us,ca.yaml']}}]")),
+        (
+            "../env/fleet.yaml",
+            &format!("{TWO}overrides: [{{select: region=us, values: ['us,ca.yaml']}}]"),
+        ),
     ]);
     user.write("all.yaml", "a: all");
-    let deploy = "switchyard deploy --chart chart --values all.yaml --set b=set --fleet env/fleet.yaml --name fleet-chart -n fleet-chart --create-namespace -y";
-    user.run(deploy).await.ends(2, &[]).notes(&["env/fleet.yaml:4:", "cannot read ./env/us,ca.yaml"]);
+    let deploy = "switchyard deploy --chart chart --values all.yaml --set b=set --fleet \
+                  env/fleet.yaml --name fleet-chart -n fleet-chart --create-namespace -y";
+    user.run(deploy)
+        .await
+        .ends(2, &[])
+        .notes(&["env/fleet.yaml:4:", "cannot read ./env/us,ca.yaml"]);
     user.write("env/us,ca.yaml", "{a: us, b: us}");
     user.run(deploy).await.ends(0, &[]);
     user.run(&modes).await.ends(0, &["all-set;us-set;"]);

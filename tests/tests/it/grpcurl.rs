@@ -17,7 +17,12 @@ async fn grpcurl() -> std::path::PathBuf {
 }
 
 fn response_of(command: &mut Command, input: &str) -> String {
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
     child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
     let output = child.wait_with_output().unwrap();
     let said = String::from_utf8(output.stdout).unwrap();
@@ -26,7 +31,8 @@ fn response_of(command: &mut Command, input: &str) -> String {
 }
 
 async fn call(address: SocketAddr, method: &str, input: &str) -> String {
-    let arguments = ["-plaintext", "-d", "@", &address.to_string(), &format!("switchyard.v1.{method}")];
+    let arguments =
+        ["-plaintext", "-d", "@", &address.to_string(), &format!("switchyard.v1.{method}")];
     response_of(Command::new(grpcurl().await).args(arguments), input)
 }
 
@@ -34,13 +40,22 @@ async fn call(address: SocketAddr, method: &str, input: &str) -> String {
 async fn what_plan_prints_can_be_piped_into_execute_as_it_is() {
     let pair = Pair::shared().await;
     let namespace = pair.world.east().namespace_for("piped").await.unwrap();
-    let design = Design::new().config_map("piped", &namespace, &[]).config_map("after", &namespace, &["piped"]);
-    let request = serde_json::json!({"design": {"document": design.text()}, "clusters": ["east"]}).to_string();
+    let design = Design::new().config_map("piped", &namespace, &[]).config_map(
+        "after",
+        &namespace,
+        &["piped"],
+    );
+    let request = serde_json::json!({"design": {"document": design.text()}, "clusters": ["east"]})
+        .to_string();
     let plan = call(pair.planner.address(), "PlannerService/Plan", &request).await;
     let execute = async || call(pair.executor.address(), "ExecutorService/Execute", &plan).await;
     assert!(execute().await.contains("VERDICT_SUCCEEDED"));
     let again = execute().await;
-    assert_eq!(again.matches("CHANGE_UNCHANGED").count(), 4, "in each step's target and result:\n{again}");
+    assert_eq!(
+        again.matches("CHANGE_UNCHANGED").count(),
+        4,
+        "in each step's target and result:\n{again}"
+    );
 }
 
 #[tokio::test]
@@ -53,8 +68,11 @@ async fn plan_of_a_fleet_with_overrides_can_be_piped_into_one_execute() {
         "overrides": [{"select": "region=us", "patches": [patch]}],
     });
     let request = serde_json::json!({
-        "design": {"document": design.text()}, "clusters": ["east", "west"], "options": {"createNamespaces": true},
-        "fleet": {"structured": fleet}, "onePlan": true,
+        "design": {"document": design.text()},
+        "clusters": ["east", "west"],
+        "options": {"createNamespaces": true},
+        "fleet": {"structured": fleet},
+        "onePlan": true,
     });
 
     let plan = call(pair.planner.address(), "PlannerService/Plan", &request.to_string()).await;
@@ -62,7 +80,8 @@ async fn plan_of_a_fleet_with_overrides_can_be_piped_into_one_execute() {
 
     assert!(events.contains("VERDICT_SUCCEEDED"), "{events}");
     for (cluster, colour) in [(pair.world.east(), "blue"), (pair.world.west(), "red")] {
-        let maps = kube::Api::<ConfigMap>::namespaced(cluster.client().await.unwrap(), "piped-fleet");
+        let maps =
+            kube::Api::<ConfigMap>::namespaced(cluster.client().await.unwrap(), "piped-fleet");
         assert_eq!(maps.get("one").await.unwrap().data.unwrap()["colour"], colour);
     }
 }
@@ -84,8 +103,12 @@ async fn both_services_report_what_they_are_and_how_they_are() {
         let health = ["-plaintext", "-d", &question, &address, "grpc.health.v1.Health/Check"];
         assert!(response_of(Command::new(&grpcurl).args(health), "").contains("SERVING"));
         let capabilities = format!("{service}/GetCapabilities");
-        let reported = response_of(Command::new(&grpcurl).args(["-plaintext", &address, &capabilities]), "");
-        assert!(reported.contains(env!("CARGO_PKG_VERSION")) && reported.contains("encoded"), "{reported}");
+        let reported =
+            response_of(Command::new(&grpcurl).args(["-plaintext", &address, &capabilities]), "");
+        assert!(
+            reported.contains(env!("CARGO_PKG_VERSION")) && reported.contains("encoded"),
+            "{reported}"
+        );
         // Codes are described without a proto file, too.
         let codes = ["-plaintext", &address, "describe", "switchyard.v1.ErrorReason"];
         let reported = response_of(Command::new(&grpcurl).args(codes), "");
@@ -98,9 +121,13 @@ async fn both_services_report_what_they_are_and_how_they_are() {
 async fn executor_says_what_it_can_reach() {
     let pair = Pair::shared().await;
     let request = v1::ExecutorServiceGetCapabilitiesRequest {};
-    let reported = pair.client().await.executor().get_capabilities(request).await.unwrap().into_inner();
+    let reported =
+        pair.client().await.executor().get_capabilities(request).await.unwrap().into_inner();
     assert_eq!(reported.contexts, ["east", "west"]);
-    assert_eq!((reported.max_runs, reported.max_in_flight, reported.takes_kubeconfigs), (64, 0, true));
+    assert_eq!(
+        (reported.max_runs, reported.max_in_flight, reported.takes_kubeconfigs),
+        (64, 0, true)
+    );
     assert_eq!((reported.max_message_bytes, reported.max_plan_bytes), (16 << 20, 256 << 20));
     for wanted in ["start", "get_run", "step_progress"] {
         assert!(reported.features.iter().any(|feature| feature == wanted), "{reported:?}");
@@ -113,14 +140,17 @@ async fn the_details_of_a_refusal_are_readable() {
     let pair = Pair::shared().await;
     let grpcurl = grpcurl().await;
     let design = Design::new().config_map("lonely", "default", &["nobody"]);
-    let request = serde_json::json!({"design": {"document": design.text()}, "clusters": ["east"]}).to_string();
+    let request = serde_json::json!({"design": {"document": design.text()}, "clusters": ["east"]})
+        .to_string();
     let address = pair.planner.address().to_string();
     let output = Command::new(&grpcurl)
         .args(["-plaintext", "-d", &request, &address, "switchyard.v1.PlannerService/Plan"])
         .output()
         .unwrap();
     let said = String::from_utf8(output.stderr).unwrap();
-    for wanted in ["DESIGN_INVALID", "google.rpc.BadRequest", "nobody", "components[0].metadata.dependsOn"] {
+    for wanted in
+        ["DESIGN_INVALID", "google.rpc.BadRequest", "nobody", "components[0].metadata.dependsOn"]
+    {
         assert!(said.contains(wanted), "{wanted} is not shown:\n{said}");
     }
     assert!(!said.contains("not recognized"), "{said}");

@@ -1,9 +1,10 @@
-//! Checks that planner and schedule do not become slower unnoticed. Times vary on a busy machine, but the number of instructions
-//! does not: valgrind counts them, and they are compared with `instructions.json`.
+//! Checks that planner and schedule do not become slower unnoticed. Times vary on a busy machine,
+//! but the number of instructions does not: valgrind counts them, and they are compared with
+//! `instructions.json`.
 //!
-//! The programs are those of `cargo test`, in which our code is not optimised, so that nothing more has to be built. Code that a
-//! release build would optimise away counts too. If a change makes releases no slower, write the new numbers to the file and
-//! explain them.
+//! The programs are those of `cargo test`, in which our code is not optimised, so that nothing more
+//! has to be built. Code that a release build would optimise away counts too. If a change makes
+//! releases no slower, write the new numbers to the file and explain them.
 
 use std::{
     collections::BTreeMap,
@@ -19,8 +20,8 @@ use switchyard_tests::{prerequisites::Prerequisite, programs::test_binary};
 /// Allowed increase, in percent.
 const MARGIN: u64 = 5;
 
-/// The measurements: name in `instructions.json`, source and name of the test, and the function whose instructions are counted,
-/// including its callees.
+/// The measurements: name in `instructions.json`, source and name of the test, and the function
+/// whose instructions are counted, including its callees.
 const COUNTED: [Counted; 2] = [
     Counted {
         name: "planning of 1,000 components",
@@ -57,26 +58,30 @@ fn planner_and_schedule_take_no_more_instructions_than_written_down() -> anyhow:
     let known: BTreeMap<String, u64> = serde_json::from_str(&fs::read_to_string(&file)?)?;
     let mut now = BTreeMap::new();
     for counted in COUNTED {
-        let program = test_binary(counted.source).with_context(|| format!("{}: failed to build", counted.name))?;
-        let instructions = counted.count(program).with_context(|| format!("{}: failed to count", counted.name))?;
+        let program = test_binary(counted.source)
+            .with_context(|| format!("{}: failed to build", counted.name))?;
+        let instructions =
+            counted.count(program).with_context(|| format!("{}: failed to count", counted.name))?;
         eprintln!("{}: {instructions} instructions", counted.name);
         now.insert(counted.name.to_owned(), instructions);
     }
     let reported = serde_json::to_string_pretty(&now)?;
     for (name, instructions) in &now {
-        let known =
-            *known.get(name).with_context(|| format!("nothing is written down for {name}; now:\n{reported}"))?;
+        let known = *known
+            .get(name)
+            .with_context(|| format!("nothing is written down for {name}; now:\n{reported}"))?;
         ensure!(
             *instructions <= known + known * MARGIN / 100,
-            "{name} took {instructions} instructions, more than {MARGIN} % above the {known} that are written down; if that has a \
-             good reason, write into {}:\n{reported}",
+            "{name} took {instructions} instructions, more than {MARGIN} % above the {known} that \
+             are written down; if that has a good reason, write into {}:\n{reported}",
             file.display()
         );
     }
     Ok(())
 }
 
-/// Prints why nothing is counted. Written directly to standard error, since the harness captures the output of tests that pass.
+/// Prints why nothing is counted. Written directly to standard error, since the harness captures
+/// the output of tests that pass.
 fn skipped(why: &str) -> anyhow::Result<()> {
     writeln!(io::stderr(), "instructions are not counted: {why}")?;
     Ok(())
@@ -94,9 +99,13 @@ impl Counted {
             .context("failed to run valgrind")?;
         let said = String::from_utf8_lossy(&output.stdout);
         let reported = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success() && said.contains("1 passed"), "the test did not pass:\n{said}{reported}");
+        ensure!(
+            output.status.success() && said.contains("1 passed"),
+            "the test did not pass:\n{said}{reported}"
+        );
         // `==123== Collected : 12345`
-        let collected = reported.lines().find_map(|line| line.split_once("Collected :")?.1.trim().parse().ok());
+        let collected =
+            reported.lines().find_map(|line| line.split_once("Collected :")?.1.trim().parse().ok());
         match collected {
             Some(0) | None => bail!("valgrind counted nothing of {}:\n{reported}", self.function),
             Some(instructions) => Ok(instructions),

@@ -1,5 +1,5 @@
-//! The product beside independent references: older API servers, policies and webhooks, narrow permissions, kubectl for designs
-//! of all kinds, and a model of the rules for random designs.
+//! The product beside independent references: older API servers, policies and webhooks, narrow
+//! permissions, kubectl for designs of all kinds, and a model of the rules for random designs.
 
 mod kinds;
 mod large;

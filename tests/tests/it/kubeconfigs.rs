@@ -1,4 +1,5 @@
-//! Kubeconfigs that people have. kubectl is the judge of how they reach a server and which credentials they present.
+//! Kubeconfigs that people have. kubectl is the judge of how they reach a server and which
+//! credentials they present.
 
 use std::{
     collections::BTreeSet,
@@ -42,7 +43,8 @@ use tokio_rustls::TlsAcceptor;
 /// What the stand-ins have seen of a client.
 type Seen = Arc<Mutex<BTreeSet<String>>>;
 
-/// Name, the server's certificate, the trusted one, host, whether there is a `proxy-url`, user, and what the stand-ins see.
+/// Name, the server's certificate, the trusted one, host, whether there is a `proxy-url`, user, and
+/// what the stand-ins see.
 type Row<'a> = (&'a str, &'a Identity, &'a str, &'a str, bool, &'a Value, &'a [&'a str]);
 
 /// Accepts any client certificate, or none.
@@ -69,11 +71,21 @@ impl ClientCertVerifier for AnyClient {
         Ok(ClientCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Valid {
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Valid {
         Ok(HandshakeSignatureValid::assertion())
     }
 
-    fn verify_tls13_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Valid {
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Valid {
         Ok(HandshakeSignatureValid::assertion())
     }
 
@@ -84,12 +96,16 @@ impl ClientCertVerifier for AnyClient {
 
 fn acceptor(identity: &Identity, protocols: &[&str]) -> TlsAcceptor {
     let chain = vec![CertificateDer::from_pem_slice(identity.certificate.as_bytes()).unwrap()];
-    let mut tls = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_client_cert_verifier(Arc::new(AnyClient))
-        .with_single_cert(chain, PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).unwrap())
-        .unwrap();
+    let mut tls =
+        ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_client_cert_verifier(Arc::new(AnyClient))
+            .with_single_cert(
+                chain,
+                PrivateKeyDer::from_pem_slice(identity.key.as_bytes()).unwrap(),
+            )
+            .unwrap();
     tls.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
     TlsAcceptor::from(Arc::new(tls))
 }
@@ -106,13 +122,24 @@ async fn server(identity: &Identity, seen: Seen) -> u16 {
             tokio::spawn(async move {
                 let Ok(stream) = accepting.await else { return };
                 let certificate = stream.get_ref().1.peer_certificates().map(|_| "certificate");
-                let handler = hyper::service::service_fn(move |request: http::Request<hyper::body::Incoming>| {
-                    let token = request.headers().get("authorization").map(|value| value.to_str().unwrap());
-                    seen.lock().unwrap().insert(token.or(certificate).unwrap_or("anonymous").to_owned());
-                    let refusal = http::Response::builder().status(401).body(String::new()).unwrap();
-                    std::future::ready(Ok::<_, Infallible>(refusal))
-                });
-                auto::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), handler).await.ok();
+                let handler = hyper::service::service_fn(
+                    move |request: http::Request<hyper::body::Incoming>| {
+                        let token = request
+                            .headers()
+                            .get("authorization")
+                            .map(|value| value.to_str().unwrap());
+                        seen.lock()
+                            .unwrap()
+                            .insert(token.or(certificate).unwrap_or("anonymous").to_owned());
+                        let refusal =
+                            http::Response::builder().status(401).body(String::new()).unwrap();
+                        std::future::ready(Ok::<_, Infallible>(refusal))
+                    },
+                );
+                auto::Builder::new(TokioExecutor::new())
+                    .serve_connection(TokioIo::new(stream), handler)
+                    .await
+                    .ok();
             });
         }
     });
@@ -128,7 +155,8 @@ enum Scheme<'a> {
     Socks5,
 }
 
-/// Starts a proxy that leads to the port `to` of loopback, whatever is asked for. Returns its URL, with a password.
+/// Starts a proxy that leads to the port `to` of loopback, whatever is asked for. Returns its URL,
+/// with a password.
 async fn proxy(scheme: Scheme<'_>, to: u16, seen: Seen) -> String {
     let (name, tls) = match scheme {
         Scheme::Http => ("http", None),
@@ -153,7 +181,11 @@ async fn proxy(scheme: Scheme<'_>, to: u16, seen: Seen) -> String {
     url
 }
 
-async fn tunnel(stream: impl AsyncRead + AsyncWrite + Unpin, to: u16, seen: Seen) -> io::Result<()> {
+async fn tunnel(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    to: u16,
+    seen: Seen,
+) -> io::Result<()> {
     let mut stream = BufReader::new(stream);
     let mut head = String::new();
     while stream.read_line(&mut head).await? > 2 {}
@@ -162,7 +194,9 @@ async fn tunnel(stream: impl AsyncRead + AsyncWrite + Unpin, to: u16, seen: Seen
     }
     stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
     stream.flush().await?;
-    tokio::io::copy_bidirectional(&mut stream, &mut TcpStream::connect(("127.0.0.1", to)).await?).await.map(drop)
+    tokio::io::copy_bidirectional(&mut stream, &mut TcpStream::connect(("127.0.0.1", to)).await?)
+        .await
+        .map(drop)
 }
 
 /// Serves one SOCKS5 connection (RFC 1928) with a password (RFC 1929).
@@ -189,7 +223,9 @@ async fn socks(mut stream: TcpStream, to: u16, seen: Seen) -> io::Result<()> {
         seen.lock().unwrap().insert(format!("socks to {host}"));
     }
     stream.write_all(&[5, 0, 0, 1, 0, 0, 0, 0, 0, 0]).await?;
-    tokio::io::copy_bidirectional(&mut stream, &mut TcpStream::connect(("127.0.0.1", to)).await?).await.map(drop)
+    tokio::io::copy_bidirectional(&mut stream, &mut TcpStream::connect(("127.0.0.1", to)).await?)
+        .await
+        .map(drop)
 }
 
 /// Returns a server certificate that is its own authority, as `openssl req -x509` makes it.
@@ -201,7 +237,8 @@ fn self_signed(name: &str, until: i32) -> Identity {
     Identity { certificate: params.self_signed(&key).unwrap().pem(), key: key.serialize_pem() }
 }
 
-/// Returns a user with an X.509 v1 certificate: one without the version field. No client checks its own certificate's signature.
+/// Returns a user with an X.509 v1 certificate: one without the version field. No client checks its
+/// own certificate's signature.
 fn user_of_version_1() -> Value {
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::default();
@@ -212,7 +249,10 @@ fn user_of_version_1() -> Value {
     der[6] -= 5;
     let length = u16::try_from(der.len() - 4).unwrap();
     der[2..4].copy_from_slice(&length.to_be_bytes());
-    let pem = format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", BASE64_STANDARD.encode(der));
+    let pem = format!(
+        "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
+        BASE64_STANDARD.encode(der)
+    );
     let certificate = BASE64_STANDARD.encode(pem);
     let key = BASE64_STANDARD.encode(key.serialize_pem());
     json!({"client-certificate-data": certificate, "client-key-data": key})
@@ -229,20 +269,26 @@ fn kubeconfig(cluster: &Value, user: &Value) -> String {
 
 fn exec(command: &str) -> Value {
     let version = "client.authentication.k8s.io/v1";
-    let credential = json!({"apiVersion": version, "kind": "ExecCredential", "status": {"token": "issued"}});
+    let credential =
+        json!({"apiVersion": version, "kind": "ExecCredential", "status": {"token": "issued"}});
     json!({"exec": {"apiVersion": version, "command": command, "args": [credential.to_string()],
         "interactiveMode": "Never", "installHint": "see the wiki"}})
 }
 
 fn draft(clusters: &[&str]) -> Draft {
-    let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "of-kubeconfigs"}});
+    let object =
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "of-kubeconfigs"}});
     Draft::on(clusters).dry_run().apply("map", &[], &object)
 }
 
 async fn executor(kubeconfig: &Path, variables: &[(&str, &str)]) -> (Running, Client) {
     let program = Program::Executor.prepare().arg("--kubeconfig").arg(kubeconfig);
-    let running =
-        variables.iter().fold(program, |preparation, (key, value)| preparation.env(key, value)).start().await.unwrap();
+    let running = variables
+        .iter()
+        .fold(program, |preparation, (key, value)| preparation.env(key, value))
+        .start()
+        .await
+        .unwrap();
     let client = Client::connect(&running.url(), &running.url()).await.unwrap();
     (running, client)
 }
@@ -269,7 +315,10 @@ async fn reach(by: By, tools: &Toolbox, kubeconfig: &Path, variables: &[(&str, &
             Ok(running) => running,
             Err(error) => return format!("{error:#}"),
         };
-        let caller = Client::connect(&running.url(), &running.url()).await.unwrap().with_token("of-the-caller");
+        let caller = Client::connect(&running.url(), &running.url())
+            .await
+            .unwrap()
+            .with_token("of-the-caller");
         let status = caller.plan(client::deploy("", &["c"])).await.unwrap_err();
         assert_eq!(status.code(), tonic::Code::Unavailable, "{status:?}");
         return running.stop().await.1 + status.message();
@@ -282,8 +331,12 @@ async fn reach(by: By, tools: &Toolbox, kubeconfig: &Path, variables: &[(&str, &
         return String::from_utf8_lossy(&output.stderr).into_owned();
     }
     let (running, client) = executor(kubeconfig, variables).await;
-    let status = client.execute(draft(&["c"]).seal(), vec![]).await.unwrap().finish().await.unwrap_err();
-    assert!(!["no-such-login", "p%40ss"].iter().any(|text| format!("{status:?}").contains(text)), "{status:?}");
+    let status =
+        client.execute(draft(&["c"]).seal(), vec![]).await.unwrap().finish().await.unwrap_err();
+    assert!(
+        !["no-such-login", "p%40ss"].iter().any(|text| format!("{status:?}").contains(text)),
+        "{status:?}"
+    );
     running.stop().await.1
 }
 
@@ -313,7 +366,15 @@ async fn server_sees_of_the_executor_what_it_sees_of_kubectl() {
         ("X.509 v1", &issued, ca, local, false, &user_of_version_1(), &["certificate"]),
         ("X.509 v1 with another key", &issued, ca, local, false, &wrong_key, &[]),
         ("pinned", &pinned, &pinned.certificate, local, false, &token, &["Bearer t"]),
-        ("pinned without its issuer", &issued, &issued.certificate, local, false, &token, &["Bearer t"]),
+        (
+            "pinned without its issuer",
+            &issued,
+            &issued.certificate,
+            local,
+            false,
+            &token,
+            &["Bearer t"],
+        ),
         ("another is pinned", &pinned, &other.certificate, local, false, &token, &[]),
         ("pinned and expired", &expired, &expired.certificate, local, false, &token, &[]),
         ("pinned with another name", &misnamed, &misnamed.certificate, local, false, &token, &[]),
@@ -356,7 +417,8 @@ async fn https_and_socks_proxies_see_of_the_executor_what_they_see_of_kubectl() 
     let of_remote = authority.server(&[remote]).unwrap();
     let foreign = Authority::new("other").unwrap().server(&[local]).unwrap();
     let through: &[&str] = &["Bearer t", "proxy"];
-    // Name, proxy, host, `tls-server-name`, and what the stand-ins see. Loopback gets `proxy-url`, the other host HTTPS_PROXY.
+    // Name, proxy, host, `tls-server-name`, and what the stand-ins see. Loopback gets `proxy-url`,
+    // the other host HTTPS_PROXY.
     for (name, scheme, host, server_name, expected) in [
         ("https in proxy-url", Scheme::Https(&of_local), local, None, through),
         ("https in HTTPS_PROXY", Scheme::Https(&of_local), remote, None, through),
@@ -364,21 +426,29 @@ async fn https_and_socks_proxies_see_of_the_executor_what_they_see_of_kubectl() 
         ("https with another name", Scheme::Https(&of_remote), local, None, &[]),
         ("https with tls-server-name", Scheme::Https(&of_remote), local, Some(remote), through),
         ("socks5 in proxy-url", Scheme::Socks5, local, None, &["Bearer t", "socks to 127.0.0.1"]),
-        ("socks5 resolves the name", Scheme::Socks5, remote, None, &["Bearer t", "socks to cluster.invalid"]),
+        (
+            "socks5 resolves the name",
+            Scheme::Socks5,
+            remote,
+            None,
+            &["Bearer t", "socks to cluster.invalid"],
+        ),
     ] {
         for by in [By::Kubectl, By::Run, By::Review] {
             let seen = Seen::default();
             let port = server(&issued, seen.clone()).await;
             let proxy = proxy(scheme, port, seen.clone()).await;
             let mut cluster = json!({"server": format!("https://{host}:{port}")});
-            cluster["certificate-authority-data"] = BASE64_STANDARD.encode(authority.certificate()).into();
+            cluster["certificate-authority-data"] =
+                BASE64_STANDARD.encode(authority.certificate()).into();
             if let Some(server_name) = server_name {
                 cluster["tls-server-name"] = server_name.into();
             }
             if host == local {
                 cluster["proxy-url"] = proxy.clone().into();
             }
-            let path = folder.write("config", &kubeconfig(&cluster, &json!({"token": "t"}))).unwrap();
+            let path =
+                folder.write("config", &kubeconfig(&cluster, &json!({"token": "t"}))).unwrap();
             let variables = [("HTTPS_PROXY", &*proxy), ("NO_PROXY", "other.invalid")];
             let said = reach(by, &tools, &path, &variables).await;
             let seen: Vec<_> = seen.lock().unwrap().iter().cloned().collect();
@@ -394,7 +464,8 @@ async fn replaced_token_is_used_and_an_ignored_namespace_and_a_second_user_are_r
     let folder = Folder::new("kubeconfigs").unwrap();
     let path = folder.write("config", &east.kubeconfig_wrong_token().to_string()).unwrap();
     let (_running, client) = executor(&path, &[]).await;
-    let run = async |draft: Draft| client.execute(draft.seal(), vec![]).await.unwrap().finish().await;
+    let run =
+        async |draft: Draft| client.execute(draft.seal(), vec![]).await.unwrap().finish().await;
     run(draft(&["east"])).await.unwrap_err();
 
     let contexts = async || {
@@ -404,30 +475,45 @@ async fn replaced_token_is_used_and_an_ignored_namespace_and_a_second_user_are_r
     folder.write("config", &kubeconfig(&json!({}), &json!({}))).unwrap();
     assert_eq!(contexts().await, ["c"]);
 
-    let text = east.kubeconfig_admin().to_string().replace("  context:\n", "  context:\n    namespace: mine\n");
+    let text = east
+        .kubeconfig_admin()
+        .to_string()
+        .replace("  context:\n", "  context:\n    namespace: mine\n");
     folder.write("config", &format!("{text}- name: east\n  user: {{}}\n")).unwrap();
 
     for (namespace, warns) in [("", true), ("default", true), ("kube-public", false)] {
         let outcome =
-            run(draft(&["east"]).options(|options| options.default_namespace = namespace.into())).await.unwrap();
+            run(draft(&["east"]).options(|options| options.default_namespace = namespace.into()))
+                .await
+                .unwrap();
         let warnings = outcome.started().unwrap().warnings.concat();
         assert_eq!(warnings.contains("namespace `mine`"), warns, "{warnings}");
         assert!(warnings.contains("more than one user `east`"), "{warnings}");
     }
 }
 
-/// A proxy stands in for a gateway: both clusters have the URL of east, and each context has its own certificate.
+/// A proxy stands in for a gateway: both clusters have the URL of east, and each context has its
+/// own certificate.
 #[tokio::test]
 async fn one_url_is_two_clusters_only_if_the_certificates_lead_to_two() {
     let world = Sandbox::shared().await.unwrap();
     let east = world.east();
     let west = world.west();
     let folder = Folder::new("kubeconfigs").unwrap();
-    let via = format!("{}\n    proxy-url: {}", east.url(), proxy(Scheme::Http, west.port(), Seen::default()).await);
-    let both =
-        world.control_plane().kubeconfig().to_string().replace(&format!("{}\n", west.url()), &format!("{via}\n"));
+    let via = format!(
+        "{}\n    proxy-url: {}",
+        east.url(),
+        proxy(Scheme::Http, west.port(), Seen::default()).await
+    );
+    let both = world
+        .control_plane()
+        .kubeconfig()
+        .to_string()
+        .replace(&format!("{}\n", west.url()), &format!("{via}\n"));
     let (_running, client) = executor(&folder.write("config", &both).unwrap(), &[]).await;
-    let run = async |access| client.execute(draft(&["east", "west"]).seal(), access).await.unwrap().finish().await;
+    let run = async |access| {
+        client.execute(draft(&["east", "west"]).seal(), access).await.unwrap().finish().await
+    };
 
     let outcome = run(vec![]).await.unwrap();
     let clusters = &outcome.started().unwrap().clusters;
@@ -435,11 +521,20 @@ async fn one_url_is_two_clusters_only_if_the_certificates_lead_to_two() {
 
     // The first run waits for a Deployment that no controller serves.
     let design = east.namespace_for("gateway").await.unwrap();
-    let pods = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "a", "image": "a"}]}});
-    let web = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": design},
-        "spec": {"selector": {"matchLabels": {"a": "b"}}, "template": pods}});
-    let waiting =
-        Draft::on(&["east"]).design(&design).apply("web", &[], &web).options(|options| options.require_ready = true);
+    let pods = json!({
+        "metadata": {"labels": {"a": "b"}},
+        "spec": {"containers": [{"name": "a", "image": "a"}]},
+    });
+    let web = json!({
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": "web", "namespace": design},
+        "spec": {"selector": {"matchLabels": {"a": "b"}}, "template": pods},
+    });
+    let waiting = Draft::on(&["east"])
+        .design(&design)
+        .apply("web", &[], &web)
+        .options(|options| options.require_ready = true);
     let mut waiting = client.execute(waiting.step_timeout(600_000).seal(), vec![]).await.unwrap();
     waiting.next().await.unwrap();
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": design}});

@@ -14,12 +14,18 @@ fn links_of_all_pages_lead_somewhere() {
     assert!(pages.len() > 20, "only {} pages were found", pages.len());
     for page in pages {
         let text = fs::read_to_string(&page).unwrap();
-        let links = text.split("](").skip(1).filter_map(|rest| rest.split_once(')').map(|(link, _)| link));
+        let links =
+            text.split("](").skip(1).filter_map(|rest| rest.split_once(')').map(|(link, _)| link));
         for link in links.filter(|link| !link.starts_with("http") && !link.starts_with("mailto:")) {
             let (file, heading) = link.split_once('#').unwrap_or((link, ""));
-            let target = if file.is_empty() { page.clone() } else { page.parent().unwrap().join(file) };
+            let target =
+                if file.is_empty() { page.clone() } else { page.parent().unwrap().join(file) };
             assert!(target.exists(), "{} leads to {link}", page.display());
-            let is_there = || anchors(&fs::read_to_string(&target).unwrap()).iter().any(|anchor| anchor == heading);
+            let is_there = || {
+                anchors(&fs::read_to_string(&target).unwrap())
+                    .iter()
+                    .any(|anchor| anchor == heading)
+            };
             assert!(heading.is_empty() || is_there(), "{} leads to {link}", page.display());
         }
     }
@@ -48,8 +54,9 @@ fn anchors(text: &str) -> Vec<String> {
         !is_code && line.starts_with('#')
     });
     let is_kept = |c: &char| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_');
-    let anchor =
-        |heading: &str| heading.trim_start_matches('#').trim().to_lowercase().chars().filter(is_kept).collect();
+    let anchor = |heading: &str| {
+        heading.trim_start_matches('#').trim().to_lowercase().chars().filter(is_kept).collect()
+    };
     headings
         .map(|heading| {
             let anchor: String = anchor(heading);

@@ -1,5 +1,6 @@
-//! The kustomize base and the example overlay: an API server accepts all their objects with strict validation, the permissions
-//! are sufficient, and the registry reaches the planner. Also checks the names of the images, and the order of a release.
+//! The kustomize base and the example overlay: an API server accepts all their objects with strict
+//! validation, the permissions are sufficient, and the registry reaches the planner. Also checks
+//! the names of the images, and the order of a release.
 
 use std::{
     fs,
@@ -23,11 +24,17 @@ const EXECUTOR: &str = "system:serviceaccount:switchyard:switchyard-executor";
 const IN_CLUSTER: &str = "in-cluster";
 
 fn said(output: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
+    format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    )
 }
 
 fn file(path: &str) -> String {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is a folder of the repository");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .expect("the crate is a folder of the repository");
     fs::read_to_string(root.join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
@@ -38,7 +45,12 @@ pub(crate) async fn apply(cluster: &Cluster, folder: &str) -> String {
     let toolbox = Toolbox::get(&[Tool::Kubectl]).await.unwrap();
     let apply = || {
         let mut kubectl = Command::new(toolbox.path(Tool::Kubectl).unwrap());
-        kubectl.arg("--kubeconfig").arg(&kubeconfig).args(["apply", "--server-side", "--validate=strict", "-k"]);
+        kubectl.arg("--kubeconfig").arg(&kubeconfig).args([
+            "apply",
+            "--server-side",
+            "--validate=strict",
+            "-k",
+        ]);
         kubectl.arg(format!("{}/../k8s/{folder}", env!("CARGO_MANIFEST_DIR"))).output().unwrap()
     };
     // Twice, since the namespace must exist before the objects in it.
@@ -55,12 +67,15 @@ pub(crate) async fn apply(cluster: &Cluster, folder: &str) -> String {
 #[tokio::test]
 async fn base_is_taken_strictly_and_its_rights_are_enough_to_deploy_try_and_undeploy() {
     let pair = Pair::shared().await;
-    let control_plane = ControlPlane::builder().token_user(IN_CLUSTER, EXECUTOR, &[]).start().await.unwrap();
+    let control_plane =
+        ControlPlane::builder().token_user(IN_CLUSTER, EXECUTOR, &[]).start().await.unwrap();
     let cluster = control_plane.first();
     let text = apply(cluster, "base").await;
-    for wanted in
-        ["deployment.apps/switchyard-planner", "deployment.apps/switchyard-executor", "service/switchyard-executor"]
-    {
+    for wanted in [
+        "deployment.apps/switchyard-planner",
+        "deployment.apps/switchyard-executor",
+        "service/switchyard-executor",
+    ] {
         assert!(text.contains(wanted), "{text}");
     }
     let roles: Api<ClusterRole> = Api::all(cluster.client().await.unwrap());
@@ -71,9 +86,13 @@ async fn base_is_taken_strictly_and_its_rights_are_enough_to_deploy_try_and_unde
     }
 
     // With exactly the permissions of the base: a deploy, a dry run and an undeploy.
-    let access = || vec![client::kubeconfig("main", cluster.kubeconfig_with_token(IN_CLUSTER).to_string())];
-    let design =
-        Design::new().component("inside", ("v1", "Namespace"), &[], "{}").config_map("settings", "inside", &[]);
+    let access =
+        || vec![client::kubeconfig("main", cluster.kubeconfig_with_token(IN_CLUSTER).to_string())];
+    let design = Design::new().component("inside", ("v1", "Namespace"), &[], "{}").config_map(
+        "settings",
+        "inside",
+        &[],
+    );
     let deploy = client::deploy(design.text(), &["main"]);
     let dry = PlanRequest { dry_run: true, ..deploy.clone() };
     let client = pair.client().await;
@@ -89,13 +108,16 @@ async fn base_is_taken_strictly_and_its_rights_are_enough_to_deploy_try_and_unde
 /// S19: helm's records of a release need more permissions than the executor's own requests.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn rights_of_the_base_are_enough_for_helm_to_bring_a_release_to_its_end_and_grant_nothing_beyond() {
-    let control_plane = ControlPlane::builder().token_user(IN_CLUSTER, EXECUTOR, &[]).start().await.unwrap();
+async fn rights_of_the_base_are_enough_for_helm_to_bring_a_release_to_its_end_and_grant_nothing_beyond()
+ {
+    let control_plane =
+        ControlPlane::builder().token_user(IN_CLUSTER, EXECUTOR, &[]).start().await.unwrap();
     let cluster = control_plane.first();
     apply(cluster, "base").await;
     let toolbox = Toolbox::get(&[Tool::Helm]).await.unwrap();
     let folder = Folder::new("chart").unwrap();
-    let kubeconfig = folder.write("kubeconfig", &cluster.kubeconfig_with_token(IN_CLUSTER).to_string()).unwrap();
+    let kubeconfig =
+        folder.write("kubeconfig", &cluster.kubeconfig_with_token(IN_CLUSTER).to_string()).unwrap();
     let helm = |arguments: &[&str]| {
         let mut helm = Command::new(toolbox.path(Tool::Helm).unwrap());
         for home in ["HELM_CACHE_HOME", "HELM_CONFIG_HOME", "HELM_DATA_HOME"] {
@@ -106,7 +128,8 @@ async fn rights_of_the_base_are_enough_for_helm_to_bring_a_release_to_its_end_an
     fs::create_dir(folder.path().join("templates")).unwrap();
     folder.write("Chart.yaml", "{apiVersion: v2, name: small, version: 0.1.0}").unwrap();
     let role = |verbs: &str| {
-        let role = "apiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\nmetadata: {name: small}\n";
+        let role = "apiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRole\n\
+                    metadata: {name: small}\n";
         let rules = format!("rules: [{{apiGroups: [''], resources: [pods], verbs: [{verbs}]}}]\n");
         folder.write("templates/role.yaml", &(role.to_owned() + &rules)).unwrap();
     };
@@ -120,7 +143,10 @@ async fn rights_of_the_base_are_enough_for_helm_to_bring_a_release_to_its_end_an
     role("get, deletecollection");
     let upgraded = helm(&["upgrade", "small", chart]);
     let reported = said(&upgraded);
-    assert!(!upgraded.status.success() && reported.contains("permissions not currently held"), "{reported}");
+    assert!(
+        !upgraded.status.success() && reported.contains("permissions not currently held"),
+        "{reported}"
+    );
     let gone = helm(&["uninstall", "small"]);
     assert!(gone.status.success(), "{}", said(&gone));
 }
@@ -140,7 +166,10 @@ async fn example_overlay_is_taken_strictly_and_its_registry_routes_for_the_plann
     assert_eq!(container.image.as_deref(), Some("registry.example/switchyard-planner:0.1.0"));
     let env = &container.env.as_ref().unwrap()[0];
     let mount = &container.volume_mounts.as_ref().unwrap()[0];
-    assert_eq!((env.name.as_str(), env.value.as_deref()), ("SWITCHYARD_REGISTRY", Some(mount.mount_path.as_str())));
+    assert_eq!(
+        (env.name.as_str(), env.value.as_deref()),
+        ("SWITCHYARD_REGISTRY", Some(mount.mount_path.as_str()))
+    );
     let volumes = pods.volumes.unwrap();
     let volume = volumes.iter().find(|volume| volume.name == mount.name).unwrap();
     let maps: Api<ConfigMap> = Api::namespaced(client, "switchyard");
@@ -151,12 +180,15 @@ async fn example_overlay_is_taken_strictly_and_its_registry_routes_for_the_plann
         folder.write(&name, &text).unwrap();
     }
     let planner = Program::Planner.prepare().env(&env.name, folder.path()).start().await.unwrap();
-    let client = Client::connect(&planner.url(), &Pair::shared().await.executor.url()).await.unwrap();
+    let client =
+        Client::connect(&planner.url(), &Pair::shared().await.executor.url()).await.unwrap();
     let design = Design::new()
         .of_model("istio", "mesh", ("mesh.example/v1", "Mesh"), &[], "{spec: {profile: demo}}")
         .config_map("settings", "default", &[]);
     let plan = client.plan(client::deploy(design.text(), &["main"])).await.unwrap();
-    let Some(Route::Adapter(adapter)) = &plan.step("mesh").unwrap().route else { panic!("{plan:#?}") };
+    let Some(Route::Adapter(adapter)) = &plan.step("mesh").unwrap().route else {
+        panic!("{plan:#?}")
+    };
     assert_eq!((adapter.host.as_str(), adapter.port), ("meshery-istio.meshery.svc", 10_000));
     assert!(matches!(plan.step("settings").unwrap().route, Some(Route::Direct(_))));
 }
@@ -172,16 +204,25 @@ fn every_image_of_the_dockerfile_is_built_and_named_as_the_base_names_it() {
     assert!(script.contains(" command:switchyard ") && script.contains("${IMAGE_TAG:-dev}"));
     for name in ["planner", "executor"] {
         assert!(script.contains(&format!(" {name}:switchyard-{name}")));
-        assert!(file(&format!("k8s/base/{name}.yaml")).contains(&format!("image: switchyard-{name}:dev\n")));
+        assert!(
+            file(&format!("k8s/base/{name}.yaml"))
+                .contains(&format!("image: switchyard-{name}:dev\n"))
+        );
     }
 }
 
 #[test]
 fn nothing_is_published_before_the_gate_has_passed() {
-    let workflow: serde_json::Value = serde_saphyr::from_str(&file(".github/workflows/release.yml")).unwrap();
+    let workflow: serde_json::Value =
+        serde_saphyr::from_str(&file(".github/workflows/release.yml")).unwrap();
     let jobs = &workflow["jobs"];
     assert_eq!(jobs["gate"]["uses"], "./.github/workflows/ci.yml");
-    for (job, needed) in [("gate", "version"), ("archives", "gate"), ("images", "archives"), ("publish", "images")] {
-        assert!(jobs[job]["needs"].to_string().contains(needed), "{job} does not wait for {needed}");
+    for (job, needed) in
+        [("gate", "version"), ("archives", "gate"), ("images", "archives"), ("publish", "images")]
+    {
+        assert!(
+            jobs[job]["needs"].to_string().contains(needed),
+            "{job} does not wait for {needed}"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The metrics for Prometheus (`--metrics-listen`), whose number must not grow with names (case 139).
+//! The metrics for Prometheus (`--metrics-listen`), whose number must not grow with names (case
+//! 139).
 
 use std::{
     collections::BTreeSet,
@@ -32,7 +33,10 @@ pub(crate) fn address(program: &Running) -> String {
         }
         std::thread::sleep(Duration::from_millis(20));
     };
-    let line = log.lines().find(|line| line.contains("metrics are served")).unwrap_or_else(|| panic!("{log}"));
+    let line = log
+        .lines()
+        .find(|line| line.contains("metrics are served"))
+        .unwrap_or_else(|| panic!("{log}"));
     let line: serde_json::Value = serde_json::from_str(line).unwrap();
     line["address"].as_str().unwrap().to_owned()
 }
@@ -48,18 +52,20 @@ pub(crate) fn get(address: &str, path: &str) -> String {
 
 /// Returns the series without their values.
 fn series(text: &str) -> BTreeSet<String> {
-    let lines = text
-        .lines()
-        .filter(|line| line.starts_with("switchyard_") || line.starts_with("rpc_") || line.starts_with("http_"));
+    let lines = text.lines().filter(|line| {
+        line.starts_with("switchyard_") || line.starts_with("rpc_") || line.starts_with("http_")
+    });
     lines.filter_map(|line| Some(line.rsplit_once(' ')?.0.to_owned())).collect()
 }
 
 /// Asserts that each series and its labels are as the manual's list says.
 pub(crate) fn assert_listed(text: &str) {
-    let listed = [instruments::OF_BOTH, instruments::OF_THE_EXECUTOR, instruments::OF_THE_STORE].concat();
+    let listed =
+        [instruments::OF_BOTH, instruments::OF_THE_EXECUTOR, instruments::OF_THE_STORE].concat();
     let label = regex::Regex::new(r#"[{,](\w+)=""#).unwrap();
-    let is_ours =
-        |line: &&str| ["switchyard_", "rpc_", "http_", "process_"].iter().any(|start| line.starts_with(start));
+    let is_ours = |line: &&str| {
+        ["switchyard_", "rpc_", "http_", "process_"].iter().any(|start| line.starts_with(start))
+    };
     for line in text.lines().filter(is_ours) {
         let name = line.split(['{', ' ']).next().unwrap();
         let has_name = |metric: &&Metric| {
@@ -68,8 +74,9 @@ pub(crate) fn assert_listed(text: &str) {
         };
         let metric = listed.iter().find(has_name).unwrap_or_else(|| panic!("{name} is not listed"));
         for (_, [found]) in label.captures_iter(line).map(|captures| captures.extract()) {
-            let is_known =
-                found == "le" || found.starts_with("otel_") || metric.labels.split(' ').any(|known| known == found);
+            let is_known = found == "le"
+                || found.starts_with("otel_")
+                || metric.labels.split(' ').any(|known| known == found);
             assert!(is_known, "{name} has the label {found}");
         }
     }
@@ -77,7 +84,9 @@ pub(crate) fn assert_listed(text: &str) {
 
 /// Returns the value of one series.
 fn value(text: &str, name: &str, labels: &[&str]) -> f64 {
-    let line = text.lines().find(|line| line.starts_with(name) && labels.iter().all(|label| line.contains(label)));
+    let line = text
+        .lines()
+        .find(|line| line.starts_with(name) && labels.iter().all(|label| line.contains(label)));
     line.and_then(|line| line.rsplit(' ').next()?.parse().ok())
         .unwrap_or_else(|| panic!("no {name} {labels:?} in {text}"))
 }
@@ -91,9 +100,15 @@ async fn calls_components_and_requests_are_counted_and_no_label_grows_with_names
     let client = Client::connect(&planner.url(), &executor.url()).await.unwrap();
     let deploy = async |number: usize, bad: bool| {
         let names = (0..number).map(|_| format!("n-{}", uuid::Uuid::new_v4()));
-        let design = names.fold(Design::new(), |design, name| design.config_map(&name, &namespace, &[]));
-        let broken = format!("{{metadata: {{namespace: {namespace}}}, data: {{'no such key!': x}}}}");
-        let design = if bad { design.component("broken", ("v1", "ConfigMap"), &[], &broken) } else { design };
+        let design =
+            names.fold(Design::new(), |design, name| design.config_map(&name, &namespace, &[]));
+        let broken =
+            format!("{{metadata: {{namespace: {namespace}}}, data: {{'no such key!': x}}}}");
+        let design = if bad {
+            design.component("broken", ("v1", "ConfigMap"), &[], &broken)
+        } else {
+            design
+        };
         let access = vec![client::kubeconfig("east", world.east().kubeconfig_admin().to_string())];
         client.run(client::deploy(design.text(), &["east"]), access).await.unwrap().verdict()
     };
@@ -103,7 +118,9 @@ async fn calls_components_and_requests_are_counted_and_no_label_grows_with_names
     let of_executor = address(&executor);
     // The end of a run or call may be counted after the client has seen it.
     let began = std::time::Instant::now();
-    let calls = |address: &str| value(&get(address, "/metrics"), "rpc_server_call_duration_seconds_count", &[]);
+    let calls = |address: &str| {
+        value(&get(address, "/metrics"), "rpc_server_call_duration_seconds_count", &[])
+    };
     let runs = || value(&get(&of_executor, "/metrics"), "switchyard_runs_active", &[]);
     while calls(&of_planner) == 0.0 || calls(&of_executor) == 0.0 || runs() > 0.0 {
         assert!(began.elapsed() < LIMIT, "the ends are not counted");
@@ -111,23 +128,47 @@ async fn calls_components_and_requests_are_counted_and_no_label_grows_with_names
     }
     let text = get(&of_executor, "/metrics");
     assert_listed(&text);
-    assert_eq!(value(&text, "switchyard_steps_total", &["outcome=\"succeeded\"", "path=\"direct\""]), 3.0);
+    assert_eq!(
+        value(&text, "switchyard_steps_total", &["outcome=\"succeeded\"", "path=\"direct\""]),
+        3.0
+    );
     assert_eq!(value(&text, "switchyard_steps_total", &["outcome=\"failed\""]), 1.0);
     assert_eq!(value(&text, "switchyard_runs_active", &[]), 0.0);
     assert_eq!(
-        value(&text, "switchyard_run_duration_seconds_count", &["verdict=\"partial\"", "operation=\"deploy\""]),
+        value(
+            &text,
+            "switchyard_run_duration_seconds_count",
+            &["verdict=\"partial\"", "operation=\"deploy\""]
+        ),
         1.0
     );
-    assert_eq!(value(&text, "http_client_active_requests", &["http_request_method=\"PATCH\""]), 0.0);
-    for name in ["process_cpu_time_seconds_total", "process_memory_usage_bytes", "process_unix_file_descriptor_count"] {
+    assert_eq!(
+        value(&text, "http_client_active_requests", &["http_request_method=\"PATCH\""]),
+        0.0
+    );
+    for name in [
+        "process_cpu_time_seconds_total",
+        "process_memory_usage_bytes",
+        "process_unix_file_descriptor_count",
+    ] {
         assert!(value(&text, name, &[]) > 0.0, "{name}");
     }
     assert!(text.contains("le=\"600\""), "a run may take minutes");
     let patches = ["http_request_method=\"PATCH\"", "http_response_status_code=\"201\""];
-    assert_eq!(value(&text, "http_client_request_duration_seconds_count", &patches), 3.0, "one a component");
-    assert_eq!(value(&text, "rpc_server_call_duration_seconds_count", &["rpc_method=\"Execute\""]), 1.0);
+    assert_eq!(
+        value(&text, "http_client_request_duration_seconds_count", &patches),
+        3.0,
+        "one a component"
+    );
+    assert_eq!(
+        value(&text, "rpc_server_call_duration_seconds_count", &["rpc_method=\"Execute\""]),
+        1.0
+    );
     let text_of_planner = get(&of_planner, "/metrics");
-    assert_eq!(value(&text_of_planner, "rpc_server_call_duration_seconds_count", &["rpc_method=\"Plan\""]), 1.0);
+    assert_eq!(
+        value(&text_of_planner, "rpc_server_call_duration_seconds_count", &["rpc_method=\"Plan\""]),
+        1.0
+    );
 
     assert_eq!(deploy(40, true).await, Verdict::Partial);
     let later = get(&of_executor, "/metrics");
@@ -141,21 +182,35 @@ async fn calls_components_and_requests_are_counted_and_no_label_grows_with_names
 async fn clusters_of_the_executors_own_are_distinguished() {
     let world = Sandbox::shared().await.unwrap();
     let folder = Folder::new("metrics").unwrap();
-    let kubeconfig = folder.write("kubeconfig.yaml", &world.control_plane().kubeconfig().to_string()).unwrap();
-    let executor =
-        Program::Executor.prepare().arg("--metrics-listen").arg("127.0.0.1:0").arg("--kubeconfig").arg(&kubeconfig);
+    let kubeconfig =
+        folder.write("kubeconfig.yaml", &world.control_plane().kubeconfig().to_string()).unwrap();
+    let executor = Program::Executor
+        .prepare()
+        .arg("--metrics-listen")
+        .arg("127.0.0.1:0")
+        .arg("--kubeconfig")
+        .arg(&kubeconfig);
     let planner = Program::Planner.prepare().start().await.unwrap();
     let executor = executor.start().await.unwrap();
     let client = Client::connect(&planner.url(), &executor.url()).await.unwrap();
     let name = format!("n-{}", uuid::Uuid::new_v4());
-    let request = client::deploy(Design::new().config_map(&name, "default", &[]).text(), &["east", "a-secret-name"]);
-    let access = vec![client::kubeconfig("a-secret-name", world.west().kubeconfig_admin().to_string())];
+    let request = client::deploy(
+        Design::new().config_map(&name, "default", &[]).text(),
+        &["east", "a-secret-name"],
+    );
+    let access =
+        vec![client::kubeconfig("a-secret-name", world.west().kubeconfig_admin().to_string())];
     client.run(request, access).await.unwrap();
     let text = get(&address(&executor), "/metrics");
-    let labels =
-        |cluster: &'static str| [cluster, "http_request_method=\"PATCH\"", "http_response_status_code=\"201\""];
+    let labels = |cluster: &'static str| {
+        [cluster, "http_request_method=\"PATCH\"", "http_response_status_code=\"201\""]
+    };
     for cluster in ["k8s_cluster_name=\"east\"", "k8s_cluster_name=\"(of a request)\""] {
-        assert_eq!(value(&text, "http_client_request_duration_seconds_count", &labels(cluster)), 1.0, "{cluster}");
+        assert_eq!(
+            value(&text, "http_client_request_duration_seconds_count", &labels(cluster)),
+            1.0,
+            "{cluster}"
+        );
     }
     assert!(!text.contains("a-secret-name"), "{text}");
 }
@@ -170,11 +225,18 @@ async fn lost_spans_are_reported_and_counted() {
         .traced(&format!("http://{}", closed_address()));
     let planner = planner.start().await.unwrap();
     let client = Client::connect(&planner.url(), &planner.url()).await.unwrap();
-    client.plan(client::deploy(Design::new().config_map("a", "default", &[]).text(), &["east"])).await.unwrap();
+    client
+        .plan(client::deploy(Design::new().config_map("a", "default", &[]).text(), &["east"]))
+        .await
+        .unwrap();
     let address = address(&planner);
     let began = std::time::Instant::now();
-    let lost = |text: &str| value(text, "switchyard_telemetry_spans_lost_total", &["reason=\"export_failed\""]);
-    while lost(&get(&address, "/metrics")) == 0.0 || !planner.log().contains("BatchSpanProcessor.ExportError") {
+    let lost = |text: &str| {
+        value(text, "switchyard_telemetry_spans_lost_total", &["reason=\"export_failed\""])
+    };
+    while lost(&get(&address, "/metrics")) == 0.0
+        || !planner.log().contains("BatchSpanProcessor.ExportError")
+    {
         assert!(began.elapsed() < LIMIT, "{}", planner.log());
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

@@ -1,5 +1,5 @@
-//! `k8s/overlays/multi-tenant`: the services run with the flags and rights of their pods, and its callers use the command, the
-//! example clients and grpcurl.
+//! `k8s/overlays/multi-tenant`: the services run with the flags and rights of their pods, and its
+//! callers use the command, the example clients and grpcurl.
 
 use k8s_openapi::api::{apps::v1::Deployment, core::v1::ConfigMap};
 use kube::Api;
@@ -45,8 +45,12 @@ struct Stage<'a> {
 impl<'a> Stage<'a> {
     async fn set(cluster: &'a Cluster) -> Self {
         let stage = Self { cluster, kube: cluster.client().await.unwrap(), user: User::new("") };
-        for (namespace, account) in [("team-a", "deployer"), ("team-b", "deployer"), ("audit", "auditor")] {
-            stage.user.write(namespace, &(stage.token(namespace, account, &["switchyard"]).await + "\n"));
+        for (namespace, account) in
+            [("team-a", "deployer"), ("team-b", "deployer"), ("audit", "auditor")]
+        {
+            stage
+                .user
+                .write(namespace, &(stage.token(namespace, account, &["switchyard"]).await + "\n"));
         }
         let server = cluster.authority().server(&["localhost", "127.0.0.1"]).unwrap();
         stage.user.write("tls.crt", &server.certificate);
@@ -62,10 +66,14 @@ impl<'a> Stage<'a> {
 
     async fn token(&self, namespace: &str, account: &str, audiences: &[&str]) -> String {
         let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token");
-        self.post(&path, json!({"spec": {"audiences": audiences}})).await["status"]["token"].as_str().unwrap().into()
+        self.post(&path, json!({"spec": {"audiences": audiences}})).await["status"]["token"]
+            .as_str()
+            .unwrap()
+            .into()
     }
 
-    /// Starts a program with the flags of its pod, on loopback. The context `pod` stands for `in-cluster` as the auth cluster.
+    /// Starts a program with the flags of its pod, on loopback. The context `pod` stands for
+    /// `in-cluster` as the auth cluster.
     async fn start(&self, program: Program, has_tls: bool) -> Running {
         let deployments = Api::<Deployment>::namespaced(self.kube.clone(), "switchyard");
         let pod = deployments.get(program.name()).await.unwrap().spec.template.spec.unwrap();
@@ -73,46 +81,79 @@ impl<'a> Stage<'a> {
         let token = self.token("switchyard", pod.service_account_name.as_ref().unwrap(), &[]).await;
         let url = self.cluster.url();
         let authority = self.cluster.authority().certificate();
-        let kubeconfig = ["in-cluster", "pod"].iter().fold(Kubeconfig::new(), |kubeconfig, name| {
-            kubeconfig.context(name, &url, authority, Credential::Token(token.clone()))
-        });
-        let kubeconfig = self.user.folder.write(&format!("{}-{has_tls}", program.name()), &kubeconfig.to_string());
+        let kubeconfig =
+            ["in-cluster", "pod"].iter().fold(Kubeconfig::new(), |kubeconfig, name| {
+                kubeconfig.context(name, &url, authority, Credential::Token(token.clone()))
+            });
+        let kubeconfig = self
+            .user
+            .folder
+            .write(&format!("{}-{has_tls}", program.name()), &kubeconfig.to_string());
 
         let container = &pod.containers[0];
-        let mount = container.volume_mounts.iter().flatten().find(|mount| mount.name == "tls").unwrap();
+        let mount =
+            container.volume_mounts.iter().flatten().find(|mount| mount.name == "tls").unwrap();
         let flags = container.args.iter().flatten().filter(|flag| !flag.starts_with("--listen="));
         let flags = flags.filter(|flag| has_tls || !flag.starts_with("--tls-")).map(|flag| {
-            flag.replace(&mount.mount_path, self.user.folder.path().to_str().unwrap()).replace("=in-cluster", "=pod")
+            flag.replace(&mount.mount_path, self.user.folder.path().to_str().unwrap())
+                .replace("=in-cluster", "=pod")
         });
         let preparation = program.prepare().arg("--kubeconfig").arg(kubeconfig.unwrap());
         flags.fold(preparation, |preparation, flag| preparation.arg(flag)).start().await.unwrap()
     }
 
     async fn exists(&self, namespace: &str, name: &str) -> bool {
-        Api::<ConfigMap>::namespaced(self.kube.clone(), namespace).get_opt(name).await.unwrap().is_some()
+        Api::<ConfigMap>::namespaced(self.kube.clone(), namespace)
+            .get_opt(name)
+            .await
+            .unwrap()
+            .is_some()
     }
 
     async fn command_is_held_to_its_callers_rights(&self, planner: &Running, executor: &Running) {
-        self.user.write("app.yaml", "{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {a: b}}");
-        let services = format!("SWITCHYARD_PLANNER={} SWITCHYARD_EXECUTOR={}", planner.address(), executor.address());
+        self.user.write(
+            "app.yaml",
+            "{apiVersion: v1, kind: ConfigMap, metadata: {name: settings}, data: {a: b}}",
+        );
+        let services = format!(
+            "SWITCHYARD_PLANNER={} SWITCHYARD_EXECUTOR={}",
+            planner.address(),
+            executor.address()
+        );
         let run = async |caller: &str, line: &str| {
-            self.user.run(&format!("{services} switchyard {line} --tls-ca ca.crt --token-file {caller}")).await
+            self.user
+                .run(&format!("{services} switchyard {line} --tls-ca ca.crt --token-file {caller}"))
+                .await
         };
         let app = "-f app.yaml --name app --context in-cluster --yes";
         let deployed = run("team-a", &format!("deploy {app} -n team-a --report run.html")).await;
         deployed.ends(0, &[]);
         assert!(!format!("{deployed:?}").contains("Lease"), "{deployed:?}");
         assert!(self.exists("team-a", "settings").await);
-        assert!(std::fs::read_to_string(self.user.folder.path().join("run.html")).unwrap().contains(TEAM_A));
+        assert!(
+            std::fs::read_to_string(self.user.folder.path().join("run.html"))
+                .unwrap()
+                .contains(TEAM_A)
+        );
 
         let listed = run("audit", "runs").await;
-        let id = listed.ends(0, &["CALLER", TEAM_A]).out.lines().nth(1).unwrap().split(' ').next().unwrap();
+        let id = listed
+            .ends(0, &["CALLER", TEAM_A])
+            .out
+            .lines()
+            .nth(1)
+            .unwrap()
+            .split(' ')
+            .next()
+            .unwrap();
         run("audit", &format!("watch {id}")).await.ends(0, &[]);
         assert!(!run("team-b", "runs").await.ends(0, &[]).out.contains(id));
         run("team-b", &format!("watch {id}")).await.ends(3, &[]);
 
         let there = "--context in-cluster -n team-a";
-        run("team-a", &format!("status app {there}")).await.ends(0, &["revision 1", TEAM_A, "healthy: 1 ready"]);
+        run("team-a", &format!("status app {there}"))
+            .await
+            .ends(0, &["revision 1", TEAM_A, "healthy: 1 ready"]);
         run("team-b", &format!("list {there}")).await.ends(5, &["may not list leases"]);
         let repeated = run("team-a", &format!("rollback --name app --to 1 --yes {there}")).await;
         assert!(!repeated.ends(0, &["1 unchanged"]).out.contains("incomplete"), "{repeated:?}");
@@ -135,9 +176,17 @@ impl<'a> Stage<'a> {
         let tools = Toolbox::get(&[Tool::Grpcurl]).await.unwrap();
         let folder = tools.path(Tool::Grpcurl).unwrap().parent().unwrap().display();
         let page = read("docs/services/callers.md");
-        let script = page.split("```").find(|block| block.starts_with("sh\n") && block.contains("grpcurl ")).unwrap();
-        let script = script.trim_start_matches("sh").replace("localhost:7002", &executor.address().to_string());
-        self.user.run(&format!("PATH={folder}:$PATH; cp team-a token{script}")).await.ends(0, &[TEAM_A]);
+        let script = page
+            .split("```")
+            .find(|block| block.starts_with("sh\n") && block.contains("grpcurl "))
+            .unwrap();
+        let script = script
+            .trim_start_matches("sh")
+            .replace("localhost:7002", &executor.address().to_string());
+        self.user
+            .run(&format!("PATH={folder}:$PATH; cp team-a token{script}"))
+            .await
+            .ends(0, &[TEAM_A]);
     }
 
     async fn executor_has_no_further_rights(&self) {
@@ -152,14 +201,26 @@ impl<'a> Stage<'a> {
         ] {
             let spec = json!({
                 "user": "system:serviceaccount:switchyard:switchyard-executor",
-                "resourceAttributes": {"verb": verb, "resource": resource, "namespace": namespace, "name": name},
+                "resourceAttributes": {
+                    "verb": verb,
+                    "resource": resource,
+                    "namespace": namespace,
+                    "name": name,
+                },
             });
-            let review = self.post("/apis/authorization.k8s.io/v1/subjectaccessreviews", json!({"spec": spec})).await;
+            let review = self
+                .post("/apis/authorization.k8s.io/v1/subjectaccessreviews", json!({"spec": spec}))
+                .await;
             assert_eq!(review["status"]["allowed"], is_allowed, "{spec}");
         }
     }
 
-    async fn client_sends_its_token(&self, language: Language, planner: &Running, executor: &Running) {
+    async fn client_sends_its_token(
+        &self,
+        language: Language,
+        planner: &Running,
+        executor: &Running,
+    ) {
         let client = match language.client().await.unwrap() {
             Client::Ready(client) => client,
             Client::Missing(toolchain) => return toolchain.skip(),
@@ -168,9 +229,18 @@ impl<'a> Stage<'a> {
         let design = Design::new().config_map(&name, "team-a", &[]);
         let design = self.user.folder.write(&format!("{name}.yaml"), &design.text()).unwrap();
         let mut client = tokio::process::Command::from(client);
-        client.arg("--token-file").arg(self.user.folder.path().join("team-a")).arg("deploy").arg(design);
-        client.env("PLANNER", planner.address().to_string()).env("EXECUTOR", executor.address().to_string());
+        client
+            .arg("--token-file")
+            .arg(self.user.folder.path().join("team-a"))
+            .arg("deploy")
+            .arg(design);
+        client
+            .env("PLANNER", planner.address().to_string())
+            .env("EXECUTOR", executor.address().to_string());
         let output = client.arg("in-cluster").kill_on_drop(true).output().await.unwrap();
-        assert!(output.status.success() && self.exists("team-a", &name).await, "{language:?}: {output:?}");
+        assert!(
+            output.status.success() && self.exists("team-a", &name).await,
+            "{language:?}: {output:?}"
+        );
     }
 }

@@ -1,6 +1,8 @@
 //! L8: plans for a part of a design, and components on some of the clusters.
 
-use switchyard_proto::v1::{Change, Evidence, Operation, Placement, PlanRequest, Prune, RunOptions, Verdict};
+use switchyard_proto::v1::{
+    Change, Evidence, Operation, Placement, PlanRequest, Prune, RunOptions, Verdict,
+};
 use switchyard_tests::client;
 
 use crate::{design::Design, pair::Pair};
@@ -13,11 +15,10 @@ fn texts(names: &[&str]) -> Vec<String> {
 async fn part_of_a_design_leaves_the_rest_as_it_is() {
     let pair = Pair::shared().await;
     let namespace = pair.world.east().namespace_for("partial").await.unwrap();
-    let design = Design::new().config_map("db", &namespace, &[]).config_map("api", &namespace, &["db"]).config_map(
-        "web",
-        &namespace,
-        &["api"],
-    );
+    let design = Design::new()
+        .config_map("db", &namespace, &[])
+        .config_map("api", &namespace, &["db"])
+        .config_map("web", &namespace, &["api"]);
     let client = pair.client().await;
     let all = client::deploy(design.text(), &["east"]);
     client.run(all.clone(), vec![]).await.unwrap();
@@ -26,12 +27,19 @@ async fn part_of_a_design_leaves_the_rest_as_it_is() {
     let options = RunOptions { prune: Prune::Delete.into(), ..RunOptions::default() };
     let part = PlanRequest { only: texts(&["api"]), options: Some(options), ..changed.clone() };
     let outcome = client.run(part, vec![]).await.unwrap();
-    assert_eq!((outcome.verdict(), outcome.results.len(), outcome.summary.left_overs), (Verdict::Succeeded, 1, 0));
+    assert_eq!(
+        (outcome.verdict(), outcome.results.len(), outcome.summary.left_overs),
+        (Verdict::Succeeded, 1, 0)
+    );
     assert_eq!(outcome.target("api", "east").unwrap().change(), Change::Configured);
 
     // Neither the part nor the whole changes what the other has written.
     let outcome = client.run(changed, vec![]).await.unwrap();
-    assert_eq!(outcome.target("api", "east").unwrap().evidence(), Evidence::Written, "it runs after db, which changed");
+    assert_eq!(
+        outcome.target("api", "east").unwrap().evidence(),
+        Evidence::Written,
+        "it runs after db, which changed"
+    );
     assert_eq!(outcome.target("api", "east").unwrap().change(), Change::Unchanged);
     assert_eq!(outcome.target("db", "east").unwrap().change(), Change::Configured);
 
@@ -50,12 +58,21 @@ async fn part_of_a_design_leaves_the_rest_as_it_is() {
 async fn component_that_moves_to_another_cluster_is_left_over_on_the_first() {
     let pair = Pair::shared().await;
     let namespace = pair.world.east().namespace_for("placed").await.unwrap();
-    let here = Design::new().component(&namespace, ("v1", "Namespace"), &[], "{}").config_map("map", &namespace, &[]);
+    let here = Design::new().component(&namespace, ("v1", "Namespace"), &[], "{}").config_map(
+        "map",
+        &namespace,
+        &[],
+    );
     let client = pair.client().await;
     let placed = |cluster: &str| {
-        let placements = vec![Placement { components: texts(&["map"]), clusters: texts(&[cluster]) }];
+        let placements =
+            vec![Placement { components: texts(&["map"]), clusters: texts(&[cluster]) }];
         let options = RunOptions { prune: Prune::Delete.into(), ..RunOptions::default() };
-        PlanRequest { placements, options: Some(options), ..client::deploy(here.text(), &["east", "west"]) }
+        PlanRequest {
+            placements,
+            options: Some(options),
+            ..client::deploy(here.text(), &["east", "west"])
+        }
     };
     let first = client.run(placed("east"), vec![]).await.unwrap();
     assert_eq!(first.verdict(), Verdict::Succeeded, "{:#?}", first.summary);

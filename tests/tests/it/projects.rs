@@ -17,10 +17,11 @@ use crate::{
 };
 
 /// An object that every API server refuses.
-const INVALID: &str = "---\napiVersion: v1\nkind: Service\nmetadata: {name: web}\nspec: {ports: [{port: 80000}]}\n";
+const INVALID: &str =
+    "---\napiVersion: v1\nkind: Service\nmetadata: {name: web}\nspec: {ports: [{port: 80000}]}\n";
 
-/// A user with a namespace. In files and commands, `ID` stands for the name of that, and so keeps the names of deployments apart from
-/// those of other tests.
+/// A user with a namespace. In files and commands, `ID` stands for the name of that, and so keeps
+/// the names of deployments apart from those of other tests.
 struct Team {
     user: User,
     id: String,
@@ -41,13 +42,16 @@ impl Team {
     async fn with_two_clusters(test: &str) -> Self {
         let control_plane = Sandbox::shared().await.unwrap().control_plane();
         let user = User::new(&control_plane.kubeconfig().to_string());
-        Self::with(user, test.to_owned(), &control_plane.clusters().iter().collect::<Vec<_>>()).await
+        Self::with(user, test.to_owned(), &control_plane.clusters().iter().collect::<Vec<_>>())
+            .await
     }
 
     async fn with(user: User, id: String, clusters: &[&Cluster]) -> Self {
         user.install(Tool::Helm, "helm").await;
         user.install(Tool::Kubectl, "kubectl").await;
-        let entries = clusters.iter().map(|cluster| format!("{{name: {0}, labels: {{region: {0}}}}}", cluster.name()));
+        let entries = clusters
+            .iter()
+            .map(|cluster| format!("{{name: {0}, labels: {{region: {0}}}}}", cluster.name()));
         let environment = format!("clusters: [{}]", entries.collect::<Vec<_>>().join(", "));
         let apis = futures::future::join_all(clusters.iter().map(|cluster| Api::of(cluster))).await;
         Self { user, id, environment, apis }
@@ -57,18 +61,23 @@ impl Team {
         self.user.write(name, &text.replace("ID", &self.id));
     }
 
-    /// Writes the project. Each of `deployments` has the keys of one, and `extra` further keys of the project.
+    /// Writes the project. Each of `deployments` has the keys of one, and `extra` further keys of
+    /// the project.
     fn project(&self, deployments: &[&str], extra: &str) {
         let items: String = deployments.iter().map(|keys| format!("- {{{keys}}}\n")).collect();
         let environment = &self.environment;
         let defaults = "defaults: {namespace: ID, createNamespace: true}";
-        let text =
-            format!("name: ID\nenvironments: {{prod: {{{environment}}}}}\n{defaults}\ndeployments:\n{items}{extra}\n");
+        let text = format!(
+            "name: ID\nenvironments: {{prod: {{{environment}}}}}\n{defaults}\ndeployments:\n\
+             {items}{extra}\n"
+        );
         self.write("switchyard.yaml", &text);
     }
 
     async fn run(&self, arguments: &str) -> Ran {
-        self.as_written(self.user.run(&format!("switchyard {}", arguments.replace("ID", &self.id))).await)
+        self.as_written(
+            self.user.run(&format!("switchyard {}", arguments.replace("ID", &self.id))).await,
+        )
     }
 
     /// Runs a line of the shell that prepares the test.
@@ -85,21 +94,27 @@ impl Team {
     }
 
     async fn config_map(&self, cluster: usize, name: &str) -> Option<serde_json::Value> {
-        self.apis[cluster].get(&with(&object("ConfigMap", name, &self.id), "metadata namespace", &*self.id)).await
+        self.apis[cluster]
+            .get(&with(&object("ConfigMap", name, &self.id), "metadata namespace", &*self.id))
+            .await
     }
 
-    /// Returns the key `mode` of some ConfigMaps on a cluster, with `-` for one that does not exist.
+    /// Returns the key `mode` of some ConfigMaps on a cluster, with `-` for one that does not
+    /// exist.
     async fn modes(&self, cluster: usize, names: &str) -> String {
         let mut modes = Vec::new();
         for name in names.split(' ') {
             let found = self.config_map(cluster, name).await;
-            modes.push(found.map_or("-".to_owned(), |found| found["data"]["mode"].as_str().unwrap().to_owned()));
+            modes.push(found.map_or("-".to_owned(), |found| {
+                found["data"]["mode"].as_str().unwrap().to_owned()
+            }));
         }
         modes.join(" ")
     }
 }
 
-/// Returns a CRD of the kind `Issuer` in the group `ID.example.com`, whose `spec.domain` is a string.
+/// Returns a CRD of the kind `Issuer` in the group `ID.example.com`, whose `spec.domain` is a
+/// string.
 fn crd() -> &'static str {
     "---
 apiVersion: apiextensions.k8s.io/v1
@@ -113,10 +128,13 @@ spec:
   - name: v1
     served: true
     storage: true
-    schema: {openAPIV3Schema: {type: object, properties: {spec: {type: object, properties: {domain: {type: string}}}}}}
+    schema: {openAPIV3Schema: {type: object, properties: {spec: {type: object, properties: \
+     {domain: {type: string}}}}}}
 "
 }
 
 fn issuer(spec: &str) -> String {
-    format!("---\napiVersion: ID.example.com/v1\nkind: Issuer\nmetadata: {{name: main}}\nspec: {spec}\n")
+    format!(
+        "---\napiVersion: ID.example.com/v1\nkind: Issuer\nmetadata: {{name: main}}\nspec: {spec}\n"
+    )
 }

@@ -1,7 +1,9 @@
-//! L4 with a real API server: compares the proof about an object with the effect of applying its manifest.
+//! L4 with a real API server: compares the proof about an object with the effect of applying its
+//! manifest.
 //!
-//! Objects of commonly used kinds are applied, and edited up to three times by a second writer as users and controllers do. If
-//! the proof says that applying would change nothing, the same PATCH must leave the resource version unchanged.
+//! Objects of commonly used kinds are applied, and edited up to three times by a second writer as
+//! users and controllers do. If the proof says that applying would change nothing, the same PATCH
+//! must leave the resource version unchanged.
 
 mod draw;
 mod edit;
@@ -42,7 +44,12 @@ impl Server {
     }
 
     async fn send(&self, method: &str, path: &str, content: &str, body: Vec<u8>) -> Option<Value> {
-        let request = Request::builder().method(method).uri(path).header("content-type", content).body(body).unwrap();
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header("content-type", content)
+            .body(body)
+            .unwrap();
         match self.client.request::<Value>(request).await {
             Ok(object) => Some(object),
             Err(kube::Error::Api(_)) => None,
@@ -81,7 +88,8 @@ impl fmt::Display for Counts {
         let idle: usize = not_needed.values().sum();
         write!(
             f,
-            "{skips} sound skips, {idle} PATCHes not needed ({not_needed:?}), {needed} needed, {} unsound, {not_there} not there",
+            "{skips} sound skips, {idle} PATCHes not needed ({not_needed:?}), {needed} needed, {} \
+             unsound, {not_there} not there",
             unsound.len()
         )
     }
@@ -101,7 +109,9 @@ async fn try_one(server: &Server, schemas: &Value, seed: u64, counts: &Mutex<Cou
         let schema = schemas["paths"][group_version]["serverRelativeURL"].as_str().unwrap();
         Stamp::new(&object.to_string().into()).unwrap().put(schema)
     };
-    let count = |count: &mut dyn FnMut(&mut Counts)| count(&mut counts.lock().unwrap_or_else(PoisonError::into_inner));
+    let count = |count: &mut dyn FnMut(&mut Counts)| {
+        count(&mut counts.lock().unwrap_or_else(PoisonError::into_inner))
+    };
     if dice.percent(25) {
         // Start with an older version of the component.
         let mut older = drawn.object.clone();
@@ -122,7 +132,9 @@ async fn try_one(server: &Server, schemas: &Value, seed: u64, counts: &Mutex<Cou
     for _ in 0..dice.below(MOST_EDITS + 1) {
         history.push(edit::edit(dice, server, &drawn, &manager, &applied).await);
     }
-    let Some(object) = server.get(&drawn.path).await else { return count(&mut |counts| counts.not_there += 1) };
+    let Some(object) = server.get(&drawn.path).await else {
+        return count(&mut |counts| counts.not_there += 1);
+    };
     let wanted = Wanted { manager: &manager, api_version: drawn.api_version(), stamped: &stamped };
     let verdict = prove(&wanted, &object);
     let after = server.apply(&drawn.path, &manager, &stamped).await;
@@ -130,15 +142,18 @@ async fn try_one(server: &Server, schemas: &Value, seed: u64, counts: &Mutex<Cou
     count(&mut |counts| match (verdict, is_no_op) {
         (Ok(()), true) => counts.skips += 1,
         (Ok(()), false) => {
-            counts.unsound.push(format!("seed {seed}: {} after {history:#?}\n{object:#}\n{after:#?}", drawn.object));
+            counts.unsound.push(format!(
+                "seed {seed}: {} after {history:#?}\n{object:#}\n{after:#?}",
+                drawn.object
+            ));
         }
         (Err(why), true) => *counts.not_needed.entry(why).or_default() += 1,
         (Err(_), false) => counts.needed += 1,
     });
 }
 
-/// Reports whether an apply has changed nothing, or only the design's version in the annotation, which is no reason to write
-/// (D11).
+/// Reports whether an apply has changed nothing, or only the design's version in the annotation,
+/// which is no reason to write (D11).
 fn is_the_same(before: &Value, after: &Value) -> bool {
     let version = |object: &Value| object["metadata"]["annotations"][DESIGN_VERSION].clone();
     let bare = |object: &Value| {
@@ -158,7 +173,8 @@ fn is_the_same(before: &Value, after: &Value) -> bool {
 
 /// Returns the number in an environment variable.
 fn number(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{name} is a number")))
+    std::env::var(name)
+        .map_or(default, |text| text.parse().unwrap_or_else(|_| panic!("{name} is a number")))
 }
 
 /// Returns the places where two values differ, with both values.
@@ -167,7 +183,10 @@ fn differences(before: &Value, after: &Value) -> Vec<String> {
         (Value::Object(a), Value::Object(b)) => {
             let keys: std::collections::BTreeSet<_> = a.keys().chain(b.keys()).collect();
             let below = keys.into_iter().flat_map(|key| {
-                let differences = differences(a.get(key).unwrap_or(&Value::Null), b.get(key).unwrap_or(&Value::Null));
+                let differences = differences(
+                    a.get(key).unwrap_or(&Value::Null),
+                    b.get(key).unwrap_or(&Value::Null),
+                );
                 differences.into_iter().map(move |text| format!("{key}.{text}"))
             });
             below.collect()
@@ -177,7 +196,8 @@ fn differences(before: &Value, after: &Value) -> Vec<String> {
     }
 }
 
-/// L4: if an object is proven unchanged, the PATCH changes nothing. `SWITCHYARD_SEED` sets another seed.
+/// L4: if an object is proven unchanged, the PATCH changes nothing. `SWITCHYARD_SEED` sets another
+/// seed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_is_proven_the_api_server_would_not_change() {
@@ -185,8 +205,10 @@ async fn what_is_proven_the_api_server_would_not_change() {
     let first = number("SWITCHYARD_SEED", 1);
     let objects = number("SWITCHYARD_PROOF_OBJECTS", OBJECTS);
     let control_plane = ControlPlane::builder().start().await.unwrap();
-    let server = Server { client: control_plane.first().client().await.unwrap(), namespace: "proof" };
-    let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": server.namespace}});
+    let server =
+        Server { client: control_plane.first().client().await.unwrap(), namespace: "proof" };
+    let namespace =
+        json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": server.namespace}});
     server.ask("POST", "/api/v1/namespaces", "application/json", &namespace).await.unwrap();
     draw::define(&server).await;
     let schemas = server.get("/openapi/v3").await.unwrap();

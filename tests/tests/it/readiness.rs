@@ -11,8 +11,8 @@ use kube::{
 };
 use serde_json::{Value, json};
 use switchyard_proto::v1::{
-    CancelledBy, Change, Evidence, OnFailure, Outcome, PlanRequest, Readiness, RunOptions, SummaryRow, TargetResult,
-    Verdict, execute_response::Event,
+    CancelledBy, Change, Evidence, OnFailure, Outcome, PlanRequest, Readiness, RunOptions,
+    SummaryRow, TargetResult, Verdict, execute_response::Event,
 };
 use switchyard_tests::{
     client,
@@ -53,7 +53,9 @@ fn workload(namespace: &str, spec: &str) -> String {
 }
 
 fn target<'a>(outcome: &'a client::Outcome, component: &str) -> &'a TargetResult {
-    outcome.target(component, "main").unwrap_or_else(|| panic!("{component} has a result: {:#?}", outcome.results))
+    outcome
+        .target(component, "main")
+        .unwrap_or_else(|| panic!("{component} has a result: {:#?}", outcome.results))
 }
 
 fn readiness(outcome: &client::Outcome, component: &str) -> Readiness {
@@ -65,7 +67,10 @@ fn readiness(outcome: &client::Outcome, component: &str) -> Readiness {
 fn says(outcome: &client::Outcome, component: &str, wanted: Readiness, texts: &[&str]) {
     let result = target(outcome, component);
     let has = |text: &&str| result.warnings.iter().any(|warning| warning.contains(text));
-    assert!(result.readiness() == wanted && texts.iter().all(has), "{wanted:?} {texts:?}: {result:#?}");
+    assert!(
+        result.readiness() == wanted && texts.iter().all(has),
+        "{wanted:?} {texts:?}: {result:#?}"
+    );
 }
 
 /// L4: unchanged objects are waited for too, if they are not ready yet.
@@ -88,22 +93,38 @@ async fn what_is_left_as_it_is_is_waited_for_until_it_is_ready() {
     }
     // The controllers write only the status, which has none of our fields.
     for result in ["config", "web"].map(|name| target(&again, name)) {
-        assert_eq!((result.change(), result.evidence()), (Change::Unchanged, Evidence::Listed), "{result:#?}");
+        assert_eq!(
+            (result.change(), result.evidence()),
+            (Change::Unchanged, Evidence::Listed),
+            "{result:#?}"
+        );
     }
 }
 
-/// D16: each kind has its own condition for ready; dependents start then; and it is observed with watches.
+/// D16: each kind has its own condition for ready; dependents start then; and it is observed with
+/// watches.
 #[tokio::test]
 async fn objects_of_the_kinds_people_use_are_waited_for_by_watch() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("ready-kinds").await.unwrap();
     let within = |rest: &str| format!("{{metadata: {{namespace: {namespace}}}{rest}}}");
-    let job = format!(", spec: {{completions: 2, template: {{spec: {{restartPolicy: Never, {PODS}}}}}}}");
+    let job =
+        format!(", spec: {{completions: 2, template: {{spec: {{restartPolicy: Never, {PODS}}}}}}}");
     let design = Design::new()
         .component(&format!("{namespace}-more"), ("v1", "Namespace"), &[], "{}")
         .config_map("config", &namespace, &[])
-        .component("web", ("apps/v1", "Deployment"), &["config"], &workload(&namespace, ", replicas: 3"))
-        .component("db", ("apps/v1", "StatefulSet"), &[], &workload(&namespace, ", replicas: 2, serviceName: db"))
+        .component(
+            "web",
+            ("apps/v1", "Deployment"),
+            &["config"],
+            &workload(&namespace, ", replicas: 3"),
+        )
+        .component(
+            "db",
+            ("apps/v1", "StatefulSet"),
+            &[],
+            &workload(&namespace, ", replicas: 2, serviceName: db"),
+        )
         .component("agent", ("apps/v1", "DaemonSet"), &[], &workload(&namespace, ""))
         .component("pod", ("v1", "Pod"), &[], &within(&format!(", spec: {{{PODS}}}")))
         .component("internal", ("v1", "Service"), &[], &within(", spec: {ports: [{port: 80}]}"))
@@ -118,11 +139,18 @@ async fn objects_of_the_kinds_people_use_are_waited_for_by_watch() {
     }
     // A dependent starts when its dependency is ready.
     let place = |wanted: &dyn Fn(&Event) -> bool| {
-        outcome.events.iter().position(|event| event.event.as_ref().is_some_and(wanted)).expect("it was reported")
+        outcome
+            .events
+            .iter()
+            .position(|event| event.event.as_ref().is_some_and(wanted))
+            .expect("it was reported")
     };
     let web = &outcome.result("web").unwrap().step_id;
-    let ready = place(&|event| matches!(event, Event::TargetResult(target) if target.step_id == *web));
-    let begun = place(&|event| matches!(event, Event::StepStarted(started) if started.component == "behind"));
+    let ready =
+        place(&|event| matches!(event, Event::TargetResult(target) if target.step_id == *web));
+    let begun = place(
+        &|event| matches!(event, Event::StepStarted(started) if started.component == "behind"),
+    );
     assert!(ready < begun);
     let requests = world.cluster().audit().unwrap();
     let about = |verb: &str, resource: &str| {
@@ -133,11 +161,19 @@ async fn objects_of_the_kinds_people_use_are_waited_for_by_watch() {
             .count()
     };
     assert!(about("watch", "deployments") >= 1, "it was watched");
-    // On a busy machine a watch may show nothing for three seconds, and the object is then read every two.
+    // On a busy machine a watch may show nothing for three seconds, and the object is then read
+    // every two.
     let meanwhile = target(&outcome, "web").elapsed.unwrap().seconds.saturating_sub(1) / 2;
-    assert!(about("get", "deployments") <= 1 + meanwhile.max(0) as usize, "only the last look has read it");
+    assert!(
+        about("get", "deployments") <= 1 + meanwhile.max(0) as usize,
+        "only the last look has read it"
+    );
     assert_eq!(about("watch", "configmaps"), 0, "what has no status is ready when it is stored");
-    assert_eq!(about("watch", "services"), 0, "nor is anything watched that is ready as it is stored");
+    assert_eq!(
+        about("watch", "services"),
+        0,
+        "nor is anything watched that is ready as it is stored"
+    );
 }
 
 /// S13, case 61: a wait that times out is reported beside the outcome, and withholds nothing.
@@ -145,10 +181,15 @@ async fn objects_of_the_kinds_people_use_are_waited_for_by_watch() {
 async fn wait_that_runs_out_withholds_nothing() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("never-ready").await.unwrap();
-    let balanced =
-        format!("{{metadata: {{namespace: {namespace}}}, spec: {{type: LoadBalancer, ports: [{{port: 80}}]}}}}");
-    let design =
-        Design::new().component("db", ("v1", "Service"), &[], &balanced).config_map("api", &namespace, &["db"]);
+    let balanced = format!(
+        "{{metadata: {{namespace: {namespace}}}, spec: {{type: LoadBalancer, ports: [{{port: \
+         80}}]}}}}"
+    );
+    let design = Design::new().component("db", ("v1", "Service"), &[], &balanced).config_map(
+        "api",
+        &namespace,
+        &["db"],
+    );
     let outcome = world.run(waiting(&design, RUNS_OUT)).await;
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
@@ -156,19 +197,24 @@ async fn wait_that_runs_out_withholds_nothing() {
     assert_eq!(readiness(&outcome, "db"), Readiness::Progressing);
     let warnings = &target(&outcome, "db").warnings;
     assert!(
-        warnings.iter().any(|warning| warning.contains("no load balancer has assigned it an address")),
+        warnings
+            .iter()
+            .any(|warning| warning.contains("no load balancer has assigned it an address")),
         "{warnings:?}"
     );
     assert_eq!(target(&outcome, "api").change(), Change::Created);
 }
 
-/// L10, S13: the component counts as applied, and what depends on it is withheld. Others are not affected.
+/// L10, S13: the component counts as applied, and what depends on it is withheld. Others are not
+/// affected.
 #[tokio::test]
 async fn component_that_has_to_be_ready_and_is_not_withholds_its_dependents() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("has-to-be-ready").await.unwrap();
-    let balanced =
-        format!("{{metadata: {{namespace: {namespace}}}, spec: {{type: LoadBalancer, ports: [{{port: 80}}]}}}}");
+    let balanced = format!(
+        "{{metadata: {{namespace: {namespace}}}, spec: {{type: LoadBalancer, ports: [{{port: \
+         80}}]}}}}"
+    );
     let design = Design::new()
         .component("db", ("v1", "Service"), &[], &balanced)
         .config_map("config", &namespace, &[])
@@ -181,7 +227,10 @@ async fn component_that_has_to_be_ready_and_is_not_withholds_its_dependents() {
     let outcome = world.run(request.clone()).await;
 
     let outcomes = ["db", "config", "api", "page"].map(|name| outcome.outcomes()[name]);
-    assert_eq!(outcomes, [Outcome::Succeeded, Outcome::Succeeded, Outcome::Withheld, Outcome::Succeeded]);
+    assert_eq!(
+        outcomes,
+        [Outcome::Succeeded, Outcome::Succeeded, Outcome::Withheld, Outcome::Succeeded]
+    );
     assert_eq!(readiness(&outcome, "db"), Readiness::Progressing);
     let withheld = outcome.result("api").unwrap().withheld.clone().unwrap();
     let error = withheld.root_error.unwrap();
@@ -192,27 +241,40 @@ async fn component_that_has_to_be_ready_and_is_not_withholds_its_dependents() {
     // L9: it is reason enough to roll back.
     request.options.get_or_insert_default().set_on_failure(OnFailure::RollBack);
     let mut changed = design.next_version();
-    changed = changed.component("db", ("v1", "Service"), &[], &balanced.replace("port: 80", "port: 81"));
+    changed =
+        changed.component("db", ("v1", "Service"), &[], &balanced.replace("port: 80", "port: 81"));
     request.design = client::deploy(changed.text(), &["main"]).design;
     let outcome = world.run(request).await;
     assert_eq!(outcome.outcomes()["db"], Outcome::RolledBack, "{:#?}", outcome.results);
     let because = &outcome.summary.rows[0].because;
     assert!(because.starts_with("on cluster main: not ready after"), "{because}");
-    assert!(because.contains("; rolled back, because db is not ready; after the rollback: not ready"), "{because}");
-    assert_eq!((outcome.verdict(), outcome.summary.cancelled_by()), (Verdict::Failed, CancelledBy::Failure));
+    assert!(
+        because.contains("; rolled back, because db is not ready; after the rollback: not ready"),
+        "{because}"
+    );
+    assert_eq!(
+        (outcome.verdict(), outcome.summary.cancelled_by()),
+        (Verdict::Failed, CancelledBy::Failure)
+    );
     let service = api(world.cluster(), "", "Service", &namespace).await.get("db").await.unwrap();
     assert_eq!(service.data["spec"]["ports"][0]["port"], 80);
 }
 
-/// During the wait the client gets progress, and the summary reports that the object did not become ready.
+/// During the wait the client gets progress, and the summary reports that the object did not become
+/// ready.
 #[tokio::test]
 async fn wait_for_readiness_is_reported_while_it_lasts() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("long-wait").await.unwrap();
-    let balanced =
-        format!("{{metadata: {{namespace: {namespace}}}, spec: {{type: LoadBalancer, ports: [{{port: 80}}]}}}}");
-    let design =
-        Design::new().component("db", ("v1", "Service"), &[], &balanced).config_map("api", &namespace, &["db"]);
+    let balanced = format!(
+        "{{metadata: {{namespace: {namespace}}}, spec: {{type: LoadBalancer, ports: [{{port: \
+         80}}]}}}}"
+    );
+    let design = Design::new().component("db", ("v1", "Service"), &[], &balanced).config_map(
+        "api",
+        &namespace,
+        &["db"],
+    );
     let outcome = world.run(waiting(&design, 14)).await;
 
     let progress: Vec<_> = outcome
@@ -224,13 +286,20 @@ async fn wait_for_readiness_is_reported_while_it_lasts() {
         })
         .collect();
     let db = &outcome.result("db").unwrap().step_id;
-    let progress: Vec<_> = progress.into_iter().filter(|progress| progress.step_id == *db).collect();
+    let progress: Vec<_> =
+        progress.into_iter().filter(|progress| progress.step_id == *db).collect();
     assert!((1..=3).contains(&progress.len()), "at most one every five seconds: {progress:?}");
     let last = progress[progress.len() - 1];
     assert_eq!((last.readiness(), last.attempts), (Readiness::Progressing, 1));
-    assert!(last.waiting_for.contains("no load balancer has assigned it an address"), "{progress:?}");
+    assert!(
+        last.waiting_for.contains("no load balancer has assigned it an address"),
+        "{progress:?}"
+    );
     let rows = &outcome.summary.rows;
-    assert_eq!(rows.iter().map(SummaryRow::readiness).collect::<Vec<_>>(), [Readiness::Progressing, Readiness::Ready]);
+    assert_eq!(
+        rows.iter().map(SummaryRow::readiness).collect::<Vec<_>>(),
+        [Readiness::Progressing, Readiness::Ready]
+    );
     assert_eq!((rows[0].warnings, rows[1].warnings, outcome.summary.not_ready), (1, 0, 1));
 }
 
@@ -241,8 +310,9 @@ async fn lost_cause_ends_the_wait() {
     let namespace = world.cluster().namespace_for("stalled").await.unwrap();
     let nowhere = "containers: [{name: app, image: app}], nodeSelector: {on: nothing}";
     let web = format!(
-        "{{metadata: {{namespace: {namespace}}}, spec: {{progressDeadlineSeconds: 1, selector: {{matchLabels: {{a: b}}}}, \
-         template: {{metadata: {{labels: {{a: b}}}}, spec: {{{nowhere}}}}}}}}}"
+        "{{metadata: {{namespace: {namespace}}}, spec: {{progressDeadlineSeconds: 1, selector: \
+         {{matchLabels: {{a: b}}}}, template: {{metadata: {{labels: {{a: b}}}}, spec: \
+         {{{nowhere}}}}}}}}}"
     );
     let design = Design::new().component("web", ("apps/v1", "Deployment"), &[], &web);
     // Longer than the test's limit, so only the controller's condition can end the wait.
@@ -251,7 +321,10 @@ async fn lost_cause_ends_the_wait() {
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(readiness(&outcome, "web"), Readiness::Stalled);
     let warnings = &target(&outcome, "web").warnings;
-    assert!(warnings.iter().any(|warning| warning.contains("ProgressDeadlineExceeded")), "{warnings:?}");
+    assert!(
+        warnings.iter().any(|warning| warning.contains("ProgressDeadlineExceeded")),
+        "{warnings:?}"
+    );
 }
 
 /// Case 60, D23: a cancel ends the wait, and the write counts.
@@ -260,10 +333,15 @@ async fn cancel_interrupts_the_wait_and_not_the_write() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("interrupted").await.unwrap();
     let proxy = Proxy::before(world.cluster()).await.unwrap();
-    let balanced =
-        format!("{{metadata: {{namespace: {namespace}}}, spec: {{type: LoadBalancer, ports: [{{port: 80}}]}}}}");
-    let design =
-        Design::new().component("db", ("v1", "Service"), &[], &balanced).config_map("api", &namespace, &["db"]);
+    let balanced = format!(
+        "{{metadata: {{namespace: {namespace}}}, spec: {{type: LoadBalancer, ports: [{{port: \
+         80}}]}}}}"
+    );
+    let design = Design::new().component("db", ("v1", "Service"), &[], &balanced).config_map(
+        "api",
+        &namespace,
+        &["db"],
+    );
     let client = world.client().await;
     let plan = client.plan(waiting(&design, 600)).await.unwrap();
     let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
@@ -275,12 +353,16 @@ async fn cancel_interrupts_the_wait_and_not_the_write() {
     assert_eq!(outcome.outcomes()["db"], Outcome::Succeeded);
     assert_eq!(readiness(&outcome, "db"), Readiness::Progressing);
     let warnings = &target(&outcome, "db").warnings;
-    assert!(warnings.iter().any(|warning| warning.contains("the wait was cancelled")), "{warnings:?}");
+    assert!(
+        warnings.iter().any(|warning| warning.contains("the wait was cancelled")),
+        "{warnings:?}"
+    );
     assert_eq!(outcome.outcomes()["api"], Outcome::Cancelled);
     assert_eq!(outcome.verdict(), Verdict::Cancelled);
 }
 
-/// Case 59: watches that are closed, silent or never answered are opened again, without a busy loop.
+/// Case 59: watches that are closed, silent or never answered are opened again, without a busy
+/// loop.
 #[tokio::test]
 async fn watch_that_died_is_opened_again() {
     let world = World::shared().await;
@@ -291,17 +373,34 @@ async fn watch_that_died_is_opened_again() {
     proxy.add(Rule::watch("/deployments", Fault::Respond(Canned::status(200))).times(3));
     proxy.add(Rule::watch("/deployments", Fault::Respond(expired)).times(1));
     proxy.add(Rule::watch("/deployments", Fault::Ignore).times(1));
-    proxy.add(Rule::get("/deployments/web", Fault::Respond(Canned::refusal(403, "Forbidden", "no", Value::Null))));
-    // Ready once its controller has seen it, which only a watch may show. The simulated kubelet has no part in this.
-    let design = Design::new().component("web", ("apps/v1", "Deployment"), &[], &workload(&namespace, ", replicas: 0"));
+    proxy.add(Rule::get(
+        "/deployments/web",
+        Fault::Respond(Canned::refusal(403, "Forbidden", "no", Value::Null)),
+    ));
+    // Ready once its controller has seen it, which only a watch may show. The simulated kubelet has
+    // no part in this.
+    let design = Design::new().component(
+        "web",
+        ("apps/v1", "Deployment"),
+        &[],
+        &workload(&namespace, ", replicas: 0"),
+    );
     let began = Instant::now();
     let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
     let outcome = world.run_with(waiting(&design, 110), access).await;
 
-    let watches: Vec<_> = proxy.seen().into_iter().filter(Seen::is_watch).map(|seen| seen.at - began).collect();
+    let watches: Vec<_> =
+        proxy.seen().into_iter().filter(Seen::is_watch).map(|seen| seen.at - began).collect();
     assert_eq!(readiness(&outcome, "web"), Readiness::Ready, "{watches:?} {:#?}", outcome.results);
     let trace = &outcome.summary.trace_id;
-    assert!(proxy.seen().iter().filter(|seen| seen.is_watch()).all(|seen| seen.traceparent.contains(trace)), "S24");
+    assert!(
+        proxy
+            .seen()
+            .iter()
+            .filter(|seen| seen.is_watch())
+            .all(|seen| seen.traceparent.contains(trace)),
+        "S24"
+    );
     let opened = proxy.count(Seen::is_watch);
     assert!(opened >= 6, "five that died and one that reported: {opened}");
     assert!(opened as u64 <= began.elapsed().as_secs() + 1, "at most one a second");
@@ -313,8 +412,17 @@ async fn without_the_right_to_watch_objects_are_read() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("may-not-watch").await.unwrap();
     let (token, user) = World::DEPLOYER;
-    world.cluster().grant(user, &["get", "patch", "create"], "apps", &["deployments"]).await.unwrap();
-    let design = Design::new().component("web", ("apps/v1", "Deployment"), &[], &workload(&namespace, ", replicas: 1"));
+    world
+        .cluster()
+        .grant(user, &["get", "patch", "create"], "apps", &["deployments"])
+        .await
+        .unwrap();
+    let design = Design::new().component(
+        "web",
+        ("apps/v1", "Deployment"),
+        &[],
+        &workload(&namespace, ", replicas: 1"),
+    );
     let kubeconfig = world.cluster().kubeconfig(Credential::Token(token.into()));
     let access = || vec![client::kubeconfig("main", kubeconfig.to_string())];
     let outcome = world.run_with(waiting(&design, 110), access()).await;
@@ -332,8 +440,9 @@ async fn custom_resource_is_ready_when_its_controller_says_so() {
     let crd_manifest = |kind: &str, subresources: &str| {
         let plural = format!("{}s", kind.to_lowercase());
         let text = format!(
-            "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: {plural}, singular: {}, kind: {kind}}}, versions: \
-             [{{name: v1, served: true, storage: true, {subresources} schema: {{openAPIV3Schema: {{type: object, \
+            "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: {plural}, singular: \
+             {}, kind: {kind}}}, versions: [{{name: v1, served: true, storage: true, \
+             {subresources} schema: {{openAPIV3Schema: {{type: object, \
              x-kubernetes-preserve-unknown-fields: true}}}}}}]}}}}",
             kind.to_lowercase()
         );
@@ -376,8 +485,9 @@ async fn ready_counts_only_for_what_was_written() {
     let namespace = world.cluster().namespace_for("said-before").await.unwrap();
     let group = format!("g{}.example", &uuid::Uuid::new_v4().simple().to_string()[..8]);
     let crd = format!(
-        "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: engines, singular: engine, kind: Engine}}, versions: \
-         [{{name: v1, served: true, storage: true, subresources: {{status: {{}}}}, schema: {{openAPIV3Schema: {{type: object, \
+        "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: engines, singular: engine, \
+         kind: Engine}}, versions: [{{name: v1, served: true, storage: true, subresources: \
+         {{status: {{}}}}, schema: {{openAPIV3Schema: {{type: object, \
          x-kubernetes-preserve-unknown-fields: true}}}}}}]}}}}"
     );
     let version = format!("{group}/v1");
@@ -386,7 +496,12 @@ async fn ready_counts_only_for_what_was_written() {
         let own = format!("{{metadata: {{namespace: {namespace}}}, spec: {{size: {size}}}}}");
         versions
             .next_version()
-            .component(&format!("engines.{group}"), ("apiextensions.k8s.io/v1", "CustomResourceDefinition"), &[], &crd)
+            .component(
+                &format!("engines.{group}"),
+                ("apiextensions.k8s.io/v1", "CustomResourceDefinition"),
+                &[],
+                &crd,
+            )
             .component("quiet", (&version, "Engine"), &[], &own)
             .component("busy", (&version, "Engine"), &[], &own)
     };
@@ -415,12 +530,16 @@ async fn ready_counts_only_for_what_was_written() {
     assert_eq!(readiness(&outcome, "busy"), Readiness::Ready, "{:#?}", outcome.results);
     assert_eq!(readiness(&outcome, "quiet"), Readiness::Unknown, "{:#?}", outcome.results);
     let warnings = &target(&outcome, "quiet").warnings;
-    assert!(warnings.iter().any(|warning| warning.contains("may be about an earlier generation")), "{warnings:?}");
+    assert!(
+        warnings.iter().any(|warning| warning.contains("may be about an earlier generation")),
+        "{warnings:?}"
+    );
 }
 
 /// Sets the status of an object as a controller would, as soon as it exists.
 async fn report(api: &Api<DynamicObject>, name: &str, status: &str, reason: &str) {
-    let condition = json!({"type": "Ready", "status": status, "reason": reason, "message": "as the test says"});
+    let condition =
+        json!({"type": "Ready", "status": status, "reason": reason, "message": "as the test says"});
     let patch = Patch::Merge(json!({"status": {"conditions": [condition]}}));
     let deadline = tokio::time::Instant::now() + LIMIT;
     while let Err(error) = api.patch_status(name, &PatchParams::default(), &patch).await {
@@ -434,7 +553,8 @@ async fn api(cluster: &Cluster, group: &str, kind: &str, namespace: &str) -> Api
     Api::namespaced_with(cluster.client().await.unwrap(), namespace, &resource)
 }
 
-/// Case 299: a claim that is bound on first use, and an Ingress that gets no address, are not waited for.
+/// Case 299: a claim that is bound on first use, and an Ingress that gets no address, are not
+/// waited for.
 #[tokio::test]
 async fn what_waits_for_others_by_design_is_ready() {
     let world = World::shared().await;
@@ -442,7 +562,8 @@ async fn what_waits_for_others_by_design_is_ready() {
     let class = format!("{namespace}-late");
     let within = |rest: &str| format!("{{metadata: {{namespace: {namespace}}}, {rest}}}");
     let claim = format!(
-        "spec: {{storageClassName: {class}, accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 1Gi}}}}}}"
+        "spec: {{storageClassName: {class}, accessModes: [ReadWriteOnce], resources: {{requests: \
+         {{storage: 1Gi}}}}}}"
     );
     let ingress = "spec: {defaultBackend: {service: {name: web, port: {number: 80}}}}";
     let design = Design::new()
@@ -457,7 +578,12 @@ async fn what_waits_for_others_by_design_is_ready() {
     let outcome = world.run(waiting(&design, 110)).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(readiness(&outcome, "claim"), Readiness::Ready, "{:#?}", outcome.results);
-    assert!(target(&outcome, "claim").warnings.iter().any(|warning| warning.contains("WaitForFirstConsumer")));
+    assert!(
+        target(&outcome, "claim")
+            .warnings
+            .iter()
+            .any(|warning| warning.contains("WaitForFirstConsumer"))
+    );
     assert_eq!(readiness(&outcome, "front"), Readiness::Ready, "{:#?}", outcome.results);
 }
 
@@ -466,14 +592,24 @@ async fn claim_is_ready_once_its_class_comes_and_binds_it_later() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("class-later").await.unwrap();
     let claim = format!(
-        "{{metadata: {{namespace: {namespace}}}, spec: {{storageClassName: {namespace}, accessModes: [ReadWriteOnce], \
-         resources: {{requests: {{storage: 1Gi}}}}}}}}"
+        "{{metadata: {{namespace: {namespace}}}, spec: {{storageClassName: {namespace}, \
+         accessModes: [ReadWriteOnce], resources: {{requests: {{storage: 1Gi}}}}}}}}"
     );
     let class = "{provisioner: example.com/none, volumeBindingMode: WaitForFirstConsumer}";
     let design = Design::new()
         .component("claim", ("v1", "PersistentVolumeClaim"), &[], &claim)
-        .component("slow", ("apps/v1", "Deployment"), &[], &workload(&namespace, ", minReadySeconds: 2"))
+        .component(
+            "slow",
+            ("apps/v1", "Deployment"),
+            &[],
+            &workload(&namespace, ", minReadySeconds: 2"),
+        )
         .component(&namespace, ("storage.k8s.io/v1", "StorageClass"), &["slow"], class);
 
-    says(&world.run(requiring(&design, 110)).await, "claim", Readiness::Ready, &["WaitForFirstConsumer"]);
+    says(
+        &world.run(requiring(&design, 110)).await,
+        "claim",
+        Readiness::Ready,
+        &["WaitForFirstConsumer"],
+    );
 }

@@ -37,19 +37,26 @@ async fn manifest_of_the_readme_is_deployed_with_the_output_that_is_printed() {
             let kept = words.windows(2).filter(|pair| !pair.iter().any(|word| is_unit(word)));
             kept.map(|pair| pair[0]).collect::<Vec<_>>().join(" ")
         };
-        let mut lines: Vec<_> =
-            text.lines().filter(|line| !line.is_empty() && !line.starts_with("run ")).map(without_times).collect();
+        let mut lines: Vec<_> = text
+            .lines()
+            .filter(|line| !line.is_empty() && !line.starts_with("run "))
+            .map(without_times)
+            .collect();
         lines.sort();
         lines
     };
     let session = examples("README.md", "console").concat();
-    let commands: Vec<_> = session.split("\n$ ").skip(1).map(|exchange| exchange.split_once('\n').unwrap()).collect();
+    let commands: Vec<_> =
+        session.split("\n$ ").skip(1).map(|exchange| exchange.split_once('\n').unwrap()).collect();
     assert!(commands.iter().any(|(line, _)| line.starts_with("switchyard deploy")), "{session}");
     for (line, printed) in commands {
         // Tests share the cluster, so each deployment needs a name of its own.
         let ran = user.run(&line.replace("--name web", &format!("--name {namespace}"))).await;
-        let out =
-            ran.out.replace(&format!("{namespace}/"), "default/").replace(&namespace, "web").replace(" main", " east");
+        let out = ran
+            .out
+            .replace(&format!("{namespace}/"), "default/")
+            .replace(&namespace, "web")
+            .replace(" main", " east");
         assert_eq!(comparable(&out), comparable(printed), "{line}\n{}", ran.err);
     }
 }
@@ -61,10 +68,19 @@ async fn grpcurl_pipe_of_the_readme_works_as_printed() {
     // Started as in the README.
     let registry = "tests/examples/registry.yaml";
     assert!(readme.contains(&format!("switchyard-planner --registry {registry} &")), "{readme}");
-    let planner = Program::Planner.prepare().arg("--registry").arg(root().join(registry)).start().await.unwrap();
+    let planner = Program::Planner
+        .prepare()
+        .arg("--registry")
+        .arg(root().join(registry))
+        .start()
+        .await
+        .unwrap();
     let pipe = readme.split("```").find(|block| block.contains("PlannerService/Plan <")).unwrap();
     let pipe = pipe.trim_start_matches("sh");
-    assert_eq!((pipe.matches("localhost:7001").count(), pipe.matches("localhost:7002").count()), (1, 1));
+    assert_eq!(
+        (pipe.matches("localhost:7001").count(), pipe.matches("localhost:7002").count()),
+        (1, 1)
+    );
     let pipe = pipe
         .replace("localhost:7001", &planner.address().to_string())
         .replace("localhost:7002", &pair.executor.address().to_string());
@@ -77,22 +93,30 @@ async fn grpcurl_pipe_of_the_readme_works_as_printed() {
     let output = tokio::task::spawn_blocking(move || shell.output()).await.unwrap().unwrap();
 
     let said = String::from_utf8(output.stdout).unwrap();
-    assert!(said.contains("VERDICT_SUCCEEDED"), "{said}{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        said.contains("VERDICT_SUCCEEDED"),
+        "{said}{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
 }
 
 /// The life of a design after its first deployment, with clusters of its own.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn second_day_of_the_manual_works_as_printed() {
-    let control_plane = ControlPlane::builder().cluster("east").cluster("west").start().await.unwrap();
+    let control_plane =
+        ControlPlane::builder().cluster("east").cluster("west").start().await.unwrap();
     let folder = Folder::new("second-day").unwrap();
-    let kubeconfig = folder.write("kubeconfig.yaml", &control_plane.kubeconfig().to_string()).unwrap();
+    let kubeconfig =
+        folder.write("kubeconfig.yaml", &control_plane.kubeconfig().to_string()).unwrap();
     let registry = root().join("tests/examples/registry.yaml");
     let planner = Program::Planner.prepare().arg("--registry").arg(registry).start().await.unwrap();
-    let executor = Program::Executor.prepare().arg("--kubeconfig").arg(&kubeconfig).start().await.unwrap();
+    let executor =
+        Program::Executor.prepare().arg("--kubeconfig").arg(&kubeconfig).start().await.unwrap();
     let tools = [Tool::Grpcurl, Tool::Kubectl, Tool::Jq];
     let found = Toolbox::get(&tools).await.unwrap();
-    let folders = tools.map(|tool| found.path(tool).unwrap().parent().unwrap().display().to_string());
+    let folders =
+        tools.map(|tool| found.path(tool).unwrap().parent().unwrap().display().to_string());
     let path = format!("{}:{}", folders.join(":"), std::env::var("PATH").unwrap_or_default());
     let run = async |script: &str| {
         let script = script
@@ -100,26 +124,35 @@ async fn second_day_of_the_manual_works_as_printed() {
             .replace("localhost:7002", &executor.address().to_string())
             .replace("/tmp/", &format!("{}/", folder.path().display()));
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-ec", &script]).current_dir(root()).env("PATH", &path).env("KUBECONFIG", &kubeconfig);
+        shell
+            .args(["-ec", &script])
+            .current_dir(root())
+            .env("PATH", &path)
+            .env("KUBECONFIG", &kubeconfig);
         let output = tokio::task::spawn_blocking(move || shell.output()).await.unwrap().unwrap();
         let said = String::from_utf8(output.stdout).unwrap();
         assert!(output.status.success(), "{said}{}", String::from_utf8_lossy(&output.stderr));
         said
     };
     let pages = read("README.md") + &read("docs/services/grpcurl.md");
-    let block = |with: &str| pages.split("```").find(|block| block.contains(with)).unwrap().trim_start_matches("sh");
+    let block = |with: &str| {
+        pages.split("```").find(|block| block.contains(with)).unwrap().trim_start_matches("sh")
+    };
     assert!(run(block("PlannerService/Plan <")).await.contains("VERDICT_SUCCEEDED"));
     let said = run(block("ExecutorService/Compare")).await;
     let lines: Vec<_> = said.lines().skip(1).collect();
     let [differs, taken, left @ ..] = &lines[..] else { panic!("{said}") };
     assert!(
-        differs.starts_with("Deployment shop/web on cluster east differs: spec.template.spec.containers"),
+        differs.starts_with(
+            "Deployment shop/web on cluster east differs: spec.template.spec.containers"
+        ),
         "{said}"
     );
     assert!(differs.contains("(last written by kubectl-set at 20"), "{said}");
     assert_eq!(*taken, "web", "{said}");
     let (left, rows) = left.split_at(4);
-    let wanted = ["left over on east", "left over on west", "removed from east", "removed from west"];
+    let wanted =
+        ["left over on east", "left over on west", "removed from east", "removed from west"];
     assert_eq!(left, wanted.map(|what| format!("summer-sale is {what}")), "{said}");
     assert!(rows.contains(&"config: OUTCOME_ROLLED_BACK"), "{said}");
     assert!(rows.contains(&"web-service: OUTCOME_FAILED"), "{said}");
@@ -143,7 +176,11 @@ fn example_designs_are_planned_without_warnings() {
 fn example_registries_load_and_route_the_minimal_design() {
     let designs = examples("docs/meshery/designs.md", "yaml");
     for registry in examples("docs/meshery/registries.md", "yaml") {
-        assert_eq!(planned(&designs[0], &loaded(&registry)).steps[0].route, Route::Direct, "{registry}");
+        assert_eq!(
+            planned(&designs[0], &loaded(&registry)).steps[0].route,
+            Route::Direct,
+            "{registry}"
+        );
     }
 }
 
@@ -151,7 +188,9 @@ fn example_registries_load_and_route_the_minimal_design() {
 fn example_adapter_gets_the_declaration_that_is_printed() {
     let page = "docs/meshery/adapters.md";
     let blocks = examples(page, "yaml");
-    let [registry, design] = &blocks[..] else { panic!("{page} should have one registry and one design") };
+    let [registry, design] = &blocks[..] else {
+        panic!("{page} should have one registry and one design")
+    };
     let plan = planned(design, &loaded(registry));
     let step = &plan.steps[0];
     assert!(matches!(step.route, Route::Adapter { .. }), "{step:?}");
@@ -163,7 +202,8 @@ fn example_adapter_gets_the_declaration_that_is_printed() {
 pub(crate) fn examples(page: &str, language: &str) -> Vec<String> {
     let text = read(page);
     let blocks = text.split("```").skip(1).step_by(2);
-    let found: Vec<_> = blocks.filter_map(|block| block.strip_prefix(language)).map(str::to_owned).collect();
+    let found: Vec<_> =
+        blocks.filter_map(|block| block.strip_prefix(language)).map(str::to_owned).collect();
     assert!(!found.is_empty(), "{page} has no example in {language}");
     found
 }
@@ -188,7 +228,8 @@ fn planned(design: &str, registry: &Registry) -> Plan {
         limits: Limits::default(),
     };
     let layers = Layers { request: None, own: registry };
-    let plan = plan::plan(request, layers).unwrap_or_else(|refusal| panic!("{design}\n{refusal:#?}"));
+    let plan =
+        plan::plan(request, layers).unwrap_or_else(|refusal| panic!("{design}\n{refusal:#?}"));
     assert!(!plan.steps.is_empty() && plan.warnings.is_empty(), "{design}\n{plan:#?}");
     plan
 }

@@ -1,4 +1,5 @@
-//! Checks the programs' tables of reasons against the comments in `codes.proto`. `SWITCHYARD_UPDATE=1` writes that of the executor.
+//! Checks the programs' tables of reasons against the comments in `codes.proto`.
+//! `SWITCHYARD_UPDATE=1` writes that of the executor.
 
 use std::{env, fs, mem};
 
@@ -16,7 +17,9 @@ pub(crate) fn values(name: &str, prefix: &str) -> Vec<(String, String)> {
     for line in values.lines().map(str::trim) {
         if let Some(text) = line.strip_prefix("// ") {
             comment.push(text);
-        } else if let Some((name, _)) = line.strip_prefix(prefix).and_then(|rest| rest.split_once(' ')) {
+        } else if let Some((name, _)) =
+            line.strip_prefix(prefix).and_then(|rest| rest.split_once(' '))
+        {
             found.push((name.to_owned(), mem::take(&mut comment).join(" ")));
         }
     }
@@ -25,8 +28,13 @@ pub(crate) fn values(name: &str, prefix: &str) -> Vec<(String, String)> {
 
 /// Splits `meaning Word: advice` at one of the words.
 pub(crate) fn split<'a>(comment: &'a str, words: &[&'a str]) -> (&'a str, &'a str, &'a str) {
-    let at = |word: &&'a str| comment.split_once(&format!(" {word}: ")).map(|(meaning, how)| (meaning, *word, how));
-    words.iter().find_map(at).unwrap_or_else(|| panic!("the comment has none of {words:?}: {comment}"))
+    let at = |word: &&'a str| {
+        comment.split_once(&format!(" {word}: ")).map(|(meaning, how)| (meaning, *word, how))
+    };
+    words
+        .iter()
+        .find_map(at)
+        .unwrap_or_else(|| panic!("the comment has none of {words:?}: {comment}"))
 }
 
 /// Checks, or writes, the lines of a file between `start` and `end`.
@@ -36,7 +44,10 @@ fn generate(path: &str, start: &str, end: &str, rows: &[String]) {
     let (found, after) = rest.split_once(end).unwrap();
     let rows = rows.join("\n");
     if found != rows {
-        assert!(env::var_os("SWITCHYARD_UPDATE").is_some(), "{path} is out of date: run with SWITCHYARD_UPDATE=1");
+        assert!(
+            env::var_os("SWITCHYARD_UPDATE").is_some(),
+            "{path} is out of date: run with SWITCHYARD_UPDATE=1"
+        );
         fs::write(root().join(path), [before, start, &rows, end, after].concat()).unwrap();
     }
 }
@@ -46,7 +57,8 @@ fn table_of_failures_follows_the_contract() {
     let mut code = Vec::new();
     for (name, comment) in values("FailureReason", "FAILURE_REASON_") {
         let (_, word, _) = split(&comment, &["Retryable", "Final"]);
-        let variant: String = name.split('_').map(|part| part[..1].to_owned() + &part[1..].to_lowercase()).collect();
+        let variant: String =
+            name.split('_').map(|part| part[..1].to_owned() + &part[1..].to_lowercase()).collect();
         code.push(format!("    {variant} \"{name}\" {};", word.to_uppercase()));
     }
     generate("executor/src/policy/responses/failure.rs", "\nreasons! {\n", "\n}", &code);
@@ -56,8 +68,11 @@ fn table_of_failures_follows_the_contract() {
 fn statuses_of_refusals_follow_the_contract() {
     for (name, comment) in values("ErrorReason", "ERROR_REASON_") {
         let (status, _) = comment.split_once(": ").unwrap();
-        let extended = ExtendedReason::all().find(|reason| reason.as_str() == name).map(ExtendedReason::code);
-        let code = format!("{:?}", extended.unwrap_or_else(|| name.parse::<Reason>().unwrap().code())).to_uppercase();
+        let extended =
+            ExtendedReason::all().find(|reason| reason.as_str() == name).map(ExtendedReason::code);
+        let code =
+            format!("{:?}", extended.unwrap_or_else(|| name.parse::<Reason>().unwrap().code()))
+                .to_uppercase();
         assert_eq!(status.split(',').next().unwrap().replace('_', ""), code, "{name}: {comment}");
     }
 }

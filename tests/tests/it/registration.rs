@@ -24,7 +24,12 @@ fn planner(registry: &Folder) -> Preparation {
 }
 
 fn entity(model: &str, kind: &str) -> Value {
-    json!({"kind": kind, "apiVersion": "v1", "model": {"name": model, "version": "1.0.0"}, "schema": "planted"})
+    json!({
+        "kind": kind,
+        "apiVersion": "v1",
+        "model": {"name": model, "version": "1.0.0"},
+        "schema": "planted",
+    })
 }
 
 fn at(port: u16) -> SocketAddr {
@@ -46,7 +51,8 @@ async fn port(planner: &Running, model: &str, kind: &str) -> u32 {
 }
 
 #[tokio::test]
-async fn registered_adapter_gets_its_component_if_the_executor_allows_it_and_is_named_when_it_has_stopped() {
+async fn registered_adapter_gets_its_component_if_the_executor_allows_it_and_is_named_when_it_has_stopped()
+ {
     let folder = Folder::new("registry").unwrap();
     let adapter = Adapter::prepare().start().await.unwrap();
     let planner = planner(&folder).start_serving().await.unwrap();
@@ -58,38 +64,67 @@ async fn registered_adapter_gets_its_component_if_the_executor_allows_it_and_is_
         "design.yaml",
         &Design::new().of_model("mesh", "one", ("v1", "ConfigMap"), &[], "{data: {a: b}}").text(),
     );
-    let run = async |line: &str| user.run(&format!("switchyard {line} --planner {}", planner.address())).await;
+    let run = async |line: &str| {
+        user.run(&format!("switchyard {line} --planner {}", planner.address())).await
+    };
 
-    run("registry list").await.ends(0, &[&format!("mesh 1.0.0 1 adapter {address} its registration")]);
+    run("registry list")
+        .await
+        .ends(0, &[&format!("mesh 1.0.0 1 adapter {address} its registration")]);
     let refused = run("deploy -f design.yaml --yes").await;
     assert!(refused.code != 0 && format!("{refused:?}").contains("--adapter-allow"), "{refused:?}");
     assert!(adapter.calls().is_empty());
     let deploy = format!("deploy -f design.yaml --yes --adapter-allow {address}");
-    run(&deploy).await.ends(0, &[&format!("ConfigMap {namespace}/one mesh adapter {address} succeeded")]);
+    run(&deploy)
+        .await
+        .ends(0, &[&format!("ConfigMap {namespace}/one mesh adapter {address} succeeded")]);
     assert!(!adapter.calls().is_empty());
     adapter.kill();
-    run(&format!("{deploy} --timeout {RUNS_OUT}s")).await.ends(4, &[&format!("mesh adapter {address} failed")]);
+    run(&format!("{deploy} --timeout {RUNS_OUT}s"))
+        .await
+        .ends(4, &[&format!("mesh adapter {address} failed")]);
 }
 
 #[tokio::test]
 async fn replicas_agree_the_latest_address_wins_and_a_restart_loses_nothing() {
     let folder = Folder::new("registry").unwrap();
     let silent = TcpListener::bind(at(0)).unwrap();
-    let planners = [planner(&folder).start_serving().await.unwrap(), planner(&folder).start_serving().await.unwrap()];
+    let planners = [
+        planner(&folder).start_serving().await.unwrap(),
+        planner(&folder).start_serving().await.unwrap(),
+    ];
     let servers = planners.each_ref().map(|planner| server(planner).unwrap());
     let first = silent.local_addr().unwrap();
-    let sent =
-        (0..60).map(async |number| register(&servers[number % 2], first, &entity("mesh", &format!("K{number}"))).await);
+    let sent = (0..60).map(async |number| {
+        register(&servers[number % 2], first, &entity("mesh", &format!("K{number}"))).await
+    });
     futures::future::try_join_all(sent).await.unwrap();
 
-    let model = json!({"name": "mesh", "model": {"version": "1.0.0"}, "metadata": {"source_uri": "oci://planted/chart", "isAnnotation": true}});
+    let model = json!({
+        "name": "mesh",
+        "model": {"version": "1.0.0"},
+        "metadata": {"source_uri": "oci://planted/chart", "isAnnotation": true},
+    });
     let newer = json!({
-        "connection": {"name": "Mesh", "kind": "artifacthub", "metadata": {"hostname": "127.0.0.1", "port": 2, "kubeconfig": "planted"}},
+        "connection": {
+            "name": "Mesh",
+            "kind": "artifacthub",
+            "metadata": {"hostname": "127.0.0.1", "port": 2, "kubeconfig": "planted"},
+        },
         "entityType": "component",
-        "entity": body(first, &json!({"component": {"kind": "K0", "version": "v1", "schema": "planted"}, "model": model}))["entity"],
+        "entity": body(
+            first,
+            &json!({
+                "component": {"kind": "K0", "version": "v1", "schema": "planted"},
+                "model": model,
+            }),
+        )["entity"],
     });
     assert_eq!(
-        send(Request::post(format!("{}/api/registry/components", servers[1])), newer.to_string()).await.unwrap().0,
+        send(Request::post(format!("{}/api/registry/components", servers[1])), newer.to_string())
+            .await
+            .unwrap()
+            .0,
         200
     );
     for planner in planners {
@@ -99,7 +134,10 @@ async fn replicas_agree_the_latest_address_wins_and_a_restart_loses_nothing() {
     }
 
     let again = planner(&folder).start_serving().await.unwrap();
-    assert_eq!([port(&again, "mesh", "K0").await, port(&again, "mesh", "K1").await], [2, first.port().into()]);
+    assert_eq!(
+        [port(&again, "mesh", "K0").await, port(&again, "mesh", "K1").await],
+        [2, first.port().into()]
+    );
     register(&server(&again).unwrap(), first, &entity("mesh", "K0")).await.unwrap();
     let entries = listed(&again, "mesh", |entries| entries.len() == 1).await.unwrap();
     let file = folder.path().join(&entries[0].file);
@@ -118,14 +156,25 @@ async fn replicas_agree_the_latest_address_wins_and_a_restart_loses_nothing() {
 #[tokio::test]
 async fn registration_takes_nothing_from_the_installation() {
     let folder = Folder::new("registry").unwrap();
-    folder.write("own.yaml", "models: [{name: own, version: '9', registrant: kubernetes}]").unwrap();
-    let model = json!({"name": "hub", "model": {"version": "1.0.0"}, "registrant": {"kind": "github"}});
     folder
-        .write("hub.json", &json!({"component": {"kind": "Listed", "version": "v1"}, "model": model}).to_string())
+        .write("own.yaml", "models: [{name: own, version: '9', registrant: kubernetes}]")
         .unwrap();
-    let planner = planner(&folder).arg("--default-registrant=kubernetes").start_serving().await.unwrap();
-    let table =
-        [("own", "A", 202, 0), ("kubernetes", "Secret", 202, 0), ("hub", "Listed", 200, 0), ("hub", "New", 200, 1)];
+    let model =
+        json!({"name": "hub", "model": {"version": "1.0.0"}, "registrant": {"kind": "github"}});
+    folder
+        .write(
+            "hub.json",
+            &json!({"component": {"kind": "Listed", "version": "v1"}, "model": model}).to_string(),
+        )
+        .unwrap();
+    let planner =
+        planner(&folder).arg("--default-registrant=kubernetes").start_serving().await.unwrap();
+    let table = [
+        ("own", "A", 202, 0),
+        ("kubernetes", "Secret", 202, 0),
+        ("hub", "Listed", 200, 0),
+        ("hub", "New", 200, 1),
+    ];
     for (model, kind, status, _) in table {
         let mut sent = body(at(1), &entity(model, kind));
         sent["host"]["name"] = "kubernetes".into();
@@ -134,7 +183,11 @@ async fn registration_takes_nothing_from_the_installation() {
     }
     let entries = listed(&planner, "", |entries| kinds(entries) == 5).await.unwrap();
     assert_eq!(
-        entries.iter().filter(|entry| entry.overridden).map(|entry| &entry.model).collect::<Vec<_>>(),
+        entries
+            .iter()
+            .filter(|entry| entry.overridden)
+            .map(|entry| &entry.model)
+            .collect::<Vec<_>>(),
         ["kubernetes", "own"]
     );
     for (model, kind, _, wanted) in table.into_iter().chain([("unlisted", "A", 0, 0)]) {
@@ -183,9 +236,16 @@ async fn what_cannot_be_registered_is_explained_and_stores_nothing() {
         let response = send(request, body).await.unwrap();
         assert!(response.0 == status && response.1.contains(part), "{part}: {response:?}");
     }
-    assert_eq!(fs::read_dir(folder.path().join("registrations")).unwrap().count(), 1, "only the lock");
+    assert_eq!(
+        fs::read_dir(folder.path().join("registrations")).unwrap().count(),
+        1,
+        "only the lock"
+    );
     let log = planner.stop().await.1;
-    assert!(log.contains("mesh.example:1 may not be registered") && !log.contains("planted"), "{log}");
+    assert!(
+        log.contains("mesh.example:1 may not be registered") && !log.contains("planted"),
+        "{log}"
+    );
 }
 
 #[tokio::test]
@@ -194,10 +254,17 @@ async fn flags_that_cannot_work_are_refused_at_the_start() {
         ("--register-listen=127.0.0.1:0", "--register-allow"),
         ("--register-listen=127.0.0.1:0 --register-allow=a:1", "needs a folder"),
         ("--register-listen=0.0.0.0:0 --register-allow=a:1", "--insecure-listen"),
-        ("--register-listen=127.0.0.1:0 --register-allow=a:1 --register-folder=/dev/null/a", "cannot write to"),
+        (
+            "--register-listen=127.0.0.1:0 --register-allow=a:1 --register-folder=/dev/null/a",
+            "cannot write to",
+        ),
     ] {
-        let error =
-            flags.split(' ').fold(Program::Planner.prepare(), Preparation::arg).start_serving().await.unwrap_err();
+        let error = flags
+            .split(' ')
+            .fold(Program::Planner.prepare(), Preparation::arg)
+            .start_serving()
+            .await
+            .unwrap_err();
         assert!(format!("{error:#}").contains(part), "{error:#}");
     }
 }

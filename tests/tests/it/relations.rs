@@ -1,4 +1,5 @@
-//! What objects mean to each other, in a deployment, a deletion and a rollback of manifests, on clusters with controllers.
+//! What objects mean to each other, in a deployment, a deletion and a rollback of manifests, on
+//! clusters with controllers.
 
 mod argo;
 mod deleting;
@@ -75,7 +76,8 @@ impl Case {
     }
 
     async fn until_image(&self, workload: &Value, wanted: &str) {
-        until(async || self.api.get(workload).await.is_some_and(|live| image(&live) == wanted)).await;
+        until(async || self.api.get(workload).await.is_some_and(|live| image(&live) == wanted))
+            .await;
     }
 }
 
@@ -83,12 +85,18 @@ pub(crate) fn documents<'a>(objects: impl Iterator<Item = &'a Value>) -> String 
     objects.map(|object| format!("---\n{object}\n")).collect()
 }
 
-/// Returns a Deployment with one pod that mounts these objects. With the image `never`, the pod finds no node.
+/// Returns a Deployment with one pod that mounts these objects. With the image `never`, the pod
+/// finds no node.
 fn workload(deployment: &Value, image: &str, mounted: &[&Value]) -> Value {
-    let volume = |(ix, object): (usize, &&Value)| match (object["kind"].as_str(), &object["metadata"]["name"]) {
+    let volume = |(ix, object): (usize, &&Value)| match (
+        object["kind"].as_str(),
+        &object["metadata"]["name"],
+    ) {
         (Some("ConfigMap"), name) => json!({"name": format!("v{ix}"), "configMap": {"name": name}}),
         (Some("Secret"), name) => json!({"name": format!("v{ix}"), "secret": {"secretName": name}}),
-        (_, name) => json!({"name": format!("v{ix}"), "persistentVolumeClaim": {"claimName": name}}),
+        (_, name) => {
+            json!({"name": format!("v{ix}"), "persistentVolumeClaim": {"claimName": name}})
+        }
     };
     let volumes: Value = mounted.iter().enumerate().map(volume).collect();
     let pod = json!({"containers": [{"name": "c", "image": image}], "volumes": volumes});
@@ -106,6 +114,10 @@ fn image(workload: &Value) -> &Value {
 
 /// Does what `kubectl set image` does.
 async fn set_image(api: &Api, workload: &Value, image: &str) -> bool {
-    let patch = json!([{"op": "replace", "path": "/spec/template/spec/containers/0/image", "value": image}]);
+    let patch = json!([{
+        "op": "replace",
+        "path": "/spec/template/spec/containers/0/image",
+        "value": image,
+    }]);
     api.patch(workload, &patch).await.is_ok()
 }

@@ -37,7 +37,12 @@ fn since(release: &str) -> impl Iterator<Item = &'static str> {
 macro_rules! release {
     ($module:ident, $commit:literal) => {
         mod $module {
-            #[allow(clippy::all, dead_code, unreachable_pub, reason = "generated code is not held to our lints")]
+            #[allow(
+                clippy::all,
+                dead_code,
+                unreachable_pub,
+                reason = "generated code is not held to our lints"
+            )]
             pub(crate) mod switchyard_proto {
                 pub mod v1 {
                     include!(concat!(env!("OUT_DIR"), "/releases/", $commit, "/switchyard.v1.rs"));
@@ -74,7 +79,8 @@ mod fifth_with_todays_crate {
     include!(concat!(env!("OUT_DIR"), "/releases/406ff50/example.rs"));
 }
 
-/// Compiles only while the crates have every public item of the release, with the same types and traits.
+/// Compiles only while the crates have every public item of the release, with the same types and
+/// traits.
 #[allow(warnings, clippy::all, reason = "generated code that is compiled and never run")]
 mod public_items_of_b525fc5 {
     include!("../../releases/b525fc5/items.rs");
@@ -103,7 +109,9 @@ fn passed_on<H: Message + Default, S: Message + Default>(plan: &PlanParts) -> Pl
 async fn examples_of_the_readmes_deploy() {
     let pair = Pair::shared().await;
     let folder = Folder::new("examples").unwrap();
-    let roles = [(); 9].map(|()| uuid::Uuid::new_v4().to_string()).map(|id| (object("ClusterRole", &id, ""), id));
+    let roles = [(); 9]
+        .map(|()| uuid::Uuid::new_v4().to_string())
+        .map(|id| (object("ClusterRole", &id, ""), id));
     let [a, b, c, d, e, f, g, h, i] = roles.each_ref().map(|(role, id)| {
         let file = folder.write(id, &design(id, &[role]).to_string()).unwrap();
         [pair.planner.url(), pair.executor.url(), file.display().to_string()]
@@ -128,28 +136,43 @@ async fn plan_survives_a_client_that_drops_unknown_fields_unless_it_is_altered()
     let world = World::shared().await;
     let client = world.client().await;
     let run = async |plan| client.execute(plan, world.access()).await?.finish().await;
-    // A warning with a position, a cluster-scoped object with a namespace, and an id from the response around the design.
+    // A warning with a position, a cluster-scoped object with a namespace, and an id from the
+    // response around the design.
     let map = with(&object("ConfigMap", "survives", ""), "metadata generateName", "x-");
     let role = with(&object("ClusterRole", "survives-too", ""), "metadata namespace", "default");
-    let direct = Request::of(&json!({"id": "survives", "patternFile": design("", &[&map, &role]).to_string()}));
+    let direct = Request::of(
+        &json!({"id": "survives", "patternFile": design("", &[&map, &role]).to_string()}),
+    );
     let mut by_adapter = direct.clone();
-    let registry = switchyard_tests::adapter::registry_at("127.0.0.1", 1.0, v1::AdapterProtocol::Auto);
+    let registry =
+        switchyard_tests::adapter::registry_at("127.0.0.1", 1.0, v1::AdapterProtocol::Auto);
     by_adapter.0.registry.insert(registry).models[0].name = "kubernetes".into();
     for request in [&direct, &by_adapter] {
         let plan = client.plan(request.dry()).await.unwrap();
-        assert!(request.0.registry.is_some() || plan.header.warnings.iter().any(|warning| !warning.at.is_empty()));
+        assert!(
+            request.0.registry.is_some()
+                || plan.header.warnings.iter().any(|warning| !warning.at.is_empty())
+        );
         assert!(plan.steps.iter().all(|step| step.object.is_some()));
         let whole = passed_on::<two::PlanHeader, two::PlanStep>(&plan);
-        assert!(whole.header == plan.header && whole.steps == plan.steps, "the plan has a field that 1489aae lacks");
+        assert!(
+            whole.header == plan.header && whole.steps == plan.steps,
+            "the plan has a field that 1489aae lacks"
+        );
         assert_eq!(
             run(passed_on::<one::PlanHeader, one::PlanStep>(&plan)).await.unwrap().verdict(),
             Verdict::Succeeded
         );
     }
 
-    let dropped = async |request| passed_on::<one::PlanHeader, one::PlanStep>(&client.plan(request).await.unwrap());
-    let hook =
-        with(&object("ConfigMap", "survives", ""), "metadata annotations", json!({"helm.sh/hook": "pre-install"}));
+    let dropped = async |request| {
+        passed_on::<one::PlanHeader, one::PlanStep>(&client.plan(request).await.unwrap())
+    };
+    let hook = with(
+        &object("ConfigMap", "survives", ""),
+        "metadata annotations",
+        json!({"helm.sh/hook": "pre-install"}),
+    );
     let design = Some(v1::Design { source: Some(v1::design::Source::Document(hook.to_string())) });
     let of_hook = v1::PlanRequest { design, name: "survives".into(), ..direct.dry() };
     assert_eq!(client.plan(of_hook.clone()).await.unwrap().steps[0].hook_events, ["pre-install"]);
@@ -162,22 +185,30 @@ async fn plan_survives_a_client_that_drops_unknown_fields_unless_it_is_altered()
     }
 }
 
-/// An executor of that release drops the same fields when it decodes a plan, and computes the same digest.
+/// An executor of that release drops the same fields when it decodes a plan, and computes the same
+/// digest.
 #[tokio::test]
 async fn plan_for_clusters_that_differ_is_refused_once_it_is_read_with_the_protos_of_a56267d() {
     use self::fourth::switchyard_proto::v1 as four;
     let client = Pair::shared().await.client().await;
     let map = |name| object("ConfigMap", name, "").to_string();
-    let other_content = with(&object("ConfigMap", "a", ""), "data", json!({"site": "west"})).to_string();
-    for (of_west, reason) in [(other_content, Reason::PlanInvalid), (map("b"), Reason::PlanDigestMismatch)] {
-        let design = Some(switchyard_tests::client::by_cluster([("east", map("a")), ("west", of_west)]));
+    let other_content =
+        with(&object("ConfigMap", "a", ""), "data", json!({"site": "west"})).to_string();
+    for (of_west, reason) in
+        [(other_content, Reason::PlanInvalid), (map("b"), Reason::PlanDigestMismatch)]
+    {
+        let design =
+            Some(switchyard_tests::client::by_cluster([("east", map("a")), ("west", of_west)]));
         let clusters = vec!["east".into(), "west".into()];
         let plan = client
             .plan(v1::PlanRequest { design, clusters, name: "differ".into(), ..Default::default() })
             .await
             .unwrap();
 
-        let execution = client.execute(passed_on::<four::PlanHeader, four::PlanStep>(&plan), Vec::new()).await.unwrap();
+        let execution = client
+            .execute(passed_on::<four::PlanHeader, four::PlanStep>(&plan), Vec::new())
+            .await
+            .unwrap();
         let refused = execution.finish().await.unwrap_err();
 
         assert_eq!(reason_of(&refused), Some(reason), "{refused:?}");
@@ -187,13 +218,18 @@ async fn plan_for_clusters_that_differ_is_refused_once_it_is_read_with_the_proto
 #[tokio::test]
 async fn flags_and_variables_are_still_there() {
     for program in [Program::Planner, Program::Executor] {
-        let help =
-            String::from_utf8(Command::new(program.path().await.unwrap()).arg("--help").output().unwrap().stdout)
-                .unwrap();
-        let defined = help.lines().map(str::trim).filter(|line| line.starts_with('-') || line.starts_with("[env:"));
+        let help = String::from_utf8(
+            Command::new(program.path().await.unwrap()).arg("--help").output().unwrap().stdout,
+        )
+        .unwrap();
+        let defined = help
+            .lines()
+            .map(str::trim)
+            .filter(|line| line.starts_with('-') || line.starts_with("[env:"));
         let words: Vec<_> = defined.flat_map(|line| line.split([' ', '=', '[', ']'])).collect();
         for release in RELEASES {
-            for name in read(&format!("tests/releases/{release}/{}.flags", program.name())).lines() {
+            for name in read(&format!("tests/releases/{release}/{}.flags", program.name())).lines()
+            {
                 assert!(words.contains(&name), "{} of {release} had {name}", program.name());
             }
         }

@@ -28,7 +28,8 @@ use crate::{
 
 const CLUSTERS: [&str; 3] = ["a", "b", "c"];
 
-/// A namespace on each cluster, and a user who reaches them through proxies. The deployment has the name of the namespace.
+/// A namespace on each cluster, and a user who reaches them through proxies. The deployment has the
+/// name of the namespace.
 struct Site {
     name: &'static str,
     plane: Arc<ControlPlane>,
@@ -40,20 +41,31 @@ struct Site {
 impl Site {
     async fn new(name: &'static str) -> Self {
         static PLANE: SharedPlane = SharedPlane::new();
-        let builder = CLUSTERS.into_iter().fold(ControlPlane::builder(), |builder, name| builder.cluster(name));
+        let builder = CLUSTERS
+            .into_iter()
+            .fold(ControlPlane::builder(), |builder, name| builder.cluster(name));
         let plane = PLANE.get(builder.controller_manager()).await;
         let mut proxies = Vec::new();
         let mut kubelets = JoinSet::new();
         for cluster in plane.clusters() {
             let client = cluster.client().await.unwrap();
             let namespace = json!({"metadata": {"name": name}});
-            let request = http::Request::post("/api/v1/namespaces").header("content-type", "application/json");
-            client.request::<Value>(request.body(namespace.to_string().into_bytes()).unwrap()).await.unwrap();
+            let request = http::Request::post("/api/v1/namespaces")
+                .header("content-type", "application/json");
+            client
+                .request::<Value>(request.body(namespace.to_string().into_bytes()).unwrap())
+                .await
+                .unwrap();
             kubelets.spawn(pods::simulate(Api::namespaced(client, name)));
             proxies.push(Proxy::before(cluster).await.unwrap());
         }
-        let user =
-            User::new(&proxies.iter().map(Proxy::kubeconfig).fold(Kubeconfig::new(), Kubeconfig::merge).to_string());
+        let user = User::new(
+            &proxies
+                .iter()
+                .map(Proxy::kubeconfig)
+                .fold(Kubeconfig::new(), Kubeconfig::merge)
+                .to_string(),
+        );
         user.install(Tool::Kubectl, "kubectl").await;
         Self { name, plane, user, proxies, _kubelets: kubelets }
     }
@@ -62,7 +74,11 @@ impl Site {
     fn line(&self, manifests: &str, fleet: &str) -> String {
         self.user.write("app.yaml", manifests);
         self.user.write("fleet.yaml", fleet);
-        format!("switchyard deploy -f app.yaml --name {0} -n {0} --fleet fleet.yaml --prune --timeout 2m", self.name)
+        format!(
+            "switchyard deploy -f app.yaml --name {0} -n {0} --fleet fleet.yaml --prune --timeout \
+             2m",
+            self.name
+        )
     }
 
     async fn roll_out(&self, manifests: &str, fleet: &str) -> Ran {
@@ -73,7 +89,10 @@ impl Site {
     async fn deploy(&self, manifests: &str, flags: &str) -> Ran {
         self.user.write("plain.yaml", manifests);
         self.user
-            .run(&format!("switchyard deploy -f plain.yaml --name {0} -n {0} --wait --yes {flags}", self.name))
+            .run(&format!(
+                "switchyard deploy -f plain.yaml --name {0} -n {0} --wait --yes {flags}",
+                self.name
+            ))
             .await
     }
 
@@ -81,18 +100,27 @@ impl Site {
         self.user.run(&format!("switchyard rollout {words} {}", self.name)).await
     }
 
-    /// Returns the numbers of the revisions on the first cluster that have not passed their soak or their tests.
+    /// Returns the numbers of the revisions on the first cluster that have not passed their soak or
+    /// their tests.
     async fn unverified(&self) -> Vec<String> {
-        let history = self.user.run(&format!("switchyard history {0} -n {0} --context a", self.name)).await;
-        let rows = history.ends(0, &["current"]).out.lines().filter(|row| row.contains("has not passed"));
+        let history =
+            self.user.run(&format!("switchyard history {0} -n {0} --context a", self.name)).await;
+        let rows =
+            history.ends(0, &["current"]).out.lines().filter(|row| row.contains("has not passed"));
         rows.map(|row| row.split_whitespace().next().unwrap().to_owned()).collect()
     }
 
     async fn kubectl(&self, cluster: &str, words: &str) -> String {
-        self.user.run(&format!("kubectl --context {cluster} -n {} {words}", self.name)).await.ends(0, &[]).out.clone()
+        self.user
+            .run(&format!("kubectl --context {cluster} -n {} {words}", self.name))
+            .await
+            .ends(0, &[])
+            .out
+            .clone()
     }
 
-    /// Returns for each cluster the values of its ConfigMaps and the images of its Deployments, such as `one=1 web=shop:1`.
+    /// Returns for each cluster the values of its ConfigMaps and the images of its Deployments,
+    /// such as `one=1 web=shop:1`.
     async fn contents(&self) -> Vec<String> {
         let mut all = Vec::new();
         for cluster in self.plane.clusters() {
@@ -102,10 +130,15 @@ impl Site {
                 ("api/v1", "configmaps", "/data/mode"),
                 ("apis/apps/v1", "deployments", "/spec/template/spec/containers/0/image"),
             ] {
-                let request = http::Request::get(format!("/{group}/namespaces/{}/{plural}", self.name));
+                let request =
+                    http::Request::get(format!("/{group}/namespaces/{}/{plural}", self.name));
                 let list: Value = client.request(request.body(Vec::new()).unwrap()).await.unwrap();
                 let shown = |object: &Value| {
-                    Some(format!("{}={}", object["metadata"]["name"].as_str()?, object.pointer(field)?.as_str()?))
+                    Some(format!(
+                        "{}={}",
+                        object["metadata"]["name"].as_str()?,
+                        object.pointer(field)?.as_str()?
+                    ))
                 };
                 found.extend(list["items"].as_array().unwrap().iter().filter_map(shown));
             }
@@ -115,38 +148,61 @@ impl Site {
     }
 
     fn writes(&self, cluster: usize) -> usize {
-        self.proxies[cluster].count(|request| request.is_write() && !request.query.contains("dryRun"))
+        self.proxies[cluster]
+            .count(|request| request.is_write() && !request.query.contains("dryRun"))
     }
 }
 
 /// Returns a fleet with one cluster in each stage. `settings` are those of the stages.
 fn fleet(settings: [&str; 3], rest: &str) -> String {
-    let clusters = CLUSTERS.map(|cluster| format!("- {{name: {cluster}, labels: {{is: {cluster}}}}}\n")).concat();
+    let clusters = CLUSTERS
+        .map(|cluster| format!("- {{name: {cluster}, labels: {{is: {cluster}}}}}\n"))
+        .concat();
     let stages = [0, 1, 2].map(|ix| {
-        format!("- {{name: {}, select: is={}, {}}}\n", ["first", "second", "third"][ix], CLUSTERS[ix], settings[ix])
+        format!(
+            "- {{name: {}, select: is={}, {}}}\n",
+            ["first", "second", "third"][ix],
+            CLUSTERS[ix],
+            settings[ix]
+        )
     });
     format!("clusters:\n{clusters}stages:\n{}{rest}\n", stages.concat())
 }
 
 fn web(tag: &str) -> String {
-    // Without a probe, each run of each stage would wait two seconds for the report of an early crash.
-    let container =
-        json!({"name": "web", "image": format!("shop:{tag}"), "readinessProbe": {"tcpSocket": {"port": 80}}});
-    let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [container]}});
+    // Without a probe, each run of each stage would wait two seconds for the report of an early
+    // crash.
+    let container = json!({
+        "name": "web",
+        "image": format!("shop:{tag}"),
+        "readinessProbe": {"tcpSocket": {"port": 80}},
+    });
+    let template =
+        json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [container]}});
     let spec = json!({"selector": {"matchLabels": {"app": "web"}}, "template": template});
     format!(
         "---\n{}\n",
-        json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec})
+        json!({
+            "apiVersion": "apps/v1",
+            "kind": "Deployment",
+            "metadata": {"name": "web"},
+            "spec": spec,
+        })
     )
 }
 
 fn hook(name: &str, events: &str) -> String {
-    let spec = json!({"restartPolicy": "Never", "containers": [{"name": "hook", "image": "hook:1"}]});
+    let spec =
+        json!({"restartPolicy": "Never", "containers": [{"name": "hook", "image": "hook:1"}]});
     let metadata = json!({"name": name, "annotations": {"helm.sh/hook": events}});
-    format!("---\n{}\n", json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}))
+    format!(
+        "---\n{}\n",
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+    )
 }
 
-/// Returns a version that changes one ConfigMap and its image, and has a ConfigMap that no other version has.
+/// Returns a version that changes one ConfigMap and its image, and has a ConfigMap that no other
+/// version has.
 fn version(number: &str) -> String {
     config_map("one", number) + &config_map(&format!("only-{number}"), number) + &web(number)
 }
@@ -158,4 +214,5 @@ const SECOND_UNPRUNED: &str = "one=2 only-1=1 only-2=2 web=shop:2";
 
 /// Has the hook `check` fail on the third cluster, and everything rolled back.
 const FAILS_LAST: &str = "onFailure: rollBackAll
-overrides: [{select: is=c, patches: [{target: Pod/check, merge: {spec: {containers: [{name: hook, image: 'hook:fails'}]}}}]}]";
+overrides: [{select: is=c, patches: [{target: Pod/check, merge: {spec: {containers: [{name: hook, \
+                          image: 'hook:fails'}]}}}]}]";

@@ -21,7 +21,9 @@ use kube::{
     api::{DeleteParams, PostParams},
 };
 use serde_json::json;
-use switchyard_tests::sandbox::{ControlPlane, Folder, Sandbox, Tool, Toolbox, closed_address, is_alive, suite};
+use switchyard_tests::sandbox::{
+    ControlPlane, Folder, Sandbox, Tool, Toolbox, closed_address, is_alive, suite,
+};
 
 use crate::world::World;
 
@@ -51,7 +53,8 @@ fn code(error: &kube::Error) -> u16 {
 #[tokio::test]
 async fn an_object_of_one_cluster_is_not_in_the_other() {
     let world = Sandbox::shared().await.unwrap();
-    let namespace = world.east().namespace_for("an_object_of_one_cluster_is_not_in_the_other").await.unwrap();
+    let namespace =
+        world.east().namespace_for("an_object_of_one_cluster_is_not_in_the_other").await.unwrap();
     let east: Api<ConfigMap> = Api::namespaced(world.east().client().await.unwrap(), &namespace);
     let west: Api<ConfigMap> = Api::namespaced(world.west().client().await.unwrap(), &namespace);
 
@@ -66,7 +69,10 @@ async fn a_token_is_refused_unless_known_and_permitted_only_what_was_granted() {
     let world = Sandbox::shared().await.unwrap();
     let get = async |kubeconfig| {
         let client = world.west().client_as(&kubeconfig).await.unwrap();
-        Api::<ConfigMap>::namespaced(client, "default").get("kube-root-ca.crt").await.map_err(|error| code(&error))
+        Api::<ConfigMap>::namespaced(client, "default")
+            .get("kube-root-ca.crt")
+            .await
+            .map_err(|error| code(&error))
     };
 
     assert_eq!(get(world.west().kubeconfig_wrong_token()).await, Err(401));
@@ -82,7 +88,8 @@ async fn another_authority_is_not_trusted() {
     let world = Sandbox::shared().await.unwrap();
     let kubeconfig = world.east().kubeconfig_wrong_authority().unwrap();
 
-    let error = world.east().client_as(&kubeconfig).await.unwrap().apiserver_version().await.unwrap_err();
+    let error =
+        world.east().client_as(&kubeconfig).await.unwrap().apiserver_version().await.unwrap_err();
 
     assert!(format!("{error:?}").contains("UnknownIssuer"), "{error:?}");
 }
@@ -98,7 +105,9 @@ async fn requests_are_in_the_audit_log_the_metrics_and_the_trace() {
     let trace_id = "5af7651916cd43dd8448eb211c80319c";
     let span_id = "b7ad6b7169203331";
 
-    let request = http::Request::patch(format!("/api/v1/namespaces/{namespace}/limitranges/seen?fieldManager=test"))
+    let request = http::Request::patch(format!(
+        "/api/v1/namespaces/{namespace}/limitranges/seen?fieldManager=test"
+    ))
         .header("content-type", "application/apply-patch+yaml")
         .header("audit-id", "seen-in-the-log")
         .header("traceparent", format!("00-{trace_id}-{span_id}-01"))
@@ -116,7 +125,8 @@ async fn requests_are_in_the_audit_log_the_metrics_and_the_trace() {
         .collector()
         .wait_for(trace_id, SOON, |trace| {
             // The span of the request ends last, and may be exported after its children.
-            trace.of("apiserver").any(|span| span.parent.as_deref() == Some(span_id)) && trace.of("etcd").count() > 0
+            trace.of("apiserver").any(|span| span.parent.as_deref() == Some(span_id))
+                && trace.of("etcd").count() > 0
         })
         .await
         .unwrap();
@@ -162,12 +172,17 @@ async fn a_cluster_with_controllers_runs_pods_and_removes_namespaces() {
 
     let deployments: Api<Deployment> = Api::namespaced(client.clone(), &namespace);
     deployments.create(&PostParams::default(), &deployment).await.unwrap();
-    let ready = async || deployments.get("pretended").await.unwrap().status.and_then(|status| status.ready_replicas);
+    let ready = async || {
+        deployments.get("pretended").await.unwrap().status.and_then(|status| status.ready_replicas)
+    };
     eventually("the pods to be ready", async || ready().await == Some(2)).await;
 
     let namespaces: Api<Namespace> = Api::all(client);
     namespaces.delete(&namespace, &DeleteParams::default()).await.unwrap();
-    eventually("the namespace to go", async || namespaces.get_opt(&namespace).await.unwrap().is_none()).await;
+    eventually("the namespace to go", async || {
+        namespaces.get_opt(&namespace).await.unwrap().is_none()
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -238,9 +253,13 @@ impl Machine {
     }
 
     fn install(&self, name: &str, script: &str) -> PathBuf {
-        let source = self.0.write("script", &format!("#!/bin/sh\nset -e\nPATH=/usr/bin:/bin\n{script}\n")).unwrap();
+        let source = self
+            .0
+            .write("script", &format!("#!/bin/sh\nset -e\nPATH=/usr/bin:/bin\n{script}\n"))
+            .unwrap();
         let path = self.0.path().join(name);
-        // Copied by another process: a child of another test could inherit our open file, which then cannot be executed.
+        // Copied by another process: a child of another test could inherit our open file, which
+        // then cannot be executed.
         assert!(Command::new("install").arg(source).arg(&path).status().unwrap().success());
         path
     }
@@ -248,7 +267,10 @@ impl Machine {
     /// Runs `sandbox-tools`. Returns its standard output, or its standard error if it fails.
     fn tools(&self, arguments: &[&str], variables: &[(&str, &Path)]) -> Result<String, String> {
         let mut command = Command::new(env!("CARGO_BIN_EXE_sandbox-tools"));
-        command.args(arguments).env_clear().envs(["PATH", "HOME", "TMPDIR"].map(|key| (key, self.0.path())));
+        command
+            .args(arguments)
+            .env_clear()
+            .envs(["PATH", "HOME", "TMPDIR"].map(|key| (key, self.0.path())));
         let output = command.envs(variables.iter().copied()).output().unwrap();
         if output.status.success() {
             return Ok(String::from_utf8(output.stdout).unwrap());
@@ -260,8 +282,8 @@ impl Machine {
 
 #[test]
 fn without_go_and_programs_one_sentence_says_what_to_install() {
-    let expected = "sandbox-tools: cannot build etcd, kube-apiserver without Go: install Go 1.26 or newer, or set \
-                    KUBEBUILDER_ASSETS to a folder that has the programs\n";
+    let expected = "sandbox-tools: cannot build etcd, kube-apiserver without Go: install Go 1.26 \
+                    or newer, or set KUBEBUILDER_ASSETS to a folder that has the programs\n";
     assert_eq!(Machine::new().tools(&["etcd", "kube-apiserver"], &[]).unwrap_err(), expected);
 }
 
@@ -272,14 +294,23 @@ fn an_installed_program_is_used_only_if_it_is_named_and_recent() {
     let error = machine.tools(&["kubectl"], &[]).unwrap_err();
     assert!(error.contains("cannot build kubectl"), "{error}");
 
-    let variables = [("SWITCHYARD_SANDBOX_KUBECTL", kubectl.as_path()), ("KUBEBUILDER_ASSETS", machine.0.path())];
+    let variables = [
+        ("SWITCHYARD_SANDBOX_KUBECTL", kubectl.as_path()),
+        ("KUBEBUILDER_ASSETS", machine.0.path()),
+    ];
     for variable in variables {
-        assert_eq!(machine.tools(&["kubectl"], &[variable]), Ok(format!("kubectl={}\n", kubectl.display())));
+        assert_eq!(
+            machine.tools(&["kubectl"], &[variable]),
+            Ok(format!("kubectl={}\n", kubectl.display()))
+        );
     }
     machine.install("kubectl", "echo v1.20.0");
     for variable in variables {
         let error = machine.tools(&["kubectl"], &[variable]).unwrap_err();
-        assert!(error.contains(&format!("kubectl 1.30 or newer: correct {}", variable.0)), "{error}");
+        assert!(
+            error.contains(&format!("kubectl 1.30 or newer: correct {}", variable.0)),
+            "{error}"
+        );
     }
 }
 
@@ -297,9 +328,17 @@ fn an_interrupted_installation_falls_back_to_go_and_is_repeated_once() {
 
     machine.install("mamba", &format!(r#"{create}; echo "${{3%%=*}}" >> "$HOME/log""#));
     let [first, second] = std::thread::scope(|scope| {
-        [(); 2].map(|()| scope.spawn(|| machine.tools(&["demo"], &[]).unwrap())).map(|run| run.join().unwrap())
+        [(); 2]
+            .map(|()| scope.spawn(|| machine.tools(&["demo"], &[]).unwrap()))
+            .map(|run| run.join().unwrap())
     });
     assert_eq!(first, second);
-    assert!(first.starts_with(&format!("etcd={}/.cache/switchyard/conda-", machine.0.path().display())), "{first}");
-    assert_eq!(std::fs::read_to_string(machine.0.path().join("log")).unwrap(), "etcd\nkubernetes-server\n");
+    assert!(
+        first.starts_with(&format!("etcd={}/.cache/switchyard/conda-", machine.0.path().display())),
+        "{first}"
+    );
+    assert_eq!(
+        std::fs::read_to_string(machine.0.path().join("log")).unwrap(),
+        "etcd\nkubernetes-server\n"
+    );
 }

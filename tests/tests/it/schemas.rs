@@ -1,6 +1,7 @@
 //! The planner's table of Kubernetes' own schemas, against the OpenAPI document of an API server.
 //!
-//! With `SWITCHYARD_SWAGGER=FILE` the table is first written from that file, `api/openapi-spec/swagger.json` of a Kubernetes release.
+//! With `SWITCHYARD_SWAGGER=FILE` the table is first written from that file,
+//! `api/openapi-spec/swagger.json` of a Kubernetes release.
 
 use std::{collections::BTreeMap, env, fs};
 
@@ -29,9 +30,13 @@ fn table(document: &Value) -> BTreeMap<String, Value> {
         if let (true, Some([kind])) =
             (is_object, schema["x-kubernetes-group-version-kind"].as_array().map(Vec::as_slice))
         {
-            let [group, version, kind] = ["group", "version", "kind"].map(|key| kind[key].as_str().unwrap());
+            let [group, version, kind] =
+                ["group", "version", "kind"].map(|key| kind[key].as_str().unwrap());
             let key = format!("{group}/{version} {kind}");
-            table.insert(key.trim_start_matches('/').to_owned(), reduced(&json!({"$ref": name}), &mut open));
+            table.insert(
+                key.trim_start_matches('/').to_owned(),
+                reduced(&json!({"$ref": name}), &mut open),
+            );
         }
     }
     while let Some(name) = open.pop() {
@@ -45,7 +50,8 @@ fn short(name: &str) -> String {
     parts[parts.len() - 3..].join(".")
 }
 
-/// Leaves out descriptions, and the status, which no manifest sets. Adds the definitions that it refers to to `open`.
+/// Leaves out descriptions, and the status, which no manifest sets. Adds the definitions that it
+/// refers to to `open`.
 fn reduced(schema: &Value, open: &mut Vec<String>) -> Value {
     let mut reduced = type_of(schema, open);
     for key in OF_PATCHES.into_iter().filter(|key| schema.get(key).is_some()) {
@@ -57,7 +63,9 @@ fn reduced(schema: &Value, open: &mut Vec<String>) -> Value {
 fn type_of(schema: &Value, open: &mut Vec<String>) -> Value {
     match schema["$ref"].as_str().map(|reference| reference.trim_start_matches("#/definitions/")) {
         Some(name) if name.ends_with(".Quantity") => return json!({}),
-        Some(name) if name.ends_with(".IntOrString") => return json!({"x-kubernetes-int-or-string": true}),
+        Some(name) if name.ends_with(".IntOrString") => {
+            return json!({"x-kubernetes-int-or-string": true});
+        }
         Some(name) => {
             open.push(name.to_owned());
             return json!({"$ref": short(name)});
@@ -71,10 +79,11 @@ fn type_of(schema: &Value, open: &mut Vec<String>) -> Value {
         out.extend(schema.get(key).map(|subschema| (key.into(), reduced(subschema, open))));
     }
     if let Some(properties) = schema["properties"].as_object() {
-        let is_status = |key: &str| key == "status" && schema.get("x-kubernetes-group-version-kind").is_some();
-        let each = properties
-            .iter()
-            .map(|(key, property)| (key.clone(), if is_status(key) { json!({}) } else { reduced(property, open) }));
+        let is_status =
+            |key: &str| key == "status" && schema.get("x-kubernetes-group-version-kind").is_some();
+        let each = properties.iter().map(|(key, property)| {
+            (key.clone(), if is_status(key) { json!({}) } else { reduced(property, open) })
+        });
         out.insert("properties".into(), each.collect());
     }
     out.into()
@@ -84,7 +93,8 @@ fn type_of(schema: &Value, open: &mut Vec<String>) -> Value {
 async fn table_knows_every_field_of_the_api_server_with_its_type() {
     if let Some(file) = env::var_os("SWITCHYARD_SWAGGER") {
         let table = table(&serde_json::from_slice(&fs::read(file).unwrap()).unwrap());
-        let lines: Vec<_> = table.iter().map(|(key, schema)| format!("{}:{schema}", json!(key))).collect();
+        let lines: Vec<_> =
+            table.iter().map(|(key, schema)| format!("{}:{schema}", json!(key))).collect();
         fs::write(root().join(TABLE), format!("{{\n{}\n}}\n", lines.join(",\n"))).unwrap();
     }
     let ours: Value = serde_json::from_str(&read(TABLE)).unwrap();
@@ -121,9 +131,14 @@ async fn table_knows_every_field_of_the_api_server_with_its_type() {
             .into_iter()
             .flatten()
             .map(|(key, property)| (key.as_str(), property, &known["properties"][key]));
-        let inner =
-            ["items", "additionalProperties"].into_iter().filter_map(|key| Some((key, theirs.get(key)?, &known[key])));
-        open.extend(fields.chain(inner).map(|(key, theirs, known)| (format!("{path}.{key}"), theirs, known)));
+        let inner = ["items", "additionalProperties"]
+            .into_iter()
+            .filter_map(|key| Some((key, theirs.get(key)?, &known[key])));
+        open.extend(
+            fields
+                .chain(inner)
+                .map(|(key, theirs, known)| (format!("{path}.{key}"), theirs, known)),
+        );
     }
     assert_eq!(wrong, [""; 0]);
 }

@@ -23,27 +23,59 @@ async fn canary_values_are_in_no_result_span_log_line_or_status() {
     let encoded = BASE64_STANDARD.encode(data);
     let design = Design::new()
         // The API server refuses each of these and quotes the value.
-        .component("string-data", ("v1", "Secret"), &[], &format!("{{type: {string_data}/{string_data}!, stringData: {{'bad key!': {string_data}}}}}"))
-        .component("typed", ("v1", "Secret"), &[], &format!("{{data: {{key: {{nested: {encoded}}}}}}}"))
-        .component("plain", ("v1", "Secret"), &[], &format!("{{immutable: {encoded}, data: {{key: {encoded}}}}}"))
+        .component(
+            "string-data",
+            ("v1", "Secret"),
+            &[],
+            &format!(
+                "{{type: {string_data}/{string_data}!, stringData: {{'bad key!': {string_data}}}}}"
+            ),
+        )
+        .component(
+            "typed",
+            ("v1", "Secret"),
+            &[],
+            &format!("{{data: {{key: {{nested: {encoded}}}}}}}"),
+        )
+        .component(
+            "plain",
+            ("v1", "Secret"),
+            &[],
+            &format!("{{immutable: {encoded}, data: {{key: {encoded}}}}}"),
+        )
         .component(
             "environment",
             ("v1", "Pod"),
             &[],
-            &format!("{{spec: {{containers: [{{name: c, image: i, env: [{{name: PASSWORD, value: {{is: {environment}}}}}, {{name: API_TOKEN, value: {token}, valueFrom: {token}}}]}}]}}}}"),
+            &format!(
+                "{{spec: {{containers: [{{name: c, image: i, env: [{{name: PASSWORD, value: {{is: \
+                 {environment}}}}}, {{name: API_TOKEN, value: {token}, valueFrom: \
+                 {token}}}]}}]}}}}"
+            ),
         )
-        .component("token", ("v1", "ConfigMap"), &[], &format!("{{data: {{'api-token': {token}, 'bad key!': 'https://user:{url}@host/'}}}}"))
+        .component(
+            "token",
+            ("v1", "ConfigMap"),
+            &[],
+            &format!("{{data: {{'api-token': {token}, 'bad key!': 'https://user:{url}@host/'}}}}"),
+        )
         .config_map("fine", "default", &["token"]);
     let with_registrant = design.text().replacen(
         "modelReference: {name: kubernetes}",
-        &format!("model: {{name: kubernetes, registrant: {{kind: kubernetes, metadata: {{clientKeyData: {registrant}, port: null}}}}}}"),
+        &format!(
+            "model: {{name: kubernetes, registrant: {{kind: kubernetes, metadata: \
+             {{clientKeyData: {registrant}, port: null}}}}}}"
+        ),
         1,
     );
     let parent = TraceParent::random();
     let client = pair.client().await.traced(parent.clone());
     let request = client::deploy(with_registrant, &["east", "west"]);
     let plan = client.plan(request.clone()).await.unwrap();
-    assert!(!format!("{:?} {:?}", plan.header, plan.steps).contains(registrant), "dropped on reading");
+    assert!(
+        !format!("{:?} {:?}", plan.header, plan.steps).contains(registrant),
+        "dropped on reading"
+    );
     let outcome = client.run(request, vec![]).await.unwrap();
     let failed = outcome.outcomes().values().filter(|outcome| **outcome == Outcome::Failed).count();
     assert_eq!(failed, 5, "{:#?}", outcome.summary);
@@ -51,10 +83,14 @@ async fn canary_values_are_in_no_result_span_log_line_or_status() {
     let refused = Design::new().config_map("x", "default", &["missing"]).text();
     let broken = format!("{refused}  {token}: [{string_data}\n");
     let status = client.plan(client::deploy(broken, &["east"])).await.unwrap_err();
-    let kubeconfig = format!("users: [{{name: u, user: {{token: {token}, exec: {{command: {token}}}}}}}]");
+    let kubeconfig =
+        format!("users: [{{name: u, user: {{token: {token}, exec: {{command: {token}}}}}}}]");
     let access = vec![client::kubeconfig("east", kubeconfig)];
     let exec = client
-        .run(client::deploy(Design::new().config_map("x", "default", &[]).text(), &["east"]), access)
+        .run(
+            client::deploy(Design::new().config_map("x", "default", &[]).text(), &["east"]),
+            access,
+        )
         .await
         .unwrap_err();
 
@@ -69,8 +105,14 @@ async fn canary_values_are_in_no_result_span_log_line_or_status() {
         ("spans", spans),
         ("planner log", pair.planner.log()),
         ("executor log", pair.executor.log()),
-        ("status of a broken design", format!("{status:?} {:?}", String::from_utf8_lossy(status.details()))),
-        ("status of a refused kubeconfig", format!("{exec:?} {:?}", String::from_utf8_lossy(exec.details()))),
+        (
+            "status of a broken design",
+            format!("{status:?} {:?}", String::from_utf8_lossy(status.details())),
+        ),
+        (
+            "status of a refused kubeconfig",
+            format!("{exec:?} {:?}", String::from_utf8_lossy(exec.details())),
+        ),
     ];
     for (place, text) in &said {
         for value in CANARIES {

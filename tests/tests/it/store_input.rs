@@ -1,4 +1,5 @@
-//! An executor's store with wrong URLs, keys and files; key rotation, retention, and databases of earlier schemas.
+//! An executor's store with wrong URLs, keys and files; key rotation, retention, and databases of
+//! earlier schemas.
 
 use std::{
     fs,
@@ -46,7 +47,11 @@ struct Store {
 impl Store {
     fn sqlite() -> Self {
         let folder = Folder::new("store").unwrap();
-        Self { url: format!("sqlite://{}/runs.db", folder.path().display()), postgres: None, folder }
+        Self {
+            url: format!("sqlite://{}/runs.db", folder.path().display()),
+            postgres: None,
+            folder,
+        }
     }
 
     /// Returns `None`, with a message, without PostgreSQL.
@@ -69,12 +74,17 @@ impl Store {
     fn executor(&self, keys: &[u8]) -> Preparation {
         let text: String = keys.iter().map(|byte| STANDARD.encode([*byte; 32]) + "\n").collect();
         let file = self.folder.write(&format!("keys-{}", hex::encode(keys)), &text).unwrap();
-        Program::Executor.prepare().env("SWITCHYARD_STORE", &self.url).arg("--store-key-file").arg(file)
+        Program::Executor
+            .prepare()
+            .env("SWITCHYARD_STORE", &self.url)
+            .arg("--store-key-file")
+            .arg(file)
     }
 
     fn fixture(&self, schema: u32) -> PathBuf {
         let extension = if self.postgres.is_some() { "sql" } else { "db" };
-        format!("{}/tests/it/store_input/schema-{schema}.{extension}", env!("CARGO_MANIFEST_DIR")).into()
+        format!("{}/tests/it/store_input/schema-{schema}.{extension}", env!("CARGO_MANIFEST_DIR"))
+            .into()
     }
 }
 
@@ -90,7 +100,8 @@ async fn run(executor: &Running, request_id: &str) -> Outcome {
     let draft = Draft::on(&["east"]).design("stored").dry_run().apply("stored", &[], &object);
     let labels = [("request".to_owned(), request_id.to_owned())].into();
     let start = Part::Start(Start { request_id: request_id.to_owned(), labels });
-    let mut parts = vec![start, Part::Cluster(client::kubeconfig("east", east.kubeconfig_admin().to_string()))];
+    let mut parts =
+        vec![start, Part::Cluster(client::kubeconfig("east", east.kubeconfig_admin().to_string()))];
     parts.extend(draft.seal().into_parts());
     let outcome = connect(executor).await.open(parts).await.unwrap().finish().await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
@@ -154,7 +165,10 @@ async fn refusals_of_pgbouncer_and_of_tls_are_explained() {
         ("require", handshake_failure, "not P-521"),
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("postgres://app:planted@{}/runs?sslmode={mode}", listener.local_addr().unwrap());
+        let url = format!(
+            "postgres://app:planted@{}/runs?sslmode={mode}",
+            listener.local_addr().unwrap()
+        );
         let server = tokio::spawn(async move {
             loop {
                 let (mut client, _) = listener.accept().await.unwrap();
@@ -180,12 +194,24 @@ async fn postgres_explains_a_wrong_password_database_or_user() {
     let Some(store) = Store::postgres().await else { return };
     let postgres = store.postgres.as_ref().unwrap();
     let at = |url: String| store.executor(&[1]).env("SWITCHYARD_STORE", url);
-    assert_refused(Program::Executor.prepare().env("SWITCHYARD_STORE", &store.url), "--store-key-file").await;
-    assert_refused(at(store.url.replace(Postgres::PASSWORD, "planted")), "check the user and the password").await;
+    assert_refused(
+        Program::Executor.prepare().env("SWITCHYARD_STORE", &store.url),
+        "--store-key-file",
+    )
+    .await;
+    assert_refused(
+        at(store.url.replace(Postgres::PASSWORD, "planted")),
+        "check the user and the password",
+    )
+    .await;
     assert_refused(at(postgres.url("absent")), "create the database").await;
     let guest = "CREATE USER guest PASSWORD 'planted'; REVOKE CREATE ON SCHEMA public FROM PUBLIC";
     postgres.sql(&store.url, guest).await.unwrap();
-    assert_refused(at(format!("{}&user=guest&password=planted", store.url)), "must be allowed to create").await;
+    assert_refused(
+        at(format!("{}&user=guest&password=planted", store.url)),
+        "must be allowed to create",
+    )
+    .await;
 
     postgres.sql(&store.url, "CREATE TABLE runs (theirs TEXT)").await.unwrap();
     assert_refused(at(store.url.clone()), "tables of another program").await;
@@ -237,7 +263,10 @@ async fn runs_are_deleted_after_the_retention() {
         let rows = "SELECT (SELECT count(*) FROM run_parts) + (SELECT count(*) FROM plan_chunks)";
         let deleted = async {
             while !list(&keeping, ListRunsRequest::default()).await.is_empty()
-                || matches!(&store.postgres, Some(postgres) if postgres.sql(&store.url, rows).await.unwrap() != "0")
+                || matches!(
+                    &store.postgres,
+                    Some(postgres) if postgres.sql(&store.url, rows).await.unwrap() != "0",
+                )
             {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
@@ -249,11 +278,13 @@ async fn runs_are_deleted_after_the_retention() {
     }
 }
 
-/// With SWITCHYARD_UPDATE, first writes the fixtures of a new schema. Existing ones are never written again.
+/// With SWITCHYARD_UPDATE, first writes the fixtures of a new schema. Existing ones are never
+/// written again.
 #[tokio::test]
 async fn databases_of_every_schema_are_read_and_written() {
     if std::env::var_os("SWITCHYARD_UPDATE").is_some() {
-        for store in Store::both().await.into_iter().filter(|store| !store.fixture(SCHEMA).exists()) {
+        for store in Store::both().await.into_iter().filter(|store| !store.fixture(SCHEMA).exists())
+        {
             write_fixture(&store).await;
         }
     }
@@ -261,29 +292,47 @@ async fn databases_of_every_schema_are_read_and_written() {
         for store in Store::both().await {
             let fixture = fs::read(store.fixture(schema)).unwrap();
             match &store.postgres {
-                Some(postgres) => drop(postgres.sql(&store.url, str::from_utf8(&fixture).unwrap()).await.unwrap()),
+                Some(postgres) => {
+                    drop(postgres.sql(&store.url, str::from_utf8(&fixture).unwrap()).await.unwrap())
+                }
                 None => fs::write(store.file(), fixture).unwrap(),
             }
-            let executor = store.executor(&[FIXTURE_KEY]).arg("--retention=100years").start_serving().await.unwrap();
+            let executor = store
+                .executor(&[FIXTURE_KEY])
+                .arg("--retention=100years")
+                .start_serving()
+                .await
+                .unwrap();
             let labels = [("request".to_owned(), "fixture".to_owned())].into();
             let design_id = "stored".into();
             let cluster = "east".into();
             let verdict = Verdict::Succeeded.into();
-            let ids =
-                list(&executor, ListRunsRequest { design_id, cluster, labels, verdict, ..Default::default() }).await;
+            let ids = list(
+                &executor,
+                ListRunsRequest { design_id, cluster, labels, verdict, ..Default::default() },
+            )
+            .await;
             let [id] = &ids[..] else { panic!("{ids:?}") };
 
             let name = get(&executor, id).await.unwrap().run.unwrap().design.unwrap().name;
-            let searched = ListRunsRequest { name, run_id_prefix: id[..4].into(), ..Default::default() };
+            let searched =
+                ListRunsRequest { name, run_id_prefix: id[..4].into(), ..Default::default() };
             assert_eq!(list(&executor, searched).await, ids);
 
             let got = get(&executor, id).await.unwrap();
             assert_eq!(got.header.unwrap().clusters, ["east"]);
             let watched = Watcher::new(&executor.url(), id).unwrap().finish().await.unwrap();
             assert_eq!((got.summary.as_ref(), watched.results.len()), (Some(&watched.summary), 1));
-            assert_eq!(run(&executor, "fixture").await.summary.run_id, *id, "its request id starts no other run");
+            assert_eq!(
+                run(&executor, "fixture").await.summary.run_id,
+                *id,
+                "its request id starts no other run"
+            );
             let new = run(&executor, "new").await.summary.run_id;
-            assert_eq!(list(&executor, ListRunsRequest::default()).await, [new.as_str(), id.as_str()]);
+            assert_eq!(
+                list(&executor, ListRunsRequest::default()).await,
+                [new.as_str(), id.as_str()]
+            );
         }
     }
 }
@@ -299,20 +348,24 @@ async fn run_that_an_earlier_version_has_left_in_progress_is_understood() {
         let store = Store::sqlite();
         fs::copy(fixture(schema), store.file()).unwrap();
         // Whatever the clock of this machine says.
-        rusqlite::Connection::open(store.file()).unwrap().execute_batch("UPDATE runs SET expires = 0").unwrap();
+        rusqlite::Connection::open(store.file())
+            .unwrap()
+            .execute_batch("UPDATE runs SET expires = 0")
+            .unwrap();
         let executor = store.executor(&[FIXTURE_KEY]).start_serving().await.unwrap();
         let id = list(&executor, ListRunsRequest::default()).await.remove(0);
 
         let summary = Watcher::new(&executor.url(), &id).unwrap().finish().await.unwrap().summary;
-        let rows: Vec<_> = summary.rows.iter().map(|row| (row.component.as_str(), row.outcome())).collect();
+        let rows: Vec<_> =
+            summary.rows.iter().map(|row| (row.component.as_str(), row.outcome())).collect();
         // The last has no former state among the checkpoints, which proves that it was not written.
         let wanted = [v1::Outcome::Succeeded, v1::Outcome::Indeterminate, v1::Outcome::Cancelled];
         assert_eq!(rows, IN_PROGRESS.into_iter().zip(wanted).collect::<Vec<_>>(), "{summary:?}");
     }
 }
 
-/// Kills an executor while the second write of a run with rollback is in flight. The cluster is a context of the executor, so
-/// that the fixture has no credentials.
+/// Kills an executor while the second write of a run with rollback is in flight. The cluster is a
+/// context of the executor, so that the fixture has no credentials.
 async fn write_run_in_progress(path: &Path) {
     let store = Store::sqlite();
     let east = Sandbox::shared().await.unwrap().east();
@@ -320,9 +373,11 @@ async fn write_run_in_progress(path: &Path) {
     let proxy = Proxy::before(east).await.unwrap();
     proxy.add(Rule::patch("/configmaps/second", Fault::Hold(Gate::shut())));
     let kubeconfig = store.folder.write("kubeconfig", &proxy.kubeconfig().to_string()).unwrap();
-    let mut executor = store.executor(&[FIXTURE_KEY]).arg("--kubeconfig").arg(kubeconfig).start().await.unwrap();
-    let mut draft =
-        Draft::on(&["east"]).design(&namespace).options(|options| options.set_on_failure(v1::OnFailure::RollBack));
+    let mut executor =
+        store.executor(&[FIXTURE_KEY]).arg("--kubeconfig").arg(kubeconfig).start().await.unwrap();
+    let mut draft = Draft::on(&["east"])
+        .design(&namespace)
+        .options(|options| options.set_on_failure(v1::OnFailure::RollBack));
     for (position, name) in IN_PROGRESS.into_iter().enumerate() {
         let metadata = json!({"name": name, "namespace": namespace});
         let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
@@ -335,7 +390,10 @@ async fn write_run_in_progress(path: &Path) {
 }
 
 fn copy_sqlite(store: &Store, path: &Path) {
-    rusqlite::Connection::open(store.file()).unwrap().execute("VACUUM INTO $1", [path.to_str()]).unwrap();
+    rusqlite::Connection::open(store.file())
+        .unwrap()
+        .execute("VACUUM INTO $1", [path.to_str()])
+        .unwrap();
 }
 
 async fn write_fixture(store: &Store) {
@@ -345,10 +403,15 @@ async fn write_fixture(store: &Store) {
     let path = store.fixture(SCHEMA);
     if let Some(postgres) = &store.postgres {
         // Comments, psql's commands and settings differ between versions of PostgreSQL.
-        let is_sql =
-            |line: &&str| !line.is_empty() && !["--", "\\", "SET "].iter().any(|prefix| line.starts_with(prefix));
+        let is_sql = |line: &&str| {
+            !line.is_empty() && !["--", "\\", "SET "].iter().any(|prefix| line.starts_with(prefix))
+        };
         let dump = postgres.dump(&store.url).await.unwrap();
-        fs::write(path, dump.lines().filter(is_sql).flat_map(|line| [line, "\n"]).collect::<String>()).unwrap();
+        fs::write(
+            path,
+            dump.lines().filter(is_sql).flat_map(|line| [line, "\n"]).collect::<String>(),
+        )
+        .unwrap();
     } else {
         copy_sqlite(store, &path);
     }

@@ -24,17 +24,24 @@ fn named<'a>(lines: &'a [Value], message: &'a str) -> Vec<&'a Value> {
     lines.iter().filter(|line| line["message"] == message).collect()
 }
 
-/// Cases 324, 325, 328: one line at the start, one at the end, one for each target that did not succeed, and none for the rest.
+/// Cases 324, 325, 328: one line at the start, one at the end, one for each target that did not
+/// succeed, and none for the rest.
 #[tokio::test]
 async fn log_and_trace_show_what_failed_where_and_why() {
     let pair = Pair::shared().await;
     let namespace = pair.world.east().namespace_for("story").await.unwrap();
     let address = adapter::free_address().unwrap();
-    let broken = format!("{{metadata: {{namespace: {namespace}}}, data: {{'no such key!': hunter2}}}}");
+    let broken =
+        format!("{{metadata: {{namespace: {namespace}}}, data: {{'no such key!': hunter2}}}}");
     let mut design = Design::new()
         .config_map("well", &namespace, &[])
         .component("broken", ("v1", "ConfigMap"), &[], &broken)
-        .mesh("routes", ("v1", "ConfigMap"), &[], &format!("{{metadata: {{namespace: {namespace}}}}}"));
+        .mesh(
+            "routes",
+            ("v1", "ConfigMap"),
+            &[],
+            &format!("{{metadata: {{namespace: {namespace}}}}}"),
+        );
     // More than the maximum of events in a span.
     let behind: Vec<_> = (0..150).map(|number| format!("behind-{number}")).collect();
     for name in &behind {
@@ -60,29 +67,43 @@ async fn log_and_trace_show_what_failed_where_and_why() {
         assert_eq!(line["clusters"], "east");
         assert!(line["span_id"].is_string(), "{line}");
     }
-    for (key, wanted) in [("succeeded", 1), ("failed", 2), ("withheld", 150), ("indeterminate", 0), ("cancelled", 0)] {
+    for (key, wanted) in
+        [("succeeded", 1), ("failed", 2), ("withheld", 150), ("indeterminate", 0), ("cancelled", 0)]
+    {
         assert_eq!(ended[0][key], wanted, "{key}: {}", ended[0]);
     }
     assert_eq!(ended[0]["verdict"], "VERDICT_PARTIAL");
     assert!(ended[0]["seconds"].as_f64().is_some_and(|seconds| seconds > 0.0), "{}", ended[0]);
     let failures = named(&lines, "component did not succeed");
     assert_eq!(failures.len(), 2, "{failures:?}");
-    let of = |name: &str| *failures.iter().find(|line| line["switchyard.component.name"] == name).unwrap();
+    let of = |name: &str| {
+        *failures.iter().find(|line| line["switchyard.component.name"] == name).unwrap()
+    };
     let broken = of("broken");
     let routes = of("routes");
-    assert_eq!((&broken["level"], &broken["reason"]), (&"WARN".into(), &"INVALID".into()), "{broken}");
+    assert_eq!(
+        (&broken["level"], &broken["reason"]),
+        (&"WARN".into(), &"INVALID".into()),
+        "{broken}"
+    );
     assert_eq!(broken["k8s.cluster.name"], "east");
     assert!(broken["why"].as_str().unwrap().contains("no such key!"), "{broken}");
-    assert_eq!((&routes["adapter"], &routes["reason"]), (&address.to_string().into(), &"ADAPTER_UNREACHABLE".into()));
+    assert_eq!(
+        (&routes["adapter"], &routes["reason"]),
+        (&address.to_string().into(), &"ADAPTER_UNREACHABLE".into())
+    );
     for line in &failures {
         assert_eq!(line["switchyard.run.id"], run_id);
     }
-    let reported: Vec<_> = lines.iter().filter(|line| line["level"] != "DEBUG" && line["level"] != "TRACE").collect();
+    let reported: Vec<_> =
+        lines.iter().filter(|line| line["level"] != "DEBUG" && line["level"] != "TRACE").collect();
     assert!(reported.len() < 12, "nothing is said of each component: {reported:?}");
 
-    let withheld =
-        |trace: &Trace| behind.iter().filter(|name| trace.named(&format!("step {name}")).count() == 1).count();
-    let complete = |trace: &Trace| trace.named("run").count() == 1 && withheld(trace) == behind.len();
+    let withheld = |trace: &Trace| {
+        behind.iter().filter(|name| trace.named(&format!("step {name}")).count() == 1).count()
+    };
+    let complete =
+        |trace: &Trace| trace.named("run").count() == 1 && withheld(trace) == behind.len();
     let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let run = trace.named("run").next().unwrap();
     let broken = trace.named("step broken").next().unwrap();
@@ -101,9 +122,15 @@ async fn log_and_trace_show_what_failed_where_and_why() {
         let links: BTreeSet<_> = span.links.iter().map(|link| link.span_id.as_str()).collect();
         assert_eq!(links, [broken.id.as_str()].into(), "{span:?}");
         let because = span.attribute("switchyard.because").unwrap();
-        assert!(because.contains("withheld: it depends on broken") && span.error.is_none(), "{span:?}");
+        assert!(
+            because.contains("withheld: it depends on broken") && span.error.is_none(),
+            "{span:?}"
+        );
     }
-    assert!(together <= run.duration(), "each ends before the next begins, but together they took {together:?}");
+    assert!(
+        together <= run.duration(),
+        "each ends before the next begins, but together they took {together:?}"
+    );
     assert!(run.events.len() < 20, "{:?}", run.events);
 }
 
@@ -112,16 +139,20 @@ async fn log_and_trace_show_what_failed_where_and_why() {
 async fn run_that_went_well_is_two_lines() {
     let pair = Pair::shared().await;
     let namespace = pair.world.east().namespace_for("quiet-story").await.unwrap();
-    let design =
-        (0..20).fold(Design::new(), |design, number| design.config_map(&format!("c{number}"), &namespace, &[]));
+    let design = (0..20).fold(Design::new(), |design, number| {
+        design.config_map(&format!("c{number}"), &namespace, &[])
+    });
     let parent = TraceParent::random();
     let client = pair.client().await.traced(parent.clone());
     let outcome = client.run(client::deploy(design.text(), &["east"]), vec![]).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     let lines = lines(pair, parent.trace_id(), "run ended").await;
-    let reported: Vec<_> = lines.iter().filter(|line| line["level"] != "DEBUG" && line["level"] != "TRACE").collect();
     let reported: Vec<_> =
-        reported.iter().map(|line| (line["level"].as_str().unwrap(), line["message"].as_str().unwrap())).collect();
+        lines.iter().filter(|line| line["level"] != "DEBUG" && line["level"] != "TRACE").collect();
+    let reported: Vec<_> = reported
+        .iter()
+        .map(|line| (line["level"].as_str().unwrap(), line["message"].as_str().unwrap()))
+        .collect();
     assert_eq!(reported, [("INFO", "run started"), ("INFO", "run ended")]);
 }
 
@@ -133,13 +164,17 @@ async fn log_says_why_a_cluster_is_refused() {
     proxy.close();
     let parent = TraceParent::random();
     let client = pair.client().await.traced(parent.clone());
-    let request = client::deploy(Design::new().config_map("never", "default", &[]).text(), &["gone"]);
+    let request =
+        client::deploy(Design::new().config_map("never", "default", &[]).text(), &["gone"]);
     let access = vec![client::kubeconfig("gone", proxy.kubeconfig().to_string())];
     client.run(request, access).await.unwrap_err();
     let lines = lines(pair, parent.trace_id(), "run refused").await;
     let refused = named(&lines, "run refused");
     assert_eq!(refused.len(), 1, "{lines:?}");
-    assert_eq!((&refused[0]["level"], &refused[0]["reason"]), (&"WARN".into(), &"CLUSTER_UNUSABLE".into()));
+    assert_eq!(
+        (&refused[0]["level"], &refused[0]["reason"]),
+        (&"WARN".into(), &"CLUSTER_UNUSABLE".into())
+    );
     let why = refused[0]["why"].as_str().unwrap();
     assert!(why.contains("cluster gone: it cannot be reached"), "{why}");
 }

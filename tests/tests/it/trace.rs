@@ -21,28 +21,40 @@ const LIMIT: Duration = Duration::from_secs(120);
 #[tokio::test]
 async fn one_trace_holds_plan_execute_each_step_each_patch_and_the_api_servers_own_spans() {
     let pair = Pair::shared().await;
-    let design =
-        Design::new().config_map("traced-one", "default", &[]).config_map("traced-two", "default", &["traced-one"]);
+    let design = Design::new().config_map("traced-one", "default", &[]).config_map(
+        "traced-two",
+        "default",
+        &["traced-one"],
+    );
     let parent = TraceParent::random();
     let client = pair.client().await.traced(parent.clone());
-    let outcome = client.run(client::deploy(design.text(), &["east", "west"]), vec![]).await.unwrap();
+    let outcome =
+        client.run(client::deploy(design.text(), &["east", "west"]), vec![]).await.unwrap();
     assert_eq!(outcome.summary.trace_id, parent.trace_id());
 
     let complete = |trace: &Trace| {
         trace.named("switchyard.v1.ExecutorService/Execute").count() == 1
             && trace.named("switchyard.v1.PlannerService/Plan").count() == 1
-            && patches(trace).filter(|patch| server_side(trace, patch).contains("etcd")).count() == 4
+            && patches(trace).filter(|patch| server_side(trace, patch).contains("etcd")).count()
+                == 4
     };
     let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let execute = trace.named("switchyard.v1.ExecutorService/Execute").next().unwrap();
     let run = trace.named("run").next().unwrap();
     assert!(trace.is_below(run, execute));
     // The run begins once every cluster has been checked.
-    let checks: Vec<_> =
-        ["GET /version on east", "GET /version on west"].iter().flat_map(|name| trace.named(name)).collect();
-    assert!(checks.len() == 2 && checks.iter().all(|check| check.end <= run.start), "{}", trace.tree());
+    let checks: Vec<_> = ["GET /version on east", "GET /version on west"]
+        .iter()
+        .flat_map(|name| trace.named(name))
+        .collect();
+    assert!(
+        checks.len() == 2 && checks.iter().all(|check| check.end <= run.start),
+        "{}",
+        trace.tree()
+    );
     for name in ["step traced-one", "step traced-two"] {
-        let step = trace.named(name).next().unwrap_or_else(|| panic!("no span {name}:\n{}", trace.tree()));
+        let step =
+            trace.named(name).next().unwrap_or_else(|| panic!("no span {name}:\n{}", trace.tree()));
         assert!(trace.is_below(step, run));
         let writes: Vec<_> = patches(&trace).filter(|patch| trace.is_below(patch, step)).collect();
         assert_eq!(writes.len(), 2, "{}", trace.tree());
@@ -60,17 +72,29 @@ async fn one_trace_holds_plan_execute_each_step_each_patch_and_the_api_servers_o
             assert!(["east", "west"].contains(&cluster));
             assert_eq!(
                 patch.name,
-                format!("PATCH configmaps default/{} on {cluster}", name.trim_start_matches("step "))
+                format!(
+                    "PATCH configmaps default/{} on {cluster}",
+                    name.trim_start_matches("step ")
+                )
             );
-            assert_eq!(server_side(&trace, patch), ["apiserver", "etcd"].into(), "{}", trace.tree());
+            assert_eq!(
+                server_side(&trace, patch),
+                ["apiserver", "etcd"].into(),
+                "{}",
+                trace.tree()
+            );
             // The same request in the API server's audit log (S24: `Audit-ID`).
             let audit_id = patch.attribute("k8s.audit.id").unwrap().to_owned();
             let cluster = pair.world.control_plane().cluster(cluster).unwrap();
             cluster.audit_has(LIMIT, |event| event.audit_id == audit_id).await.unwrap();
         }
     }
-    let ends_last = trace.spans.iter().filter(|span| span.service.starts_with("switchyard-executor"));
-    assert!(ends_last.map(|span| span.end).max() <= Some(execute.end + 1_000_000), "Execute lasts as long as the run");
+    let ends_last =
+        trace.spans.iter().filter(|span| span.service.starts_with("switchyard-executor"));
+    assert!(
+        ends_last.map(|span| span.end).max() <= Some(execute.end + 1_000_000),
+        "Execute lasts as long as the run"
+    );
 }
 
 fn patches(trace: &Trace) -> impl Iterator<Item = &Span> {
@@ -79,7 +103,12 @@ fn patches(trace: &Trace) -> impl Iterator<Item = &Span> {
 
 /// Returns the services with spans below one of ours.
 fn server_side<'a>(trace: &'a Trace, span: &Span) -> BTreeSet<&'a str> {
-    trace.spans.iter().filter(|below| trace.is_below(below, span)).map(|below| below.service.as_str()).collect()
+    trace
+        .spans
+        .iter()
+        .filter(|below| trace.is_below(below, span))
+        .map(|below| below.service.as_str())
+        .collect()
 }
 
 /// A plan that is piped from Plan to Execute carries the trace with it (S24, S25).
@@ -102,8 +131,9 @@ async fn without_a_caller_that_traces_the_plan_carries_the_trace() {
     assert!(trace.is_below(execute, plan), "{}", trace.tree());
 }
 
-/// API servers create spans for requests marked as sampled, so only traces that somebody records are marked: the executor or its
-/// caller. A planner that exports nothing leaves the decision to the executor.
+/// API servers create spans for requests marked as sampled, so only traces that somebody records
+/// are marked: the executor or its caller. A planner that exports nothing leaves the decision to
+/// the executor.
 #[tokio::test]
 async fn api_servers_are_told_to_sample_what_somebody_records() {
     let pair = Pair::shared().await;
@@ -113,15 +143,19 @@ async fn api_servers_are_told_to_sample_what_somebody_records() {
     let nobody = Client::connect(&planner.url(), &executor.url()).await.unwrap();
     let caller = nobody.clone().traced(TraceParent::random());
     let exporting = Client::connect(&planner.url(), &pair.executor.url()).await.unwrap();
-    for (who, client, flags) in [("nobody", nobody, "-00"), ("caller", caller, "-01"), ("executor", exporting, "-01")] {
+    for (who, client, flags) in
+        [("nobody", nobody, "-00"), ("caller", caller, "-01"), ("executor", exporting, "-01")]
+    {
         let name = format!("recorded-by-{who}");
         let design = Design::new().config_map(&name, "default", &[]);
         let access = vec![client::kubeconfig("east", proxy.kubeconfig().to_string())];
         let outcome = client.run(client::deploy(design.text(), &["east"]), access).await.unwrap();
         let end = format!("/configmaps/{name}");
-        let seen = proxy.seen().into_iter().find(|seen| seen.is_apply_of(&end)).expect("it was applied");
+        let seen =
+            proxy.seen().into_iter().find(|seen| seen.is_apply_of(&end)).expect("it was applied");
         assert!(
-            seen.traceparent.contains(&outcome.summary.trace_id) && seen.traceparent.ends_with(flags),
+            seen.traceparent.contains(&outcome.summary.trace_id)
+                && seen.traceparent.ends_with(flags),
             "recorded by {who}: {}",
             seen.traceparent
         );
@@ -136,15 +170,16 @@ async fn runs_that_know_nothing_of_each_other_have_traces_of_their_own() {
     let pair = Pair::shared().await;
     let client = pair.client().await;
     let run = |name: &'static str| {
-        let request = client::deploy(Design::new().config_map(name, "default", &[]).text(), &["west"]);
+        let request =
+            client::deploy(Design::new().config_map(name, "default", &[]).text(), &["west"]);
         client.run(request, vec![])
     };
     let (one, two) = tokio::join!(run("apart-one"), run("apart-two"));
     assert_ne!(one.unwrap().summary.trace_id, two.unwrap().summary.trace_id);
 }
 
-/// Spans have the data needed to find which share of the server's capacity a request used: the UIDs of its flow schema and
-/// priority level.
+/// Spans have the data needed to find which share of the server's capacity a request used: the UIDs
+/// of its flow schema and priority level.
 #[tokio::test]
 async fn a_refused_write_shows_the_priority_level_that_the_server_put_it_into() {
     let pair = Pair::shared().await;
@@ -186,16 +221,18 @@ async fn renewal_that_the_end_of_a_run_abandons_has_its_audit_id() {
     let (outcome, ()) = tokio::join!(run, end_run_during_renewal);
     outcome.unwrap();
 
-    let has_no_response =
-        |span: &&Span| span.name.starts_with("PATCH leases") && span.attribute("http.response.status_code").is_none();
+    let has_no_response = |span: &&Span| {
+        span.name.starts_with("PATCH leases")
+            && span.attribute("http.response.status_code").is_none()
+    };
     let complete = |trace: &Trace| trace.spans.iter().any(|span| has_no_response(&span));
     let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let renewal = trace.spans.iter().find(has_no_response).unwrap();
     assert!(renewal.attribute("k8s.audit.id").is_some(), "{renewal:?}");
 }
 
-/// Case 330: all spans of a run have attributes by the semantic conventions, including those of refused, repeated and unsent
-/// requests and of an adapter that does not answer.
+/// Case 330: all spans of a run have attributes by the semantic conventions, including those of
+/// refused, repeated and unsent requests and of an adapter that does not answer.
 #[tokio::test]
 async fn whole_trace_is_as_the_conventions_say() {
     let pair = Pair::shared().await;
@@ -219,19 +256,34 @@ async fn whole_trace_is_as_the_conventions_say() {
     let access = vec![client::kubeconfig("east", proxy.kubeconfig().to_string())];
     client.run(request, access).await.unwrap();
     let complete = |trace: &Trace| {
-        trace.named("run").count() == 1 && trace.named("switchyard.v1.ExecutorService/Execute").count() == 1
+        trace.named("run").count() == 1
+            && trace.named("switchyard.v1.ExecutorService/Execute").count() == 1
     };
     let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let ours = || trace.spans.iter().filter(|span| span.service.starts_with("switchyard-"));
-    let has = |key: &'static str, value: &'static str| ours().any(|span| span.attribute(key) == Some(value));
-    assert!(has("http.response.status_code", "503") && has("http.request.resend_count", "1"), "{}", trace.tree());
-    assert!(has("rpc.grpc.status_code", "4"), "the adapter did not answer in time:\n{}", trace.tree());
+    let has = |key: &'static str, value: &'static str| {
+        ours().any(|span| span.attribute(key) == Some(value))
+    };
+    assert!(
+        has("http.response.status_code", "503") && has("http.request.resend_count", "1"),
+        "{}",
+        trace.tree()
+    );
+    assert!(
+        has("rpc.grpc.status_code", "4"),
+        "the adapter did not answer in time:\n{}",
+        trace.tree()
+    );
     for span in ours() {
         for (key, value) in &span.attributes {
             assert!(!value.is_empty(), "{key} is empty: {span:?}");
-            let is_number =
-                ["http.response.status_code", "http.request.resend_count", "server.port", "rpc.grpc.status_code"]
-                    .contains(&key.as_str());
+            let is_number = [
+                "http.response.status_code",
+                "http.request.resend_count",
+                "server.port",
+                "rpc.grpc.status_code",
+            ]
+            .contains(&key.as_str());
             let wanted = if is_number { "intValue" } else { "stringValue" };
             if is_number || key.starts_with("k8s.") || key.starts_with("switchyard.") {
                 assert_eq!(span.kinds[key], wanted, "{key}: {span:?}");
@@ -253,7 +305,8 @@ async fn whole_trace_is_as_the_conventions_say() {
         if let Some(address) = span.attribute("server.address") {
             assert!(!address.contains(':') && span.attribute("server.port").is_some(), "{span:?}");
         }
-        let is_call = span.attributes.contains_key("rpc.system") && span.name.starts_with("switchyard.");
+        let is_call =
+            span.attributes.contains_key("rpc.system") && span.name.starts_with("switchyard.");
         if span.error.is_some() && span.name != "run" && !is_call {
             assert!(span.attribute("error.type").is_some(), "{span:?}");
         }

@@ -14,9 +14,11 @@ async fn designs_that_share_a_namespace_keep_what_is_theirs() {
     let namespace = format!("two-designs-{}", uuid::Uuid::new_v4().simple());
     let design = || Design::new().component(&namespace, ("v1", "Namespace"), &[], "{}");
     let first = design().config_map("settings", &namespace, &[]);
-    let second = design().config_map("settings", &namespace, &[]).config_map("own", &namespace, &[]);
+    let second =
+        design().config_map("settings", &namespace, &[]).config_map("own", &namespace, &[]);
     let deploy_first = client::deploy(first.text(), &["main"]);
-    let deploy_second = client::deploy(second.text().replace("colour: blue", "colour: green"), &["main"]);
+    let deploy_second =
+        client::deploy(second.text().replace("colour: blue", "colour: green"), &["main"]);
 
     let outcome = world.run(deploy_first.clone()).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
@@ -35,11 +37,16 @@ async fn designs_that_share_a_namespace_keep_what_is_theirs() {
         let outcome = world.run(deploy_first.clone()).await;
         for name in [&*namespace, "settings"] {
             let target = outcome.target(name, "main").unwrap();
-            assert_eq!((target.change(), target.evidence()), (Change::Unchanged, Evidence::Listed), "{target:#?}");
+            assert_eq!(
+                (target.change(), target.evidence()),
+                (Change::Unchanged, Evidence::Listed),
+                "{target:#?}"
+            );
         }
     };
     is_whole().await;
-    let outcome = world.run(PlanRequest { operation: Operation::Undeploy.into(), ..deploy_second }).await;
+    let outcome =
+        world.run(PlanRequest { operation: Operation::Undeploy.into(), ..deploy_second }).await;
     assert_eq!(outcome.target("own", "main").unwrap().change(), Change::Removed);
     is_whole().await;
 

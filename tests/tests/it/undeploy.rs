@@ -1,4 +1,5 @@
-//! Undeploying designs (S20, S21, D18, D19), on a cluster whose controller manager removes namespaces and collects garbage.
+//! Undeploying designs (S20, S21, D18, D19), on a cluster whose controller manager removes
+//! namespaces and collects garbage.
 
 use std::time::Duration;
 
@@ -7,7 +8,9 @@ use kube::{
     Api,
     api::{Patch, PatchParams, PostParams},
 };
-use switchyard_proto::v1::{Change, Evidence, Operation, Outcome, PlanRequest, RunOptions, Verdict};
+use switchyard_proto::v1::{
+    Change, Evidence, Operation, Outcome, PlanRequest, RunOptions, Verdict,
+};
 use switchyard_tests::client;
 
 use crate::{
@@ -28,7 +31,8 @@ fn undeploy(design: &Design) -> PlanRequest {
     PlanRequest { operation: Operation::Undeploy.into(), options, ..deploy(design) }
 }
 
-/// S20, D18, cases 62, 66: dependents first, until they are proven gone; a second undeploy is harmless; deploying again works.
+/// S20, D18, cases 62, 66: dependents first, until they are proven gone; a second undeploy is
+/// harmless; deploying again works.
 #[tokio::test]
 async fn what_was_deployed_goes_dependents_first_and_comes_again() {
     let world = World::shared().await;
@@ -59,14 +63,18 @@ async fn what_was_deployed_goes_dependents_first_and_comes_again() {
 
     let again = world.run(undeploy(&design)).await;
     assert_eq!(again.verdict(), Verdict::Succeeded);
-    assert!(again.targets().all(|target| target.change() == Change::Absent), "{:#?}", again.results);
+    assert!(
+        again.targets().all(|target| target.change() == Change::Absent),
+        "{:#?}",
+        again.results
+    );
 
     let up = world.run(deploy(&design)).await;
     assert!(up.targets().all(|target| target.change() == Change::Created), "{:#?}", up.results);
 }
 
-/// S21, case 65: the dependencies of an object that cannot be removed stay; finalizers are named and never changed; when they
-/// have been cleared, the same undeploy completes (case 73).
+/// S21, case 65: the dependencies of an object that cannot be removed stay; finalizers are named
+/// and never changed; when they have been cleared, the same undeploy completes (case 73).
 #[tokio::test]
 async fn object_that_stays_holds_back_what_it_depends_on_and_nobody_else() {
     let world = World::shared().await;
@@ -82,7 +90,8 @@ async fn object_that_stays_holds_back_what_it_depends_on_and_nobody_else() {
     api.patch("api", &PatchParams::default(), &Patch::Merge(&finalizer)).await.unwrap();
 
     let mut request = undeploy(&design);
-    request.options.as_mut().unwrap().step_timeout = Some(prost_types::Duration { seconds: RUNS_OUT, nanos: 0 });
+    request.options.as_mut().unwrap().step_timeout =
+        Some(prost_types::Duration { seconds: RUNS_OUT, nanos: 0 });
     let down = world.run(request).await;
     let outcomes = down.outcomes();
     assert_eq!(outcomes["web"], Outcome::Succeeded);
@@ -108,14 +117,18 @@ async fn object_that_stays_holds_back_what_it_depends_on_and_nobody_else() {
 async fn cancel_interrupts_the_wait_until_an_object_is_gone() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("lingers").await.unwrap();
-    let design = Design::new().config_map("db", &namespace, &[]).config_map("api", &namespace, &["db"]);
+    let design =
+        Design::new().config_map("db", &namespace, &[]).config_map("api", &namespace, &["db"]);
     world.run(deploy(&design)).await;
     let api = config_maps(world, &namespace).await;
     let finalizer = |list| Patch::Merge(serde_json::json!({"metadata": {"finalizers": list}}));
-    api.patch("api", &PatchParams::default(), &finalizer(Some(["example.com/protect"]))).await.unwrap();
+    api.patch("api", &PatchParams::default(), &finalizer(Some(["example.com/protect"])))
+        .await
+        .unwrap();
 
     let mut request = undeploy(&design);
-    request.options.as_mut().unwrap().step_timeout = Some(prost_types::Duration { seconds: 600, nanos: 0 });
+    request.options.as_mut().unwrap().step_timeout =
+        Some(prost_types::Duration { seconds: 600, nanos: 0 });
     let client = world.client().await;
     let plan = client.plan(request).await.unwrap();
     let mut execution = client.execute(plan, world.access()).await.unwrap();
@@ -134,7 +147,8 @@ async fn cancel_interrupts_the_wait_until_an_object_is_gone() {
 async fn what_does_not_carry_the_designs_ownership_label_is_left_in_place() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("marked").await.unwrap();
-    let design = Design::new().config_map("mine", &namespace, &[]).config_map("bare", &namespace, &[]);
+    let design =
+        Design::new().config_map("mine", &namespace, &[]).config_map("bare", &namespace, &[]);
     let other = Design::new().config_map("mine", &namespace, &[]);
     let api = config_maps(world, &namespace).await;
     let bare = ConfigMap {
@@ -153,7 +167,8 @@ async fn what_does_not_carry_the_designs_ownership_label_is_left_in_place() {
     }
 }
 
-/// D19, cases 70, 71: definitions and namespaces with objects of others are kept and named, unless `delete_foreign` is set.
+/// D19, cases 70, 71: definitions and namespaces with objects of others are kept and named, unless
+/// `delete_foreign` is set.
 #[tokio::test]
 async fn crd_and_namespace_with_foreign_contents_are_kept_and_named() {
     let world = World::shared().await;
@@ -161,8 +176,9 @@ async fn crd_and_namespace_with_foreign_contents_are_kept_and_named() {
     let group = format!("g{tag}.example");
     let namespace = format!("kept-{tag}");
     let crd = format!(
-        "{{spec: {{group: {group}, scope: Cluster, names: {{plural: gadgets, singular: gadget, kind: Gadget}}, versions: \
-         [{{name: v1, served: true, storage: true, schema: {{openAPIV3Schema: {{type: object}}}}}}]}}}}"
+        "{{spec: {{group: {group}, scope: Cluster, names: {{plural: gadgets, singular: gadget, \
+         kind: Gadget}}, versions: [{{name: v1, served: true, storage: true, schema: \
+         {{openAPIV3Schema: {{type: object}}}}}}]}}}}"
     );
     let crd_name = format!("gadgets.{group}");
     let design = Design::new().component(&namespace, ("v1", "Namespace"), &[], "{}").component(
@@ -172,13 +188,19 @@ async fn crd_and_namespace_with_foreign_contents_are_kept_and_named() {
         &crd,
     );
     let version = format!("{group}/v1");
-    let foreign =
-        Design::new().config_map("theirs", &namespace, &[]).component("theirs-too", (&version, "Gadget"), &[], "{}");
+    let foreign = Design::new().config_map("theirs", &namespace, &[]).component(
+        "theirs-too",
+        (&version, "Gadget"),
+        &[],
+        "{}",
+    );
     world.run(deploy(&design)).await;
     assert_eq!(world.run(deploy(&foreign)).await.verdict(), Verdict::Succeeded);
 
     let kept = world.run(undeploy(&design)).await;
-    for (name, wanted) in [(namespace.as_str(), "configmaps"), (crd_name.as_str(), "gadgets theirs-too")] {
+    for (name, wanted) in
+        [(namespace.as_str(), "configmaps"), (crd_name.as_str(), "gadgets theirs-too")]
+    {
         let failure = kept.target(name, "main").unwrap().error.clone().unwrap();
         assert_eq!(failure.reason, "FOREIGN_CONTENTS", "{}", failure.message);
         assert!(failure.message.contains(wanted), "{}", failure.message);
@@ -197,13 +219,14 @@ async fn crd_and_namespace_with_foreign_contents_are_kept_and_named() {
     assert!(down.targets().all(|target| target.change() == Change::Absent), "{:#?}", down.results);
 }
 
-/// Case 207: objects that controllers create in a namespace do not count as contents, whether they are created in every namespace
-/// or for an object of the design that is gone.
+/// Case 207: objects that controllers create in a namespace do not count as contents, whether they
+/// are created in every namespace or for an object of the design that is gone.
 #[tokio::test]
 async fn namespace_goes_with_what_controllers_put_into_it() {
     let world = World::shared().await;
     let namespace = format!("crowded-{}", &uuid::Uuid::new_v4().simple().to_string()[..8]);
-    let template = "template: {metadata: {labels: {a: b}}, spec: {containers: [{name: c, image: i}]}}";
+    let template =
+        "template: {metadata: {labels: {a: b}}, spec: {containers: [{name: c, image: i}]}}";
     let spec = format!("spec: {{replicas: 3, selector: {{matchLabels: {{a: b}}}}, {template}}}");
     let design = Design::new()
         .component(&namespace, ("v1", "Namespace"), &[], "{}")
@@ -217,14 +240,20 @@ async fn namespace_goes_with_what_controllers_put_into_it() {
             "front",
             ("v1", "Service"),
             &[&namespace],
-            &format!("{{metadata: {{namespace: {namespace}}}, spec: {{selector: {{a: b}}, ports: [{{port: 80}}]}}}}"),
+            &format!(
+                "{{metadata: {{namespace: {namespace}}}, spec: {{selector: {{a: b}}, ports: \
+                 [{{port: 80}}]}}}}"
+            ),
         );
     let mut request = deploy(&design);
     request.options = Some(RunOptions { wait_until_ready: true, ..RunOptions::default() });
     assert_eq!(world.run(request).await.verdict(), Verdict::Succeeded);
     let api = config_maps(world, &namespace).await;
     let certificate = ConfigMap {
-        metadata: kube::api::ObjectMeta { name: Some("istio-ca-root-cert".into()), ..Default::default() },
+        metadata: kube::api::ObjectMeta {
+            name: Some("istio-ca-root-cert".into()),
+            ..Default::default()
+        },
         ..Default::default()
     };
     api.create(&PostParams::default(), &certificate).await.unwrap();
@@ -235,7 +264,8 @@ async fn namespace_goes_with_what_controllers_put_into_it() {
     assert!(Api::<Namespace>::all(client).get_opt(&namespace).await.unwrap().is_none());
 }
 
-/// Case 71: a namespace whose deletion hangs fails at the timeout, with the controller's message about the cause.
+/// Case 71: a namespace whose deletion hangs fails at the timeout, with the controller's message
+/// about the cause.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn namespace_that_hangs_says_what_it_waits_for() {
@@ -283,12 +313,16 @@ async fn namespaces_that_every_cluster_needs_are_never_deleted() {
 async fn what_an_object_owns_goes_with_it() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("owned").await.unwrap();
-    let template = "template: {metadata: {labels: {a: b}}, spec: {containers: [{name: c, image: i}]}}";
+    let template =
+        "template: {metadata: {labels: {a: b}}, spec: {containers: [{name: c, image: i}]}}";
     let design = Design::new().component(
         "web",
         ("apps/v1", "Deployment"),
         &[],
-        &format!("{{metadata: {{namespace: {namespace}}}, spec: {{replicas: 1, selector: {{matchLabels: {{a: b}}}}, {template}}}}}"),
+        &format!(
+            "{{metadata: {{namespace: {namespace}}}, spec: {{replicas: 1, selector: \
+             {{matchLabels: {{a: b}}}}, {template}}}}}"
+        ),
     );
     assert_eq!(world.run(deploy(&design)).await.verdict(), Verdict::Succeeded);
     let client = world.cluster().client().await.unwrap();
@@ -298,33 +332,71 @@ async fn what_an_object_owns_goes_with_it() {
     eventually(async || sets.list(&Default::default()).await.unwrap().items.is_empty()).await;
 }
 
-/// D18: API servers answer a DELETE in a different way for each kind. Whichever it is, the object is gone when it counts as removed.
+/// D18: API servers answer a DELETE in a different way for each kind. Whichever it is, the object
+/// is gone when it counts as removed.
 #[tokio::test]
 async fn objects_of_the_kinds_people_use_are_gone_when_they_count_as_removed() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("gone-kinds").await.unwrap();
     let containers = "containers: [{name: c, image: i}]";
     let pods = format!(
-        "selector: {{matchLabels: {{a: b}}}}, template: {{metadata: {{labels: {{a: b}}}}, spec: {{{containers}}}}}"
+        "selector: {{matchLabels: {{a: b}}}}, template: {{metadata: {{labels: {{a: b}}}}, spec: \
+         {{{containers}}}}}"
     );
     let claim = "accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}";
     let job = format!("template: {{spec: {{restartPolicy: Never, {containers}}}}}");
-    // Name, version, kind, plural, the rest of the configuration, and whether the answer to the DELETE proves that it is gone.
+    // Name, version, kind, plural, the rest of the configuration, and whether the answer to the
+    // DELETE proves that it is gone.
     let objects = [
-        ("web", "apps/v1", "Deployment", "deployments", format!("spec: {{replicas: 2, {pods}}}"), true),
-        ("db", "apps/v1", "StatefulSet", "statefulsets", format!("spec: {{serviceName: db, {pods}}}"), true),
+        (
+            "web",
+            "apps/v1",
+            "Deployment",
+            "deployments",
+            format!("spec: {{replicas: 2, {pods}}}"),
+            true,
+        ),
+        (
+            "db",
+            "apps/v1",
+            "StatefulSet",
+            "statefulsets",
+            format!("spec: {{serviceName: db, {pods}}}"),
+            true,
+        ),
         ("job", "batch/v1", "Job", "jobs", format!("spec: {{{job}}}"), true),
         ("front", "v1", "Service", "services", "spec: {ports: [{port: 80}]}".into(), true),
-        ("account", "v1", "ServiceAccount", "serviceaccounts", "automountServiceAccountToken: false".into(), true),
+        (
+            "account",
+            "v1",
+            "ServiceAccount",
+            "serviceaccounts",
+            "automountServiceAccountToken: false".into(),
+            true,
+        ),
         ("secret", "v1", "Secret", "secrets", "stringData: {a: b}".into(), true),
         ("role", "rbac.authorization.k8s.io/v1", "Role", "roles", "rules: []".into(), true),
         // A pod has a grace period, and a claim has a finalizer.
         ("pod", "v1", "Pod", "pods", format!("spec: {{{containers}}}"), false),
-        ("claim", "v1", "PersistentVolumeClaim", "persistentvolumeclaims", format!("spec: {{{claim}}}"), false),
+        (
+            "claim",
+            "v1",
+            "PersistentVolumeClaim",
+            "persistentvolumeclaims",
+            format!("spec: {{{claim}}}"),
+            false,
+        ),
     ];
-    let add = |design: Design, (name, version, kind, _, rest, _): &(&str, &str, &str, &str, String, bool)| {
-        design.component(name, (version, kind), &[], &format!("{{metadata: {{namespace: {namespace}}}, {rest}}}"))
-    };
+    let add =
+        |design: Design,
+         (name, version, kind, _, rest, _): &(&str, &str, &str, &str, String, bool)| {
+            design.component(
+                name,
+                (version, kind),
+                &[],
+                &format!("{{metadata: {{namespace: {namespace}}}, {rest}}}"),
+            )
+        };
     let design = objects.iter().fold(Design::new(), add);
     assert_eq!(world.run(deploy(&design)).await.verdict(), Verdict::Succeeded);
     let client = world.cluster().client().await.unwrap();
@@ -337,11 +409,20 @@ async fn objects_of_the_kinds_people_use_are_gone_when_they_count_as_removed() {
     for (name, version, _, plural, _, proven_by_response) in &objects {
         let root = if version.contains('/') { "apis" } else { "api" };
         let path = format!("/{root}/{version}/namespaces/{namespace}/{plural}/{name}");
-        let read = client.request::<serde_json::Value>(http::Request::get(path).body(Vec::new()).unwrap()).await;
-        assert!(matches!(&read, Err(kube::Error::Api(status)) if status.code == 404), "{name}: {read:?}");
+        let read = client
+            .request::<serde_json::Value>(http::Request::get(path).body(Vec::new()).unwrap())
+            .await;
+        assert!(
+            matches!(&read, Err(kube::Error::Api(status)) if status.code == 404),
+            "{name}: {read:?}"
+        );
         let target = down.target(name, "main").unwrap();
         let evidence = if *proven_by_response { Evidence::Written } else { Evidence::Read };
-        assert_eq!((target.change(), target.evidence()), (Change::Removed, evidence), "{target:#?}");
+        assert_eq!(
+            (target.change(), target.evidence()),
+            (Change::Removed, evidence),
+            "{target:#?}"
+        );
     }
 }
 
@@ -350,13 +431,23 @@ async fn objects_of_the_kinds_people_use_are_gone_when_they_count_as_removed() {
 async fn namespace_is_watched_until_it_is_gone_with_what_earlier_versions_left_in_it() {
     let world = World::shared().await;
     let namespace = format!("earlier-{}", &uuid::Uuid::new_v4().simple().to_string()[..8]);
-    let with_namespace = |design: Design| design.component(&namespace, ("v1", "Namespace"), &[], "{}");
-    let first = with_namespace(Design::new()).config_map("kept", &namespace, &[]).config_map("old", &namespace, &[]);
+    let with_namespace =
+        |design: Design| design.component(&namespace, ("v1", "Namespace"), &[], "{}");
+    let first = with_namespace(Design::new()).config_map("kept", &namespace, &[]).config_map(
+        "old",
+        &namespace,
+        &[],
+    );
     assert_eq!(world.run(deploy(&first)).await.verdict(), Verdict::Succeeded);
     let next = with_namespace(first.next_version()).config_map("kept", &namespace, &[]);
 
     let down = world.run(undeploy(&next)).await;
-    assert_eq!((down.verdict(), down.summary.left_overs), (Verdict::Succeeded, 0), "{:#?}", down.summary);
+    assert_eq!(
+        (down.verdict(), down.summary.left_overs),
+        (Verdict::Succeeded, 0),
+        "{:#?}",
+        down.summary
+    );
     let client = world.cluster().client().await.unwrap();
     assert!(Api::<Namespace>::all(client).get_opt(&namespace).await.unwrap().is_none());
 }

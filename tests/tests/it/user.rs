@@ -56,7 +56,11 @@ impl User {
 
     /// Returns a user whose contexts name this namespace.
     pub(crate) fn in_namespace(kubeconfig: &Kubeconfig, namespace: &str) -> Self {
-        Self::new(&kubeconfig.to_string().replace("  context:\n", &format!("  context:\n    namespace: {namespace}\n")))
+        Self::new(
+            &kubeconfig
+                .to_string()
+                .replace("  context:\n", &format!("  context:\n    namespace: {namespace}\n")),
+        )
     }
 
     /// Writes a file into the home folder.
@@ -78,7 +82,11 @@ impl User {
         shell.env("XDG_STATE_HOME", self.folder.path().join("state"));
         shell.env(
             "PATH",
-            format!("{}:{}/bin:/usr/bin:/bin", program.parent().unwrap().display(), self.folder.path().display()),
+            format!(
+                "{}:{}/bin:/usr/bin:/bin",
+                program.parent().unwrap().display(),
+                self.folder.path().display()
+            ),
         );
         shell
     }
@@ -88,23 +96,34 @@ impl User {
         let output = self.shell(line).await.stdin(Stdio::null()).output();
         let output = tokio::time::timeout(LIMIT, output).await.expect(line).unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
-        Ran { code: output.status.code().unwrap(), out: text(output.stdout), err: text(output.stderr) }
+        Ran {
+            code: output.status.code().unwrap(),
+            out: text(output.stdout),
+            err: text(output.stderr),
+        }
     }
 
     /// Starts a line of the shell without a terminal.
     pub(crate) async fn start(&self, line: &str) -> Going {
         let mut shell = self.shell(&format!("exec {line} 2>&1")).await;
-        Going { child: shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap(), said: Vec::new() }
+        Going {
+            child: shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap(),
+            said: Vec::new(),
+        }
     }
 
     /// Starts a line on a terminal, which script(1) of util-linux provides.
     pub(crate) async fn on_terminal(&self, line: &str) -> Going {
-        self.start(&format!("script --quiet --return --command 'stty cols 200 rows 50; {line}' /dev/null")).await
+        self.start(&format!(
+            "script --quiet --return --command 'stty cols 200 rows 50; {line}' /dev/null"
+        ))
+        .await
     }
 }
 
 impl Ran {
-    /// Asserts the exit code, and that standard output has these texts. Runs of spaces count as one.
+    /// Asserts the exit code, and that standard output has these texts. Runs of spaces count as
+    /// one.
     #[track_caller]
     pub(crate) fn ends(&self, code: i32, wanted: &[&str]) -> &Self {
         assert_eq!(self.code, code, "{}{}", self.out, self.err);
@@ -140,15 +159,19 @@ impl Going {
 
     /// Waits until the output has this text, and returns all of it so far.
     pub(crate) async fn until(&mut self, wanted: &str) -> String {
-        // A command that waits keeps writing lines, so a limit for each read would never be reached.
+        // A command that waits keeps writing lines, so a limit for each read would never be
+        // reached.
         let deadline = tokio::time::Instant::now() + LIMIT;
         loop {
             let said = String::from_utf8_lossy(&self.said).into_owned();
             if said.contains(wanted) {
                 return said;
             }
-            let read =
-                tokio::time::timeout_at(deadline, self.child.stdout.as_mut().unwrap().read_buf(&mut self.said)).await;
+            let read = tokio::time::timeout_at(
+                deadline,
+                self.child.stdout.as_mut().unwrap().read_buf(&mut self.said),
+            )
+            .await;
             assert!(matches!(read, Ok(Ok(1..))), "no `{wanted}` in\n{said}");
         }
     }

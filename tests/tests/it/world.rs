@@ -1,4 +1,5 @@
-//! One cluster with controllers and simulated pods, and both programs, for tests that need an active cluster.
+//! One cluster with controllers and simulated pods, and both programs, for tests that need an
+//! active cluster.
 
 use std::{
     sync::{Arc, LazyLock, Weak},
@@ -15,19 +16,22 @@ use switchyard_tests::{
 };
 use tokio::sync::{Mutex, OnceCell, Semaphore, SemaphorePermit};
 
-/// Longer than any run here takes, so that a hanging run fails the test. It is also the step timeout of a run that deletes a
-/// namespace: on a busy machine, the namespace controller can need longer than the default of a minute.
+/// Longer than any run here takes, so that a hanging run fails the test. It is also the step
+/// timeout of a run that deletes a namespace: on a busy machine, the namespace controller can need
+/// longer than the default of a minute.
 pub(crate) const LIMIT: Duration = Duration::from_secs(240);
 
-/// Timeout in seconds for runs in which a step is meant to time out. The healthy steps of the run have the same timeout,
-/// and a last attempt may get only an eighth of it, so it is far longer than a request takes on a busy machine.
-/// It is longer with the exhaustive tests, because they keep the machine busier.
+/// Timeout in seconds for runs in which a step is meant to time out. The healthy steps of the run
+/// have the same timeout, and a last attempt may get only an eighth of it, so it is far longer than
+/// a request takes on a busy machine. It is longer with the exhaustive tests, because they keep the
+/// machine busier.
 pub(crate) const RUNS_OUT: i64 = if cfg!(exhaustive) { 20 } else { 10 };
 /// The same in milliseconds.
 pub(crate) const RUNS_OUT_MS: u64 = RUNS_OUT.unsigned_abs() * 1_000;
 
-/// Waits for the turn of a test that starts API servers or keeps the processor busy. One more than there are cores
-/// may run, so that the servers which all tests share still get their time. A test that asks twice may wait for ever.
+/// Waits for the turn of a test that starts API servers or keeps the processor busy. One more than
+/// there are cores may run, so that the servers which all tests share still get their time. A test
+/// that asks twice may wait for ever.
 pub(crate) async fn heavy() -> SemaphorePermit<'static> {
     static TURNS: LazyLock<Semaphore> =
         LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, usize::from) + 1));
@@ -48,8 +52,9 @@ pub(crate) async fn eventually(what: &str, mut done: impl AsyncFnMut() -> bool) 
     }
 }
 
-/// Waits until the API server publishes the schema of a new CRD, which it does some time after it serves the kind. An object
-/// that is applied before then lacks the annotation `switchyard.dev/applied`, so a later run writes it although nothing changed.
+/// Waits until the API server publishes the schema of a new CRD, which it does some time after it
+/// serves the kind. An object that is applied before then lacks the annotation
+/// `switchyard.dev/applied`, so a later run writes it although nothing changed.
 pub(crate) async fn until_schema_is_published(client: &kube::Client, api_version: &str) {
     eventually(&format!("the schema of {api_version}"), async || {
         let request = http::Request::get("/openapi/v3").body(Vec::new()).unwrap();
@@ -59,7 +64,8 @@ pub(crate) async fn until_schema_is_published(client: &kube::Client, api_version
     .await;
 }
 
-/// A control plane that neighbouring tests share. It stops with its last user, since even an idle API server takes processor time.
+/// A control plane that neighbouring tests share. It stops with its last user, since even an idle
+/// API server takes processor time.
 pub(crate) struct SharedPlane(Mutex<Weak<ControlPlane>>);
 
 impl SharedPlane {
@@ -96,7 +102,8 @@ impl World {
         let start = || async {
             let (token, user) = Self::DEPLOYER;
             let control_plane = ControlPlane::builder().audit().token_user(token, user, &[]);
-            let control_plane = control_plane.controller_manager().scheduler().kwok().start().await?;
+            let control_plane =
+                control_plane.controller_manager().scheduler().kwok().start().await?;
             let planner = Program::Planner.prepare().start().await?;
             let executor = Program::Executor.prepare().start().await?;
             anyhow::Ok(Self { control_plane, planner, executor })
@@ -122,7 +129,11 @@ impl World {
         self.run_with(request, self.access()).await
     }
 
-    pub(crate) async fn run_with(&self, request: PlanRequest, access: Vec<ClusterAccess>) -> client::Outcome {
+    pub(crate) async fn run_with(
+        &self,
+        request: PlanRequest,
+        access: Vec<ClusterAccess>,
+    ) -> client::Outcome {
         let client = self.client().await;
         let run = tokio::time::timeout(LIMIT, client.run(request, access));
         run.await.expect("the run ends").expect("the run starts")

@@ -1,8 +1,9 @@
 //! Compares what the planner reads and writes with Go's parsers (cases 211–217).
 //!
-//! Kubernetes and Meshery read YAML with `sigs.k8s.io/yaml`. Thousands of documents, written, generated and mutated, are read by
-//! it and by the planner's parsers: for JSON, for block style, and for all of YAML. Each difference must be a decision in
-//! `docs/meshery/yaml.md`. Go must also read the planner's output with the intended meaning.
+//! Kubernetes and Meshery read YAML with `sigs.k8s.io/yaml`. Thousands of documents, written,
+//! generated and mutated, are read by it and by the planner's parsers: for JSON, for block style,
+//! and for all of YAML. Each difference must be a decision in `docs/meshery/yaml.md`. Go must also
+//! read the planner's output with the intended meaning.
 
 mod decided;
 mod documents;
@@ -25,7 +26,8 @@ use switchyard_tests::sandbox::{Tool, Toolbox};
 use self::decided::{Met, ROWS};
 use self::documents::Dice;
 
-/// Go's result for a document. Numbers are maps with one key, [`NUMBER`], and the text of the number.
+/// Go's result for a document. Numbers are maps with one key, [`NUMBER`], and the text of the
+/// number.
 #[derive(Debug, Default, Deserialize)]
 struct Judgement {
     yaml: Value,
@@ -47,7 +49,8 @@ struct Judgement {
 const NUMBER: &str = "$number";
 
 /// Characters that are line breaks in YAML 1.1, and substitutes for them that are in no document.
-const SEPARATORS: [(char, &str); 3] = [('\u{85}', "\u{e085}"), ('\u{2028}', "\u{e028}"), ('\u{2029}', "\u{e029}")];
+const SEPARATORS: [(char, &str); 3] =
+    [('\u{85}', "\u{e085}"), ('\u{2028}', "\u{e028}"), ('\u{2029}', "\u{e029}")];
 
 async fn judged(documents: &[String]) -> Vec<Judgement> {
     let tools = Toolbox::get(&[Tool::YamlJudge]).await.unwrap();
@@ -115,10 +118,15 @@ fn wrong(met: &mut Met, document: &str, way: &str, go: &Judgement) -> Option<Str
         (Ok(_), None) if met.passed_over(go) || met.read(document, &go.error) => None,
         (Ok(_), None) => Some(format!("read by us alone; Go says {:?}", go.error)),
         (Err(_), None) => None,
-        // The parser for JSON runs first, and its error is reported if both fail. Its document comes a second time, as YAML.
-        (Err(problem), Some(_)) if !go.is_json && problem.message.starts_with("not valid JSON") => None,
+        // The parser for JSON runs first, and its error is reported if both fail. Its document
+        // comes a second time, as YAML.
+        (Err(problem), Some(_)) if !go.is_json && problem.message.starts_with("not valid JSON") => {
+            None
+        }
         (Err(problem), Some(_)) if met.refused(document, &problem, go) => None,
-        (Err(problem), Some(_)) => Some(format!("refused by us alone: {} {}", problem.kind.as_str(), problem.message)),
+        (Err(problem), Some(_)) => {
+            Some(format!("refused by us alone: {} {}", problem.kind.as_str(), problem.message))
+        }
     }
 }
 
@@ -140,7 +148,9 @@ async fn documents_mean_to_the_planner_what_they_mean_to_go() {
     let mut all_wrong = Vec::new();
     for (document, go) in documents.iter().zip(judged(&asked).await) {
         for way in ways(document) {
-            all_wrong.extend(wrong(&mut met, document, &way, &go).map(|what| format!("{way:?}\n  {what}")));
+            all_wrong.extend(
+                wrong(&mut met, document, &way, &go).map(|what| format!("{way:?}\n  {what}")),
+            );
         }
     }
     let first = all_wrong.iter().take(40).cloned().collect::<Vec<_>>().join("\n");
@@ -152,9 +162,15 @@ async fn documents_mean_to_the_planner_what_they_mean_to_go() {
 
 #[test]
 fn every_decision_stands_in_the_documentation() {
-    let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/meshery/yaml.md")).unwrap();
+    let text =
+        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/meshery/yaml.md"))
+            .unwrap();
     // One more row is about limits, which no document here reaches.
-    assert_eq!(text.lines().filter(|line| line.starts_with("| ")).count(), ROWS.len() + 2, "a row without a decision");
+    assert_eq!(
+        text.lines().filter(|line| line.starts_with("| ")).count(),
+        ROWS.len() + 2,
+        "a row without a decision"
+    );
     for row in ROWS {
         assert!(text.contains(&format!("| {row} |")), "{row}");
     }
@@ -164,19 +180,26 @@ fn every_decision_stands_in_the_documentation() {
 #[tokio::test]
 #[ignore = "needs the public corpus, in the folder that SWITCHYARD_CORPUS names"]
 async fn designs_from_the_field_mean_the_same_to_go() {
-    let folder =
-        Path::new(&std::env::var("SWITCHYARD_CORPUS").expect("SWITCHYARD_CORPUS names the folder of the corpus"))
-            .join("designs");
+    let folder = Path::new(
+        &std::env::var("SWITCHYARD_CORPUS")
+            .expect("SWITCHYARD_CORPUS names the folder of the corpus"),
+    )
+    .join("designs");
     let entries = fs::read_dir(folder).unwrap();
     let paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
-    let (paths, documents): (Vec<_>, Vec<_>) =
-        paths.into_iter().filter_map(|path| Some((path.clone(), fs::read_to_string(path).ok()?))).unzip();
+    let (paths, documents): (Vec<_>, Vec<_>) = paths
+        .into_iter()
+        .filter_map(|path| Some((path.clone(), fs::read_to_string(path).ok()?)))
+        .unzip();
     let mut met = Met::default();
     let asked: Vec<_> = documents.iter().map(|document| met.lines(document)).collect();
     let mut all_wrong = Vec::new();
     for ((path, document), go) in paths.iter().zip(&documents).zip(judged(&asked).await) {
         for way in ways(document) {
-            all_wrong.extend(wrong(&mut met, document, &way, &go).map(|what| format!("{}: {what}", path.display())));
+            all_wrong.extend(
+                wrong(&mut met, document, &way, &go)
+                    .map(|what| format!("{}: {what}", path.display())),
+            );
         }
     }
     assert!(all_wrong.is_empty(), "{}", all_wrong.join("\n"));
@@ -185,7 +208,8 @@ async fn designs_from_the_field_mean_the_same_to_go() {
 #[tokio::test]
 async fn json_is_the_same_to_every_reader() {
     let mut dice = Dice(0x00c0_ffee_0000_0001);
-    let documents: Vec<String> = (0..500).map(|_| json!({"a": value(&mut dice, 4)}).to_string()).collect();
+    let documents: Vec<String> =
+        (0..500).map(|_| json!({"a": value(&mut dice, 4)}).to_string()).collect();
     let mut met = Met::default();
     for (document, go) in documents.iter().zip(judged(&documents).await) {
         assert!(go.is_json, "{document}");
@@ -198,8 +222,8 @@ async fn json_is_the_same_to_every_reader() {
 }
 
 const TEXTS: &[&str] = &[
-    "", "a", "yes", "1", "null", "a b", "a\nb", "\t", "\"", "\\", "é", "😀", "{", "# a", "a: b", "- a", "1e3", "~",
-    "\u{a0}", "\r\n",
+    "", "a", "yes", "1", "null", "a b", "a\nb", "\t", "\"", "\\", "é", "😀", "{", "# a", "a: b",
+    "- a", "1e3", "~", "\u{a0}", "\r\n",
 ];
 
 fn value(dice: &mut Dice, depth: usize) -> Value {
@@ -211,8 +235,8 @@ fn value(dice: &mut Dice, depth: usize) -> Value {
         4 => json!(dice.one(TEXTS)),
         5 => (0..dice.roll(4)).map(|_| value(dice, depth - 1)).collect(),
         _ => {
-            let entries =
-                (0..dice.roll(4)).map(|number| (format!("k{number}{}", dice.one(TEXTS)), value(dice, depth - 1)));
+            let entries = (0..dice.roll(4))
+                .map(|number| (format!("k{number}{}", dice.one(TEXTS)), value(dice, depth - 1)));
             Value::Object(entries.collect::<Vec<_>>().into_iter().collect())
         }
     }
@@ -256,7 +280,9 @@ fn longest() -> [String; 3] {
 async fn what_the_planner_writes_is_read_by_go_as_what_was_meant() {
     let mut dice = Dice(0x0bad_cafe_0000_0001);
     let text = |dice: &mut Dice| -> String {
-        (0..dice.roll(12)).map(|_| if dice.roll(2) == 0 { *dice.one(SPECIAL) } else { 'x' }).collect()
+        (0..dice.roll(12))
+            .map(|_| if dice.roll(2) == 0 { *dice.one(SPECIAL) } else { 'x' })
+            .collect()
     };
     let mut meant = Vec::new();
     for number in 0..500 {
@@ -270,12 +296,19 @@ async fn what_the_planner_writes_is_read_by_go_as_what_was_meant() {
         }
         meant.push((format!("c{number}"), data));
     }
-    let plan = plan::plan(request(&design(&meant)), Layers { request: None, own: &Registry::builtin() }).unwrap();
+    let plan =
+        plan::plan(request(&design(&meant)), Layers { request: None, own: &Registry::builtin() })
+            .unwrap();
     let manifests: Vec<String> = plan.steps.into_iter().map(|step| step.payload.0).collect();
     assert_eq!(manifests.len(), meant.len());
-    for ((manifest, go), (name, data)) in manifests.iter().zip(judged(&manifests).await).zip(&meant) {
+    for ((manifest, go), (name, data)) in manifests.iter().zip(judged(&manifests).await).zip(&meant)
+    {
         assert_eq!(go.error, "", "{manifest}");
-        assert_eq!((&go.yaml["metadata"]["name"], &go.yaml["data"]), (&json!(name), data), "{manifest}");
+        assert_eq!(
+            (&go.yaml["metadata"]["name"], &go.yaml["data"]),
+            (&json!(name), data),
+            "{manifest}"
+        );
     }
 }
 
@@ -284,12 +317,22 @@ async fn keys_that_no_api_server_takes_are_refused() {
     for key in longest() {
         let longer = format!("{key}x");
         let meant = vec![("a".to_owned(), json!({&longer: "long"}))];
-        let refused = plan::plan(request(&design(&meant)), Layers { request: None, own: &Registry::builtin() });
-        let Err(plan::Refusal::Design { problems, .. }) = refused else { panic!("{} bytes are read", longer.len()) };
-        assert_eq!(problems.iter().map(|problem| problem.kind).collect::<Vec<_>>(), [Kind::LimitExceeded]);
+        let refused = plan::plan(
+            request(&design(&meant)),
+            Layers { request: None, own: &Registry::builtin() },
+        );
+        let Err(plan::Refusal::Design { problems, .. }) = refused else {
+            panic!("{} bytes are read", longer.len())
+        };
+        assert_eq!(
+            problems.iter().map(|problem| problem.kind).collect::<Vec<_>>(),
+            [Kind::LimitExceeded]
+        );
         // In the planner's own notation.
         let written = serde_json::to_string(&longer).unwrap().replace('\u{85}', "\\u0085");
-        let [go] = &judged(&[format!("{{{written}:1}}")]).await[..] else { panic!("one judgement") };
+        let [go] = &judged(&[format!("{{{written}:1}}")]).await[..] else {
+            panic!("one judgement")
+        };
         assert!(!go.error.is_empty(), "Go reads {} bytes", written.len());
     }
 }
@@ -298,8 +341,12 @@ fn design(data: &[(String, Value)]) -> String {
     let components: Vec<_> = data
         .iter()
         .map(|(name, data)| {
-            json!({"displayName": name, "component": {"kind": "ConfigMap", "version": "v1"}, "model": {"name": "kubernetes"},
-                "configuration": {"data": data}})
+            json!({
+                "displayName": name,
+                "component": {"kind": "ConfigMap", "version": "v1"},
+                "model": {"name": "kubernetes"},
+                "configuration": {"data": data},
+            })
         })
         .collect();
     json!({"name": "x", "components": components}).to_string()

@@ -28,7 +28,8 @@ stages:
 onFailure: rollBackAll
 "#;
 
-/// Serves `page` with the status `$CODE`, counts its responses for `metrics`, and is its own customer.
+/// Serves `page` with the status `$CODE`, counts its responses for `metrics`, and is its own
+/// customer.
 const SHOP: &str = r#"mkdir /tmp/cgi-bin; cd /tmp; touch 200 500
 cat > cgi-bin/page <<END
 #!/bin/sh
@@ -56,24 +57,41 @@ fn config_map(name: &str, data: Value) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": data})
 }
 
-/// Starts a Prometheus that scrapes the pods `app=web`, and gives the user `ci` all rights but that to its proxy.
+/// Starts a Prometheus that scrapes the pods `app=web`, and gives the user `ci` all rights but that
+/// to its proxy.
 async fn monitor(admin: &Team) {
     admin.write("services.yaml", &manifests(&[service("web", 8080), service("prometheus", 9090)]));
     admin.run("kubectl apply -f services.yaml").await.ends(0, &[]);
-    let address = admin.run("kubectl get service web -o jsonpath='{.spec.clusterIP}:8080'").await.out;
-    let job =
-        json!({"job_name": "web", "metrics_path": "/cgi-bin/metrics", "static_configs": [{"targets": [address]}]});
+    let address =
+        admin.run("kubectl get service web -o jsonpath='{.spec.clusterIP}:8080'").await.out;
+    let job = json!({
+        "job_name": "web",
+        "metrics_path": "/cgi-bin/metrics",
+        "static_configs": [{"targets": [address]}],
+    });
     let config = json!({"global": {"scrape_interval": "1s"}, "scrape_configs": [job]});
     let container = json!({
-        "name": "prometheus", "image": IMAGE, "args": ["--config.file=/v/config", "--storage.tsdb.path=/tmp/data"],
-        "readinessProbe": {"httpGet": {"port": 9090, "path": "/-/ready"}, "periodSeconds": 1, "timeoutSeconds": 30},
+        "name": "prometheus",
+        "image": IMAGE,
+        "args": ["--config.file=/v/config", "--storage.tsdb.path=/tmp/data"],
+        "readinessProbe": {
+            "httpGet": {"port": 9090, "path": "/-/ready"},
+            "periodSeconds": 1,
+            "timeoutSeconds": 30,
+        },
     });
-    let server =
-        workload("Deployment", "prometheus", pod_with_volume(container, json!({"configMap": {"name": "scrape"}})));
-    admin.write("prometheus.yaml", &manifests(&[config_map("scrape", json!({"config": config.to_string()})), server]));
-    let setup = "kubectl apply -f prometheus.yaml && \
-        kubectl create role ci --verb='*' --resource=deployments,replicasets,pods,configmaps,secrets,events,leases && \
-        kubectl create rolebinding ci --role=ci --user=ci";
+    let server = workload(
+        "Deployment",
+        "prometheus",
+        pod_with_volume(container, json!({"configMap": {"name": "scrape"}})),
+    );
+    admin.write(
+        "prometheus.yaml",
+        &manifests(&[config_map("scrape", json!({"config": config.to_string()})), server]),
+    );
+    let setup = "kubectl apply -f prometheus.yaml && kubectl create role ci --verb='*' \
+                 --resource=deployments,replicasets,pods,configmaps,secrets,events,leases && \
+                 kubectl create rolebinding ci --role=ci --user=ci";
     admin.run(setup).await.ends(0, &[]);
 }
 
@@ -85,24 +103,38 @@ async fn version_that_is_ready_and_responds_with_500_never_reaches_the_second_st
     node.import(&Image::of_program(IMAGE, program, "0").unwrap()).unwrap();
     let admin = Team::new(node, NAME).await;
     monitor(&admin).await;
-    let plane = ControlPlane::builder().cluster("second").controller_manager().start().await.unwrap();
-    let ci = Team::with(&node.kubeconfig_for("ci", &[]).unwrap().merge(plane.kubeconfig()), NAME).await;
+    let plane =
+        ControlPlane::builder().cluster("second").controller_manager().start().await.unwrap();
+    let ci =
+        Team::with(&node.kubeconfig_for("ci", &[]).unwrap().merge(plane.kubeconfig()), NAME).await;
     ci.run(&format!("kubectl --context second create namespace {NAME}")).await.ends(0, &[]);
-    let _kubelet = tokio::spawn(pods::simulate(Api::namespaced(plane.clusters()[0].client().await.unwrap(), NAME)));
+    let _kubelet = tokio::spawn(pods::simulate(Api::namespaced(
+        plane.clusters()[0].client().await.unwrap(),
+        NAME,
+    )));
     ci.write("fleet.yaml", FLEET);
     let flags = |timeout: &str| format!("-n {NAME} --fleet fleet.yaml --timeout {timeout}");
     let version_on = async |cluster: &str| {
         let path = "{.items[?(@.metadata.name==\"web\")]..env[0].value}";
-        ci.run(&format!("kubectl --context {cluster} -n {NAME} get deployments -o jsonpath='{path}'")).await.out
+        ci.run(&format!(
+            "kubectl --context {cluster} -n {NAME} get deployments -o jsonpath='{path}'"
+        ))
+        .await
+        .out
     };
 
-    ci.deploy(&[shop("good", "200")], &flags("3m")).await.ends(3, &["check errors is refused", "services/proxy"]);
-    let grant = "kubectl create role metrics --verb=get --resource=services/proxy --resource-name=prometheus:9090 && \
-        kubectl create rolebinding metrics --role=metrics --user=ci";
+    ci.deploy(&[shop("good", "200")], &flags("3m"))
+        .await
+        .ends(3, &["check errors is refused", "services/proxy"]);
+    let grant = "kubectl create role metrics --verb=get --resource=services/proxy \
+                 --resource-name=prometheus:9090 && kubectl create rolebinding metrics \
+                 --role=metrics --user=ci";
     admin.run(grant).await.ends(0, &[]);
     admin.until_pod_is("prometheus", "1/1 Running").await;
 
-    ci.deploy(&[shop("good", "200")], &flags("3m")).await.ends(0, &["check errors (at most 0.01): 0;", "succeeded"]);
+    ci.deploy(&[shop("good", "200")], &flags("3m"))
+        .await
+        .ends(0, &["check errors (at most 0.01): 0;", "succeeded"]);
 
     let bad = ci.deploy(&[shop("bad", "500")], &flags("3m")).await;
     bad.ends(4, &["above its max of 0.01", "failed, rolled back", "1 untouched second"]);

@@ -6,12 +6,16 @@ use switchyard_tests::sandbox::Node;
 
 use crate::{objects::*, team::Team};
 
-/// Returns whether a line succeeds that upgrades the chart in `chart` from a version that works to these objects.
+/// Returns whether a line succeeds that upgrades the chart in `chart` from a version that works to
+/// these objects.
 async fn upgrade_succeeds(node: &Node, namespace: &str, objects: &[Value], line: &str) -> bool {
     let team = Team::new(node, namespace).await;
     team.run("mkdir -p chart/templates").await.ends(0, &[]);
     team.write("chart/Chart.yaml", "{apiVersion: v2, name: app, version: 1.0.0}");
-    team.write("chart/templates/all.yaml", &manifests(&[with_spec(web(pod(container(IDLE))), json!({"replicas": 0}))]));
+    team.write(
+        "chart/templates/all.yaml",
+        &manifests(&[with_spec(web(pod(container(IDLE))), json!({"replicas": 0}))]),
+    );
     team.run(line).await.ends(0, &[]);
     let objects: Vec<_> = objects
         .iter()
@@ -31,7 +35,9 @@ async fn upgrade_succeeds(node: &Node, namespace: &str, objects: &[Value], line:
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn wait_fails_wherever_that_of_helm_does() {
     let Some(node) = Node::shared().await else { return };
-    let dies = web(pod_that_first("timeout 8 httpd -f -p 8080; exit 1", "exit 1", |script| probed(script, 0)));
+    let dies = web(pod_that_first("timeout 8 httpd -f -p 8080; exit 1", "exit 1", |script| {
+        probed(script, 0)
+    }));
     let hook = annotated(job(pod(container("exit 1"))), json!({"helm.sh/hook": "post-upgrade"}));
     let versions = [
         ("works", vec![web(pod(probed(SERVE, 0))), job(pod(container("true")))]),
@@ -46,12 +52,15 @@ async fn wait_fails_wherever_that_of_helm_does() {
         // Most of the others end only by their timeout.
         let timeout = if *name == "works" { "4m" } else { "60s" };
         let by_helm = async |helm: &str| {
-            let line = format!("{helm} upgrade --install app chart --wait --wait-for-jobs --timeout {timeout}");
+            let line = format!(
+                "{helm} upgrade --install app chart --wait --wait-for-jobs --timeout {timeout}"
+            );
             upgrade_succeeds(node, &format!("{helm}-{name}"), objects, &line).await
         };
         let ours = async {
             let line = format!(
-                "switchyard deploy --chart chart --name app --instance {name} --yes --wait --timeout {timeout}"
+                "switchyard deploy --chart chart --name app --instance {name} --yes --wait \
+                 --timeout {timeout}"
             );
             upgrade_succeeds(node, &format!("ours-{name}"), objects, &line).await
         };

@@ -21,25 +21,40 @@ async fn each_form_deploys_and_a_run_outlasts_a_rolling_restart() {
     let (operator, team) = tokio::join!(Team::new(node, "switchyard"), Team::new(node, "apps"));
     for program in [Program::Planner, Program::Executor] {
         let name = format!("docker.io/library/{}:dev", program.name());
-        node.import(&Image::of_program(&name, &program.path().await.unwrap(), "65532").unwrap()).unwrap();
+        node.import(&Image::of_program(&name, &program.path().await.unwrap(), "65532").unwrap())
+            .unwrap();
     }
 
     let services = install(node, &operator, "overlays/namespaced").await;
-    team.deploy(&[slow(0)], &format!("{services} --wait --timeout 3m")).await.ends(0, &["created", "ready"]);
+    team.deploy(&[slow(0)], &format!("{services} --wait --timeout 3m"))
+        .await
+        .ends(0, &["created", "ready"]);
     let undeploy = format!("switchyard undeploy --name apps --yes {services}");
     team.run(&undeploy).await.ends(0, &["1 deleted"]);
-    assert_eq!(team.run("kubectl get leases,secrets,deployments -o name").await.ends(0, &[]).out, "");
+    assert_eq!(
+        team.run("kubectl get leases,secrets,deployments -o name").await.ends(0, &[]).out,
+        ""
+    );
 
     let services = install(node, &operator, "base").await;
-    team.deploy(&[slow(0)], &format!("{services} --wait --timeout 3m")).await.ends(0, &["created", "ready"]);
+    team.deploy(&[slow(0)], &format!("{services} --wait --timeout 3m"))
+        .await
+        .ends(0, &["created", "ready"]);
     let (executor, _) = services.split_once(" --planner").unwrap();
-    team.run(&format!("switchyard list --all-contexts {executor}")).await.ends(0, &["apps", "in-cluster"]);
+    team.run(&format!("switchyard list --all-contexts {executor}"))
+        .await
+        .ends(0, &["apps", "in-cluster"]);
 
     let Some(mut postgres) = Postgres::start().await.unwrap() else { return };
     let address = node.expose(postgres.listen().await.unwrap()).unwrap();
     let url = Postgres::url_at(&postgres.database().await.unwrap(), address);
-    let secret = format!("--from-literal=key=$(head -c 32 /dev/urandom | base64) --from-literal='url={url}'");
-    operator.run(&format!("kubectl create secret generic switchyard-store {secret}")).await.ends(0, &[]);
+    let secret = format!(
+        "--from-literal=key=$(head -c 32 /dev/urandom | base64) --from-literal='url={url}'"
+    );
+    operator
+        .run(&format!("kubectl create secret generic switchyard-store {secret}"))
+        .await
+        .ends(0, &[]);
     let services = install(node, &operator, "overlays/ha").await;
     let migrate = job(pod(container(&format!("echo migrating; {HOLD}; echo migrated"))));
     let objects = [annotated(migrate, json!({"helm.sh/hook": "pre-upgrade"})), slow(1)];
@@ -66,16 +81,20 @@ async fn install(node: &Node, operator: &Team, form: &str) -> String {
     let mut flags = Vec::new();
     for service in ["executor", "planner"] {
         let path = "{.spec.clusterIP}:{.spec.ports[0].port}";
-        let found = operator.run(&format!("kubectl get service switchyard-{service} -o jsonpath='{path}'")).await;
+        let found = operator
+            .run(&format!("kubectl get service switchyard-{service} -o jsonpath='{path}'"))
+            .await;
         let address: SocketAddr = found.ends(0, &[]).out.parse().unwrap();
         flags.push(format!("--{service} http://{}", node.forward(address).unwrap()));
     }
     format!("{} --context in-cluster -n apps", flags.join(" "))
 }
 
-/// Waits until both Deployments have only pods of their present versions, and all of those are available.
+/// Waits until both Deployments have only pods of their present versions, and all of those are
+/// available.
 async fn rolled_out(operator: &Team) {
-    let statuses = "kubectl rollout status deployment --watch=false | grep -c 'successfully rolled out'";
+    let statuses =
+        "kubectl rollout status deployment --watch=false | grep -c 'successfully rolled out'";
     operator.until(statuses, &["2"]).await;
     operator.until("kubectl get pods | grep -c Terminating", &["0"]).await;
 }

@@ -1,4 +1,5 @@
-//! End-to-end tests with real pods. They have a binary of their own, so that other tests do not delay the pods.
+//! End-to-end tests with real pods. They have a binary of their own, so that other tests do not
+//! delay the pods.
 
 #![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
 

@@ -23,7 +23,8 @@ pub(crate) fn container(script: &str) -> Value {
 
 /// Returns a container that is ready while it listens on port 8080, but not before `delay` seconds.
 pub(crate) fn probed(script: &str, delay: u32) -> Value {
-    let probe = json!({"tcpSocket": {"port": 8080}, "periodSeconds": 1, "initialDelaySeconds": delay});
+    let probe =
+        json!({"tcpSocket": {"port": 8080}, "periodSeconds": 1, "initialDelaySeconds": delay});
     with(container(script), json!({"readinessProbe": probe}))
 }
 
@@ -38,7 +39,8 @@ pub(crate) fn pod_with_volume(container: Value, volume: Value) -> Value {
     with(pod(container), json!({"volumes": [with(volume, json!({"name": "v"}))]}))
 }
 
-/// Returns the spec of a pod whose container runs one script at its first start, and another after each restart.
+/// Returns the spec of a pod whose container runs one script at its first start, and another after
+/// each restart.
 pub(crate) fn pod_that_first(first: &str, then: &str, container: impl Fn(&str) -> Value) -> Value {
     let script = format!("if [ -e /v/ran ]; then {then}; else touch /v/ran; {first}; fi");
     pod_with_volume(container(&script), json!({"emptyDir": {}}))
@@ -46,7 +48,10 @@ pub(crate) fn pod_that_first(first: &str, then: &str, container: impl Fn(&str) -
 
 pub(crate) fn workload(kind: &str, name: &str, pod: Value) -> Value {
     let labels = json!({"app": name});
-    let spec = json!({"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}});
+    let spec = json!({
+        "selector": {"matchLabels": labels},
+        "template": {"metadata": {"labels": labels}, "spec": pod},
+    });
     json!({"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name}, "spec": spec})
 }
 
@@ -60,7 +65,10 @@ pub(crate) fn slow(seconds: u32) -> Value {
 }
 
 pub(crate) fn job(pod: Value) -> Value {
-    let spec = json!({"backoffLimit": 0, "template": {"spec": with(pod, json!({"restartPolicy": "Never"}))}});
+    let spec = json!({
+        "backoffLimit": 0,
+        "template": {"spec": with(pod, json!({"restartPolicy": "Never"}))},
+    });
     json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "task"}, "spec": spec})
 }
 

@@ -15,18 +15,25 @@ fn hook(name: &str, script: &str, annotations: Value) -> Value {
 async fn output_of_a_hook_appears_while_it_runs_once_and_masked() {
     let Some(node) = Node::shared().await else { return };
     let team = Team::new(node, "migration").await;
-    team.run("kubectl create secret generic login --from-literal PW=correct-horse").await.ends(0, &[]);
-    let script = format!(r"echo first; echo with $PW >&2; printf '\033[2Jcleared\n'; {HOLD}; echo last");
+    team.run("kubectl create secret generic login --from-literal PW=correct-horse")
+        .await
+        .ends(0, &[]);
+    let script =
+        format!(r"echo first; echo with $PW >&2; printf '\033[2Jcleared\n'; {HOLD}; echo last");
     let migrate = with(container(&script), json!({"envFrom": [{"secretRef": {"name": "login"}}]}));
     let migrate = annotated(job(pod(migrate)), json!({"helm.sh/hook": "pre-install"}));
-    let mut going = team.on_terminal(&team.deploy_line(&[migrate, web(pod(container(IDLE)))], "--timeout 3m")).await;
+    let mut going = team
+        .on_terminal(&team.deploy_line(&[migrate, web(pod(container(IDLE)))], "--timeout 3m"))
+        .await;
 
     going.until("cleared").await;
     team.release("job-name=task").await;
 
     let ran = going.end().await;
     let said = anstream::adapter::strip_str(&ran.ends(0, &[]).out).to_string();
-    for line in ["/app | first", "/app | with [redacted]", r"/app | \u{1b}[2Jcleared", "/app | last"] {
+    for line in
+        ["/app | first", "/app | with [redacted]", r"/app | \u{1b}[2Jcleared", "/app | last"]
+    {
         assert_eq!(said.matches(line).count(), 1, "{line}:\n{said}");
     }
 }

@@ -17,8 +17,9 @@ use crate::{
 /// Longer than any condition takes, so that one that never holds fails the test.
 const LIMIT: Duration = Duration::from_secs(240);
 
-/// Bounds the teams that use the node at once. If dozens of pods start together on two cores, the kubelet reports their states
-/// half a minute late, and a command that waits for less finds nothing to tell.
+/// Bounds the teams that use the node at once. If dozens of pods start together on two cores, the
+/// kubelet reports their states half a minute late, and a command that waits for less finds nothing
+/// to tell.
 static PLACES: Semaphore = Semaphore::const_new(12);
 
 pub(crate) struct Team {
@@ -34,7 +35,10 @@ impl Team {
     pub(crate) async fn new(node: &Node, namespace: &str) -> Self {
         let place = PLACES.acquire().await.unwrap();
         node.create_namespace(namespace).await.unwrap();
-        Self { _place: Some(place), ..Self::with(&node.kubeconfig_admin().unwrap(), namespace).await }
+        Self {
+            _place: Some(place),
+            ..Self::with(&node.kubeconfig_admin().unwrap(), namespace).await
+        }
     }
 
     /// Returns a further user of a namespace.
@@ -69,15 +73,24 @@ impl Team {
         self.run(&format!("switchyard status {}", self.namespace)).await
     }
 
-    /// Ends [`HOLD`](crate::objects::HOLD) in the newest pod that has this label, such as `app=web`, once its container runs.
+    /// Ends [`HOLD`](crate::objects::HOLD) in the newest pod that has this label, such as
+    /// `app=web`, once its container runs.
     pub(crate) async fn release(&self, label: &str) {
-        let newest = format!("$(kubectl get pods -l {label} -o name --sort-by .metadata.creationTimestamp | tail -1)");
-        // The exit code does not tell whether it has worked, since the container may end before `touch` does.
-        self.until(&format!("kubectl exec {newest} -- sh -c 'echo released; touch /tmp/go'"), &["released"]).await;
+        let newest = format!(
+            "$(kubectl get pods -l {label} -o name --sort-by .metadata.creationTimestamp | tail \
+             -1)"
+        );
+        // The exit code does not tell whether it has worked, since the container may end before
+        // `touch` does.
+        self.until(
+            &format!("kubectl exec {newest} -- sh -c 'echo released; touch /tmp/go'"),
+            &["released"],
+        )
+        .await;
     }
 
-    /// Waits until kubectl lists the pod `app=<app>` with this state, such as `0/1 Running`. The kubelet serves the log of a
-    /// container before it reports its state.
+    /// Waits until kubectl lists the pod `app=<app>` with this state, such as `0/1 Running`. The
+    /// kubelet serves the log of a container before it reports its state.
     pub(crate) async fn until_pod_is(&self, app: &str, wanted: &str) {
         self.until(&format!("kubectl get pods -l app={app} --no-headers"), &[wanted]).await;
     }
@@ -90,7 +103,11 @@ impl Team {
             if has_all(&said, wanted) {
                 return;
             }
-            assert!(Instant::now() < deadline, "`{line}` in {} lacks one of {wanted:?}:\n{said}", self.namespace);
+            assert!(
+                Instant::now() < deadline,
+                "`{line}` in {} lacks one of {wanted:?}:\n{said}",
+                self.namespace
+            );
             sleep(Duration::from_secs(2)).await;
         }
     }

@@ -6,7 +6,12 @@ use switchyard_tests::sandbox::Node;
 use crate::{objects::*, team::Team};
 
 fn secret(value: &str) -> Value {
-    json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "login"}, "stringData": {"PW": value}})
+    json!({
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": "login"},
+        "stringData": {"PW": value},
+    })
 }
 
 fn with_login(container: Value) -> Value {
@@ -23,9 +28,17 @@ async fn until_web_is_ready_after_a_restart(team: &Team) {
 async fn container_that_has_crashed_during_the_wait_fails_the_run_although_it_runs_again() {
     let Some(node) = Node::shared().await else { return };
     let team = Team::new(node, "crashed-once").await;
-    // A container without a probe that ends within seconds has only failed to start, and gets another chance.
-    let crashes = web(pod_that_first(&format!("{HOLD}; sleep 4; echo lost the database; exit 7"), IDLE, container));
-    let line = team.deploy_line(&[crashes, job(pod(container(HOLD)))], "--atomic --timeout 5m --report report.html");
+    // A container without a probe that ends within seconds has only failed to start, and gets
+    // another chance.
+    let crashes = web(pod_that_first(
+        &format!("{HOLD}; sleep 4; echo lost the database; exit 7"),
+        IDLE,
+        container,
+    ));
+    let line = team.deploy_line(
+        &[crashes, job(pod(container(HOLD)))],
+        "--atomic --timeout 5m --report report.html",
+    );
     let mut going = team.start(&line).await;
 
     going.until("created     Deployment").await;
@@ -34,8 +47,13 @@ async fn container_that_has_crashed_during_the_wait_fails_the_run_although_it_ru
     team.release("job-name=task").await;
 
     let ran = going.end().await;
-    ran.ends(4, &["has restarted once after exit code 7", "| lost the database", "failed, rolled back in"]);
-    team.run("cat report.html").await.ends(0, &["has restarted once after exit code 7", "lost the database"]);
+    ran.ends(
+        4,
+        &["has restarted once after exit code 7", "| lost the database", "failed, rolled back in"],
+    );
+    team.run("cat report.html")
+        .await
+        .ends(0, &["has restarted once after exit code 7", "lost the database"]);
 }
 
 #[tokio::test]
@@ -44,7 +62,8 @@ async fn container_that_fails_while_it_starts_is_ready_once_it_has_run_for_a_whi
     let Some(node) = Node::shared().await else { return };
     let team = Team::new(node, "started-late").await;
     let without_probe = web(pod_that_first("exit 1", IDLE, container));
-    let with_probe = pod_that_first("exit 1", &format!("{HOLD}; {SERVE}"), |script| probed(script, 0));
+    let with_probe =
+        pod_that_first("exit 1", &format!("{HOLD}; {SERVE}"), |script| probed(script, 0));
     let objects = [without_probe, workload("Deployment", "api", with_probe)];
     let mut going = team.start(&team.deploy_line(&objects, "--atomic --timeout 5m")).await;
 
@@ -53,8 +72,10 @@ async fn container_that_fails_while_it_starts_is_ready_once_it_has_run_for_a_whi
     team.release("app=api").await;
 
     going.end().await.ends(0, &[]);
-    let last_start = "kubectl get pods -o jsonpath='{..state.running.startedAt}' | xargs -n 1 | sort | tail -1";
-    let since = team.run(&format!("echo $(($(date +%s) - $(date +%s --date $({last_start}))))")).await;
+    let last_start =
+        "kubectl get pods -o jsonpath='{..state.running.startedAt}' | xargs -n 1 | sort | tail -1";
+    let since =
+        team.run(&format!("echo $(($(date +%s) - $(date +%s --date $({last_start}))))")).await;
     let seconds: u32 = since.ends(0, &[]).out.trim().parse().unwrap();
     // The command knows the time of the cluster only to the second.
     assert!(seconds >= 9, "the run has ended {seconds} s after a restart");
@@ -66,9 +87,16 @@ async fn status_knows_a_crash_loop_between_two_crashes() {
     let Some(node) = Node::shared().await else { return };
     let team = Team::new(node, "between-crashes").await;
     let crashes = web(pod_that_first("sleep 30; echo out of luck; exit 1", IDLE, container));
-    // Its pod is ready while it is not, as in any workload whose controller has not yet seen the restart.
-    let cautious = workload("Deployment", "api", pod_that_first("sleep 30; echo out of time; exit 2", IDLE, container));
-    team.deploy(&[crashes, with_spec(cautious, json!({"minReadySeconds": 500}))], "").await.ends(0, &[]);
+    // Its pod is ready while it is not, as in any workload whose controller has not yet seen the
+    // restart.
+    let cautious = workload(
+        "Deployment",
+        "api",
+        pod_that_first("sleep 30; echo out of time; exit 2", IDLE, container),
+    );
+    team.deploy(&[crashes, with_spec(cautious, json!({"minReadySeconds": 500}))], "")
+        .await
+        .ends(0, &[]);
     until_web_is_ready_after_a_restart(&team).await;
     team.until_pod_is("api", "1/1 Running 1 (").await;
 
@@ -82,8 +110,11 @@ async fn status_knows_a_crash_loop_between_two_crashes() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn progress_extends_the_default_timeout_and_not_that_of_the_user() {
     let Some(node) = Node::shared().await else { return };
-    let deploy = async |namespace, object, flags| Team::new(node, namespace).await.deploy(&[object], flags).await;
-    // A run that times out begins with a container that runs, so that the time of its start does not matter.
+    let deploy = async |namespace, object, flags| {
+        Team::new(node, namespace).await.deploy(&[object], flags).await
+    };
+    // A run that times out begins with a container that runs, so that the time of its start does
+    // not matter.
     let deploy_again = async |namespace, pod, flags| {
         let team = Team::new(node, namespace).await;
         let objects = [web(pod)];
@@ -91,7 +122,8 @@ async fn progress_extends_the_default_timeout_and_not_that_of_the_user() {
         team.until_pod_is("web", "0/1 Running").await;
         team.deploy(&objects, flags).await
     };
-    let one_by_one = with_spec(workload("StatefulSet", "db", pod(probed(SERVE, 22))), json!({"replicas": 3}));
+    let one_by_one =
+        with_spec(workload("StatefulSet", "db", pod(probed(SERVE, 22))), json!({"replicas": 3}));
 
     let (three_pods, one_pod, limited, stuck) = tokio::join!(
         deploy("progress-pods", one_by_one, "--wait"),
@@ -103,8 +135,17 @@ async fn progress_extends_the_default_timeout_and_not_that_of_the_user() {
     three_pods.ends(0, &[]);
     one_pod.ends(0, &[]);
     limited.ends(4, &["is running and not ready"]);
-    let seconds: f64 =
-        stuck.ends(4, &[]).out.split_once(" after ").unwrap().1.split_once("s:").unwrap().0.parse().unwrap();
+    let seconds: f64 = stuck
+        .ends(4, &[])
+        .out
+        .split_once(" after ")
+        .unwrap()
+        .1
+        .split_once("s:")
+        .unwrap()
+        .0
+        .parse()
+        .unwrap();
     assert!(seconds < 120.0, "{}", stuck.out);
 }
 
@@ -113,17 +154,32 @@ async fn progress_extends_the_default_timeout_and_not_that_of_the_user() {
 async fn rollback_starts_the_former_version_with_the_former_settings() {
     let Some(node) = Node::shared().await else { return };
     let team = Team::new(node, "former-settings").await;
-    let settings =
-        |mode| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "s"}, "data": {"mode": mode}});
-    let user = |script: &str| pod(with(container(script), json!({"envFrom": [{"configMapRef": {"name": "s"}}]})));
+    let settings = |mode| {
+        json!({
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": {"name": "s"},
+            "data": {"mode": mode},
+        })
+    };
+    let user = |script: &str| {
+        pod(with(container(script), json!({"envFrom": [{"configMapRef": {"name": "s"}}]})))
+    };
     let version = |number| web(user(&format!("echo version={number} mode=$mode; {IDLE}")));
-    let slow_to_go = bare_pod(with(user("exec sleep 1000"), json!({"terminationGracePeriodSeconds": 15})));
+    let slow_to_go =
+        bare_pod(with(user("exec sleep 1000"), json!({"terminationGracePeriodSeconds": 15})));
     team.install(&[settings("good"), version(1)]).await;
 
-    let next = [settings("bad"), version(2), slow_to_go, job(pod(container(&format!("{HOLD}; exit 1"))))];
+    let next =
+        [settings("bad"), version(2), slow_to_go, job(pod(container(&format!("{HOLD}; exit 1"))))];
     let going = team.start(&team.deploy_line(&next, "--atomic --timeout 5m")).await;
-    // A pod of the former version that is still there would keep the settings with which it has started.
-    team.until("kubectl logs -l app=web --tail 1 | xargs echo only; echo end", &["only version=2 mode=bad end"]).await;
+    // A pod of the former version that is still there would keep the settings with which it has
+    // started.
+    team.until(
+        "kubectl logs -l app=web --tail 1 | xargs echo only; echo end",
+        &["only version=2 mode=bad end"],
+    )
+    .await;
     team.release("job-name=task").await;
 
     going.end().await.ends(4, &["failed, rolled back in"]);
@@ -135,12 +191,15 @@ async fn rollback_starts_the_former_version_with_the_former_settings() {
 async fn nothing_of_a_container_is_shown_if_a_secret_of_its_pod_cannot_be_masked() {
     let Some(node) = Node::shared().await else { return };
     let admin = Team::new(node, "unreadable-secret").await;
-    let setup = "kubectl create secret generic login --from-literal=PW=planted-value && \
-        kubectl create role ci --verb='*' --resource=deployments,pods,pods/log,events,leases && \
-        kubectl create rolebinding ci --role=ci --user=ci";
+    let setup = "kubectl create secret generic login --from-literal=PW=planted-value && kubectl \
+                 create role ci --verb='*' --resource=deployments,pods,pods/log,events,leases && \
+                 kubectl create rolebinding ci --role=ci --user=ci";
     admin.run(setup).await.ends(0, &[]);
     let ci = Team::with(&node.kubeconfig_for("ci", &[]).unwrap(), &admin.namespace).await;
-    let leaks = [web(pod(with_login(probed("echo no login with $PW | tee /dev/termination-log; exit 1", 0))))];
+    let leaks = [web(pod(with_login(probed(
+        "echo no login with $PW | tee /dev/termination-log; exit 1",
+        0,
+    ))))];
     ci.deploy(&leaks, "--history-max 0").await.ends(0, &[]);
     admin.until("kubectl get pods -o yaml", &["no login with planted-value"]).await;
 
@@ -149,11 +208,18 @@ async fn nothing_of_a_container_is_shown_if_a_secret_of_its_pod_cannot_be_masked
     for ran in [deployed, ci.status().await] {
         ran.ends(
             4,
-            &["exit code 1", "is not shown, since it may hold a value of the Secret login, which the credentials"],
+            &[
+                "exit code 1",
+                "is not shown, since it may hold a value of the Secret login, which the \
+                 credentials",
+            ],
         );
         assert!(!ran.out.contains("planted"), "{}", ran.out);
     }
-    admin.status().await.ends(4, &["(Error): no login with [redacted]", "| no login with [redacted]"]);
+    admin
+        .status()
+        .await
+        .ends(4, &["(Error): no login with [redacted]", "| no login with [redacted]"]);
 }
 
 #[tokio::test]
@@ -170,7 +236,9 @@ async fn former_value_of_a_secret_is_masked_by_the_run_that_changes_it_and_withh
 
     rotated.ends(4, &["| login with [redacted]"]);
     let status = team.status().await;
-    assert!(!status.ends(4, &["which has changed since the container started"]).out.contains("first"));
+    assert!(
+        !status.ends(4, &["which has changed since the container started"]).out.contains("first")
+    );
 }
 
 #[tokio::test]
@@ -178,11 +246,15 @@ async fn former_value_of_a_secret_is_masked_by_the_run_that_changes_it_and_withh
 async fn rollout_gives_the_last_words_of_a_container_that_crashes_in_the_soak() {
     let Some(node) = Node::shared().await else { return };
     let team = Team::new(node, "soak-log").await;
-    team.write("fleet.yaml", "{clusters: [{name: node}], stages: [{name: one, soak: 5m}], onFailure: rollBackAll}");
+    team.write(
+        "fleet.yaml",
+        "{clusters: [{name: node}], stages: [{name: one, soak: 5m}], onFailure: rollBackAll}",
+    );
     team.install(&[web(pod(container(IDLE)))]).await;
 
     let crashes = web(pod(container(&format!("{HOLD}; echo lost the database; exit 9"))));
-    let mut going = team.start(&team.deploy_line(&[crashes], "--fleet fleet.yaml --timeout 3m")).await;
+    let mut going =
+        team.start(&team.deploy_line(&[crashes], "--fleet fleet.yaml --timeout 3m")).await;
     going.until("node soaking").await;
     team.release("app=web").await;
 

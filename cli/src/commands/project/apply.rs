@@ -33,18 +33,21 @@ use crate::{
 };
 
 impl<'a> ProjectContext<'a> {
-    /// Deploys the tasks of the file in the order of their needs, and then deletes what has left it.
+    /// Deploys the tasks of the file in the order of their needs, and then deletes what has left
+    /// it.
     pub(super) async fn deploy_all(&self) -> Result<(), Error> {
         let in_file = self.tasks.iter().filter(|task| task.at.is_some()).count();
         let removed = in_file..self.tasks.len();
         self.in_order(0..in_file, &self.needs[..in_file], None).await;
         let exits: Vec<_> = (0..in_file).map(|position| self.row(position).exit).collect();
-        let has_failed = |exit: &Exit| !matches!(exit, Exit::Done | Exit::WithinBudget | Exit::Waiting);
+        let has_failed =
+            |exit: &Exit| !matches!(exit, Exit::Done | Exit::WithinBudget | Exit::Waiting);
         let is_interrupted = self.online.stop.is_cancelled();
         if self.subcommand.apply.is_atomic() && (is_interrupted || exits.iter().any(has_failed)) {
             self.roll_back_all(in_file).await;
         }
-        // What is to be deleted may be what a deployment that has failed was to take over, or still uses.
+        // What is to be deleted may be what a deployment that has failed was to take over, or still
+        // uses.
         if is_interrupted || exits.iter().any(|exit| has_failed(exit) || *exit == Exit::Waiting) {
             for position in removed {
                 self.skip(
@@ -64,7 +67,8 @@ impl<'a> ProjectContext<'a> {
         self.prune_all(in_file).await
     }
 
-    /// Undeploys each task once those that need it are gone. Those that have left the file go first.
+    /// Undeploys each task once those that need it are gone. Those that have left the file go
+    /// first.
     pub(super) async fn undeploy_all(&self) {
         let in_file = self.tasks.iter().filter(|task| task.at.is_some()).count();
         let mut needs = self.needs[..in_file].to_vec();
@@ -75,29 +79,43 @@ impl<'a> ProjectContext<'a> {
     }
 
     pub(super) async fn read_records(&self) -> Result<Records, Error> {
-        let mut clusters: Vec<_> = self.tasks.iter().flat_map(|task| task.clusters.clone()).collect();
+        let mut clusters: Vec<_> =
+            self.tasks.iter().flat_map(|task| task.clusters.clone()).collect();
         clusters.sort();
         clusters.dedup();
         task::read_records(self.preparer.project, &clusters, self.online.executor).await
     }
 
-    /// Returns what each removed deployment may have needed among them, by positions that count from `first`.
+    /// Returns what each removed deployment may have needed among them, by positions that count
+    /// from `first`.
     fn needs_of_removed(&self, removed: Range<usize>, first: usize) -> Vec<Vec<usize>> {
         let tasks = &self.tasks[removed];
-        let lower =
-            |depth| (0..tasks.len()).filter(|&other| tasks[other].depth < depth).map(|other| first + other).collect();
+        let lower = |depth| {
+            (0..tasks.len())
+                .filter(|&other| tasks[other].depth < depth)
+                .map(|other| first + other)
+                .collect()
+        };
         tasks.iter().map(|task| lower(task.depth)).collect()
     }
 
-    /// `after` counts from the start of the range. With `records`, a deployment is left alone unless they still show it as removed.
+    /// `after` counts from the start of the range. With `records`, a deployment is left alone
+    /// unless they still show it as removed.
     async fn in_order(&self, range: Range<usize>, after: &[Vec<usize>], records: Option<&Records>) {
         let stops = self.subcommand.apply.is_atomic() || self.subcommand.flags.stops_on_failure();
-        let on_failure =
-            if stops && !self.online.rolls_out { ProjectFailurePolicy::Stop } else { ProjectFailurePolicy::Continue };
+        let on_failure = if stops && !self.online.rolls_out {
+            ProjectFailurePolicy::Stop
+        } else {
+            ProjectFailurePolicy::Continue
+        };
         let work = async |offset: usize| {
             let position = range.start + offset;
             if records.is_some_and(|records| !self.is_still_removed(position, records)) {
-                self.skip(position, Ending::Absent, "another deployment has its objects now".into());
+                self.skip(
+                    position,
+                    Ending::Absent,
+                    "another deployment has its objects now".into(),
+                );
                 return true;
             }
             self.carry_out(position).await
@@ -114,15 +132,18 @@ impl<'a> ProjectContext<'a> {
         self.preparer.screen.end_progress();
     }
 
-    /// A deployment whose `namespace` has changed may have the same objects, and then it has the same record too.
+    /// A deployment whose `namespace` has changed may have the same objects, and then it has the
+    /// same record too.
     fn is_still_removed(&self, position: usize, records: &Records) -> bool {
         let task = &self.tasks[position];
         let removed = task::removed(self.preparer.project, &task.clusters, records);
         let is_unread = task.clusters.iter().any(|cluster| records.unread.contains_key(cluster));
         is_unread
-            || removed
-                .iter()
-                .any(|one| one.name == task.name && one.namespace == task.namespace && one.clusters == task.clusters)
+            || removed.iter().any(|one| {
+                one.name == task.name
+                    && one.namespace == task.namespace
+                    && one.clusters == task.clusters
+            })
     }
 
     /// Reports whether those that wait for the deployment can go on.
@@ -148,7 +169,9 @@ impl<'a> ProjectContext<'a> {
 
     fn set_ending(&self, position: usize, exit: Exit) {
         let mut row = self.row(position);
-        let has_results = |recorded: &RecordedRun| !recorded.run().left_overs.is_empty() || recorded.has_written();
+        let has_results = |recorded: &RecordedRun| {
+            !recorded.run().left_overs.is_empty() || recorded.has_written()
+        };
         let of_success = if self.undeploys(position) {
             if row.runs.iter().any(has_results) { Ending::Undeployed } else { Ending::Absent }
         } else if !row.has_written() {
@@ -165,14 +188,15 @@ impl<'a> ProjectContext<'a> {
     async fn try_to_carry_out(&self, position: usize) -> Result<Exit, Error> {
         let stop = self.online.stop;
         let session = self.session(position, stop);
-        let (prepared, is_as_previewed) = interruptible(stop, self.current_preparation(position)).await?;
+        let (prepared, is_as_previewed) =
+            interruptible(stop, self.current_preparation(position)).await?;
         let Prepared { mut origin, mut plan, staged, .. } = prepared;
         let mut preview = None;
         if self.asks {
             let approved = self.row(position).preview.clone();
             // Expectations do not cover deletions, so a preview that has some is repeated.
-            let deletes =
-                self.undeploys(position) || approved.iter().any(|seen| !approval::deletions(&seen.run()).is_empty());
+            let deletes = self.undeploys(position)
+                || approved.iter().any(|seen| !approval::deletions(&seen.run()).is_empty());
             preview = if is_as_previewed && !deletes { approved } else { None };
             // A rollout makes dry runs of its own, and tolerates clusters that are down.
             if preview.is_none() && (staged.is_none() || self.online.records.unread.is_empty()) {
@@ -185,14 +209,19 @@ impl<'a> ProjectContext<'a> {
                 preview = Some(unforeseen);
             }
         }
-        let postpones = self.subcommand.apply.is_atomic() || self.prunes.borrow()[position] == Prune::Postponed;
+        let postpones =
+            self.subcommand.apply.is_atomic() || self.prunes.borrow()[position] == Prune::Postponed;
         let is_postponed = postpones && !self.undeploys(position) && origin.withhold_prune();
-        self.prunes.borrow_mut()[position] = if is_postponed { Prune::Postponed } else { Prune::AsPlanned };
+        self.prunes.borrow_mut()[position] =
+            if is_postponed { Prune::Postponed } else { Prune::AsPlanned };
         if let Some(staged) = staged {
-            if let Some(unchanged) = self.proof_of_no_change(position, &session, &plan, preview).await {
+            if let Some(unchanged) =
+                self.proof_of_no_change(position, &session, &plan, preview).await
+            {
                 return self.execute(position, &session, (origin, plan), Some(&unchanged)).await;
             }
-            let RolledOut { view, diffs, exit, was_open } = staged.roll_out(&session, origin, self.asks).await?;
+            let RolledOut { view, diffs, exit, was_open } =
+                staged.roll_out(&session, origin, self.asks).await?;
             self.row(position).rollout = Some(DeploymentRollout { view, diffs, was_open });
             return Ok(exit);
         }
@@ -202,8 +231,9 @@ impl<'a> ProjectContext<'a> {
         self.execute(position, &session, (origin, plan), preview.as_ref()).await
     }
 
-    /// Returns a preview if it shows that all clusters have this version and have passed with it. One run then finds it ready, where
-    /// a rollout would fill the history and the webhooks with nothing. `approved` is the current dry run, if there is one.
+    /// Returns a preview if it shows that all clusters have this version and have passed with it.
+    /// One run then finds it ready, where a rollout would fill the history and the webhooks with
+    /// nothing. `approved` is the current dry run, if there is one.
     async fn proof_of_no_change(
         &self,
         position: usize,
@@ -214,8 +244,9 @@ impl<'a> ProjectContext<'a> {
         let task = &self.tasks[position];
         let has_passed = |cluster: &String| {
             let found = self.online.records.find(task.place(), cluster);
-            let current =
-                found.and_then(|found| found.revisions.iter().find(|revision| revision.number == found.revision));
+            let current = found.and_then(|found| {
+                found.revisions.iter().find(|revision| revision.number == found.revision)
+            });
             self.online.records.is_deployed(task.place(), cluster)
                 && current.is_some_and(|revision| !revision.unverified)
         };
@@ -226,7 +257,11 @@ impl<'a> ProjectContext<'a> {
         {
             return None;
         }
-        let request = ListRolloutsRequest { name: task.name.clone(), open: true, ..ListRolloutsRequest::default() };
+        let request = ListRolloutsRequest {
+            name: task.name.clone(),
+            open: true,
+            ..ListRolloutsRequest::default()
+        };
         if pin!(rollout::list(self.online.executor, request)).try_next().await.ok()?.is_some() {
             return None;
         }
@@ -249,8 +284,10 @@ impl<'a> ProjectContext<'a> {
             let task = &self.tasks[need];
             let row = self.row(need);
             // An operator that has only now become ready may have created objects too.
-            let was_deployed =
-                task.clusters.iter().all(|cluster| self.online.records.is_deployed(task.place(), cluster));
+            let was_deployed = task
+                .clusters
+                .iter()
+                .all(|cluster| self.online.records.is_deployed(task.place(), cluster));
             has_changed_need |= row.has_written() || !was_deployed;
             for cluster in row.rollout.iter().flat_map(|rollout| &rollout.view.clusters) {
                 if cluster.failed || cluster.unknown || cluster.skipped {

@@ -5,8 +5,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::project::schedule::{Event, Schedule, ScheduleCommand, Skipped};
 
-/// Calls `work` for each deployment that the schedule starts; it reports whether those that wait for it can go on. `skip` gets the
-/// others. The work in progress sees `stop` itself, and is waited for.
+/// Calls `work` for each deployment that the schedule starts; it reports whether those that wait
+/// for it can go on. `skip` gets the others. The work in progress sees `stop` itself, and is waited
+/// for.
 pub(super) async fn drive(
     mut schedule: Schedule,
     stop: &CancellationToken,
@@ -22,7 +23,11 @@ pub(super) async fn drive(
         for command in schedule.handle(event) {
             match command {
                 ScheduleCommand::Start(position) => running.push(async move {
-                    if work(position).await { Event::Succeeded(position) } else { Event::Failed(position) }
+                    if work(position).await {
+                        Event::Succeeded(position)
+                    } else {
+                        Event::Failed(position)
+                    }
                 }),
                 ScheduleCommand::Skip(position, why) => skip(position, why),
             }

@@ -56,8 +56,15 @@ pub(super) async fn validate(
     screen: &Screen,
 ) -> Result<Exit, Error> {
     let is_json = output.is_json();
-    let reading =
-        OfflineCommand { input, flags, offline, kubeconfig: None, purpose: OfflineVerb::Validate, is_json, screen };
+    let reading = OfflineCommand {
+        input,
+        flags,
+        offline,
+        kubeconfig: None,
+        purpose: OfflineVerb::Validate,
+        is_json,
+        screen,
+    };
     let read = reading.read().await?;
     let plans = reading.plans(&read, RenderTarget::Offline(offline)).await?;
     for (task, plan) in read.tasks.iter().zip(&plans) {
@@ -83,8 +90,15 @@ pub(super) async fn plan(
     screen: &Screen,
 ) -> Result<Exit, Error> {
     let is_json = format == PlanFormat::Json;
-    let reading =
-        OfflineCommand { input, flags, offline, kubeconfig: None, purpose: OfflineVerb::Plan, is_json, screen };
+    let reading = OfflineCommand {
+        input,
+        flags,
+        offline,
+        kubeconfig: None,
+        purpose: OfflineVerb::Plan,
+        is_json,
+        screen,
+    };
     let read = reading.read().await?;
     let plans = reading.plans(&read, RenderTarget::Offline(offline)).await?;
     if let Some(strategy) = read.project.fleet().strategy(&read.clusters) {
@@ -109,29 +123,52 @@ pub(super) async fn plan(
     Ok(Exit::Done)
 }
 
-pub(super) async fn render(flags: &Render, screen: &Screen, stop: &CancellationToken) -> Result<Exit, Error> {
+pub(super) async fn render(
+    flags: &Render,
+    screen: &Screen,
+    stop: &CancellationToken,
+) -> Result<Exit, Error> {
     let Render { input, project, without_cluster: offline, output, .. } = flags;
     let is_json = output.is_json();
     let kubeconfig = flags.kubeconfig.as_deref();
-    let reading =
-        OfflineCommand { input, flags: project, offline, kubeconfig, purpose: OfflineVerb::Render, is_json, screen };
+    let reading = OfflineCommand {
+        input,
+        flags: project,
+        offline,
+        kubeconfig,
+        purpose: OfflineVerb::Render,
+        is_json,
+        screen,
+    };
     let read = interruptible(stop, reading.read()).await?;
-    let has_chart = read.tasks.iter().any(|task| matches!(task.inputs.source, DeploymentSource::Chart(_)));
+    let has_chart =
+        read.tasks.iter().any(|task| matches!(task.inputs.source, DeploymentSource::Chart(_)));
     let plans = if flags.offline || offline.describes_cluster() || !has_chart {
         interruptible(stop, reading.plans(&read, RenderTarget::Offline(offline))).await?
     } else {
-        let executor =
-            interruptible(stop, Executor::for_revisions(None, kubeconfig, flags.lock_namespace.as_deref())).await?;
+        let executor = interruptible(
+            stop,
+            Executor::for_revisions(None, kubeconfig, flags.lock_namespace.as_deref()),
+        )
+        .await?;
         executor.keep_connections();
         let rendering = async {
             let records = task::read_records(&read.project, &read.clusters, &executor).await?;
             if let Some((cluster, why)) = records.unread.first_key_value() {
                 let advice = "--offline renders the charts without a cluster";
-                return Err(Error::Cluster(format!("cluster {cluster} cannot be read: {why}; {advice}")));
+                return Err(Error::Cluster(format!(
+                    "cluster {cluster} cannot be read: {why}; {advice}"
+                )));
             }
             let recording = Recording::default();
-            let online =
-                Online { executor: &executor, records: &records, dry_run: false, recording, rolls_out: false, stop };
+            let online = Online {
+                executor: &executor,
+                records: &records,
+                dry_run: false,
+                recording,
+                rolls_out: false,
+                stop,
+            };
             reading.plans(&read, RenderTarget::Clusters(online)).await
         };
         let ended = interruptible(stop, rendering).await;
@@ -149,9 +186,13 @@ pub(super) async fn render(flags: &Render, screen: &Screen, stop: &CancellationT
 impl<'a> OfflineCommand<'a> {
     async fn read(&self) -> Result<LoadedProject<'a>, Error> {
         let &Self { input, flags, is_json, screen, .. } = self;
-        let without_key =
-            if self.purpose == OfflineVerb::Render { WithoutKey::Fail } else { WithoutKey::UsePlaceholders };
-        let mut files = ProjectFiles::new(flags.file(), Sops::new(without_key, screen), is_json, screen);
+        let without_key = if self.purpose == OfflineVerb::Render {
+            WithoutKey::Fail
+        } else {
+            WithoutKey::UsePlaceholders
+        };
+        let mut files =
+            ProjectFiles::new(flags.file(), Sops::new(without_key, screen), is_json, screen);
         let project = Project::read(flags, Extent::All, &mut files).await?;
         project.check_selectors(input.is_strict(), &files)?;
         let clusters = self.clusters(&project).await?;
@@ -174,7 +215,8 @@ impl<'a> OfflineCommand<'a> {
         Ok(LoadedProject { project, clusters, tasks })
     }
 
-    /// Returns the clusters of the environment. A pattern stands for its own if the kubeconfig lacks them.
+    /// Returns the clusters of the environment. A pattern stands for its own if the kubeconfig
+    /// lacks them.
     async fn clusters(&self, project: &Project<'_>) -> Result<Vec<String>, Error> {
         let fleet = project.fleet();
         if !self.input.contexts.is_empty() {
@@ -184,15 +226,29 @@ impl<'a> OfflineCommand<'a> {
         if !names.iter().any(|name| name.contains('*')) {
             return Ok(names);
         }
-        let members =
-            async { fleet.members(Executor::connecting(self.kubeconfig).await.ok()?.all_contexts().await.ok()?).ok() };
+        let members = async {
+            fleet
+                .members(
+                    Executor::connecting(self.kubeconfig).await.ok()?.all_contexts().await.ok()?,
+                )
+                .ok()
+        };
         Ok(members.await.unwrap_or(names))
     }
 
-    async fn plans(&self, read: &LoadedProject<'_>, target: RenderTarget<'_>) -> Result<Vec<Plan>, Error> {
+    async fn plans(
+        &self,
+        read: &LoadedProject<'_>,
+        target: RenderTarget<'_>,
+    ) -> Result<Vec<Plan>, Error> {
         let planner = connect::planner(self.input).await?;
-        let preparer =
-            Preparer { project: &read.project, planner: &planner, target, is_json: self.is_json, screen: self.screen };
+        let preparer = Preparer {
+            project: &read.project,
+            planner: &planner,
+            target,
+            is_json: self.is_json,
+            screen: self.screen,
+        };
         let is_whole = self.input.selection().is_whole() && self.input.contexts.is_empty();
         let mut plans = Vec::new();
         for preparation in preparer.all(&read.tasks, |_| None, is_whole).await?.each {

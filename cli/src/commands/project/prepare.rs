@@ -1,4 +1,5 @@
-//! Renders and plans the deployments of a project, and checks them against each other. Nothing is written.
+//! Renders and plans the deployments of a project, and checks them against each other. Nothing is
+//! written.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -104,8 +105,9 @@ impl<'a> Preparation<'a> {
 }
 
 impl<'a> Preparer<'a> {
-    /// Fails if the input of any task is invalid. `refusal` returns why a task cannot be carried out, if that is known already.
-    /// `is_whole` says whether these are all deployments on all clusters.
+    /// Fails if the input of any task is invalid. `refusal` returns why a task cannot be carried
+    /// out, if that is known already. `is_whole` says whether these are all deployments on all
+    /// clusters.
     pub(super) async fn all(
         &self,
         tasks: &'a [DeploymentTask],
@@ -115,21 +117,30 @@ impl<'a> Preparer<'a> {
         let needs: Vec<_> = tasks.iter().map(|task| task.needs.clone()).collect();
         let provided: Vec<_> = tasks.iter().map(|_| SetOnce::new()).collect();
         let one = async |(position, task): (usize, &'a DeploymentTask)| {
-            let earlier = all_needs(&needs, &[position]).into_iter().map(|need| (&tasks[need], &provided[need]));
+            let earlier = all_needs(&needs, &[position])
+                .into_iter()
+                .map(|need| (&tasks[need], &provided[need]));
             task.screen.show_activity("planning");
             let preparation = match refusal(task) {
                 Some(error) => Ok(Preparation::Refused(error)),
                 None => self.first(task, earlier.collect()).await,
             };
             task.screen.end_activity();
-            let plan = preparation.as_ref().ok().and_then(Preparation::ready).map(|prepared| &prepared.plan);
+            let plan = preparation
+                .as_ref()
+                .ok()
+                .and_then(Preparation::ready)
+                .map(|prepared| &prepared.plan);
             provided[position].set(plan.map(Provided::of).unwrap_or_default()).ok();
             (position, preparation)
         };
         self.screen.begin_progress(tasks.len() as u64);
         // They start in their order, so a task that waits for a need never keeps it from starting.
-        let results: BTreeMap<_, _> =
-            stream::iter(tasks.iter().enumerate()).map(one).buffer_unordered(AT_ONCE).collect().await;
+        let results: BTreeMap<_, _> = stream::iter(tasks.iter().enumerate())
+            .map(one)
+            .buffer_unordered(AT_ONCE)
+            .collect()
+            .await;
         self.screen.end_progress();
         let mut each = Vec::new();
         let mut problems = 0;
@@ -143,7 +154,8 @@ impl<'a> Preparer<'a> {
         if problems > 0 {
             return Err(Error::Problems(problems));
         }
-        let provided: Vec<_> = provided.into_iter().map(|own| own.into_inner().unwrap_or_default()).collect();
+        let provided: Vec<_> =
+            provided.into_iter().map(|own| own.into_inner().unwrap_or_default()).collect();
         let mut owners = ObjectOwners::new(provided.iter());
         let mut problems = self.clashes(tasks, &each, &mut owners);
         if is_whole {
@@ -167,8 +179,10 @@ impl<'a> Preparer<'a> {
         let mut has_new_need = false;
         for (need, provided) in needs {
             for cluster in task.clusters.iter().filter(|cluster| need.clusters.contains(cluster)) {
-                if matches!(self.target, RenderTarget::Clusters(online) if online.records.is_deployed(need.place(), cluster))
-                {
+                if matches!(
+                    self.target,
+                    RenderTarget::Clusters(online) if online.records.is_deployed(need.place(), cluster),
+                ) {
                     continue;
                 }
                 has_new_need = true;
@@ -181,17 +195,24 @@ impl<'a> Preparer<'a> {
                 }
             }
         }
-        let may_lack_an_object =
-            has_new_need && questions.for_objects && matches!(self.target, RenderTarget::Clusters(_));
+        let may_lack_an_object = has_new_need
+            && questions.for_objects
+            && matches!(self.target, RenderTarget::Clusters(_));
         match self.one(task, assumed).await {
             Ok(prepared) => Ok(Preparation::Ready(Box::new(prepared))),
-            Err(error) if may_lack_an_object && is_failure_of_a_template(&error) => Ok(Preparation::Deferred(error)),
+            Err(error) if may_lack_an_object && is_failure_of_a_template(&error) => {
+                Ok(Preparation::Deferred(error))
+            }
             Err(error) if error.exit() == Exit::Refused => Ok(Preparation::Refused(error)),
             Err(error) => Err(error),
         }
     }
 
-    pub(super) async fn one(&self, task: &'a DeploymentTask, assumed: Assumed) -> Result<Prepared<'a>, Error> {
+    pub(super) async fn one(
+        &self,
+        task: &'a DeploymentTask,
+        assumed: Assumed,
+    ) -> Result<Prepared<'a>, Error> {
         let map = self.screen.source_map();
         let mut inputs = task.inputs.clone();
         let questions = questions(&inputs).await?;
@@ -213,7 +234,15 @@ impl<'a> Preparer<'a> {
         let mut origin = match self.target {
             RenderTarget::Offline(offline) => inputs.offline_origin(planner, offline).await?,
             RenderTarget::Clusters(Online { executor, stop, .. }) => {
-                inputs.origin(Calls { planner, executor, is_json: self.is_json, screen: &task.screen, stop }).await?
+                inputs
+                    .origin(Calls {
+                        planner,
+                        executor,
+                        is_json: self.is_json,
+                        screen: &task.screen,
+                        stop,
+                    })
+                    .await?
             }
         };
         let misses = self.add_environment(task, &mut origin).await;
@@ -248,13 +277,19 @@ impl<'a> Preparer<'a> {
             unplanned.extend(unread(online.records));
         }
         let mut known = BTreeSet::new();
-        let is_staged = |name: &String| strategy.stages.iter().any(|stage| stage.clusters.contains(name));
+        let is_staged =
+            |name: &String| strategy.stages.iter().any(|stage| stage.clusters.contains(name));
         unplanned.retain(|cluster| is_staged(&cluster.name) && known.insert(cluster.name.clone()));
         Staged::of_inputs(inputs, strategy, unplanned).map(Some)
     }
 
-    /// Adds the patches and images of the environment that hit something, and returns the problems of the others.
-    async fn add_environment(&self, task: &DeploymentTask, origin: &mut Origin<'_>) -> Vec<(At, Problem)> {
+    /// Adds the patches and images of the environment that hit something, and returns the problems
+    /// of the others.
+    async fn add_environment(
+        &self,
+        task: &DeploymentTask,
+        origin: &mut Origin<'_>,
+    ) -> Vec<(At, Problem)> {
         let mut changes = task.changes.clone();
         let mut misses = Vec::new();
         if changes.of_environment().next().is_none() {
@@ -277,22 +312,34 @@ impl<'a> Preparer<'a> {
     }
 
     /// Returns a problem for each object that two deployments hold.
-    fn clashes(&self, tasks: &[DeploymentTask], each: &[Preparation<'_>], owners: &mut ObjectOwners) -> Vec<Problem> {
+    fn clashes(
+        &self,
+        tasks: &[DeploymentTask],
+        each: &[Preparation<'_>],
+        owners: &mut ObjectOwners,
+    ) -> Vec<Problem> {
         const MOST: usize = 20;
         let map = self.screen.source_map();
         let shares = |task: &DeploymentTask| {
-            task.inputs.request.options.as_ref().is_some_and(|own| own.existing() == Existing::Share)
+            task.inputs
+                .request
+                .options
+                .as_ref()
+                .is_some_and(|own| own.existing() == Existing::Share)
         };
         let mut problems = Vec::new();
         for (position, (task, preparation)) in tasks.iter().zip(each).enumerate() {
             let Some((prepared, at)) = preparation.ready().zip(task.at) else { continue };
             for clash in owners.add(position, &prepared.plan) {
                 let first = &tasks[clash.first];
-                if problems.len() >= MOST || (shares(task) && (shares(first) || task.needs.contains(&clash.first))) {
+                if problems.len() >= MOST
+                    || (shares(task) && (shares(first) || task.needs.contains(&clash.first)))
+                {
                     continue;
                 }
                 let why = format!(
-                    "{} and {} both have {}; remove it from one, or let {1} need {0} and give it `existing: share`",
+                    "{} and {} both have {}; remove it from one, or let {1} need {0} and give it \
+                     `existing: share`",
                     first.name, task.name, clash.object
                 );
                 let mut problem = map.problem("DUPLICATE_OBJECT", at, why);
@@ -306,12 +353,20 @@ impl<'a> Preparer<'a> {
 
 /// Returns the clusters whose records cannot be read.
 pub(super) fn unread(records: &Records) -> Vec<UnplannedCluster> {
-    records.unread.iter().map(|(name, cause)| UnplannedCluster { name: name.clone(), cause: cause.clone() }).collect()
+    records
+        .unread
+        .iter()
+        .map(|(name, cause)| UnplannedCluster { name: name.clone(), cause: cause.clone() })
+        .collect()
 }
 
 async fn questions(inputs: &Inputs) -> Result<Questions, Error> {
     let DeploymentSource::Chart(chart) = &inputs.source else { return Ok(Questions::default()) };
-    Ok(chart.fetch().await?.questions(inputs.groups.iter().flat_map(|group| &group.overrides)).await)
+    Ok(chart
+        .fetch()
+        .await?
+        .questions(inputs.groups.iter().flat_map(|group| &group.overrides))
+        .await)
 }
 
 /// Reports whether helm has stopped within a template, and not at its syntax or at a schema.
@@ -320,7 +375,8 @@ fn is_failure_of_a_template(error: &Error) -> bool {
     matches!(error, Error::Program { said, .. } if signs.iter().any(|sign| said.contains(sign)))
 }
 
-/// Points a request without files at the recorded deployment, and refuses to undeploy a release of Helm.
+/// Points a request without files at the recorded deployment, and refuses to undeploy a release of
+/// Helm.
 async fn find_by_name(
     task: &DeploymentTask,
     inputs: &mut Inputs,
@@ -330,16 +386,28 @@ async fn find_by_name(
         return Ok(());
     }
     let request = &mut inputs.request;
-    let recorded = || task.clusters.iter().filter_map(|cluster| Some((cluster, records.find(task.place(), cluster)?)));
-    if let Some((_, design)) = recorded().find(|(_, found)| found.design_id != derived::id(&task.name, "")) {
+    let recorded = || {
+        task.clusters
+            .iter()
+            .filter_map(|cluster| Some((cluster, records.find(task.place(), cluster)?)))
+    };
+    if let Some((_, design)) =
+        recorded().find(|(_, found)| found.design_id != derived::id(&task.name, ""))
+    {
         request.name.clone_from(&design.design_id);
         records::resolve(executor, request).await?;
     }
     if request.operation() != Operation::Undeploy || executor.is_server() {
         return Ok(());
     }
-    let with_chart = recorded().filter(|(_, found)| found.revisions.iter().any(|revision| !revision.chart.is_empty()));
-    refuse_releases(executor, request, &with_chart.map(|(cluster, _)| cluster.clone()).collect::<Vec<_>>()).await
+    let with_chart = recorded()
+        .filter(|(_, found)| found.revisions.iter().any(|revision| !revision.chart.is_empty()));
+    refuse_releases(
+        executor,
+        request,
+        &with_chart.map(|(cluster, _)| cluster.clone()).collect::<Vec<_>>(),
+    )
+    .await
 }
 
 /// Returns the problems of the environment's patches and images that hit nothing in any deployment.
@@ -348,7 +416,9 @@ fn missed_by_all(tasks: &[DeploymentTask], each: &[Preparation<'_>]) -> Vec<Prob
     let mut missed: BTreeMap<_, _> = all.cloned().collect();
     for (task, preparation) in tasks.iter().zip(each) {
         let misses = preparation.ready().map_or(&[][..], |prepared| &prepared.misses);
-        for at in task.changes.of_environment().filter(|at| misses.iter().all(|(missed, _)| missed != at)) {
+        for at in
+            task.changes.of_environment().filter(|at| misses.iter().all(|(missed, _)| missed != at))
+        {
             missed.remove(&at);
         }
     }

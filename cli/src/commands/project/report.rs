@@ -30,7 +30,8 @@ pub(super) async fn write(
         for (position, recorded) in row.runs.iter().enumerate() {
             let run = recorded.run();
             let is_first = position == 0 && row.rollout.is_none();
-            let preview = row.preview.as_ref().filter(|_| is_first).map(RecordedRun::run).unwrap_or_default();
+            let preview =
+                row.preview.as_ref().filter(|_| is_first).map(RecordedRun::run).unwrap_or_default();
             let (page, url) = Folder::beside(&file.path)?.page("run", &run.started.run_id)?;
             page.write(&run, &preview)?;
             let text = if is_first {

@@ -1,4 +1,5 @@
-//! The runs of a project that need no files, because they deploy a revision: the rollback of `--atomic`, and a postponed prune.
+//! The runs of a project that need no files, because they deploy a revision: the rollback of
+//! `--atomic`, and a postponed prune.
 
 use std::collections::BTreeSet;
 
@@ -28,13 +29,15 @@ use crate::{
 impl ProjectContext<'_> {
     /// Takes back what the first `count` tasks have upgraded, each after those that need it.
     pub(super) async fn roll_back_all(&self, count: usize) {
-        let has_deployed =
-            |row: &DeploymentRow| matches!(row.ending, Ending::Installed | Ending::Upgraded | Ending::WithinBudget);
+        let has_deployed = |row: &DeploymentRow| {
+            matches!(row.ending, Ending::Installed | Ending::Upgraded | Ending::WithinBudget)
+        };
         if !(0..count).any(|position| has_deployed(&self.row(position))) {
             return;
         }
         let records = self.read_records().await;
-        // The interrupt that has caused the rollback must not end it. A second one ends the process.
+        // The interrupt that has caused the rollback must not end it. A second one ends the
+        // process.
         let stop = CancellationToken::new();
         let work = async |position: usize| {
             if has_deployed(&self.row(position)) {
@@ -50,7 +53,11 @@ impl ProjectContext<'_> {
         };
         self.preparer.screen.begin_progress(count as u64);
         drive(
-            Schedule::new(&reversed(&self.needs[..count]), self.at_once, ProjectFailurePolicy::Continue),
+            Schedule::new(
+                &reversed(&self.needs[..count]),
+                self.at_once,
+                ProjectFailurePolicy::Continue,
+            ),
             &stop,
             work,
             |_, _| {},
@@ -60,17 +67,26 @@ impl ProjectContext<'_> {
     }
 
     /// Returns the exit code of the rollback; `None` if there is nothing to go back to.
-    async fn roll_back(&self, position: usize, now: &Records, stop: &CancellationToken) -> Result<Option<Exit>, Error> {
+    async fn roll_back(
+        &self,
+        position: usize,
+        now: &Records,
+        stop: &CancellationToken,
+    ) -> Result<Option<Exit>, Error> {
         let task = &self.tasks[position];
         let (upgraded, installed): (Vec<_>, Vec<_>) =
             task.clusters.iter().partition(|name| self.was_installed(position, name));
         if !installed.is_empty() {
-            let clusters = installed.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
-            let advice =
-                format!("`switchyard undeploy {} -e {}` removes it", task.name, self.preparer.project.environment());
-            self.row(position)
-                .notes
-                .push(format!("this command has installed it on {clusters}, where it stays; {advice}"));
+            let clusters =
+                installed.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
+            let advice = format!(
+                "`switchyard undeploy {} -e {}` removes it",
+                task.name,
+                self.preparer.project.environment()
+            );
+            self.row(position).notes.push(format!(
+                "this command has installed it on {clusters}, where it stays; {advice}"
+            ));
         }
         let mut all = Vec::new();
         for cluster in upgraded {
@@ -81,15 +97,25 @@ impl ProjectContext<'_> {
         }
         let mut session = self.subcommand.session(self.online.executor, &task.screen, stop);
         let numbers: BTreeSet<_> = all.iter().map(|chosen| chosen.revision.number).collect();
-        let to =
-            if numbers.len() == 1 { format!("{REVISION} {}", all[0].revision.number) } else { format!("{REVISION}s") };
-        task.screen.say(&format!("rolling back to {}", if numbers.len() == 1 { &to } else { "the former revisions" }));
+        let to = if numbers.len() == 1 {
+            format!("{REVISION} {}", all[0].revision.number)
+        } else {
+            format!("{REVISION}s")
+        };
+        task.screen.say(&format!(
+            "rolling back to {}",
+            if numbers.len() == 1 { &to } else { "the former revisions" }
+        ));
         session.labels.push((ROLLBACK_TO.into(), to));
-        let options =
-            StoredPlan { is_rollback: Some(true), wait: Some(true), ..self.options_for_a_revision(position, false) };
+        let options = StoredPlan {
+            is_rollback: Some(true),
+            wait: Some(true),
+            ..self.options_for_a_revision(position, false)
+        };
         let (mut stored, header) = revisions::plan(&all, options);
 
-        // Objects that were left over before the upgrade, or that it has adopted, are not for its rollback to delete.
+        // Objects that were left over before the upgrade, or that it has adopted, are not for its
+        // rollback to delete.
         let mut origin = Origin::Stored(stored.clone(), header.clone());
         let preview = self.dry_run(&session, &session.plan(&mut origin, true).await?).await?;
         let deletions = approval::deletions(&preview.run());
@@ -109,21 +135,27 @@ impl ProjectContext<'_> {
         now: &'r Records,
     ) -> Result<Option<ClusterRevision<'r>>, Error> {
         let place = self.tasks[position].place();
-        let refuse = |why: &str| Err(Error::Cluster(format!("it keeps the new version: on cluster {cluster}, {why}")));
+        let refuse = |why: &str| {
+            Err(Error::Cluster(format!("it keeps the new version: on cluster {cluster}, {why}")))
+        };
         let row = self.row(position);
         let of_rollout = row.rollout.as_ref().and_then(|rollout| rollout.view.cluster(cluster));
         if row.rollout.is_some() && of_rollout.is_none_or(|own| own.failed || own.skipped) {
             return Ok(None);
         }
         if row.rollout.as_ref().is_some_and(|rollout| rollout.was_open) {
-            return refuse("an earlier command has begun its rollout. `switchyard rollback` goes back");
+            return refuse(
+                "an earlier command has begun its rollout. `switchyard rollback` goes back",
+            );
         }
-        let Some((before, deployment)) = self.online.records.find(place, cluster).zip(now.find(place, cluster)) else {
+        let Some((before, deployment)) =
+            self.online.records.find(place, cluster).zip(now.find(place, cluster))
+        else {
             return refuse("its record cannot be read");
         };
         let of_runs = row.runs.iter().map(|recorded| recorded.run().started.run_id);
-        let mut own_runs =
-            of_runs.chain(of_rollout.into_iter().flat_map(|own| &own.runs).map(|run| run.run_id.clone()));
+        let mut own_runs = of_runs
+            .chain(of_rollout.into_iter().flat_map(|own| &own.runs).map(|run| run.run_id.clone()));
         if !own_runs.any(|id| id == deployment.run_id) {
             return refuse("somebody else has deployed it since");
         }
@@ -133,19 +165,27 @@ impl ProjectContext<'_> {
         match deployment.revisions.iter().find(is_former) {
             Some(_) if deployment.revision == before.revision => Ok(None),
             Some(revision) => Ok(Some(ClusterRevision { cluster, deployment, revision })),
-            None => refuse("no revision has what was deployed before. `switchyard history` lists the revisions"),
+            None => refuse(
+                "no revision has what was deployed before. `switchyard history` lists the \
+                 revisions",
+            ),
         }
     }
 
-    /// Returns what the run of a deployment has created, as [`approval::deletions`] names it. A claim may have data by now.
+    /// Returns what the run of a deployment has created, as [`approval::deletions`] names it. A
+    /// claim may have data by now.
     fn created_without_data(&self, position: usize) -> BTreeSet<[String; 3]> {
         let row = self.row(position);
         let results = row.runs.iter().flat_map(|recorded| recorded.run().targets);
         let created = results.filter(|result| result.change() == Change::Created);
-        let objects = created.filter_map(|result| Some((target_name(result), result.object.as_ref()?)));
-        let without_data = objects.filter(|(_, object)| !object.kind.starts_with("PersistentVolume"));
+        let objects =
+            created.filter_map(|result| Some((target_name(result), result.object.as_ref()?)));
+        let without_data =
+            objects.filter(|(_, object)| !object.kind.starts_with("PersistentVolume"));
         without_data
-            .map(|(cluster, object)| [cluster.to_owned(), object_label(Some(object)), object.uid.clone()])
+            .map(|(cluster, object)| {
+                [cluster.to_owned(), object_label(Some(object)), object.uid.clone()]
+            })
             .collect()
     }
 
@@ -165,10 +205,12 @@ impl ProjectContext<'_> {
         }
     }
 
-    /// Returns the options for a run of a revision that deletes its left-overs. It may do what the run of the deployment was allowed to.
+    /// Returns the options for a run of a revision that deletes its left-overs. It may do what the
+    /// run of the deployment was allowed to.
     fn options_for_a_revision(&self, position: usize, is_repair: bool) -> StoredPlan {
         let own = self.tasks[position].inputs.request.options.clone().unwrap_or_default();
-        let hooks = if is_repair || own.hooks() == Hooks::Never { Hooks::Never } else { Hooks::OnChange };
+        let hooks =
+            if is_repair || own.hooks() == Hooks::Never { Hooks::Never } else { Hooks::OnChange };
         StoredPlan {
             hooks: hooks.into(),
             force_conflicts: Some(own.force_conflicts),
@@ -183,21 +225,25 @@ impl ProjectContext<'_> {
 
     fn has_postponed_prune(&self, position: usize) -> bool {
         let row = self.row(position);
-        let has_left_overs =
-            row.runs.iter().any(|recorded| !recorded.run().left_overs.is_empty()) || row.rollout.is_some();
+        let has_left_overs = row.runs.iter().any(|recorded| !recorded.run().left_overs.is_empty())
+            || row.rollout.is_some();
         self.prunes.borrow()[position] == Prune::Postponed && has_left_overs
     }
 
     pub(super) fn note_postponed_prunes(&self) {
-        for position in (0..self.tasks.len()).filter(|&position| self.has_postponed_prune(position)) {
+        for position in (0..self.tasks.len()).filter(|&position| self.has_postponed_prune(position))
+        {
             let mut row = self.row(position);
             if row.has_succeeded() && row.ending != Ending::RolledBack {
-                row.notes.push("its left-overs are deleted only once all deployments have succeeded".into());
+                row.notes.push(
+                    "its left-overs are deleted only once all deployments have succeeded".into(),
+                );
             }
         }
     }
 
-    /// Deletes the left-overs that the first `count` tasks have only reported, each after those that need it.
+    /// Deletes the left-overs that the first `count` tasks have only reported, each after those
+    /// that need it.
     pub(super) async fn prune_all(&self, count: usize) -> Result<(), Error> {
         if !(0..count).any(|position| self.has_postponed_prune(position)) {
             return Ok(());
@@ -224,7 +270,11 @@ impl ProjectContext<'_> {
             }
             true
         };
-        let schedule = Schedule::new(&reversed(&self.needs[..count]), self.at_once, ProjectFailurePolicy::Continue);
+        let schedule = Schedule::new(
+            &reversed(&self.needs[..count]),
+            self.at_once,
+            ProjectFailurePolicy::Continue,
+        );
         drive(schedule, self.online.stop, work, |_, _| {}).await;
         Ok(())
     }
@@ -232,17 +282,23 @@ impl ProjectContext<'_> {
     async fn prune(&self, position: usize, records: &Records) -> Result<Exit, Error> {
         let task = &self.tasks[position];
         let mut all = Vec::new();
-        for cluster in task.clusters.iter().filter(|cluster| self.has_deployed_on(position, cluster)) {
-            let refused = |why: &str| Error::Cluster(format!("on cluster {cluster}, {} {why}", task.name));
-            let deployment =
-                records.find(task.place(), cluster).ok_or_else(|| refused("has no record that can be read"))?;
+        for cluster in
+            task.clusters.iter().filter(|cluster| self.has_deployed_on(position, cluster))
+        {
+            let refused =
+                |why: &str| Error::Cluster(format!("on cluster {cluster}, {} {why}", task.name));
+            let deployment = records
+                .find(task.place(), cluster)
+                .ok_or_else(|| refused("has no record that can be read"))?;
             all.push(ClusterRevision::current(cluster, deployment).map_err(refused)?);
         }
         if all.is_empty() {
             return Ok(Exit::Done);
         }
-        let (stored, header) =
-            revisions::plan(&all, StoredPlan { wait: Some(false), ..self.options_for_a_revision(position, true) });
+        let (stored, header) = revisions::plan(
+            &all,
+            StoredPlan { wait: Some(false), ..self.options_for_a_revision(position, true) },
+        );
         let session = self.session(position, self.online.stop);
         let mut origin = Origin::Stored(stored, header);
         let plan = session.plan(&mut origin, true).await?;
@@ -263,6 +319,8 @@ impl ProjectContext<'_> {
     fn has_deployed_on(&self, position: usize, cluster: &str) -> bool {
         let row = self.row(position);
         let has_passed = |own: &v1::RolloutCluster| !own.failed && !own.unknown && !own.skipped;
-        row.rollout.as_ref().is_none_or(|rollout| rollout.view.cluster(cluster).is_some_and(has_passed))
+        row.rollout
+            .as_ref()
+            .is_none_or(|rollout| rollout.view.cluster(cluster).is_some_and(has_passed))
     }
 }

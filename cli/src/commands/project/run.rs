@@ -1,4 +1,5 @@
-//! `diff`, `deploy` and `undeploy` of a project: from its file to one preview, one question and one summary.
+//! `diff`, `deploy` and `undeploy` of a project: from its file to one preview, one question and one
+//! summary.
 
 use std::time::{Duration, Instant};
 
@@ -67,18 +68,29 @@ pub(super) async fn run(
     let input = &run.input;
     let undeploys = subcommand.operation() == Operation::Undeploy;
     let needs_files = !undeploys || may_have_adapters(input);
-    let (extent, without_key) =
-        if needs_files { (Extent::All, WithoutKey::Fail) } else { (Extent::Names, WithoutKey::UsePlaceholders) };
-    let mut files = ProjectFiles::new(flags.file(), Sops::new(without_key, screen), run.output.is_json(), screen);
+    let (extent, without_key) = if needs_files {
+        (Extent::All, WithoutKey::Fail)
+    } else {
+        (Extent::Names, WithoutKey::UsePlaceholders)
+    };
+    let mut files = ProjectFiles::new(
+        flags.file(),
+        Sops::new(without_key, screen),
+        run.output.is_json(),
+        screen,
+    );
     let project = interruptible(stop, Project::read(flags, extent, &mut files)).await?;
     project.check_selectors(input.is_strict(), &files)?;
     let mode = subcommand.mode()?;
     let report = run.report.as_deref().map(ReportFile::prepare).transpose()?;
     let planner = interruptible(stop, connect::planner(input)).await?;
-    for (feature, is_needed) in [("one_plan", needs_files), ("keep_objects", subcommand.remove.keep_objects)] {
+    for (feature, is_needed) in
+        [("one_plan", needs_files), ("keep_objects", subcommand.remove.keep_objects)]
+    {
         if is_needed && !interruptible(stop, planner.has_feature(feature)).await? {
             return Err(Error::Usage(
-                "the server of --planner is too old for this; upgrade it, or leave --planner out".into(),
+                "the server of --planner is too old for this; upgrade it, or leave --planner out"
+                    .into(),
             ));
         }
     }
@@ -88,15 +100,19 @@ pub(super) async fn run(
     }
     let webhooks = subcommand.webhooks(rolls_out && !mode.only_shows(), screen);
     let need = if mode.only_shows() { Need::Nothing } else { Need::Record };
-    let executor =
-        interruptible(stop, Executor::start(&run.executor, &input.credentials, need, webhooks, screen)).await?;
+    let executor = interruptible(
+        stop,
+        Executor::start(&run.executor, &input.credentials, need, webhooks, screen),
+    )
+    .await?;
     if mode.only_shows() {
         executor.keep_connections()
     } else {
         executor.keep_connections_for_writes()
     }
     let working = async {
-        let clusters = interruptible(stop, task::clusters(&project, &input.contexts, &executor)).await?;
+        let clusters =
+            interruptible(stop, task::clusters(&project, &input.contexts, &executor)).await?;
         let at_once = flags.concurrency();
         let command = ProjectCommand {
             subcommand,
@@ -147,7 +163,10 @@ impl ProjectCommand<'_> {
             && executor.is_server()
             && !self.undeploys()
         {
-            return Err(Error::Usage(format!("{} is a chart, and {NOT_WITH_A_SERVER}", chart.declared.name)));
+            return Err(Error::Usage(format!(
+                "{} is a chart, and {NOT_WITH_A_SERVER}",
+                chart.declared.name
+            )));
         }
         let describe = async |one: &SelectedDeployment<'_>, files: &mut ProjectFiles<'_>| {
             if self.undeploys() && !(may_have_adapters(input) && one.declared.has_manifests()) {
@@ -156,17 +175,25 @@ impl ProjectCommand<'_> {
             project.describe(one.declared, &one.clusters, input.chart.reset_values, files).await
         };
         let keeps_revisions = self.subcommand.deploys() && executor.knows("history_max").await;
-        let fleet_name =
-            if !self.undeploys() && executor.knows("fleet_name").await { project.fleet_name() } else { None };
-        let configure = |declared: &Declared, described: &mut Described, request: &mut PlanRequest| {
-            self.configure(declared, described, request);
-            let options = request.options.get_or_insert_default();
-            options.fleet_name = fleet_name.clone().unwrap_or_default();
-            if keeps_revisions {
-                options.history_max =
-                    self.subcommand.apply.history_max.or(described.options.history_max).unwrap_or(HISTORY_MAX);
-            }
+        let fleet_name = if !self.undeploys() && executor.knows("fleet_name").await {
+            project.fleet_name()
+        } else {
+            None
         };
+        let configure =
+            |declared: &Declared, described: &mut Described, request: &mut PlanRequest| {
+                self.configure(declared, described, request);
+                let options = request.options.get_or_insert_default();
+                options.fleet_name = fleet_name.clone().unwrap_or_default();
+                if keeps_revisions {
+                    options.history_max = self
+                        .subcommand
+                        .apply
+                        .history_max
+                        .or(described.options.history_max)
+                        .unwrap_or(HISTORY_MAX);
+                }
+            };
         let tasks = self.tasks().read(chosen, files, describe, configure).await?;
         if !self.undeploys() {
             project.check_vars()?;
@@ -204,7 +231,12 @@ impl ProjectCommand<'_> {
         }
     }
 
-    async fn run_tasks(&self, mut tasks: Vec<DeploymentTask>, mode: Mode, has_report: bool) -> Result<Outcome, Error> {
+    async fn run_tasks(
+        &self,
+        mut tasks: Vec<DeploymentTask>,
+        mode: Mode,
+        has_report: bool,
+    ) -> Result<Outcome, Error> {
         let &Self { subcommand, project, planner, executor, screen, stop, .. } = self;
         let input = &subcommand.flags.input;
         let strategy = if self.rolls_out { project.fleet().strategy(&self.clusters) } else { None };
@@ -220,9 +252,17 @@ impl ProjectCommand<'_> {
             let width = tasks.iter().map(|task| task.name.len()).max().unwrap_or_default();
             tasks.extend(removed.drain(..).map(|one| self.task_of_removed(one, width, &mode)));
         }
-        let recording = subcommand.session(executor, screen, stop).recording(has_report, &mode).await;
+        let recording =
+            subcommand.session(executor, screen, stop).recording(has_report, &mode).await;
         let dry_run = matches!(mode, Mode::DryRun | Mode::Ask(_));
-        let online = Online { executor, records: &records, dry_run, recording, rolls_out: self.rolls_out, stop };
+        let online = Online {
+            executor,
+            records: &records,
+            dry_run,
+            recording,
+            rolls_out: self.rolls_out,
+            stop,
+        };
         let preparer = Preparer {
             project,
             planner,
@@ -230,7 +270,8 @@ impl ProjectCommand<'_> {
             is_json: subcommand.flags.output.is_json(),
             screen,
         };
-        let is_whole = input.selection().is_whole() && input.contexts.is_empty() && !self.undeploys();
+        let is_whole =
+            input.selection().is_whole() && input.contexts.is_empty() && !self.undeploys();
         let preparing = preparer.all(&tasks, |task| self.refusal(task, &records), is_whole);
         let preparing = screen.reminding(preparing, async || "still preparing the plans".into());
         let Preparations { each, provided, owners } = interruptible(stop, preparing).await?;
@@ -248,7 +289,9 @@ impl ProjectCommand<'_> {
                     row.ending = Ending::Unknown;
                     row.exit = Exit::Indeterminate;
                     row.notes.push(
-                        "its chart is rendered again once its needs are deployed, whose objects it may look up".into(),
+                        "its chart is rendered again once its needs are deployed, whose objects \
+                         it may look up"
+                            .into(),
                     );
                     None
                 }
@@ -277,32 +320,46 @@ impl ProjectCommand<'_> {
         Ok(Outcome { elapsed: self.began.elapsed(), ..work.outcome.into_inner() })
     }
 
-    async fn work(&self, work: &ProjectContext<'_>, provided: &[Provided], mode: Mode) -> Result<(), Error> {
+    async fn work(
+        &self,
+        work: &ProjectContext<'_>,
+        provided: &[Provided],
+        mode: Mode,
+    ) -> Result<(), Error> {
         let flags = &self.subcommand.flags;
         match mode {
-            Mode::Compare => return work.preview_all(provided, Method::Compare, flags.output.format).await,
-            Mode::DryRun => return work.preview_all(provided, Method::Execute, flags.output.format).await,
+            Mode::Compare => {
+                return work.preview_all(provided, Method::Compare, flags.output.format).await;
+            }
+            Mode::DryRun => {
+                return work.preview_all(provided, Method::Execute, flags.output.format).await;
+            }
             Mode::Ask(terminal) => {
                 work.preview_all(provided, Method::Execute, Format::Text).await?;
                 if let Some(question) = self.show_preview(work) {
                     interruptible(self.stop, terminal.ask(&question, self.screen)).await?;
                 }
             }
-            // Only a preview shows an object that has moved to another deployment, and that a prune would delete.
+            // Only a preview shows an object that has moved to another deployment, and that a prune
+            // would delete.
             Mode::Run if flags.prune && !self.undeploys() => work.find_prunes_to_postpone().await?,
             Mode::Run => {}
         }
         let is_refused = |row: &DeploymentRow| row.ending == Ending::Refused;
         if self.undeploys() {
             work.undeploy_all().await;
-        } else if self.subcommand.apply.is_atomic() && work.outcome.borrow().rows.iter().any(is_refused) {
-            (0..work.tasks.len()).for_each(|position| work.skip(position, Ending::NotStarted, String::new()));
+        } else if self.subcommand.apply.is_atomic()
+            && work.outcome.borrow().rows.iter().any(is_refused)
+        {
+            (0..work.tasks.len())
+                .for_each(|position| work.skip(position, Ending::NotStarted, String::new()));
         } else if let Err(error) = work.deploy_all().await {
             self.screen.note(&render::caution(&format!("nothing more is deleted: {error}")));
             work.outcome.borrow_mut().exit_of_project = Exit::Indeterminate;
         }
         let mut outcome = work.outcome.borrow_mut();
-        let is_cut_short = |row: &DeploymentRow| matches!(row.ending, Ending::NotStarted | Ending::RolledBack);
+        let is_cut_short =
+            |row: &DeploymentRow| matches!(row.ending, Ending::NotStarted | Ending::RolledBack);
         if self.stop.is_cancelled() && (flags.prune || outcome.rows.iter().any(is_cut_short)) {
             outcome.exit_of_project = Exit::Interrupted;
         }
@@ -318,9 +375,13 @@ impl ProjectCommand<'_> {
             .show_before_question(&render::project::text(&outcome));
         outcome.verb = verb;
         let may_write = |row: &DeploymentRow| {
-            !matches!(row.ending, Ending::Unchanged | Ending::Absent | Ending::LeftOver | Ending::Refused)
+            !matches!(
+                row.ending,
+                Ending::Unchanged | Ending::Absent | Ending::LeftOver | Ending::Refused
+            )
         };
-        let takes_over = work.preparations.borrow().iter().flatten().any(|own| own.origin.takes_over());
+        let takes_over =
+            work.preparations.borrow().iter().flatten().any(|own| own.origin.takes_over());
         let needs_approval = takes_over || outcome.rows.iter().any(may_write);
         needs_approval.then(|| render::project::question(&outcome, verb, &self.clusters))
     }
@@ -330,16 +391,24 @@ impl ProjectCommand<'_> {
         let began = Instant::now();
         loop {
             let records = task::read_records(self.project, &self.clusters, self.executor).await?;
-            let own = tasks
+            let own = tasks.iter().flat_map(|task| {
+                task.clusters.iter().filter_map(|cluster| records.find(task.place(), cluster))
+            });
+            let removed = self
+                .clusters
                 .iter()
-                .flat_map(|task| task.clusters.iter().filter_map(|cluster| records.find(task.place(), cluster)));
-            let removed = self.clusters.iter().flat_map(|cluster| records.of_owner(task::owner(self.project), cluster));
-            let may_prune = self.subcommand.flags.prune && self.subcommand.flags.input.selection().is_whole();
-            let locked = own.chain(removed.filter(|_| may_prune)).find(|deployment| deployment.in_progress);
+                .flat_map(|cluster| records.of_owner(task::owner(self.project), cluster));
+            let may_prune =
+                self.subcommand.flags.prune && self.subcommand.flags.input.selection().is_whole();
+            let locked =
+                own.chain(removed.filter(|_| may_prune)).find(|deployment| deployment.in_progress);
             // A rollout that is in progress is joined.
-            match locked.filter(|_| !mode.only_shows() && !self.rolls_out && began.elapsed() < LOCK_TIMEOUT) {
+            match locked
+                .filter(|_| !mode.only_shows() && !self.rolls_out && began.elapsed() < LOCK_TIMEOUT)
+            {
                 Some(locked) => self.screen.say_once(&format!(
-                    "{} is locked by run {}; waiting up to {} seconds, within which the lock of a command that was killed expires",
+                    "{} is locked by run {}; waiting up to {} seconds, within which the lock of a \
+                     command that was killed expires",
                     locked.name,
                     locked.run_id,
                     LOCK_TIMEOUT.as_secs()
@@ -359,7 +428,14 @@ impl ProjectCommand<'_> {
         };
         let project = self.project.name.clone();
         let environment = self.project.environment().to_owned();
-        Outcome { project, environment, verb, rows: Vec::new(), elapsed: Duration::ZERO, exit_of_project: Exit::Done }
+        Outcome {
+            project,
+            environment,
+            verb,
+            rows: Vec::new(),
+            elapsed: Duration::ZERO,
+            exit_of_project: Exit::Done,
+        }
     }
 
     /// Returns the deployments that have left the file; none for a part of the project.
@@ -373,7 +449,9 @@ impl ProjectCommand<'_> {
             return Ok(removed);
         }
         for (cluster, why) in records.unread.iter().chain(&records.limited) {
-            let text = format!("on cluster {cluster}, deployments that have left the file may not be found: {why}");
+            let text = format!(
+                "on cluster {cluster}, deployments that have left the file may not be found: {why}"
+            );
             self.screen.note(&render::caution(&text));
         }
         // A rollout has a budget for clusters that are down.
@@ -381,15 +459,19 @@ impl ProjectCommand<'_> {
             outcome.exit_of_project = Exit::Refused;
         }
         let owner = task::owner(self.project);
-        let recorded: usize = self.clusters.iter().map(|cluster| records.of_owner(owner, cluster).count()).sum();
-        let has_name = |one: &Removed| self.project.deployments.iter().any(|declared| declared.name == one.name);
-        let keeps_none =
-            recorded == removed.iter().map(|one| one.clusters.len()).sum::<usize>() && !removed.iter().any(has_name);
+        let recorded: usize =
+            self.clusters.iter().map(|cluster| records.of_owner(owner, cluster).count()).sum();
+        let has_name = |one: &Removed| {
+            self.project.deployments.iter().any(|declared| declared.name == one.name)
+        };
+        let keeps_none = recorded == removed.iter().map(|one| one.clusters.len()).sum::<usize>()
+            && !removed.iter().any(has_name);
         if keeps_none && recorded > 0 && !flags.allow_prune_all && !self.undeploys() {
             let names: Vec<_> = removed.iter().map(|one| one.name.as_str()).collect();
             return Err(Error::Cluster(format!(
-                "--prune would undeploy all that project {} has in environment {} ({}), so this may be the file of another project \
-                 with that name; if it is not, add --allow-prune-all",
+                "--prune would undeploy all that project {} has in environment {} ({}), so this \
+                 may be the file of another project with that name; if it is not, add \
+                 --allow-prune-all",
                 owner.project,
                 owner.environment,
                 some_of(&names, 8)
@@ -402,8 +484,13 @@ impl ProjectCommand<'_> {
         let Subcommand { flags, remove, .. } = self.subcommand;
         let mut task = self.tasks().removed(removed, width);
         let request = &mut task.inputs.request;
-        // A comparison needs no right to delete. Beside a plan without objects, it finds all to be left-overs.
-        request.set_operation(if matches!(mode, Mode::Compare) { Operation::Deploy } else { Operation::Undeploy });
+        // A comparison needs no right to delete. Beside a plan without objects, it finds all to be
+        // left-overs.
+        request.set_operation(if matches!(mode, Mode::Compare) {
+            Operation::Deploy
+        } else {
+            Operation::Undeploy
+        });
         flags.configure(request, &args::Apply::default(), remove, true);
         request.options.get_or_insert_default().set_on_failure(OnFailure::Continue);
         task
@@ -414,10 +501,14 @@ impl ProjectCommand<'_> {
         let Subcommand { flags, apply, .. } = self.subcommand;
         let own = task::owner(self.project);
         for cluster in &task.clusters {
-            if let Some(why) = records.unread.get(cluster).filter(|_| !self.rolls_out || task.at.is_none()) {
+            if let Some(why) =
+                records.unread.get(cluster).filter(|_| !self.rolls_out || task.at.is_none())
+            {
                 return Some(Error::Cluster(format!("cluster {cluster} cannot be read: {why}")));
             }
-            let Some(other) = records.find(task.place(), cluster).and_then(Owner::of) else { continue };
+            let Some(other) = records.find(task.place(), cluster).and_then(Owner::of) else {
+                continue;
+            };
             if other == own || apply.takes_ownership(flags) {
                 continue;
             }
@@ -437,7 +528,9 @@ impl ProjectCommand<'_> {
                     "{whose}; rename it, or move it to this project with --take-ownership"
                 )));
             }
-            task.screen.note_once(render::caution(&format!("{whose}, and deploying it here replaces that")));
+            task.screen.note_once(render::caution(&format!(
+                "{whose}, and deploying it here replaces that"
+            )));
         }
         None
     }
@@ -452,7 +545,8 @@ fn row_of(task: &DeploymentTask) -> DeploymentRow {
 }
 
 fn row_of_left_over(Removed { name, namespace, clusters, .. }: Removed) -> DeploymentRow {
-    let note = format!("the file no longer has it on {}; --prune undeploys it", some_of(&clusters, 4));
+    let note =
+        format!("the file no longer has it on {}; --prune undeploys it", some_of(&clusters, 4));
     DeploymentRow {
         has_left_the_file: true,
         ending: Ending::LeftOver,

@@ -33,7 +33,12 @@ pub(super) async fn run(
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
     let is_json = named.clusters.output.is_json();
-    let mut files = ProjectFiles::new(flags.file(), Sops::new(WithoutKey::UsePlaceholders, screen), is_json, screen);
+    let mut files = ProjectFiles::new(
+        flags.file(),
+        Sops::new(WithoutKey::UsePlaceholders, screen),
+        is_json,
+        screen,
+    );
     let project = interruptible(stop, Project::read(flags, Extent::Names, &mut files)).await?;
     let executor = interruptible(stop, Executor::reading(&named.clusters)).await?;
     executor.keep_connections();
@@ -65,7 +70,9 @@ async fn show(
         };
         view.show(text, all.iter().map(render::project::status_as_json));
         if !watches {
-            return Ok(exit(&all.into_iter().flat_map(|status| status.responses).collect::<Vec<_>>()));
+            return Ok(exit(
+                &all.into_iter().flat_map(|status| status.responses).collect::<Vec<_>>(),
+            ));
         }
         tokio::time::sleep(PAUSE.max(began.elapsed() * 2)).await;
     }
@@ -84,7 +91,9 @@ async fn read(
         of_one(place, &one.clusters, &records, executor)
     });
     let mut all: Vec<_> = reads.buffered(AT_ONCE).try_collect().await?;
-    for removed in task::removed(project, clusters, &records).into_iter().filter(|_| selection.is_whole()) {
+    for removed in
+        task::removed(project, clusters, &records).into_iter().filter(|_| selection.is_whole())
+    {
         all.push(Status {
             name: removed.name,
             namespace: removed.namespace,
@@ -114,12 +123,20 @@ async fn of_one(
             namespace: place.namespace.to_owned(),
             ..DeploymentFilter::default()
         };
-        let stream = executor.deployments.clone().get_status(GetStatusRequest { filter: Some(filter) }).await;
+        let stream = executor
+            .deployments
+            .clone()
+            .get_status(GetStatusRequest { filter: Some(filter) })
+            .await;
         responses = stream.map_err(refused)?.into_inner().try_collect().await.map_err(refused)?;
     }
     for cluster in down {
         let error = records.unread[&cluster].clone();
-        responses.push(switchyard_proto::v1::GetStatusResponse { cluster, error, ..Default::default() });
+        responses.push(switchyard_proto::v1::GetStatusResponse {
+            cluster,
+            error,
+            ..Default::default()
+        });
     }
     responses.sort_by(|one, other| one.cluster.cmp(&other.cluster));
     Ok(Status {

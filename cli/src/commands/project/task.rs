@@ -49,13 +49,16 @@ impl DeploymentTask {
 }
 
 impl Tasks<'_> {
-    /// Reads the input of all chosen deployments, and shows the problems of all. `describe` returns what one of them has, and
-    /// `configure` adds the options of the command.
+    /// Reads the input of all chosen deployments, and shows the problems of all. `describe` returns
+    /// what one of them has, and `configure` adds the options of the command.
     pub(super) async fn read<'f>(
         &self,
         chosen: Vec<SelectedDeployment<'_>>,
         files: &mut ProjectFiles<'f>,
-        describe: impl AsyncFn(&SelectedDeployment<'_>, &mut ProjectFiles<'f>) -> Result<Described, Error>,
+        describe: impl AsyncFn(
+            &SelectedDeployment<'_>,
+            &mut ProjectFiles<'f>,
+        ) -> Result<Described, Error>,
         configure: impl Fn(&Declared, &mut Described, &mut PlanRequest),
     ) -> Result<Vec<DeploymentTask>, Error> {
         let width = chosen.iter().map(|one| one.declared.name.len()).max().unwrap_or_default();
@@ -92,7 +95,8 @@ impl Tasks<'_> {
         if problems > 0 { Err(Error::Problems(problems)) } else { Ok(tasks) }
     }
 
-    /// Returns the task for a deployment that has left the file. Its request has the default options.
+    /// Returns the task for a deployment that has left the file. Its request has the default
+    /// options.
     pub(super) fn removed(
         &self,
         Removed { name, namespace, clusters, depth }: Removed,
@@ -101,7 +105,17 @@ impl Tasks<'_> {
         let Described { source, groups, changes, .. } = Described::by_name();
         let inputs = Inputs { source, request: self.request(&name, &namespace, &clusters), groups };
         let screen = self.screen.tagged(Tag::new(&name, width, self.is_json));
-        DeploymentTask { name, namespace, clusters, needs: Vec::new(), depth, at: None, inputs, changes, screen }
+        DeploymentTask {
+            name,
+            namespace,
+            clusters,
+            needs: Vec::new(),
+            depth,
+            at: None,
+            inputs,
+            changes,
+            screen,
+        }
     }
 
     fn request(&self, name: &str, namespace: &str, clusters: &[String]) -> PlanRequest {
@@ -117,7 +131,8 @@ impl Tasks<'_> {
     }
 }
 
-/// Shows a mistake in the input of one deployment, unless its problems have been shown, and returns their number.
+/// Shows a mistake in the input of one deployment, unless its problems have been shown, and returns
+/// their number.
 pub(super) fn count_problems(error: Error, screen: &Screen, is_json: bool) -> usize {
     if let Error::Problems(count) = error {
         return count;
@@ -146,16 +161,23 @@ pub(super) async fn read_records(
     executor: &Executor,
 ) -> Result<Records, Error> {
     let list = async |clusters: Vec<String>, namespace: &str| {
-        records::list(executor, DeploymentFilter { clusters, namespace: namespace.to_owned(), ..Default::default() })
-            .await
+        records::list(
+            executor,
+            DeploymentFilter { clusters, namespace: namespace.to_owned(), ..Default::default() },
+        )
+        .await
     };
     let mut records = Records::default();
     records.add(list(clusters.to_vec(), "").await?);
-    // Credentials that may not list the Leases of all namespaces may list those beside their own objects.
+    // Credentials that may not list the Leases of all namespaces may list those beside their own
+    // objects.
     let limited: Vec<_> = records.limited.keys().cloned().collect();
     if !limited.is_empty() {
-        let namespaces: BTreeSet<_> = project.deployments.iter().map(|declared| &declared.namespace).collect();
-        for listed in join_all(namespaces.into_iter().map(|namespace| list(limited.clone(), namespace))).await {
+        let namespaces: BTreeSet<_> =
+            project.deployments.iter().map(|declared| &declared.namespace).collect();
+        for listed in
+            join_all(namespaces.into_iter().map(|namespace| list(limited.clone(), namespace))).await
+        {
             records.add(listed?);
         }
     }
@@ -167,9 +189,14 @@ pub(super) fn owner<'p>(project: &'p Project<'_>) -> Owner<'p> {
 }
 
 /// Returns the deployments that have left the file, those that others have needed first.
-pub(super) fn removed(project: &Project<'_>, clusters: &[String], records: &Records) -> Vec<Removed> {
+pub(super) fn removed(
+    project: &Project<'_>,
+    clusters: &[String],
+    records: &Records,
+) -> Vec<Removed> {
     records.removed(owner(project), clusters, |cluster| {
-        let is_for_it = |declared: &&Declared| !project.clusters_of(declared, &[cluster.to_owned()]).is_empty();
+        let is_for_it =
+            |declared: &&Declared| !project.clusters_of(declared, &[cluster.to_owned()]).is_empty();
         let wanted = project.deployments.iter().filter(is_for_it);
         wanted.map(|Declared { name, namespace, .. }| NamespacedName { name, namespace }).collect()
     })

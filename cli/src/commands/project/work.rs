@@ -67,8 +67,12 @@ impl<'a> ProjectContext<'a> {
     /// Reports whether a cluster had a working version of the deployment before this command.
     pub(super) fn was_installed(&self, position: usize, cluster: &str) -> bool {
         self.online.records.find(self.tasks[position].place(), cluster).is_some_and(|found| {
-            let has_worked = found.revisions.iter().any(|revision| revision.state() == DeploymentState::Deployed);
-            found.state() == DeploymentState::Deployed || (has_worked && found.state() != DeploymentState::Undeployed)
+            let has_worked = found
+                .revisions
+                .iter()
+                .any(|revision| revision.state() == DeploymentState::Deployed);
+            found.state() == DeploymentState::Deployed
+                || (has_worked && found.state() != DeploymentState::Undeployed)
         })
     }
 
@@ -90,20 +94,33 @@ impl<'a> ProjectContext<'a> {
         let mut session = self.subcommand.session(self.online.executor, &task.screen, stop);
         // The record keeps the labels of a project through an undeploy.
         if !self.undeploys(position) {
-            session.labels.extend(task::owner(self.preparer.project).labels(&task.name, task.depth));
+            session
+                .labels
+                .extend(task::owner(self.preparer.project).labels(&task.name, task.depth));
         }
         session
     }
 
     /// Does a dry run whose events are not shown.
-    pub(super) async fn dry_run(&self, session: &Session<'_>, plan: &Plan) -> Result<RecordedRun, Error> {
+    pub(super) async fn dry_run(
+        &self,
+        session: &Session<'_>,
+        plan: &Plan,
+    ) -> Result<RecordedRun, Error> {
         let events = session.preview(plan, Method::Execute, Format::Text).await?;
         Ok(RecordedRun { steps: plan.steps.clone(), events })
     }
 
-    /// Asks about a deployment once more if a dry run now would write anything that the user has not approved.
-    pub(super) async fn confirm(&self, position: usize, session: &Session<'_>, now: &Run<'_>) -> Result<(), Error> {
-        let approved = self.row(position).preview.as_ref().map(|preview| MergedChanges::of(&preview.run()));
+    /// Asks about a deployment once more if a dry run now would write anything that the user has
+    /// not approved.
+    pub(super) async fn confirm(
+        &self,
+        position: usize,
+        session: &Session<'_>,
+        now: &Run<'_>,
+    ) -> Result<(), Error> {
+        let approved =
+            self.row(position).preview.as_ref().map(|preview| MergedChanges::of(&preview.run()));
         let approved = approved.unwrap_or_else(|| MergedChanges::of(&Run::default()));
         if !self.asks || approved.cover(&MergedChanges::of(now)) {
             return Ok(());
@@ -111,16 +128,19 @@ impl<'a> ProjectContext<'a> {
         let screen = session.screen;
         let asking = async {
             let _turn = screen.turn().await;
-            screen.note(&render::caution("what it would do is no longer what the preview has shown:"));
+            screen.note(&render::caution(
+                "what it would do is no longer what the preview has shown:",
+            ));
             session.show_before_question(&render::changes_of(now));
-            let question = render::rollout::question(&format!("Go on with {}?", self.tasks[position].name));
+            let question =
+                render::rollout::question(&format!("Go on with {}?", self.tasks[position].name));
             Terminal::open(Stdin::Free)?.ask(&question, screen).await
         };
         interruptible(session.stop, asking).await
     }
 
-    /// Carries a plan out, adds the run to the row of its deployment, and returns its exit code. With a `preview`, the plan is made
-    /// anew, and held to what that has shown.
+    /// Carries a plan out, adds the run to the row of its deployment, and returns its exit code.
+    /// With a `preview`, the plan is made anew, and held to what that has shown.
     pub(super) async fn execute(
         &self,
         position: usize,

@@ -1,4 +1,5 @@
-//! `switchyard rollout abort`: shows what going back would do, asks, and follows the rollout to its end.
+//! `switchyard rollout abort`: shows what going back would do, asks, and follows the rollout to its
+//! end.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use switchyard_proto::v1::{self, RolloutState};
@@ -21,13 +22,20 @@ use crate::{
 /// Number of runs that are read at the same time.
 const AT_ONCE: usize = 16;
 
-pub(super) async fn run(flags: &args::Abort, follower: &mut RolloutFollower<'_>) -> Result<Exit, Error> {
+pub(super) async fn run(
+    flags: &args::Abort,
+    follower: &mut RolloutFollower<'_>,
+) -> Result<Exit, Error> {
     if flags.dry_run {
         if follower.view.has_ended() {
             return Err(Error::Usage("the rollout has ended, so there is nothing to abort".into()));
         }
         let reversals = interruptible(follower.stop, reversals(flags, follower)).await?;
-        follower.screen.result(&render::rollout::reversals(&follower.view, &reversals, follower.format));
+        follower.screen.result(&render::rollout::reversals(
+            &follower.view,
+            &reversals,
+            follower.format,
+        ));
         return Ok(Exit::Done);
     }
     if !flags.keep && !follower.view.has_ended() {
@@ -41,27 +49,36 @@ pub(super) async fn run(flags: &args::Abort, follower: &mut RolloutFollower<'_>)
     Ok(if view.info.state() == RolloutState::Aborted && is_as_asked { Exit::Done } else { exit })
 }
 
-/// Shows what will be reverted and deleted, and asks if there is a terminal. Scripts of earlier releases abort without `--yes`.
+/// Shows what will be reverted and deleted, and asks if there is a terminal. Scripts of earlier
+/// releases abort without `--yes`.
 async fn confirm(flags: &args::Abort, follower: &RolloutFollower<'_>) -> Result<(), Error> {
     let RolloutFollower { screen, stop, view, .. } = follower;
     match interruptible(stop, reversals(flags, follower)).await {
         Ok(reversals) if reversals.is_empty() => return Ok(()),
-        Ok(reversals) => screen.note(&format!("{}\n\n", render::rollout::reversals(view, &reversals, Format::Text))),
+        Ok(reversals) => screen
+            .note(&format!("{}\n\n", render::rollout::reversals(view, &reversals, Format::Text))),
         Err(Error::Interrupted) => return Err(Error::Interrupted),
         // A run that cannot be read must not keep anybody from stopping a bad version.
-        Err(error) => screen.note(&render::caution(&format!("what will be reverted cannot be shown: {error}"))),
+        Err(error) => screen
+            .note(&render::caution(&format!("what will be reverted cannot be shown: {error}"))),
     }
     if !flags.yes
         && let Ok(terminal) = Terminal::open(Stdin::Free)
     {
-        let question = render::rollout::question(&format!("Abort the rollout of {} and go back?", subject(&view.info)));
+        let question = render::rollout::question(&format!(
+            "Abort the rollout of {} and go back?",
+            subject(&view.info)
+        ));
         interruptible(stop, terminal.ask(&question, screen)).await?;
     }
     Ok(())
 }
 
 /// Returns what going back does, with the clusters on which it does that.
-async fn reversals(flags: &args::Abort, follower: &RolloutFollower<'_>) -> Result<Vec<(Reversal, Vec<String>)>, Error> {
+async fn reversals(
+    flags: &args::Abort,
+    follower: &RolloutFollower<'_>,
+) -> Result<Vec<(Reversal, Vec<String>)>, Error> {
     let runs = if flags.keep { Vec::new() } else { reversal::runs_to_revert(&follower.view) };
     let reading = stream::iter(runs).map(async |(cluster, run_id)| {
         let events = follower.events(run_id).await?;
@@ -78,8 +95,13 @@ pub(super) async fn unreadable(
     screen: &Screen,
 ) -> Result<Exit, Error> {
     let request = v1::AbortRolloutRequest { rollout_id, keep: true, ..Default::default() };
-    let response = executor.rollouts.clone().abort_rollout(request).await.map_err(Error::Refused)?;
+    let response =
+        executor.rollouts.clone().abort_rollout(request).await.map_err(Error::Refused)?;
     let info = response.into_inner().rollout.unwrap_or_default();
-    screen.result(&if format == Format::Json { json::line("rollout", &info) } else { render::remark(&info.message) });
+    screen.result(&if format == Format::Json {
+        json::line("rollout", &info)
+    } else {
+        render::remark(&info.message)
+    });
     Ok(Exit::Done)
 }

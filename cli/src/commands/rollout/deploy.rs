@@ -2,7 +2,9 @@
 
 use futures::{StreamExt as _, stream};
 use switchyard_planner::convert::on_clusters;
-use switchyard_proto::v1::{self, FailedClusters, RolloutState, StageState, start_rollout_request::Part};
+use switchyard_proto::v1::{
+    self, FailedClusters, RolloutState, StageState, start_rollout_request::Part,
+};
 
 use super::follow::{Approvals, RolloutFollower};
 use crate::{
@@ -46,13 +48,17 @@ pub(in crate::commands) struct RolledOut {
 }
 
 impl Staged {
-    /// Also narrows the deployment to the clusters that get a plan. `named` are the contexts of `--context`.
+    /// Also narrows the deployment to the clusters that get a plan. `named` are the contexts of
+    /// `--context`.
     pub(in crate::commands) async fn new(
         deployment: &mut Deployment<'_>,
         named: &[String],
         executor: &Executor,
     ) -> Result<Self, Error> {
-        let strategy = deployment.fleet.as_ref().and_then(|fleet| fleet.strategy(&deployment.request.clusters));
+        let strategy = deployment
+            .fleet
+            .as_ref()
+            .and_then(|fleet| fleet.strategy(&deployment.request.clusters));
         let strategy = strategy.unwrap_or_default();
         Self::check(&strategy, named, executor).await?;
         let unplanned = match deployment.source {
@@ -73,7 +79,8 @@ impl Staged {
         unplanned: Vec<v1::UnplannedCluster>,
     ) -> Result<Self, Error> {
         let digest_of_settings = inputs.digest();
-        let digest_of_files = matches!(inputs.source, DeploymentSource::Files { .. }).then_some(digest_of_settings);
+        let digest_of_files =
+            matches!(inputs.source, DeploymentSource::Files { .. }).then_some(digest_of_settings);
         let staged = Self { strategy, unplanned, digest_of_settings, digest_of_files };
         inputs.narrow(&staged.planned()?);
         Ok(staged)
@@ -91,7 +98,9 @@ impl Staged {
             } else {
                 "name one with --store"
             };
-            return Err(Error::Usage(format!("the fleet has stages, and a rollout needs a store; {advice}")));
+            return Err(Error::Usage(format!(
+                "the fleet has stages, and a rollout needs a store; {advice}"
+            )));
         }
         if strategy.has_checks() && !executor.has_feature("checks").await? {
             let advice = "upgrade it, or leave --executor out";
@@ -99,7 +108,11 @@ impl Staged {
                 "the fleet has checks, and the server of --executor is too old for them; {advice}"
             )));
         }
-        check_exist(strategy.without_stage.iter().filter(|name| named.contains(name)).collect(), executor).await
+        check_exist(
+            strategy.without_stage.iter().filter(|name| named.contains(name)).collect(),
+            executor,
+        )
+        .await
     }
 
     /// Returns the clusters that get a plan, at least one.
@@ -108,12 +121,18 @@ impl Staged {
         clusters.retain(|name| self.unplanned.iter().all(|cluster| cluster.name != *name));
         match self.unplanned.first() {
             _ if !clusters.is_empty() => Ok(clusters),
-            Some(first) => Err(Error::Cluster(format!("no cluster can be reached; {}: {}", first.name, first.cause))),
-            None => Err(Error::Usage("no stage of the fleet selects a cluster of --context".into())),
+            Some(first) => Err(Error::Cluster(format!(
+                "no cluster can be reached; {}: {}",
+                first.name, first.cause
+            ))),
+            None => {
+                Err(Error::Usage("no stage of the fleet selects a cluster of --context".into()))
+            }
         }
     }
 
-    /// Rolls out what a project's own question has covered. With `asks`, the user is asked for the approvals of stages.
+    /// Rolls out what a project's own question has covered. With `asks`, the user is asked for the
+    /// approvals of stages.
     pub(in crate::commands) async fn roll_out(
         self,
         session: &Session<'_>,
@@ -123,11 +142,14 @@ impl Staged {
         let &Session { executor, format, screen, stop, .. } = session;
         let started = self.start(session, origin, &Mode::Run).await?;
         let view = View::before_events(&started.rollout.unwrap_or_default().rollout_id);
-        let mut follower = RolloutFollower { executor, screen, stop, format, view, is_of_deploy: true };
+        let mut follower =
+            RolloutFollower { executor, screen, stop, format, view, is_of_deploy: true };
         if started.joined {
             join(&mut follower, None).await?;
         }
-        let exit = follower.follow(if asks { Approvals::Ask(Stdin::Free) } else { Approvals::LeftToOthers }).await?;
+        let exit = follower
+            .follow(if asks { Approvals::Ask(Stdin::Free) } else { Approvals::LeftToOthers })
+            .await?;
         if format == Format::Json {
             screen.result(&render::rollout::conclusion(&follower.view, "", format));
         }
@@ -147,7 +169,8 @@ impl Staged {
         let &Session { executor, format, shows_diff, screen, stop, .. } = session;
         let started = self.start(session, origin, &mode).await?;
         let view = View::before_events(&started.rollout.unwrap_or_default().rollout_id);
-        let mut follower = RolloutFollower { executor, screen, stop, format, view, is_of_deploy: true };
+        let mut follower =
+            RolloutFollower { executor, screen, stop, format, view, is_of_deploy: true };
         let has_no_preview = matches!(mode, Mode::Run);
         let approvals = match mode {
             Mode::Ask(terminal) if started.joined => {
@@ -172,7 +195,11 @@ impl Staged {
         };
         let exit = follower.follow(approvals).await?;
         if shows_diff && has_no_preview && format == Format::Text {
-            screen.result(&follower.diffs(|cluster| cluster.state() == v1::RolloutClusterState::Passed).await?);
+            screen.result(
+                &follower
+                    .diffs(|cluster| cluster.state() == v1::RolloutClusterState::Passed)
+                    .await?,
+            );
         }
         follower.conclude().await;
         follower.say_what_to_keep();
@@ -182,7 +209,8 @@ impl Staged {
         Ok(exit)
     }
 
-    /// Plans, and starts the rollout unless it is open already. If the user is to be asked, the rollout pauses after its dry runs.
+    /// Plans, and starts the rollout unless it is open already. If the user is to be asked, the
+    /// rollout pauses after its dry runs.
     async fn start(
         self,
         session: &Session<'_>,
@@ -190,32 +218,45 @@ impl Staged {
         mode: &Mode,
     ) -> Result<v1::StartRolloutResponse, Error> {
         let &Session { executor, shows_diff, stop, .. } = session;
-        let start = v1::Start { request_id: String::new(), labels: session.labels.iter().cloned().collect() };
+        let start = v1::Start {
+            request_id: String::new(),
+            labels: session.labels.iter().cloned().collect(),
+        };
         let is_paused = matches!(mode, Mode::Ask(_));
-        let mut parts = vec![Part::Start(start), Part::Strategy(self.strategy), Part::Paused(is_paused)];
+        let mut parts =
+            vec![Part::Start(start), Part::Strategy(self.strategy), Part::Paused(is_paused)];
         parts.extend(self.unplanned.into_iter().map(Part::Unplanned));
         if !mode.only_shows() && executor.has_feature("join").await? {
-            // A chart may render differently once the rollout has begun, or each time, so its plans cannot be compared.
+            // A chart may render differently once the rollout has begun, or each time, so its plans
+            // cannot be compared.
             let chart = interruptible(stop, async { Ok(origin.digest_of_chart().await) }).await?;
-            let source_digest =
-                chart.map(|chart| digest::of([chart, self.digest_of_settings])).or(self.digest_of_files);
-            parts.push(Part::Join(v1::Join { source_digest: source_digest.map(Vec::from).unwrap_or_default() }));
+            let source_digest = chart
+                .map(|chart| digest::of([chart, self.digest_of_settings]))
+                .or(self.digest_of_files);
+            parts.push(Part::Join(v1::Join {
+                source_digest: source_digest.map(Vec::from).unwrap_or_default(),
+            }));
         }
-        // A rollout shows its clusters and not their events, so a terminal is no reason to record logs.
+        // A rollout shows its clusters and not their events, so a terminal is no reason to record
+        // logs.
         origin.set_logs(session.logs(false).await);
         if shows_diff {
             origin.record_diff();
         }
         let plan = session.plan(&mut origin, mode.only_shows()).await?;
-        // The sources have to come after the header, which is the first part, and before the trailer.
+        // The sources have to come after the header, which is the first part, and before the
+        // trailer.
         let mut encoded = plan.parts.iter().cloned().map(Part::Encoded);
         parts.extend(encoded.next());
         parts.extend(plan.sources.iter().cloned().map(Part::Source).chain(encoded));
-        let requests = stream::iter(parts).map(|part| v1::StartRolloutRequest { part: Some(part) }).boxed();
+        let requests =
+            stream::iter(parts).map(|part| v1::StartRolloutRequest { part: Some(part) }).boxed();
         match executor.rollouts.clone().start_rollout(requests).await {
             Ok(response) => Ok(response.into_inner()),
             Err(status) if is_lost(&status) || is_passing(&status) => {
-                let advice = "`switchyard rollout list --active` shows whether the rollout has started".into();
+                let advice = "`switchyard rollout list --active` shows whether the rollout has \
+                              started"
+                    .into();
                 Err(Error::Lost { status, advice })
             }
             Err(status) => Err(Error::Refused(status)),
@@ -227,19 +268,22 @@ fn in_stages(strategy: &v1::Strategy) -> Vec<String> {
     strategy.stages.iter().flat_map(|stage| stage.clusters.clone()).collect()
 }
 
-/// Fails if a cluster that gets nothing is no context. Nothing else would look it up, so a misspelled name would pass.
+/// Fails if a cluster that gets nothing is no context. Nothing else would look it up, so a
+/// misspelled name would pass.
 async fn check_exist(clusters: Vec<&String>, executor: &Executor) -> Result<(), Error> {
     if clusters.is_empty() {
         return Ok(());
     }
     let contexts = match executor.all_contexts().await {
-        // The server has more contexts than it lists. The rollout still names the clusters that get nothing.
+        // The server has more contexts than it lists. The rollout still names the clusters that get
+        // nothing.
         Err(Error::Usage(_)) => return Ok(()),
         contexts => contexts?,
     };
     match clusters.into_iter().find(|name| !contexts.contains(name) && *name != IN_CLUSTER) {
         Some(name) => Err(Error::Usage(format!(
-            "--context names {name}, which is neither in a stage of the fleet nor a context; check its spelling"
+            "--context names {name}, which is neither in a stage of the fleet nor a context; \
+             check its spelling"
         ))),
         None => Ok(()),
     }
@@ -253,7 +297,8 @@ async fn unreachable_among(clusters: &[String], executor: &Executor) -> Vec<v1::
     checks.buffered(AT_ONCE).filter_map(std::future::ready).collect().await
 }
 
-/// Goes on with the open rollout of an earlier command, unless it waits for a decision. With a terminal, asks before that.
+/// Goes on with the open rollout of an earlier command, unless it waits for a decision. With a
+/// terminal, asks before that.
 async fn join(follower: &mut RolloutFollower<'_>, terminal: Option<Terminal>) -> Result<(), Error> {
     let RolloutFollower { executor, screen, stop, .. } = *follower;
     follower.view = interruptible(stop, rollout::get(executor, &follower.id(), screen)).await?;
@@ -288,18 +333,28 @@ async fn ask(follower: &mut RolloutFollower<'_>, terminal: Terminal) -> Result<(
     if view.has_ended() || view.clusters.iter().all(|cluster| cluster.unchanged) {
         return Ok(());
     }
-    show_and_ask(follower, terminal, &format!("Roll out {} in these stages?", subject(&view.info))).await
+    show_and_ask(follower, terminal, &format!("Roll out {} in these stages?", subject(&view.info)))
+        .await
 }
 
-async fn show_and_ask(follower: &RolloutFollower<'_>, terminal: Terminal, question: &str) -> Result<(), Error> {
+async fn show_and_ask(
+    follower: &RolloutFollower<'_>,
+    terminal: Terminal,
+    question: &str,
+) -> Result<(), Error> {
     let RolloutFollower { view, screen, stop, .. } = follower;
     let diffs = follower.diffs(|_| true).await?;
-    screen.note(&format!("\n{diffs}{}\n\n{}", render::rollout::overview(view), on_failure(view.info.on_failure())));
+    screen.note(&format!(
+        "\n{diffs}{}\n\n{}",
+        render::rollout::overview(view),
+        on_failure(view.info.on_failure())
+    ));
     interruptible(stop, terminal.ask(&render::rollout::question(question), screen)).await
 }
 
-/// Aborts a rollout that was not confirmed, since an open rollout keeps other runs from its deployment, and then fails with `why`.
-/// Succeeds without an abort if the rollout has ended, or somebody else has resumed it.
+/// Aborts a rollout that was not confirmed, since an open rollout keeps other runs from its
+/// deployment, and then fails with `why`. Succeeds without an abort if the rollout has ended, or
+/// somebody else has resumed it.
 async fn withdraw(follower: &mut RolloutFollower<'_>, why: Error) -> Result<(), Error> {
     follower.refresh().await?;
     let has_begun = follower.view.stages.iter().any(|stage| stage.state() != StageState::Pending);

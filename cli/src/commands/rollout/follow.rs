@@ -2,7 +2,9 @@
 
 use std::{cell::RefCell, time::Duration};
 
-use switchyard_proto::v1::{self, FailedClusters, RolloutCluster, RolloutClusterState as State, RolloutState};
+use switchyard_proto::v1::{
+    self, FailedClusters, RolloutCluster, RolloutClusterState as State, RolloutState,
+};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -41,7 +43,8 @@ pub(super) struct RolloutFollower<'a> {
     pub(super) stop: &'a CancellationToken,
     pub(super) format: Format,
     pub(super) view: View,
-    /// Whether the command is `deploy`, which ends the pause of its own interrupt when it is repeated.
+    /// Whether the command is `deploy`, which ends the pause of its own interrupt when it is
+    /// repeated.
     pub(super) is_of_deploy: bool,
 }
 
@@ -54,11 +57,14 @@ impl RolloutFollower<'_> {
         let Self { executor, screen, format, .. } = *self;
         let request = v1::GetRolloutRequest { rollout_id: self.id() };
         let live = RefCell::new(LiveRollout::after(&self.view, screen, format));
-        let following =
-            rollout::follow(executor, &mut self.view, is_done, screen, |event| live.borrow_mut().show(event));
+        let following = rollout::follow(executor, &mut self.view, is_done, screen, |event| {
+            live.borrow_mut().show(event)
+        });
         let reminder = async || {
-            // No event says that the last executor is gone, and the log must not go on saying that a cluster soaks.
-            let state = timeout(ASKING, executor.rollouts.clone().get_rollout(request.clone())).await;
+            // No event says that the last executor is gone, and the log must not go on saying that
+            // a cluster soaks.
+            let state =
+                timeout(ASKING, executor.rollouts.clone().get_rollout(request.clone())).await;
             let attendance = match state {
                 Ok(Ok(state)) if state.get_ref().unattended => Attendance::Unattended,
                 Ok(Ok(_)) => Attendance::Attended,
@@ -99,7 +105,8 @@ impl RolloutFollower<'_> {
                 Ok(()) => continue,
                 Err(Error::Interrupted) => return Ok(Exit::Interrupted),
                 Err(Error::Declined) => {}
-                // The exit code of this error would claim that nothing was written, although earlier stages have.
+                // The exit code of this error would claim that nothing was written, although
+                // earlier stages have.
                 Err(error) => self.screen.note(&render::error(&error)),
             }
             self.watch(View::is_at_rest).await?;
@@ -118,7 +125,8 @@ impl RolloutFollower<'_> {
     }
 
     async fn pause_after_interrupt(&mut self) -> Result<Exit, Error> {
-        // A rollback is not paused: cut short, it would leave the fleet in a state that nobody asked for.
+        // A rollback is not paused: cut short, it would leave the fleet in a state that nobody
+        // asked for.
         if self.view.info.state() != RolloutState::RollingBack
             && let Err(error) = self.pause("interrupted on the command line".into()).await
         {
@@ -132,45 +140,97 @@ impl RolloutFollower<'_> {
 
     pub(super) async fn ask_for_approval(&self, terminal: Terminal) -> Result<(), Error> {
         let _turn = interruptible(self.stop, async { Ok(self.screen.turn().await) }).await?;
-        self.screen.note(&format!("{}{}\n\n", self.awaited_diffs().await?, render::rollout::overview(&self.view)));
+        self.screen.note(&format!(
+            "{}{}\n\n",
+            self.awaited_diffs().await?,
+            render::rollout::overview(&self.view)
+        ));
         if !self.view.info.message.is_empty() {
             self.screen.say(&self.view.info.message);
         }
-        let question = format!("Approve stage {} of {}?", self.view.info.stage, subject(&self.view.info));
-        interruptible(self.stop, terminal.ask(&render::rollout::question(&question), self.screen)).await
+        let question =
+            format!("Approve stage {} of {}?", self.view.info.stage, subject(&self.view.info));
+        interruptible(self.stop, terminal.ask(&render::rollout::question(&question), self.screen))
+            .await
     }
 
     /// Without a digest, approves the diffs of the view.
     pub(super) async fn approve(&self, digest: Option<String>) -> Result<(), Error> {
-        let digest = digest.or_else(|| Some(self.view.awaited()?.digest.clone())).unwrap_or_default();
+        let digest =
+            digest.or_else(|| Some(self.view.awaited()?.digest.clone())).unwrap_or_default();
         let request = v1::ApproveRolloutRequest { rollout_id: self.id(), digest };
-        self.executor.rollouts.clone().approve_rollout(request).await.map(drop).map_err(Error::Refused)
+        self.executor
+            .rollouts
+            .clone()
+            .approve_rollout(request)
+            .await
+            .map(drop)
+            .map_err(Error::Refused)
     }
 
     pub(super) async fn pause(&self, reason: String) -> Result<(), Error> {
-        let request = v1::PauseRolloutRequest { rollout_id: self.id(), reason, interrupted: self.is_of_deploy };
-        self.executor.rollouts.clone().pause_rollout(request).await.map(drop).map_err(Error::Refused)
+        let request = v1::PauseRolloutRequest {
+            rollout_id: self.id(),
+            reason,
+            interrupted: self.is_of_deploy,
+        };
+        self.executor
+            .rollouts
+            .clone()
+            .pause_rollout(request)
+            .await
+            .map(drop)
+            .map_err(Error::Refused)
     }
 
     pub(super) async fn resume(&self, failed: FailedClusters) -> Result<(), Error> {
-        let request =
-            v1::ResumeRolloutRequest { rollout_id: self.id(), failed: failed.into(), only_interrupted: false };
-        self.executor.rollouts.clone().resume_rollout(request).await.map(drop).map_err(Error::Refused)
+        let request = v1::ResumeRolloutRequest {
+            rollout_id: self.id(),
+            failed: failed.into(),
+            only_interrupted: false,
+        };
+        self.executor
+            .rollouts
+            .clone()
+            .resume_rollout(request)
+            .await
+            .map(drop)
+            .map_err(Error::Refused)
     }
 
     /// Also has an executor in this process take over the work of a command that was killed.
     pub(super) async fn resume_if_interrupted(&self) -> Result<(), Error> {
-        let request = v1::ResumeRolloutRequest { rollout_id: self.id(), only_interrupted: true, ..Default::default() };
-        self.executor.rollouts.clone().resume_rollout(request).await.map(drop).map_err(Error::Refused)
+        let request = v1::ResumeRolloutRequest {
+            rollout_id: self.id(),
+            only_interrupted: true,
+            ..Default::default()
+        };
+        self.executor
+            .rollouts
+            .clone()
+            .resume_rollout(request)
+            .await
+            .map(drop)
+            .map_err(Error::Refused)
     }
 
     pub(super) async fn abort(&self, reason: String, keep: bool) -> Result<(), Error> {
         let request = v1::AbortRolloutRequest { rollout_id: self.id(), reason, keep };
-        self.executor.rollouts.clone().abort_rollout(request).await.map(drop).map_err(Error::Refused)
+        self.executor
+            .rollouts
+            .clone()
+            .abort_rollout(request)
+            .await
+            .map(drop)
+            .map_err(Error::Refused)
     }
 
-    /// Returns the diffs of the last dry runs on the clusters that are `wanted`, with what is equal shown once.
-    pub(super) async fn diffs(&self, wanted: impl Fn(&RolloutCluster) -> bool) -> Result<String, Error> {
+    /// Returns the diffs of the last dry runs on the clusters that are `wanted`, with what is equal
+    /// shown once.
+    pub(super) async fn diffs(
+        &self,
+        wanted: impl Fn(&RolloutCluster) -> bool,
+    ) -> Result<String, Error> {
         let mut dry_runs = RolloutDryRuns::default();
         for (run_id, clusters) in self.view.by_diff(wanted) {
             let names = clusters.iter().map(|cluster| cluster.name.clone()).collect();
@@ -181,10 +241,12 @@ impl RolloutFollower<'_> {
 
     async fn awaited_diffs(&self) -> Result<String, Error> {
         let stage = self.view.awaited().map(stage_name);
-        self.diffs(|cluster| Some(&*cluster.stage) == stage && cluster.state() == State::Waiting).await
+        self.diffs(|cluster| Some(&*cluster.stage) == stage && cluster.state() == State::Waiting)
+            .await
     }
 
-    /// Reads a run that has ended. An interrupt does not stop this, since the command shows the diffs also after one.
+    /// Reads a run that has ended. An interrupt does not stop this, since the command shows the
+    /// diffs also after one.
     pub(super) async fn events(&self, run_id: &str) -> Result<Vec<v1::ExecuteResponse>, Error> {
         runs::events(self.executor, run_id.into(), self.screen, &CancellationToken::new()).await
     }
@@ -201,14 +263,20 @@ impl RolloutFollower<'_> {
             _ if self.format == Format::Json => Ok(String::new()),
             _ if self.view.info.dry_run => self.diffs(|_| true).await,
             RolloutState::Paused if !self.view.has_failed() && !self.stop.is_cancelled() => {
-                self.diffs(|cluster| cluster.stage == self.view.info.stage && cluster.state() == State::Waiting).await
+                self.diffs(|cluster| {
+                    cluster.stage == self.view.info.stage && cluster.state() == State::Waiting
+                })
+                .await
             }
             _ => self.awaited_diffs().await,
         };
-        diffs.unwrap_or_else(|error| render::caution(&format!("the diffs cannot be shown: {error}")) + "\n")
+        diffs.unwrap_or_else(|error| {
+            render::caution(&format!("the diffs cannot be shown: {error}")) + "\n"
+        })
     }
 
-    /// Says what a later command needs of this machine, if the rollout stays open. A CI job would otherwise lose it with its machine.
+    /// Says what a later command needs of this machine, if the rollout stays open. A CI job would
+    /// otherwise lose it with its machine.
     pub(super) fn say_what_to_keep(&self) {
         if !self.view.has_ended()
             && let Some(advice) = &self.executor.what_to_keep

@@ -30,12 +30,17 @@ impl Folder {
     pub(in crate::commands) fn beside(page: &Path) -> Result<Self, Error> {
         let name = format!("{}-runs", page.file_stem().unwrap_or_default().display());
         let path = page.with_file_name(&name);
-        std::fs::create_dir_all(&path).map_err(|source| Error::Report { path: path.clone(), source })?;
+        std::fs::create_dir_all(&path)
+            .map_err(|source| Error::Report { path: path.clone(), source })?;
         Ok(Self { path, url: utf8_percent_encode(&name, IN_URL).to_string() })
     }
 
     /// Returns the file for the page of a run or a rollout, and the link to it.
-    pub(in crate::commands) fn page(&self, what: &str, id: &str) -> Result<(ReportFile, String), Error> {
+    pub(in crate::commands) fn page(
+        &self,
+        what: &str,
+        id: &str,
+    ) -> Result<(ReportFile, String), Error> {
         let name = page_name(what, id);
         Ok((ReportFile::prepare(&self.path.join(&name))?, format!("{}/{name}", self.url)))
     }
@@ -48,16 +53,26 @@ pub(in crate::commands) async fn write(
     file: ReportFile,
 ) -> Result<(), Error> {
     let writing = async {
-        // The follower's view may have begun with the state of the rollout, and only the events have its past.
-        let mut report = RolloutReport { view: View::before_events(id), ..RolloutReport::default() };
-        rollout::follow(executor, &mut report.view, |_| true, screen, |event| report.histories.take(event)).await?;
+        // The follower's view may have begun with the state of the rollout, and only the events
+        // have its past.
+        let mut report =
+            RolloutReport { view: View::before_events(id), ..RolloutReport::default() };
+        rollout::follow(
+            executor,
+            &mut report.view,
+            |_| true,
+            screen,
+            |event| report.histories.take(event),
+        )
+        .await?;
         write_runs(executor, screen, &file.path, &mut report).await?;
         file.write_page(report.html())
     };
     screen.reminding(writing, async || "still writing the report".into()).await
 }
 
-/// Writes the pages of the runs that have ended, and adds their links, times and diffs to the report.
+/// Writes the pages of the runs that have ended, and adds their links, times and diffs to the
+/// report.
 async fn write_runs(
     executor: &Executor,
     screen: &Screen,
@@ -69,7 +84,14 @@ async fn write_runs(
     for cluster in &report.view.clusters {
         let mut dry_run = Vec::new();
         for listed in ended_runs(cluster) {
-            let events = match runs::events(executor, listed.run_id.clone(), screen, &CancellationToken::new()).await {
+            let events = match runs::events(
+                executor,
+                listed.run_id.clone(),
+                screen,
+                &CancellationToken::new(),
+            )
+            .await
+            {
                 // A run expires before its rollout, which ends later.
                 Err(Error::Refused(status)) if status.code() == Code::NotFound => continue,
                 events => events?,
@@ -77,7 +99,11 @@ async fn write_runs(
             let mut run = Run::read(&[], &events);
             // The runs of earlier releases have no label with their purpose.
             run.purpose = listed.purpose();
-            let preview = if run.purpose == State::Deploying { Run::read(&[], &dry_run) } else { Run::default() };
+            let preview = if run.purpose == State::Deploying {
+                Run::read(&[], &dry_run)
+            } else {
+                Run::default()
+            };
             let (page, link) = folder.page("run", &listed.run_id)?;
             page.write(&run, &preview)?;
             report.links.insert(listed.run_id.clone(), link);
@@ -94,7 +120,11 @@ async fn write_runs(
 fn ended_runs(cluster: &RolloutCluster) -> &[RolloutRun] {
     match &cluster.runs[..] {
         // A dry run is listed only once it has ended.
-        [earlier @ .., last] if last.purpose == cluster.state && last.purpose() != State::Checking => earlier,
+        [earlier @ .., last]
+            if last.purpose == cluster.state && last.purpose() != State::Checking =>
+        {
+            earlier
+        }
         all => all,
     }
 }

@@ -26,21 +26,33 @@ pub(super) struct PhaseRow {
     pub(super) stood_still: String,
 }
 
-pub(super) fn rows(history: &ClusterHistory, rollout: &RolloutInfo, links: &HashMap<String, String>) -> Vec<PhaseRow> {
+pub(super) fn rows(
+    history: &ClusterHistory,
+    rollout: &RolloutInfo,
+    links: &HashMap<String, String>,
+) -> Vec<PhaseRow> {
     let started = names::time(rollout.started);
     let first_day = started.split_inclusive('T').next().unwrap_or_default();
     let row = |phase: &ClusterPhase| PhaseRow {
         purpose: purpose_name(phase.purpose),
         link: links.get(&phase.run_id).cloned(),
         run_id: phase.run_id.clone(),
-        began: date_and_time(phase.began).trim_start_matches(first_day).trim_end_matches('Z').replace('T', " "),
+        began: date_and_time(phase.began)
+            .trim_start_matches(first_day)
+            .trim_end_matches('Z')
+            .replace('T', " "),
         took: phase.took.map_or("in progress".into(), time),
-        stood_still: if phase.stood_still.is_zero() { String::new() } else { time(phase.stood_still) },
+        stood_still: if phase.stood_still.is_zero() {
+            String::new()
+        } else {
+            time(phase.stood_still)
+        },
     };
     history.phases.iter().map(row).collect()
 }
 
-/// Returns how long the deployments and the soaks of these clusters took, if there were several, and where they took longest.
+/// Returns how long the deployments and the soaks of these clusters took, if there were several,
+/// and where they took longest.
 pub(super) fn spans(clusters: &[(&str, &ClusterHistory)]) -> Vec<(&'static str, String)> {
     let span = |(name, purpose): (&'static str, State)| {
         let mut times = Vec::<(Duration, &str)>::new();
@@ -55,7 +67,10 @@ pub(super) fn spans(clusters: &[(&str, &ClusterHistory)]) -> Vec<(&'static str, 
         }
         Some((name, format!("{} to {}, longest on {slowest}", time(shortest), time(longest))))
     };
-    [("Deployments", State::Deploying), ("Soaks", State::Soaking)].into_iter().filter_map(span).collect()
+    [("Deployments", State::Deploying), ("Soaks", State::Soaking)]
+        .into_iter()
+        .filter_map(span)
+        .collect()
 }
 
 #[cfg(test)]
@@ -73,7 +88,9 @@ mod tests {
 
         let shown = |story: &Story| {
             let rows = rows(&story.history, &rollout, &HashMap::new());
-            Vec::from_iter(rows.iter().map(|row| format!("{} {} {}", row.purpose, row.began, row.took)))
+            Vec::from_iter(
+                rows.iter().map(|row| format!("{} {} {}", row.purpose, row.began, row.took)),
+            )
         };
         assert_eq!(shown(&quick), ["deploy 00:01:00 2 s", "soak 00:01:02 in progress"]);
         assert_eq!(shown(&slow), ["deploy 1970-01-02 00:01:00 1 h 1 min"]);

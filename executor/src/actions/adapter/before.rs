@@ -1,5 +1,5 @@
-//! The check before a call: whether the adapter may touch the existing object (D19, L1), and whether there is anything
-//! to do (D18).
+//! The check before a call: whether the adapter may touch the existing object (D19, L1), and
+//! whether there is anything to do (D18).
 
 use std::sync::OnceLock;
 
@@ -64,7 +64,8 @@ pub(super) enum StateBeforeCall {
 impl StateBeforeCall {
     /// Reports whether there is nothing to do on the cluster.
     pub(super) fn is_idle(&self, removes: bool) -> bool {
-        matches!(self, Self::Shared(_) | Self::Kept(_, None)) || (removes && matches!(self, Self::Absent))
+        matches!(self, Self::Shared(_) | Self::Kept(_, None))
+            || (removes && matches!(self, Self::Absent))
     }
 
     /// Returns the design that the object belongs to, if the object is left as it is.
@@ -79,10 +80,16 @@ impl StateBeforeCall {
     /// Returns the cluster's own result, if the adapter was not called for it.
     pub(super) fn account(&self, cluster: ClusterIx, removes: bool) -> ClusterCheckResult {
         let (outcome, change, failure) = match self {
-            Self::Kept(_, Some(verdict)) => (UnitOutcome::Failed, None, Some(verdict.failure().clone())),
-            Self::Shared(_) | Self::Kept(_, None) => (UnitOutcome::Succeeded, Some(Change::Unchanged.into()), None),
+            Self::Kept(_, Some(verdict)) => {
+                (UnitOutcome::Failed, None, Some(verdict.failure().clone()))
+            }
+            Self::Shared(_) | Self::Kept(_, None) => {
+                (UnitOutcome::Succeeded, Some(Change::Unchanged.into()), None)
+            }
             Self::Absent if removes => (UnitOutcome::Succeeded, Some(Change::Absent.into()), None),
-            Self::Barred(Verdict::Unknown(failure)) => (UnitOutcome::Indeterminate, None, Some(failure.clone())),
+            Self::Barred(Verdict::Unknown(failure)) => {
+                (UnitOutcome::Indeterminate, None, Some(failure.clone()))
+            }
             Self::Barred(Verdict::Refused(failure) | Verdict::Again { failure, .. }) => {
                 (UnitOutcome::Failed, None, Some(failure.clone()))
             }
@@ -92,7 +99,15 @@ impl StateBeforeCall {
             }
         };
         let kept = if let Self::Kept(kept, _) = self { Some(kept.clone()) } else { None };
-        ClusterCheckResult { kept, cluster, outcome, change, failure, object: None, readiness: None }
+        ClusterCheckResult {
+            kept,
+            cluster,
+            outcome,
+            change,
+            failure,
+            object: None,
+            readiness: None,
+        }
     }
 
     /// Returns the state of a cluster that the adapter is called for, as a successor needs it.
@@ -105,13 +120,19 @@ impl StateBeforeCall {
             PreviousOwner::Unowned => String::new(),
             PreviousOwner::From(other) => other.clone(),
         });
-        BeforeCall { cluster, uid: uid.clone(), resource_version: resource_version.clone(), taken_from }
+        BeforeCall {
+            cluster,
+            uid: uid.clone(),
+            resource_version: resource_version.clone(),
+            taken_from,
+        }
     }
 
     pub(super) fn restored(stored: &BeforeCall) -> Self {
         let BeforeCall { uid, resource_version, taken_from, .. } = stored.clone();
-        let taken =
-            taken_from.map(|other| if other.is_empty() { PreviousOwner::Unowned } else { PreviousOwner::From(other) });
+        let taken = taken_from.map(|other| {
+            if other.is_empty() { PreviousOwner::Unowned } else { PreviousOwner::From(other) }
+        });
         if uid.is_empty() { Self::Absent } else { Self::There { uid, resource_version, taken } }
     }
 
@@ -132,7 +153,9 @@ impl ByAdapter<'_> {
         let looks = clusters.iter().map(|&at| async move {
             let before = match &task.work.object {
                 None => StateBeforeCall::NoObject,
-                Some(object) if task.removes => self.before_removal(at, object, task, deadline).await,
+                Some(object) if task.removes => {
+                    self.before_removal(at, object, task, deadline).await
+                }
                 Some(object) => self.before_write(at, object, task, deadline).await,
             };
             (at, before)
@@ -165,8 +188,12 @@ impl ByAdapter<'_> {
             WriteTreatment::Update => None,
             WriteTreatment::Adopt => Some(PreviousOwner::Unowned),
             WriteTreatment::TakeOver(other) => Some(PreviousOwner::From(other.to_owned())),
-            WriteTreatment::Share(other) => return self.shared(at, object, other, task, deadline).await,
-            WriteTreatment::RefuseUnlabelled => return StateBeforeCall::Barred(classify::unowned(&subject)),
+            WriteTreatment::Share(other) => {
+                return self.shared(at, object, other, task, deadline).await;
+            }
+            WriteTreatment::RefuseUnlabelled => {
+                return StateBeforeCall::Barred(classify::unowned(&subject));
+            }
             WriteTreatment::Refuse(other) => return owned_by(cluster, &subject, other, &[]).await,
         };
         StateBeforeCall::there(metadata, taken)
@@ -187,18 +214,31 @@ impl ByAdapter<'_> {
             Ok(ReadResult::There(found)) => {
                 let read = Metadata::of(&found);
                 let differs = self.differs(object, &ownership::without_ownership_metadata(found));
-                let differs: Vec<_> =
-                    differs.iter().map(|field| field.path.as_str()).filter(|path| !is_ownership_label(path)).collect();
+                let differs: Vec<_> = differs
+                    .iter()
+                    .map(|field| field.path.as_str())
+                    .filter(|path| !is_ownership_label(path))
+                    .collect();
                 if !differs.is_empty() {
                     return owned_by(cluster, &subject, other, &differs).await;
                 }
-                let Ok(ObjectLocation { subject, resource }) = &cluster.locate(&subject, deadline).await else {
+                let Ok(ObjectLocation { subject, resource }) =
+                    &cluster.locate(&subject, deadline).await
+                else {
                     return StateBeforeCall::Barred(classify::changed_meanwhile(&subject));
                 };
-                let records =
-                    MetadataPatcher { cluster, subject, resource, instance: &self.cx.state.instance, deadline };
-                let recorded = record_use(&records, &read, (&self.cx.plan, task.order.step, object), "").await;
-                recorded.map_or_else(StateBeforeCall::Barred, |_| StateBeforeCall::Shared(other.to_owned()))
+                let records = MetadataPatcher {
+                    cluster,
+                    subject,
+                    resource,
+                    instance: &self.cx.state.instance,
+                    deadline,
+                };
+                let recorded =
+                    record_use(&records, &read, (&self.cx.plan, task.order.step, object), "").await;
+                recorded.map_or_else(StateBeforeCall::Barred, |_| {
+                    StateBeforeCall::Shared(other.to_owned())
+                })
             }
             Ok(ReadResult::NotThere) => StateBeforeCall::Absent,
             Err(Unseen::NotServed) => StateBeforeCall::NoObject,
@@ -218,17 +258,25 @@ impl ByAdapter<'_> {
         match cluster.locate(&subject, deadline).await {
             Ok(place) => self.examine(at, place, object, task, deadline).await,
             Err(Unseen::Unreadable(verdict)) => StateBeforeCall::Barred(verdict),
-            Err(Unseen::NotServed) => match cluster.absence(subject.api_version, subject.kind, deadline).await {
-                // If the design contains the definition of the kind and the kind is not served, there is no object
-                // (D18). Any other kind may be known to the adapter alone.
-                Ok(Absence::Proven) if object.kind_by.is_some() => StateBeforeCall::Absent,
-                Ok(Absence::Proven) => StateBeforeCall::NoObject,
-                Ok(Absence::Elsewhere(api_version, resource)) => {
-                    self.examine(at, ObjectLocation::new(&subject, &api_version, resource), object, task, deadline)
+            Err(Unseen::NotServed) => {
+                match cluster.absence(subject.api_version, subject.kind, deadline).await {
+                    // If the design contains the definition of the kind and the kind is not served,
+                    // there is no object (D18). Any other kind may be known to the adapter alone.
+                    Ok(Absence::Proven) if object.kind_by.is_some() => StateBeforeCall::Absent,
+                    Ok(Absence::Proven) => StateBeforeCall::NoObject,
+                    Ok(Absence::Elsewhere(api_version, resource)) => {
+                        self.examine(
+                            at,
+                            ObjectLocation::new(&subject, &api_version, resource),
+                            object,
+                            task,
+                            deadline,
+                        )
                         .await
+                    }
+                    Err(why) => StateBeforeCall::Barred(classify::discovery_failed(&subject, &why)),
                 }
-                Err(why) => StateBeforeCall::Barred(classify::discovery_failed(&subject, &why)),
-            },
+            }
         }
     }
 
@@ -257,7 +305,8 @@ impl ByAdapter<'_> {
             Ok(Ok(metadata)) => StateBeforeCall::there(metadata, None),
             Ok(Err(Removed { kept: None, .. })) => StateBeforeCall::Absent,
             Ok(Err(Removed { kept: Some(kept), .. })) => {
-                let verdict = kept.as_failure(&classify::name(&removal.subject)).map(Verdict::Refused);
+                let verdict =
+                    kept.as_failure(&classify::name(&removal.subject)).map(Verdict::Refused);
                 StateBeforeCall::Kept(kept.into(), verdict)
             }
             Err(verdict) => StateBeforeCall::Barred(verdict),
@@ -266,9 +315,19 @@ impl ByAdapter<'_> {
 }
 
 /// Refuses an object of the design `other`, which `differs` from the declaration in these fields.
-async fn owned_by(cluster: &Cluster, subject: &Subject<'_>, other: &str, differs: &[&str]) -> StateBeforeCall {
+async fn owned_by(
+    cluster: &Cluster,
+    subject: &Subject<'_>,
+    other: &str,
+    differs: &[&str],
+) -> StateBeforeCall {
     let other = &cluster.describe(other, subject.namespace).await;
-    StateBeforeCall::Barred(classify::owned_by_design(subject, other, differs, Failure::new(Reason::OwnedByDesign, "")))
+    StateBeforeCall::Barred(classify::owned_by_design(
+        subject,
+        other,
+        differs,
+        Failure::new(Reason::OwnedByDesign, ""),
+    ))
 }
 
 /// Reports whether a field belongs to the design's mark, which always differs between two designs.

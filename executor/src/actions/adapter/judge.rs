@@ -1,4 +1,5 @@
-//! Derives the verdict on an adapter's work from its answer and the state of the clusters (D26). Pure.
+//! Derives the verdict on an adapter's work from its answer and the state of the clusters (D26).
+//! Pure.
 
 use switchyard_proto::v1;
 
@@ -44,7 +45,10 @@ impl Judged {
 }
 
 /// Returns the result of the step if the adapter is not called at all.
-pub(super) fn without_call(task: AdapterTask<'_>, before: &[(ClusterIx, StateBeforeCall)]) -> Option<Judged> {
+pub(super) fn without_call(
+    task: AdapterTask<'_>,
+    before: &[(ClusterIx, StateBeforeCall)],
+) -> Option<Judged> {
     let barred = before.iter().filter_map(|(_, before)| match before {
         StateBeforeCall::Barred(verdict) => Some(verdict),
         StateBeforeCall::Kept(_, verdict) => verdict.as_ref(),
@@ -71,21 +75,36 @@ pub(super) fn not_called(error: &Error) -> Judged {
 }
 
 /// Returns the verdict on a call that was made.
-pub(super) fn judge(task: AdapterTask<'_>, response: &Result<Unmasked, Error>, looks: &[StateAfterCall]) -> Judged {
-    if task.removes { removed(task.address, response, looks) } else { written(task.address, response, looks) }
+pub(super) fn judge(
+    task: AdapterTask<'_>,
+    response: &Result<Unmasked, Error>,
+    looks: &[StateAfterCall],
+) -> Judged {
+    if task.removes {
+        removed(task.address, response, looks)
+    } else {
+        written(task.address, response, looks)
+    }
 }
 
 fn removed(address: &str, response: &Result<Unmasked, Error>, looks: &[StateAfterCall]) -> Judged {
     let removed = || Judged::done(Change::Removed.into());
     match response {
         Ok(_) if looks.iter().all(StateAfterCall::is_absent) => removed(),
-        Ok(_) if looks.iter().all(|look| look.is_absent() || look.is_unknown()) => acknowledged(address, looks),
+        Ok(_) if looks.iter().all(|look| look.is_absent() || look.is_unknown()) => {
+            acknowledged(address, looks)
+        }
         Ok(_) => {
-            let text = format!("the adapter at {address} reported that it removed the component, but {}", state(looks));
+            let text = format!(
+                "the adapter at {address} reported that it removed the component, but {}",
+                state(looks)
+            );
             Judged::refused(Reason::AdapterFailed, text)
         }
         // The object is gone, whatever the adapter answered (D18).
-        Err(error) if looks.iter().all(StateAfterCall::is_absent) => removed().with_warning(with_state(error, looks)),
+        Err(error) if looks.iter().all(StateAfterCall::is_absent) => {
+            removed().with_warning(with_state(error, looks))
+        }
         Err(error) => not_done(error, looks),
     }
 }
@@ -99,7 +118,9 @@ fn written(address: &str, response: &Result<Unmasked, Error>, looks: &[StateAfte
     let changes: Option<Vec<_>> = looks.iter().map(StateAfterCall::as_declared).collect();
     match (response, changes) {
         (Ok(_), Some(changes)) => Judged::done(overall(&changes).into()),
-        (Ok(_), None) if looks.iter().all(|look| look.is_unknown() || look.as_declared().is_some()) => {
+        (Ok(_), None)
+            if looks.iter().all(|look| look.is_unknown() || look.as_declared().is_some()) =>
+        {
             acknowledged(address, looks)
         }
         (Ok(_), None) => Judged::unknown(
@@ -118,8 +139,10 @@ fn written(address: &str, response: &Result<Unmasked, Error>, looks: &[StateAfte
 
 /// Returns the result for an OK that could not be checked on every cluster.
 fn acknowledged(address: &str, looks: &[StateAfterCall]) -> Judged {
-    let warning =
-        format!("the adapter at {address} answered OK, which could not be checked on every cluster: {}", state(looks));
+    let warning = format!(
+        "the adapter at {address} answered OK, which could not be checked on every cluster: {}",
+        state(looks)
+    );
     Judged::done(v1::Change::Acknowledged).with_warning(warning)
 }
 

@@ -93,25 +93,39 @@ impl StateAfterCall {
             ObjectPresence::There(there) => match (&there.foreign, &there.lingers) {
                 (_, Some(lingers)) => format!("cluster {cluster} still has the object: {lingers}"),
                 (Some((_, what)), None) => format!("cluster {cluster} has {what}"),
-                (None, None) if there.differs.is_empty() => format!("cluster {cluster} has the object"),
+                (None, None) if there.differs.is_empty() => {
+                    format!("cluster {cluster} has the object")
+                }
                 (None, None) => {
-                    format!("cluster {cluster} has the object, but not as declared: {}", fields(&there.differs))
+                    format!(
+                        "cluster {cluster} has the object, but not as declared: {}",
+                        fields(&there.differs)
+                    )
                 }
             },
             ObjectPresence::Absent => format!("cluster {cluster} does not have the object"),
-            ObjectPresence::Unknown(why) => format!("the state of cluster {cluster} is unknown: {why}"),
+            ObjectPresence::Unknown(why) => {
+                format!("the state of cluster {cluster} is unknown: {why}")
+            }
         }
     }
 
-    /// Returns the cluster's own result. `otherwise` is the outcome if the object is not as declared.
+    /// Returns the cluster's own result. `otherwise` is the outcome if the object is not as
+    /// declared.
     pub(super) fn account(&self, removes: bool, otherwise: UnitOutcome) -> ClusterCheckResult {
         let because = |reason| Some(Failure::new(reason, self.describe()));
         let (outcome, change, failure) = match (&self.seen, removes) {
             (ObjectPresence::There(there), true) => {
-                let reason = if there.lingers.is_some() { Reason::FinalizersPending } else { Reason::AdapterFailed };
+                let reason = if there.lingers.is_some() {
+                    Reason::FinalizersPending
+                } else {
+                    Reason::AdapterFailed
+                };
                 (UnitOutcome::Failed, None, because(reason))
             }
-            (ObjectPresence::Absent, true) => (UnitOutcome::Succeeded, Some(Change::Removed.into()), None),
+            (ObjectPresence::Absent, true) => {
+                (UnitOutcome::Succeeded, Some(Change::Removed.into()), None)
+            }
             (ObjectPresence::There(there), false) if there.is_as_declared() => {
                 (UnitOutcome::Succeeded, Some(there.change.into()), None)
             }
@@ -120,18 +134,34 @@ impl StateAfterCall {
                 (Some((reason, _)), None) => (UnitOutcome::Indeterminate, None, because(*reason)),
                 (None, None) => (otherwise, None, because(Reason::AdapterFailed)),
             },
-            (ObjectPresence::Absent, false) => (UnitOutcome::Failed, None, because(Reason::NotFound)),
-            (ObjectPresence::Unknown(_), _) => (UnitOutcome::Indeterminate, None, because(Reason::KindUnknown)),
+            (ObjectPresence::Absent, false) => {
+                (UnitOutcome::Failed, None, because(Reason::NotFound))
+            }
+            (ObjectPresence::Unknown(_), _) => {
+                (UnitOutcome::Indeterminate, None, because(Reason::KindUnknown))
+            }
         };
         let object = match &self.seen {
             ObjectPresence::There(there) => Some(there.object.clone()),
             ObjectPresence::Absent | ObjectPresence::Unknown(_) => None,
         };
-        ClusterCheckResult { cluster: self.at, outcome, change, failure, object, readiness: None, kept: None }
+        ClusterCheckResult {
+            cluster: self.at,
+            outcome,
+            change,
+            failure,
+            object,
+            readiness: None,
+            kept: None,
+        }
     }
 
     /// Returns a warning if an existing object has become the design's (L1).
-    pub(super) async fn taken(&self, on: &Cluster, before: &[&(ClusterIx, StateBeforeCall)]) -> Option<String> {
+    pub(super) async fn taken(
+        &self,
+        on: &Cluster,
+        before: &[&(ClusterIx, StateBeforeCall)],
+    ) -> Option<String> {
         self.as_declared()?;
         let ObjectPresence::There(there) = &self.seen else { return None };
         let (_, before) = before.iter().find(|(at, _)| *at == self.at)?;
@@ -140,8 +170,8 @@ impl StateAfterCall {
         Some(match taken {
             PreviousOwner::Unowned => {
                 format!(
-                    "the object existed on cluster {cluster} without any design's mark; it is now removed with the \
-                     design"
+                    "the object existed on cluster {cluster} without any design's mark; it is now \
+                     removed with the design"
                 )
             }
             PreviousOwner::From(other) => {
@@ -179,7 +209,9 @@ impl ByAdapter<'_> {
             let cluster = self.cx.cluster(*at);
             let seen = match &task.work.object {
                 None => ObjectPresence::Unknown("the component is not a Kubernetes object".into()),
-                Some(object) if task.removes => self.going(cluster, object, task, before, response.is_ok()).await,
+                Some(object) if task.removes => {
+                    self.going(cluster, object, task, before, response.is_ok()).await
+                }
                 Some(object) => self.written(cluster, object, before, task.order.deadline).await,
             };
             StateAfterCall { at: *at, cluster: cluster.name.clone(), seen }
@@ -187,7 +219,8 @@ impl ByAdapter<'_> {
         join_all(looks).await
     }
 
-    /// Checks whether the object is gone. If the adapter reported its removal, the deletion is given time to complete.
+    /// Checks whether the object is gone. If the adapter reported its removal, the deletion is
+    /// given time to complete.
     async fn going(
         &self,
         cluster: &Cluster,
@@ -200,13 +233,21 @@ impl ByAdapter<'_> {
         let began = Instant::now();
         let deadline = task.order.deadline;
         loop {
-            let look = cluster.look_in_any_version::<Object>(&subject, remove::accept(&subject), deadline).await;
+            let look = cluster
+                .look_in_any_version::<Object>(&subject, remove::accept(&subject), deadline)
+                .await;
             let object = match look {
-                Ok(Some(ReadResult::There(object))) if !is_another(&object.metadata, before) => object,
+                Ok(Some(ReadResult::There(object))) if !is_another(&object.metadata, before) => {
+                    object
+                }
                 // It is gone; another one may be in its place (D18).
-                Ok(Some(ReadResult::There(_) | ReadResult::NotThere)) => return ObjectPresence::Absent,
+                Ok(Some(ReadResult::There(_) | ReadResult::NotThere)) => {
+                    return ObjectPresence::Absent;
+                }
                 // The kind was removed with its definition, and the object with it.
-                Ok(None) if matches!(before, StateBeforeCall::There { .. }) => return ObjectPresence::Absent,
+                Ok(None) if matches!(before, StateBeforeCall::There { .. }) => {
+                    return ObjectPresence::Absent;
+                }
                 Ok(None) => return unknown(&subject, Unseen::NotServed),
                 Err(verdict) => return unknown(&subject, Unseen::Unreadable(verdict)),
             };
@@ -221,7 +262,9 @@ impl ByAdapter<'_> {
             let next = Instant::now() + PAUSE;
             if next > (began + limit).min(deadline) || task.order.stop.is_cancelled() {
                 let lingers = is_deleted.then(|| remove::lingering(cluster, &object));
-                return self.there(cluster, &subject, object.metadata, before, Vec::new(), lingers).await;
+                return self
+                    .there(cluster, &subject, object.metadata, before, Vec::new(), lingers)
+                    .await;
             }
             if is_deleted {
                 task.order.progress.written();
@@ -246,8 +289,19 @@ impl ByAdapter<'_> {
         };
         match Metadata::deserialize(&found["metadata"]) {
             Ok(metadata) => {
-                let lingers = metadata.deletion_timestamp.as_ref().map(|since| format!("being deleted since {since}"));
-                self.there(cluster, &subject, metadata, before, self.differs(object, &found), lingers).await
+                let lingers = metadata
+                    .deletion_timestamp
+                    .as_ref()
+                    .map(|since| format!("being deleted since {since}"));
+                self.there(
+                    cluster,
+                    &subject,
+                    metadata,
+                    before,
+                    self.differs(object, &found),
+                    lingers,
+                )
+                .await
             }
             Err(_) => ObjectPresence::Unknown("the answer is not an object".into()),
         }
@@ -255,9 +309,14 @@ impl ByAdapter<'_> {
 
     /// Returns the declared fields that differ in the cluster, masked.
     pub(super) fn differs(&self, object: &plan::DirectObject, found: &Value) -> Vec<FieldDiff> {
-        let Ok(declared) = serde_json::from_slice::<Value>(&object.manifest) else { return Vec::new() };
+        let Ok(declared) = serde_json::from_slice::<Value>(&object.manifest) else {
+            return Vec::new();
+        };
         let differs = compare::differences(&declared, found);
-        let as_spec = || oam::as_spec(&declared).is_some_and(|object| compare::differences(&object, found).is_empty());
+        let as_spec = || {
+            oam::as_spec(&declared)
+                .is_some_and(|object| compare::differences(&object, found).is_empty())
+        };
         if differs.is_empty() || as_spec() {
             return Vec::new();
         }
@@ -276,7 +335,11 @@ impl ByAdapter<'_> {
     ) -> ObjectPresence {
         let change = match before {
             StateBeforeCall::There { uid, resource_version, .. } if *uid == metadata.uid => {
-                if *resource_version == metadata.resource_version { Change::Unchanged } else { Change::Configured }
+                if *resource_version == metadata.resource_version {
+                    Change::Unchanged
+                } else {
+                    Change::Configured
+                }
             }
             StateBeforeCall::NoObject
             | StateBeforeCall::Absent
@@ -287,7 +350,9 @@ impl ByAdapter<'_> {
         };
         let foreign = match owner(&metadata, &self.cx.plan.design.id) {
             Owner::Ours => None,
-            Owner::Nobody => Some((Reason::NotOurs, "an object without the design's mark".to_owned())),
+            Owner::Nobody => {
+                Some((Reason::NotOurs, "an object without the design's mark".to_owned()))
+            }
             Owner::Design(other) => Some((
                 Reason::OwnedByDesign,
                 format!("an object of {}", cluster.describe(other, subject.namespace).await),
@@ -311,7 +376,9 @@ fn is_another(metadata: &Metadata, before: &StateBeforeCall) -> bool {
 
 fn unknown(subject: &Subject<'_>, unseen: Unseen) -> ObjectPresence {
     ObjectPresence::Unknown(match unseen {
-        Unseen::NotServed => format!("kind {} of {} is not served", subject.kind, subject.api_version),
+        Unseen::NotServed => {
+            format!("kind {} of {} is not served", subject.kind, subject.api_version)
+        }
         Unseen::Unreadable(verdict) => verdict.failure().message.clone(),
     })
 }

@@ -1,4 +1,5 @@
-//! Calls an adapter for each variant of a step, since a call has one declaration for all of its clusters.
+//! Calls an adapter for each variant of a step, since a call has one declaration for all of its
+//! clusters.
 
 use futures::future::join_all;
 use switchyard_proto::v1::Change;
@@ -15,8 +16,8 @@ use crate::{
 const PAUSE: Duration = Duration::from_millis(500);
 
 impl ByAdapter<'_> {
-    /// Carries a step out on all of its clusters. As with clusters that are equal, a failure on one keeps the adapter from those that
-    /// it has not been called for.
+    /// Carries a step out on all of its clusters. As with clusters that are equal, a failure on one
+    /// keeps the adapter from those that it has not been called for.
     pub(in crate::actions) async fn carry_out(&self, order: &AttemptRequest) -> AttemptResult {
         let plan = &self.cx.plan;
         let mut variants = plan.steps[order.step].works().iter().filter_map(Work::adapter);
@@ -25,15 +26,22 @@ impl ByAdapter<'_> {
         let mut attempt = self.call(first, &of_call).await;
         for work in variants {
             if attempt.result.is_err() {
-                attempt.checked.extend(work.clusters.iter().map(|&at| StateBeforeCall::NoObject.account(at, false)));
+                attempt.checked.extend(
+                    work.clusters.iter().map(|&at| StateBeforeCall::NoObject.account(at, false)),
+                );
                 continue;
             }
             of_call = self.for_one_call(order);
             attempt = followed_by(attempt, self.call_until_final(work, &of_call).await);
         }
-        if plan.options.wait_until_ready && !plan.undeploys() && attempt.result.is_ok() && attempt.sent > 0 {
+        if plan.options.wait_until_ready
+            && !plan.undeploys()
+            && attempt.result.is_ok()
+            && attempt.sent > 0
+        {
             order.progress.written();
-            join_all(attempt.checked.iter_mut().map(|checked| self.until_ready(checked, &of_call))).await;
+            join_all(attempt.checked.iter_mut().map(|checked| self.until_ready(checked, &of_call)))
+                .await;
         }
         attempt
     }
@@ -49,16 +57,25 @@ impl ByAdapter<'_> {
         }
     }
 
-    /// Repeats a call that may pass later. The schedule would repeat the whole step, and so the calls that have been made already.
-    async fn call_until_final(&self, work: &plan::AdapterWork, order: &AttemptRequest) -> AttemptResult {
+    /// Repeats a call that may pass later. The schedule would repeat the whole step, and so the
+    /// calls that have been made already.
+    async fn call_until_final(
+        &self,
+        work: &plan::AdapterWork,
+        order: &AttemptRequest,
+    ) -> AttemptResult {
         let began = Instant::now();
         let mut tries = 0;
         loop {
             let attempt = self.call(work, order).await;
-            let Err(Verdict::Again { failure, retry_policy, .. }) = &attempt.result else { return attempt };
+            let Err(Verdict::Again { failure, retry_policy, .. }) = &attempt.result else {
+                return attempt;
+            };
             tries += 1;
             let has_time = Instant::now() + PAUSE < order.deadline.min(began + retry_policy.budget);
-            if !has_time || tries >= retry_policy.tries || order.stop.run_until_cancelled(sleep(PAUSE)).await.is_none()
+            if !has_time
+                || tries >= retry_policy.tries
+                || order.stop.run_until_cancelled(sleep(PAUSE)).await.is_none()
             {
                 return AttemptResult { result: Err(Verdict::Refused(failure.clone())), ..attempt };
             }
@@ -83,7 +100,12 @@ fn followed_by(mut earlier: AttemptResult, mut next: AttemptResult) -> AttemptRe
     }
     earlier.checked.append(&mut next.checked);
     earlier.warnings.append(&mut next.warnings);
-    AttemptResult { sent: earlier.sent + next.sent, checked: earlier.checked, warnings: earlier.warnings, ..next }
+    AttemptResult {
+        sent: earlier.sent + next.sent,
+        checked: earlier.checked,
+        warnings: earlier.warnings,
+        ..next
+    }
 }
 
 fn together(one: Change, other: Change) -> Change {

@@ -1,7 +1,8 @@
 //! Adjusts an apply, or its dry run, so that it leaves the fields of others alone.
 //!
-//! Most manifests are sent as they are. One that ignores fields, or drops a field that needs more than that, is adjusted to the object
-//! as a read has just shown it, and adjusted again if somebody writes the object in between.
+//! Most manifests are sent as they are. One that ignores fields, or drops a field that needs more
+//! than that, is adjusted to the object as a read has just shown it, and adjusted again if somebody
+//! writes the object in between.
 
 use serde_json::Value;
 
@@ -25,19 +26,29 @@ pub(in crate::actions) const TRIES: u32 = 10;
 pub(in crate::actions) struct Adjusted<'a> {
     pub(in crate::actions) patch: Patch<'a>,
     pub(in crate::actions) live: Option<Value>,
-    /// Whether it has fields that the design does not have, only to overwrite what the API server has filled in.
+    /// Whether it has fields that the design does not have, only to overwrite what the API server
+    /// has filled in.
     pub(in crate::actions) overwrites: bool,
 }
 
-/// Returns the ignored fields. The number of replicas is one of them if the design has dropped it for an autoscaler.
-pub(super) async fn ignored(task: &ObjectTask<'_>, declared: &Value, live: &Value) -> Result<Vec<Pointer>, Verdict> {
+/// Returns the ignored fields. The number of replicas is one of them if the design has dropped it
+/// for an autoscaler.
+pub(super) async fn ignored(
+    task: &ObjectTask<'_>,
+    declared: &Value,
+    live: &Value,
+) -> Result<Vec<Pointer>, Verdict> {
     let ObjectTask { cluster, subject, order, .. } = task;
     let mut ignored = task.policy.ignored.clone();
-    let scales_it = |autoscaler: &Value| fields::scale_target(autoscaler) == Some((subject.kind, subject.name));
+    let scales_it =
+        |autoscaler: &Value| fields::scale_target(autoscaler) == Some((subject.kind, subject.name));
     if task.resource.namespaced
         && task.drops_replicas(declared, live)
         && (task.has_autoscaler()
-            || apply::autoscalers(cluster, subject, order.response_deadline).await?.iter().any(scales_it))
+            || apply::autoscalers(cluster, subject, order.response_deadline)
+                .await?
+                .iter()
+                .any(scales_it))
     {
         ignored.push(fields::replicas());
     }
@@ -46,7 +57,8 @@ pub(super) async fn ignored(task: &ObjectTask<'_>, declared: &Value, live: &Valu
 
 /// Reports whether the object has to be read before it is applied.
 pub(in crate::actions) fn needs_read(task: &ObjectTask<'_>) -> bool {
-    // Without a record of earlier runs nothing is listed, so the object may exist although no list has shown it.
+    // Without a record of earlier runs nothing is listed, so the object may exist although no list
+    // has shown it.
     let may_exist = task.signs.is_some() || task.inventory.design_history(task.at).is_none();
     !task.is_of_an_adapter()
         && (!task.policy.ignored.is_empty()
@@ -71,11 +83,14 @@ pub(in crate::actions) async fn to_live<'a>(
     patch: &Patch<'a>,
     may_overwrite: bool,
 ) -> Result<Adjusted<'a>, Verdict> {
-    let (Some(live), Ok(mut manifest)) = (task.read().await?, serde_json::from_slice::<Value>(&patch.manifest)) else {
+    let (Some(live), Ok(mut manifest)) =
+        (task.read().await?, serde_json::from_slice::<Value>(&patch.manifest))
+    else {
         return Ok(Adjusted { patch: patch.clone(), live: None, overwrites: false });
     };
     let ignored = ignored(task, &manifest, &live).await?;
-    let account = filled::stale_account(&task.declared_beside(&live), &live).filter(|_| may_overwrite);
+    let account =
+        filled::stale_account(&task.declared_beside(&live), &live).filter(|_| may_overwrite);
     // Without force, a value that somebody has changed since the read is a conflict anyway.
     if ignore::adjust(&mut manifest, &live, &ignored, patch.manager) && patch.force {
         manifest["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"].clone();

@@ -1,7 +1,8 @@
-//! Existing objects that do not belong to the design, or not to it alone. This collects the facts for [`write`](mod@write), which decides.
+//! Existing objects that do not belong to the design, or not to it alone. This collects the facts
+//! for [`write`](mod@write), which decides.
 //!
-//! The common case needs no extra request: if somebody else owns fields, the API server itself reports a conflict. Only
-//! then is the object read.
+//! The common case needs no extra request: if somebody else owns fields, the API server itself
+//! reports a conflict. Only then is the object read.
 
 use switchyard_proto::v1::Existing;
 
@@ -24,8 +25,8 @@ use crate::{
 const NAMED: usize = 5;
 
 /// Warning for an existing object that had no ownership label.
-pub(in crate::actions) const ADOPTED: &str =
-    "it existed before and carried no design's mark; it now belongs to the design and is removed with it";
+pub(in crate::actions) const ADOPTED: &str = "it existed before and carried no design's mark; it \
+                                              now belongs to the design and is removed with it";
 
 /// The way past a conflict.
 pub(super) enum Settled {
@@ -45,10 +46,13 @@ pub(in crate::actions) struct SharedObject {
     pub(in crate::actions) metadata: Metadata,
 }
 
-/// Refuses an existing object without an ownership label, if the run does not adopt those. The object is read for that, unless a
-/// list by the label has shown it.
+/// Refuses an existing object without an ownership label, if the run does not adopt those. The
+/// object is read for that, unless a list by the label has shown it.
 pub(in crate::actions) async fn refuse_unlabelled(task: &ObjectTask<'_>) -> Result<(), Verdict> {
-    if task.options().existing != Existing::RefuseUnmarked || task.seen.is_some() || task.is_protected() {
+    if task.options().existing != Existing::RefuseUnmarked
+        || task.seen.is_some()
+        || task.is_protected()
+    {
         return Ok(());
     }
     match Box::pin(task.read_metadata()).await? {
@@ -61,9 +65,13 @@ pub(in crate::actions) async fn refuse_unlabelled(task: &ObjectTask<'_>) -> Resu
 
 /// Finds the way past a conflict over fields.
 pub(super) async fn settle(task: &ObjectTask<'_>, failure: Failure) -> Result<Settled, Verdict> {
-    let Some(conflict) = FieldConflict::of(&failure.causes) else { return Err(Verdict::Refused(failure)) };
+    let Some(conflict) = FieldConflict::of(&failure.causes) else {
+        return Err(Verdict::Refused(failure));
+    };
     let options = task.options();
-    let design = match !task.is_protected() && (conflict.over_ownership_label || !conflict.designs.is_empty()) {
+    let design = match !task.is_protected()
+        && (conflict.over_ownership_label || !conflict.designs.is_empty())
+    {
         true => other_design(task, &conflict, &failure).await?,
         false => None,
     };
@@ -88,20 +96,24 @@ pub(super) async fn settle(task: &ObjectTask<'_>, failure: Failure) -> Result<Se
     }
 }
 
-/// Returns the other design that the object belongs to. If it has no ownership label at all, a design that owns fields counts.
+/// Returns the other design that the object belongs to. If it has no ownership label at all, a
+/// design that owns fields counts.
 async fn other_design(
     task: &ObjectTask<'_>,
     conflict: &FieldConflict<'_>,
     failure: &Failure,
 ) -> Result<Option<String>, Verdict> {
-    let metadata = task.read_metadata().await?.ok_or_else(|| classify::gone_meanwhile(failure.clone()))?;
+    let metadata =
+        task.read_metadata().await?.ok_or_else(|| classify::gone_meanwhile(failure.clone()))?;
     if metadata.deletion_timestamp.is_some() {
         return Err(classify::being_deleted(&task.subject));
     }
     let other = match task.cx.state.instance.owner_of_planned(&metadata) {
         Owner::Ours => None,
         Owner::Design(other) => Some(other),
-        Owner::Nobody => conflict.designs.iter().copied().find(|design| *design != task.cx.plan.design.id),
+        Owner::Nobody => {
+            conflict.designs.iter().copied().find(|design| *design != task.cx.plan.design.id)
+        }
     };
     Ok(other.map(str::to_owned))
 }
@@ -111,23 +123,23 @@ async fn takes_over_all(task: &ObjectTask<'_>, conflict: &Failure) -> Result<boo
     let taken = task.taken();
     let takes_objects = task.options().existing == Existing::TakeOver;
     let is_taken = |manager: &str| taken.has(manager) || (takes_objects && is_of_a_design(manager));
-    if !conflict
-        .causes
-        .iter()
-        .all(|cause| is_ownership_metadata(&cause.field) || manager_in(&cause.message).is_some_and(is_taken))
-    {
+    if !conflict.causes.iter().all(|cause| {
+        is_ownership_metadata(&cause.field) || manager_in(&cause.message).is_some_and(is_taken)
+    }) {
         return Ok(false);
     }
     // A failure has only the first causes. A forced dry run shows everybody who would lose a field.
     match adjust::dry_run(task, &task.patch(true).await, OwnershipDiff::Count, None).await.result {
-        Ok(DryRunApplied { before: Some(before), after: Some(after), .. }) => Ok(!taken.is_exceeded(&before, &after)),
+        Ok(DryRunApplied { before: Some(before), after: Some(after), .. }) => {
+            Ok(!taken.is_exceeded(&before, &after))
+        }
         Ok(_) | Err(Verdict::Refused(_)) => Ok(true),
         Err(verdict) => Err(verdict),
     }
 }
 
-/// Checks with a dry run that an object of the design `other` matches the manifest: apart from the ownership label and its
-/// annotations, no field may change.
+/// Checks with a dry run that an object of the design `other` matches the manifest: apart from the
+/// ownership label and its annotations, no field may change.
 pub(in crate::actions) async fn share(
     task: &ObjectTask<'_>,
     other: &str,
@@ -137,15 +149,26 @@ pub(in crate::actions) async fn share(
     let DryRunApplied { applied, diff, before, .. } = match dry_run.result {
         Ok(result) => result,
         Err(Verdict::Refused(_)) => {
-            return Err(classify::owned_by_design(&task.subject, &task.describe(other).await, &[], conflict));
+            return Err(classify::owned_by_design(
+                &task.subject,
+                &task.describe(other).await,
+                &[],
+                conflict,
+            ));
         }
         Err(verdict) => return Err(verdict),
     };
     if !diff.is_empty() {
         let differs: Vec<_> = diff.iter().take(NAMED).map(|field| field.path.as_str()).collect();
-        return Err(classify::owned_by_design(&task.subject, &task.describe(other).await, &differs, conflict));
+        return Err(classify::owned_by_design(
+            &task.subject,
+            &task.describe(other).await,
+            &differs,
+            conflict,
+        ));
     }
-    let metadata = before.as_ref().map(Metadata::of).filter(|metadata| metadata.deletion_timestamp.is_none());
+    let metadata =
+        before.as_ref().map(Metadata::of).filter(|metadata| metadata.deletion_timestamp.is_none());
     Ok(SharedObject {
         applied,
         with: other.into(),

@@ -1,5 +1,5 @@
-//! Finds the objects that are somebody else's although an apply would not conflict: those of a Helm release, and those of another copy
-//! of the design, which has the same field manager.
+//! Finds the objects that are somebody else's although an apply would not conflict: those of a Helm
+//! release, and those of another copy of the design, which has the same field manager.
 
 use serde_json::Value;
 use switchyard_proto::v1::Existing;
@@ -28,14 +28,21 @@ const NAMED: usize = 5;
 /// # Errors
 ///
 /// Refuses an object that the run may not write.
-pub(in crate::actions) async fn look(task: &ObjectTask<'_>) -> Result<Option<Box<UntouchedObject>>, Verdict> {
+pub(in crate::actions) async fn look(
+    task: &ObjectTask<'_>,
+) -> Result<Option<Box<UntouchedObject>>, Verdict> {
     if task.seen.is_some() || task.tracking.is_some() {
         return refuse_of_copy(task).await.map(|()| None);
     }
     if !is_guarded(task)
         || !task
             .inventory
-            .may_be_of_helm(task.cx, task.at, (&task.subject, &task.resource), deadline_of(task.order))
+            .may_be_of_helm(
+                task.cx,
+                task.at,
+                (&task.subject, &task.resource),
+                deadline_of(task.order),
+            )
             .await
     {
         return Ok(None);
@@ -48,7 +55,8 @@ pub(in crate::actions) async fn look(task: &ObjectTask<'_>) -> Result<Option<Box
     }
 }
 
-/// A design with an id of its own is deployed without a list, and the charts of a registry may have objects of their design.
+/// A design with an id of its own is deployed without a list, and the charts of a registry may have
+/// objects of their design.
 fn is_guarded(task: &ObjectTask<'_>) -> bool {
     let is_direct = !task.is_of_an_adapter() && !task.is_protected() && !task.cx.plan.names_charts;
     is_direct && task.cx.state.instance.is_derived && !task.options().adopts_from_helm
@@ -62,31 +70,40 @@ pub(in crate::actions) async fn of_release(
     let metadata = Metadata::of(live);
     let instance = &task.cx.state.instance;
     let Some(release) = Release::of(&metadata) else { return Ok(None) };
-    // Whoever renders a chart has checked that a release of the same name is gone, or takes it over.
+    // Whoever renders a chart has checked that a release of the same name is gone, or takes it
+    // over.
     let is_own = release.is(instance) && task.cx.plan.sources.chart_on(task.at).is_some();
     if is_own || !is_guarded(task) || instance.owner_of_planned(&metadata) != Owner::Nobody {
         return Ok(None);
     }
     // Helm too leaves an existing CRD alone that a chart has in its `crds` folder.
     let is_left = is_kept_crd(task.object)
-        || (write::may_share(task.options().existing, &task.object.head) && differing(task).await?.is_empty());
+        || (write::may_share(task.options().existing, &task.object.head)
+            && differing(task).await?.is_empty());
     if is_left {
         let warning = capped(&format!("it belongs to {release}, and was left as it is"));
         return Ok(Some(UntouchedObject::read(task, live, vec![warning]).into()));
     }
     let text = format!(
-        "{} belongs to {release}; remove it from that release or from this deployment, or set `existing` to EXISTING_TAKE_OVER",
+        "{} belongs to {release}; remove it from that release or from this deployment, or set \
+         `existing` to EXISTING_TAKE_OVER",
         classify::name(&task.subject)
     );
     Err(Verdict::Refused(Failure::new(Reason::NotOurs, capped(&text))))
 }
 
-/// Refuses to change an object that so far only other copies use, such as a ClusterRoleBinding whose subjects are in their namespace.
+/// Refuses to change an object that so far only other copies use, such as a ClusterRoleBinding
+/// whose subjects are in their namespace.
 pub(in crate::actions) async fn refuse_of_copy(task: &ObjectTask<'_>) -> Result<(), Verdict> {
-    let (Some(tracking), Some(copies)) = (&task.tracking, task.cluster.copies.get()) else { return Ok(()) };
+    let (Some(tracking), Some(copies)) = (&task.tracking, task.cluster.copies.get()) else {
+        return Ok(());
+    };
     let is_only_of_copies = tracking.default_namespaces.is_subset(copies)
         && !tracking.default_namespaces.contains(&task.options().default_namespace);
-    if !is_only_of_copies || task.proven().is_some() || task.options().existing == Existing::TakeOver {
+    if !is_only_of_copies
+        || task.proven().is_some()
+        || task.options().existing == Existing::TakeOver
+    {
         return Ok(());
     }
     let fields = differing(task).await?;
@@ -94,8 +111,8 @@ pub(in crate::actions) async fn refuse_of_copy(task: &ObjectTask<'_>) -> Result<
         return Ok(());
     }
     let text = format!(
-        "{} belongs to the deployment of the same name in namespace {}, and differs in {}; give one of the two another name, or set \
-         `existing` to EXISTING_TAKE_OVER",
+        "{} belongs to the deployment of the same name in namespace {}, and differs in {}; give \
+         one of the two another name, or set `existing` to EXISTING_TAKE_OVER",
         classify::name(&task.subject),
         tracking.namespaces(),
         fields.join(", ")
@@ -105,6 +122,9 @@ pub(in crate::actions) async fn refuse_of_copy(task: &ObjectTask<'_>) -> Result<
 
 /// Returns the first fields that an apply would change, apart from the design's marks.
 async fn differing(task: &ObjectTask<'_>) -> Result<Vec<String>, Verdict> {
-    let tried = Box::pin(adjust::dry_run(task, &task.patch(true).await, OwnershipDiff::Aside, None)).await.result?;
+    let tried =
+        Box::pin(adjust::dry_run(task, &task.patch(true).await, OwnershipDiff::Aside, None))
+            .await
+            .result?;
     Ok(tried.diff.into_iter().take(NAMED).map(|field| field.path).collect())
 }

@@ -1,4 +1,5 @@
-//! Finds the objects that are not written at all: those that are paused, and those that are only created.
+//! Finds the objects that are not written at all: those that are paused, and those that are only
+//! created.
 
 use serde_json::Value;
 use switchyard_proto::v1::{Evidence, Existing, Standing};
@@ -20,13 +21,15 @@ use crate::{
     wire::Metadata,
 };
 
-const PAUSED: &str =
-    "it is paused and was left as it is; remove its annotation `switchyard.dev/apply: paused` to resume";
+const PAUSED: &str = "it is paused and was left as it is; remove its annotation \
+                      `switchyard.dev/apply: paused` to resume";
 /// Warning for a paused object that no list has shown.
-pub(in crate::actions) const PAUSE_UNSEEN: &str = "it has the annotation `switchyard.dev/apply: paused`, which did not prevent the write, \
-                                       because the run did not know the object as the design's";
-const NOT_ADOPTED: &str =
-    "it is create-only and exists without the design's mark, so it is neither adopted nor removed with the design";
+pub(in crate::actions) const PAUSE_UNSEEN: &str = "it has the annotation `switchyard.dev/apply: \
+                                                   paused`, which did not prevent the write, \
+                                                   because the run did not know the object as the \
+                                                   design's";
+const NOT_ADOPTED: &str = "it is create-only and exists without the design's mark, so it is \
+                           neither adopted nor removed with the design";
 
 /// An object that stays as it is.
 pub(in crate::actions) struct UntouchedObject {
@@ -49,7 +52,11 @@ impl UntouchedObject {
     }
 
     /// Returns an object as a read has shown it.
-    pub(in crate::actions) fn read(task: &ObjectTask<'_>, live: &Value, warnings: Vec<String>) -> Self {
+    pub(in crate::actions) fn read(
+        task: &ObjectTask<'_>,
+        live: &Value,
+        warnings: Vec<String>,
+    ) -> Self {
         let mut applied = unchanged(Metadata::of(live));
         let mut token = String::new();
         // Only a run waits for the object, and only the others return a token.
@@ -60,23 +67,33 @@ impl UntouchedObject {
         Self { applied, evidence: Evidence::Read, warnings, token }
     }
 
-    /// Returns the result of a step that waits for nothing. That of a dry run or a comparison has the token.
+    /// Returns the result of a step that waits for nothing. That of a dry run or a comparison has
+    /// the token.
     pub(in crate::actions) fn into_attempt(self, task: &ObjectTask<'_>) -> AttemptResult {
         let plan = &task.cx.plan;
         let standing = if plan.compares { Standing::AsAsked } else { Standing::Unspecified };
-        let observed = plan.dry_run.then(|| Box::new(Observed { token: self.token, standing, ..Observed::default() }));
+        let observed = plan
+            .dry_run
+            .then(|| Box::new(Observed { token: self.token, standing, ..Observed::default() }));
         AttemptResult {
             observed,
-            ..AttemptResult::new(Ok(done(&task.subject, self.applied, self.evidence)), 0, self.warnings)
+            ..AttemptResult::new(
+                Ok(done(&task.subject, self.applied, self.evidence)),
+                0,
+                self.warnings,
+            )
         }
     }
 }
 
-/// Completes the task with what is known of its object, and returns the object if it stays as it is. It is read only if it is
-/// paused or create-only, or the list of its kind has failed.
-pub(in crate::actions) async fn look(task: &mut ObjectTask<'_>) -> Result<Option<Box<UntouchedObject>>, Verdict> {
+/// Completes the task with what is known of its object, and returns the object if it stays as it
+/// is. It is read only if it is paused or create-only, or the list of its kind has failed.
+pub(in crate::actions) async fn look(
+    task: &mut ObjectTask<'_>,
+) -> Result<Option<Box<UntouchedObject>>, Verdict> {
     let is_create_only = task.policy.is_create_only;
-    if task.is_of_an_adapter() || !(is_create_only || task.inventory.may_be_there(task.cx, task.at)) {
+    if task.is_of_an_adapter() || !(is_create_only || task.inventory.may_be_there(task.cx, task.at))
+    {
         return Ok(None);
     }
     let Some(seen) = Box::pin(task.listed()).await else {
@@ -86,37 +103,52 @@ pub(in crate::actions) async fn look(task: &mut ObjectTask<'_>) -> Result<Option
     task.seen = Some(seen);
     task.signs = Some(seen.signs);
     task.tracking = seen.tracking.clone();
-    let Signs { is_paused, is_terminating, is_create_only: has_create_only_marker, .. } = seen.signs;
-    if is_paused || task.policy.is_paused || if is_create_only { is_terminating } else { has_create_only_marker } {
+    let Signs { is_paused, is_terminating, is_create_only: has_create_only_marker, .. } =
+        seen.signs;
+    if is_paused
+        || task.policy.is_paused
+        || if is_create_only { is_terminating } else { has_create_only_marker }
+    {
         return Box::pin(read(task, true)).await;
     }
     Ok(is_create_only.then(|| UntouchedObject::listed(seen).into()))
 }
 
-/// Reads the object and decides whether it stays as it is. Unless it `may_stay`, a refused read does not keep it from being applied.
-async fn read(task: &mut ObjectTask<'_>, may_stay: bool) -> Result<Option<Box<UntouchedObject>>, Verdict> {
+/// Reads the object and decides whether it stays as it is. Unless it `may_stay`, a refused read
+/// does not keep it from being applied.
+async fn read(
+    task: &mut ObjectTask<'_>,
+    may_stay: bool,
+) -> Result<Option<Box<UntouchedObject>>, Verdict> {
     let live = match task.read().await {
         Ok(Some(live)) => live,
-        Err(verdict) if may_stay || matches!(verdict, Verdict::Again { .. }) => return Err(verdict),
+        Err(verdict) if may_stay || matches!(verdict, Verdict::Again { .. }) => {
+            return Err(verdict);
+        }
         Ok(None) | Err(_) => return Ok(None),
     };
     if task.seen.is_none() {
-        task.tracking = Tracking::of(&task.cx.plan.design.id, &Metadata::of(&live), &task.address());
-        // An earlier attempt may have written what is read now. Applying it again shows whether it has.
+        task.tracking =
+            Tracking::of(&task.cx.plan.design.id, &Metadata::of(&live), &task.address());
+        // An earlier attempt may have written what is read now. Applying it again shows whether it
+        // has.
         if task.order.lost_since.is_some() && !fields::is_paused(&live) && task.tracking.is_some() {
             return Ok(None);
         }
         let signs = Signs::of(&task.object.manifest, &live, &task.cx.manager, false);
-        task.signs = Some(Signs { content: signs.content.filter(|_| task.order.attempt == 1), ..signs });
+        task.signs =
+            Some(Signs { content: signs.content.filter(|_| task.order.attempt == 1), ..signs });
     }
     decide(task, &live)
 }
 
-/// Returns an object that no list has shown if it is paused, and the run would get past a conflict with it.
+/// Returns an object that no list has shown if it is paused, and the run would get past a conflict
+/// with it.
 pub(super) async fn in_conflict(task: &ObjectTask<'_>) -> Option<Box<UntouchedObject>> {
     let options = task.options();
-    let may_force =
-        options.force_conflicts || options.existing == Existing::TakeOver || !options.take_over_managers.is_empty();
+    let may_force = options.force_conflicts
+        || options.existing == Existing::TakeOver
+        || !options.take_over_managers.is_empty();
     if !may_force || task.signs.is_some() || task.is_of_an_adapter() {
         return None;
     }
@@ -124,7 +156,10 @@ pub(super) async fn in_conflict(task: &ObjectTask<'_>) -> Option<Box<UntouchedOb
 }
 
 /// Decides whether a live object stays as it is.
-pub(in crate::actions) fn decide(task: &ObjectTask<'_>, live: &Value) -> Result<Option<Box<UntouchedObject>>, Verdict> {
+pub(in crate::actions) fn decide(
+    task: &ObjectTask<'_>,
+    live: &Value,
+) -> Result<Option<Box<UntouchedObject>>, Verdict> {
     let is_paused = fields::is_paused(live) || task.policy.is_paused;
     let marker = fields::create_only_marker(live).filter(|_| !task.policy.is_create_only);
     if !is_paused && !task.policy.is_create_only && marker.is_none() {
@@ -147,13 +182,21 @@ pub(in crate::actions) fn decide(task: &ObjectTask<'_>, live: &Value) -> Result<
         let api_version = subject.api_version;
         let kind = subject.kind;
         let plural = &task.resource.plural;
-        task.cx.judge(task.at, Some(task.order.step)).paused(Live { api_version, kind, plural, metadata: &metadata });
+        task.cx.judge(task.at, Some(task.order.step)).paused(Live {
+            api_version,
+            kind,
+            plural,
+            metadata: &metadata,
+        });
     }
     let warning = match marker {
         _ if is_paused => Some(PAUSED.into()),
         _ if !is_ours => Some(NOT_ADOPTED.into()),
         marker => marker.map(|marker| {
-            format!("it was left as it is, because the live object has `{marker}`; remove that to update it")
+            format!(
+                "it was left as it is, because the live object has `{marker}`; remove that to \
+                 update it"
+            )
         }),
     };
     Ok(Some(UntouchedObject::read(task, live, warning.into_iter().collect()).into()))

@@ -1,4 +1,5 @@
-//! The fields that other managers have in an applied object and the design does not: which of them go, and the warnings about them.
+//! The fields that other managers have in an applied object and the design does not: which of them
+//! go, and the warnings about them.
 
 use serde_json::Value;
 
@@ -22,10 +23,15 @@ pub(in crate::actions) async fn undeclared(
     let declared = serde_json::from_slice(task.declared()).unwrap_or_default();
     let mut ignored = adjust::ignored(task, &declared, object).await?;
     ignored.extend(task.has_autoscaler().then(fields::replicas));
-    Ok(task.taken().undeclared(object, &task.cx.manager, &ignore::paths(&declared, object, &ignored)))
+    Ok(task.taken().undeclared(
+        object,
+        &task.cx.manager,
+        &ignore::paths(&declared, object, &ignored),
+    ))
 }
 
-/// Returns the warnings about fields. The keys of list items are values of the object, and may be secret.
+/// Returns the warnings about fields. The keys of list items are values of the object, and may be
+/// secret.
 pub(in crate::actions) fn warnings(
     task: &ObjectTask<'_>,
     object: &Value,

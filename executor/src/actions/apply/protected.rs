@@ -1,4 +1,5 @@
-//! Namespaces that no design may own, such as `default`. A design that contains one becomes one of its users.
+//! Namespaces that no design may own, such as `default`. A design that contains one becomes one of
+//! its users.
 
 use super::hold::UntouchedObject;
 use crate::{
@@ -19,8 +20,8 @@ use crate::{
     wire::Metadata,
 };
 
-/// Prepares the manifest, with the record of its use in place of the ownership label. No list by that label shows the Namespace, so
-/// it is read. Returns the result if it needs no write.
+/// Prepares the manifest, with the record of its use in place of the ownership label. No list by
+/// that label shows the Namespace, so it is read. Returns the result if it needs no write.
 pub(in crate::actions) async fn prepare(task: &mut ObjectTask<'_>) -> Option<AttemptResult> {
     let cx = task.cx;
     let options = task.options();
@@ -37,12 +38,14 @@ pub(in crate::actions) async fn prepare(task: &mut ObjectTask<'_>) -> Option<Att
     task.tracking = Tracking::of(&instance.id, &metadata, &task.address());
     let user = SharingDesign { tracking: task.wanted_tracking(), ..SharingDesign::default() };
     for (map, value) in [("labels", "true".to_owned()), ("annotations", user.text())] {
-        let map = Some(&mut manifest["metadata"][map]).filter(|map| map.is_object() || map.is_null())?;
+        let map =
+            Some(&mut manifest["metadata"][map]).filter(|map| map.is_object() || map.is_null())?;
         map[user_key(&instance.id)] = value.into();
     }
     let stamped = Stamped { manifest: manifest.to_string().into(), digest: String::new() };
     task.manifest = stamped.manifest.clone().into();
-    prove_fields(&Wanted { manager: &cx.manager, api_version: "v1", stamped: &stamped }, &found).ok()?;
+    prove_fields(&Wanted { manager: &cx.manager, api_version: "v1", stamped: &stamped }, &found)
+        .ok()?;
     if options.write_always
         || metadata.deletion_timestamp.is_some()
         || instance.owner_of_planned(&metadata) == Owner::Ours

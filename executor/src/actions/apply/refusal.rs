@@ -1,7 +1,8 @@
-//! Finds out whether the run may get past an apply that was refused as invalid, or for an immutable field.
+//! Finds out whether the run may get past an apply that was refused as invalid, or for an immutable
+//! field.
 //!
-//! Nothing is removed or deleted before the API server has accepted the new object in a dry run, and a deletion is judged like any
-//! other.
+//! Nothing is removed or deleted before the API server has accepted the new object in a dry run,
+//! and a deletion is judged like any other.
 
 use std::sync::OnceLock;
 
@@ -36,14 +37,21 @@ pub(super) fn of<T>(outcome: &PatchOutcome<T>, reason: Reason) -> Option<Failure
     }
 }
 
-/// Returns the object if former field managers may be why an apply was refused: that of format version 1, or that of a former
-/// owner. Beside conflicting, they keep fields that the manifest has dropped, and these can make the object invalid.
-pub(in crate::actions) async fn to_migrate(task: &ObjectTask<'_>, verdict: &Verdict) -> Option<Value> {
+/// Returns the object if former field managers may be why an apply was refused: that of format
+/// version 1, or that of a former owner. Beside conflicting, they keep fields that the manifest has
+/// dropped, and these can make the object invalid.
+pub(in crate::actions) async fn to_migrate(
+    task: &ObjectTask<'_>,
+    verdict: &Verdict,
+) -> Option<Value> {
     let Verdict::Refused(Failure { reason, causes, .. }) = verdict else { return None };
     if !(*reason == Reason::Invalid || causes.iter().any(is_with_a_design)) {
         return None;
     }
-    task.read().await.ok()?.filter(|object| managers::needs_migration(object, &task.cx.state.instance))
+    task.read()
+        .await
+        .ok()?
+        .filter(|object| managers::needs_migration(object, &task.cx.state.instance))
 }
 
 pub(in crate::actions) fn is_with_a_design(cause: &FailureCause) -> bool {
@@ -66,8 +74,10 @@ pub(super) async fn to_clear(task: &ObjectTask<'_>, invalid: &Failure) -> Option
 
 /// Returns the object if the run may write it, and the manifest alone is valid.
 async fn if_valid_as_new(task: &ObjectTask<'_>, live: Value) -> Option<Value> {
-    let stays_with_another =
-        matches!(task.treatment(&Metadata::of(&live)), WriteTreatment::Share(_) | WriteTreatment::Refuse(_));
+    let stays_with_another = matches!(
+        task.treatment(&Metadata::of(&live)),
+        WriteTreatment::Share(_) | WriteTreatment::Refuse(_)
+    );
     if fields::is_paused(&live) || stays_with_another {
         return None;
     }
@@ -78,24 +88,36 @@ async fn if_valid_as_new(task: &ObjectTask<'_>, live: Value) -> Option<Value> {
     }
 }
 
-/// Takes the nulls that make a custom resource `invalid` out of what the task sends. Returns a warning if there were any.
+/// Takes the nulls that make a custom resource `invalid` out of what the task sends. Returns a
+/// warning if there were any.
 pub(super) async fn drop_nulls(task: &ObjectTask<'_>, invalid: &Failure) -> Option<String> {
     let mut manifest = custom_resource(task).await?;
     let fields = refused::drop_nulls(&mut manifest, &invalid.causes);
     fields.first()?;
-    *task.without_nulls.lock().expect("nothing panics while it holds the lock") = Some(manifest.to_string().into());
-    Some(capped(&format!("null was left out, because the schema does not allow it in {}", fields.join(", "))))
+    *task.without_nulls.lock().expect("nothing panics while it holds the lock") =
+        Some(manifest.to_string().into());
+    Some(capped(&format!(
+        "null was left out, because the schema does not allow it in {}",
+        fields.join(", ")
+    )))
 }
 
-/// Returns the object and the operations of a JSON patch for it, if it is `invalid` only because an apply cannot empty a field.
-pub(super) async fn to_empty(task: &ObjectTask<'_>, invalid: &Failure) -> Option<(Value, Vec<Value>)> {
+/// Returns the object and the operations of a JSON patch for it, if it is `invalid` only because an
+/// apply cannot empty a field.
+pub(super) async fn to_empty(
+    task: &ObjectTask<'_>,
+    invalid: &Failure,
+) -> Option<(Value, Vec<Value>)> {
     let manifest = custom_resource(task).await?;
     let mut places = refused::empty(&manifest, &invalid.causes);
     places.first()?;
     let live = task.read().await.ok()??;
-    places.retain(|place| live.pointer(place).is_some_and(|held| Some(held) != manifest.pointer(place)));
+    places.retain(|place| {
+        live.pointer(place).is_some_and(|held| Some(held) != manifest.pointer(place))
+    });
     places.first()?;
-    let replace = |place: &String| json!({"op": "replace", "path": place, "value": manifest.pointer(place)});
+    let replace =
+        |place: &String| json!({"op": "replace", "path": place, "value": manifest.pointer(place)});
     Some((if_valid_as_new(task, live).await?, places.iter().map(replace).collect()))
 }
 
@@ -108,12 +130,16 @@ pub(in crate::actions) fn stale_strategy(task: &ObjectTask<'_>, live: &Value) ->
     filled::stale_strategy(&task.declared_beside(live), live)
 }
 
-/// Returns the object if the design or the run asks to recreate it when an `immutable` field changes.
+/// Returns the object if the design or the run asks to recreate it when an `immutable` field
+/// changes.
 ///
 /// # Errors
 ///
 /// Returns the verdict if that is asked for and not possible.
-pub(super) async fn to_recreate(task: &ObjectTask<'_>, immutable: &Failure) -> Result<Option<Value>, Verdict> {
+pub(super) async fn to_recreate(
+    task: &ObjectTask<'_>,
+    immutable: &Failure,
+) -> Result<Option<Value>, Verdict> {
     let head = &task.object.head;
     let by_run = task.options().recreate_immutable;
     if task.is_of_an_adapter() || !(by_run || task.policy.recreates(head, &Value::Null, false)) {
@@ -123,17 +149,23 @@ pub(super) async fn to_recreate(task: &ObjectTask<'_>, immutable: &Failure) -> R
     let metadata = Metadata::of(&live);
     if !task.policy.asks_to_recreate() {
         let loss = claims_at_risk(task, &metadata).await?;
-        let loss = loss
-            .or_else(|| (!task.policy.recreates(head, &live, by_run)).then(|| "deleting it would destroy data".into()));
+        let loss = loss.or_else(|| {
+            (!task.policy.recreates(head, &live, by_run))
+                .then(|| "deleting it would destroy data".into())
+        });
         if let Some(loss) = loss {
             let why = format!(
-                "{loss}, so recreate_immutable does not apply; only the annotation `switchyard.dev/on-immutable: recreate` does"
+                "{loss}, so recreate_immutable does not apply; only the annotation \
+                 `switchyard.dev/on-immutable: recreate` does"
             );
             return Err(not_recreated(task, immutable, &why));
         }
     }
     validate_as_new(task, std::slice::from_ref(&live)).await.map_err(|verdict| {
-        let text = format!("the new object is not accepted, so the present one stays: {}", verdict.failure().message);
+        let text = format!(
+            "the new object is not accepted, so the present one stays: {}",
+            verdict.failure().message
+        );
         verdict.with_message(capped(&text))
     })?;
     // Anything else is back at once, but a claim would be terminating for as long as its pods run.
@@ -141,13 +173,17 @@ pub(super) async fn to_recreate(task: &ObjectTask<'_>, immutable: &Failure) -> R
         pods::before_step(task.cx, task.at, task.order).await;
     }
     let uid = OnceLock::from(metadata.uid);
-    match remove::dry_run(task.cluster, &task.removal(&uid), task.order.response_deadline).await.result? {
+    match remove::dry_run(task.cluster, &task.removal(&uid), task.order.response_deadline)
+        .await
+        .result?
+    {
         Removed { kept: Some(kept), .. } => Err(not_recreated(task, immutable, &kept.about("it"))),
         Removed { kept: None, .. } => Ok(Some(live)),
     }
 }
 
-/// Says which claims would be deleted with an object, or that this is not known; `None` if there are none.
+/// Says which claims would be deleted with an object, or that this is not known; `None` if there
+/// are none.
 pub(in crate::actions) async fn claims_at_risk(
     task: &ObjectTask<'_>,
     object: &Metadata,
@@ -156,9 +192,15 @@ pub(in crate::actions) async fn claims_at_risk(
     Ok(match owners::claims_of(task.cluster, object, task.order.response_deadline).await {
         Ok(claims) if claims.is_empty() => None,
         Ok(claims) => {
-            let more = if claims.len() > NAMED { format!(" and {} more", claims.len() - NAMED) } else { String::new() };
+            let more = if claims.len() > NAMED {
+                format!(" and {} more", claims.len() - NAMED)
+            } else {
+                String::new()
+            };
             let names = claims[..claims.len().min(NAMED)].join(", ");
-            Some(format!("deleting it would delete the PersistentVolumeClaims that it owns ({names}{more})"))
+            Some(format!(
+                "deleting it would delete the PersistentVolumeClaims that it owns ({names}{more})"
+            ))
         }
         // Of the kinds of Kubernetes only a StatefulSet owns claims, and its spec says so.
         Err(ListError::Forbidden(_)) if !is_custom(task.subject.api_version) => None,
@@ -170,10 +212,16 @@ pub(in crate::actions) async fn claims_at_risk(
 }
 
 /// Checks that the object could be created, if those that are `gone` did not exist.
-pub(in crate::actions) async fn validate_as_new(task: &ObjectTask<'_>, gone: &[Value]) -> Result<(), Verdict> {
+pub(in crate::actions) async fn validate_as_new(
+    task: &ObjectTask<'_>,
+    gone: &[Value],
+) -> Result<(), Verdict> {
     let mut manifest = as_new(task).await;
     if task.subject.kind == "Service" {
-        fields::release(&mut manifest, &gone.iter().flat_map(fields::allocated).collect::<Vec<_>>());
+        fields::release(
+            &mut manifest,
+            &gone.iter().flat_map(fields::allocated).collect::<Vec<_>>(),
+        );
     }
     let patch = Patch { manifest: manifest.to_string().into(), ..task.patch(false).await };
     apply::validate_as_new(task.cluster, &patch, task.order.response_deadline).await
@@ -191,6 +239,9 @@ pub(in crate::actions) async fn as_new(task: &ObjectTask<'_>) -> Value {
 fn not_recreated(task: &ObjectTask<'_>, immutable: &Failure, why: &str) -> Verdict {
     let fields: Vec<_> = immutable.causes.iter().map(|cause| cause.field.as_str()).collect();
     let name = classify::name(&task.subject);
-    let text = format!("{name} changes an immutable field ({}) and is not recreated: {why}", fields.join(", "));
+    let text = format!(
+        "{name} changes an immutable field ({}) and is not recreated: {why}",
+        fields.join(", ")
+    );
     Verdict::Refused(Failure { message: capped(&text), ..immutable.clone() })
 }

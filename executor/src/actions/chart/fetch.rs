@@ -17,7 +17,8 @@ use crate::{
     },
 };
 
-/// Memory limit for a fetch, in bytes. Helm buffers the whole download, so this also ends an endless one (case 106).
+/// Memory limit for a fetch, in bytes. Helm buffers the whole download, so this also ends an
+/// endless one (case 106).
 const MEMORY: u64 = 512 * 1024 * 1024;
 
 /// Pauses before the retries if the host is busy.
@@ -28,7 +29,12 @@ const RETRIES: u32 = 4;
 /// Reports whether the host answered that it is busy, so that a retry may succeed (case 350).
 fn is_busy(error: &helm::Error) -> bool {
     let helm::Error::Refused(message) = error else { return false };
-    let known = ["429 Too Many Requests", "502 Bad Gateway", "503 Service Unavailable", "504 Gateway Timeout"];
+    let known = [
+        "429 Too Many Requests",
+        "502 Bad Gateway",
+        "503 Service Unavailable",
+        "504 Gateway Timeout",
+    ];
     let codes = ["status code 429", "status code 502", "status code 503", "status code 504"];
     known.iter().chain(&codes).any(|known| message.contains(known))
 }
@@ -41,16 +47,25 @@ pub(super) struct Fetched {
 }
 
 /// Fetches the chart with helm and checks it.
-pub(super) async fn fetch(helm: &Helm, key: &ChartKey, bounds: Bounds<'_>) -> Result<Fetched, Failure> {
+pub(super) async fn fetch(
+    helm: &Helm,
+    key: &ChartKey,
+    bounds: Bounds<'_>,
+) -> Result<Fetched, Failure> {
     let shown = key.shown();
     let secrets = Secrets::of_url(&key.url);
     let unfetchable = |error: helm::Error| {
-        classify::helm_failed(Reason::ChartUnfetchable, &format!("chart {shown} cannot be fetched"), &error, &secrets)
+        classify::helm_failed(
+            Reason::ChartUnfetchable,
+            &format!("chart {shown} cannot be fetched"),
+            &error,
+            &secrets,
+        )
     };
     helm.major(bounds).await.map_err(unfetchable)?;
     let folder = Folder::new(&[]).map_err(|error| unfetchable(error.into()))?;
-    // One folder deeper, so that whatever helm writes beside the archive stays private too. It does that if it cannot
-    // use the archive's name.
+    // One folder deeper, so that whatever helm writes beside the archive stays private too. It does
+    // that if it cannot use the archive's name.
     let destination = folder.path().join("chart");
     std::fs::create_dir(&destination).map_err(|error| unfetchable(error.into()))?;
     let HelmChartSource { mut arguments, files } = source(key);
@@ -68,15 +83,18 @@ pub(super) async fn fetch(helm: &Helm, key: &ChartKey, bounds: Bounds<'_>) -> Re
     }
     // The check unpacks the archive, which would block the runtime.
     let checked = tokio::task::spawn_blocking(move || {
-        let mut files = std::fs::read_dir(destination)?.filter_map(Result::ok).map(|entry| entry.path());
+        let mut files =
+            std::fs::read_dir(destination)?.filter_map(Result::ok).map(|entry| entry.path());
         let path = files.next().ok_or(archive::Error::NotAChart)?;
         let about = archive::check(&path)?;
         Ok::<_, archive::Error>(Fetched { about, path, _folder: folder })
     });
-    let checked = checked
-        .await
-        .map_err(|_| Failure::new(Reason::Internal, format!("an internal error ended the work on chart {shown}")))?;
-    let refused = |why: String| Failure::new(Reason::ChartRefused, format!("chart {shown} is refused: {why}"));
+    let checked = checked.await.map_err(|_| {
+        Failure::new(Reason::Internal, format!("an internal error ended the work on chart {shown}"))
+    })?;
+    let refused = |why: String| {
+        Failure::new(Reason::ChartRefused, format!("chart {shown} is refused: {why}"))
+    };
     // What an archive contains comes from its host too, so it is masked as well.
     let chart = checked.map_err(|error| refused(secrets.render(&error.to_string().into())))?;
     // Helm ignores `--version` for an archive (case 354).
@@ -95,8 +113,8 @@ struct HelmChartSource {
     files: Vec<(&'static str, String)>,
 }
 
-/// Returns the chart's location and the credentials for it. Other users can read a command line, so credentials are in
-/// files. So is the URL of an archive, because its query may be a signature.
+/// Returns the chart's location and the credentials for it. Other users can read a command line, so
+/// credentials are in files. So is the URL of an archive, because its query may be a signature.
 fn source(key: &ChartKey) -> HelmChartSource {
     let url = switchyard_proto::without_userinfo(&key.url);
     let (scheme, rest) = url.split_once("://").unwrap_or_default();
@@ -127,8 +145,8 @@ fn of_registry(url: &str, host: &str, login: Login, version: &str) -> HelmChartS
     HelmChartSource { arguments, files: files.into_iter().collect() }
 }
 
-/// Presents an archive as the only chart of a repository whose index is already cached. Helm takes the URL from that
-/// index, and sends the credentials only to this host.
+/// Presents an archive as the only chart of a repository whose index is already cached. Helm takes
+/// the URL from that index, and sends the credentials only to this host.
 fn of_archive(url: &str, host: &str, login: Login) -> HelmChartSource {
     let repositories = "repositories.yaml";
     let index = "chart-index.yaml";
@@ -166,7 +184,10 @@ mod tests {
             };
             let HelmChartSource { arguments, files } = source(&key);
             let secret = ["robot", "ss:word", "5f1c"];
-            assert!(!secret.iter().any(|secret| arguments.concat().contains(secret)), "{arguments:?}");
+            assert!(
+                !secret.iter().any(|secret| arguments.concat().contains(secret)),
+                "{arguments:?}"
+            );
             let message = files.iter().map(|(_, text)| text.as_str()).collect::<String>();
             let encoded = BASE64_STANDARD.encode("robot:p@ss:word");
             assert!(message.contains("p@ss:word") || message.contains(&encoded), "{message}");

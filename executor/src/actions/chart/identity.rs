@@ -1,8 +1,9 @@
 //! Identity of a chart, read from its URL without the version (case 344).
 //!
-//! A release is found again by its chart's repository and name. Both are read from the URL, so they are known before
-//! the chart is fetched, and stay the same for the next version: `https://h/download/app-1.2.3/app-1.2.3.tgz` and
-//! `https://h/download/app-1.3.0/app-1.3.0.tgz` are one chart.
+//! A release is found again by its chart's repository and name. Both are read from the URL, so they
+//! are known before the chart is fetched, and stay the same for the next version:
+//! `https://h/download/app-1.2.3/app-1.2.3.tgz` and `https://h/download/app-1.3.0/app-1.3.0.tgz`
+//! are one chart.
 
 use percent_encoding::percent_decode_str;
 use uuid::Uuid;
@@ -47,7 +48,8 @@ impl ChartIdentity {
 /// Returns name and version from the file name of an archive, such as `app-1.2.3.tgz`.
 fn file(file: &str) -> (&str, Option<&str>) {
     let stem = [".tgz", ".tar.gz"].iter().find_map(|end| file.strip_suffix(end)).unwrap_or(file);
-    let dash = stem.match_indices('-').map(|(at, _)| at).find(|at| begins_as_version(&stem[at + 1..]));
+    let dash =
+        stem.match_indices('-').map(|(at, _)| at).find(|at| begins_as_version(&stem[at + 1..]));
     dash.map_or((stem, None), |at| (&stem[..at], Some(&stem[at + 1..])))
 }
 
@@ -56,11 +58,14 @@ fn begins_as_version(text: &str) -> bool {
     let text = text.strip_prefix('v').unwrap_or(text);
     let after = text.trim_start_matches(|c: char| c.is_ascii_digit());
     after.len() < text.len()
-        && after.strip_prefix('.').is_some_and(|next| next.starts_with(|c: char| c.is_ascii_digit()))
+        && after
+            .strip_prefix('.')
+            .is_some_and(|next| next.starts_with(|c: char| c.is_ascii_digit()))
 }
 
-/// Reports whether the URL names a file. Helm names the archive after the last part of the decoded path. If that part
-/// were empty or `..`, helm would write the archive outside of its folder (case 348).
+/// Reports whether the URL names a file. Helm names the archive after the last part of the decoded
+/// path. If that part were empty or `..`, helm would write the archive outside of its folder (case
+/// 348).
 pub(super) fn names_a_file(url: &str) -> bool {
     let (_, rest) = url.split_once("://").unwrap_or_default();
     let place = rest.split(['?', '#']).next().unwrap_or_default();
@@ -70,7 +75,8 @@ pub(super) fn names_a_file(url: &str) -> bool {
     !matches!(last, "" | "." | "..")
 }
 
-/// Reads a chart's version as helm does: a `v` may come before it, minor and patch may be left out, and numbers may have leading zeros.
+/// Reads a chart's version as helm does: a `v` may come before it, minor and patch may be left out,
+/// and numbers may have leading zeros.
 pub(super) fn version(text: &str) -> Option<semver::Version> {
     let text = text.strip_prefix('v').unwrap_or(text);
     let (core, rest) = text.split_at(text.find(['-', '+']).unwrap_or(text.len()));
@@ -80,10 +86,13 @@ pub(super) fn version(text: &str) -> Option<semver::Version> {
     semver::Version::parse(&format!("{core}{}{rest}", ".0".repeat(missing))).ok()
 }
 
-/// Returns the version in `listed`, a chart's name and version as helm shows them, if it is the chart `name`. `handler-2-0.2.0` could be
-/// a pre-release of version 2 of `handler`, but is far more likely of `handler-2`; the name of its `release` is another sign.
+/// Returns the version in `listed`, a chart's name and version as helm shows them, if it is the
+/// chart `name`. `handler-2-0.2.0` could be a pre-release of version 2 of `handler`, but is far
+/// more likely of `handler-2`; the name of its `release` is another sign.
 pub(super) fn version_in<'a>(listed: &'a str, release: &str, name: &str) -> Option<&'a str> {
-    let after = |name: &str| listed.strip_prefix(name)?.strip_prefix('-').filter(|suffix| version(suffix).is_some());
+    let after = |name: &str| {
+        listed.strip_prefix(name)?.strip_prefix('-').filter(|suffix| version(suffix).is_some())
+    };
     let is_of_other = |suffix: &str| {
         (!begins_as_version(suffix) && file(suffix).1.is_some())
             || (release.len() > name.len() && after(release).is_some())
@@ -99,7 +108,11 @@ mod tests {
     fn versions_of_one_chart_are_one_chart() {
         for (one, other, name) in [
             ("https://h/app-1.2.3.tgz", "https://user:pw@h/app-v2.0.0-rc.1.tgz?signature=x", "app"),
-            ("https://h/download/app-1.2.3/app-1.2.3.tgz", "https://h/download/app-1.3.0/app-1.3.0.tgz", "app"),
+            (
+                "https://h/download/app-1.2.3/app-1.2.3.tgz",
+                "https://h/download/app-1.3.0/app-1.3.0.tgz",
+                "app",
+            ),
             (
                 "https://h/download/v1.2.3/my-app-2-1.2.3.tgz",
                 "https://h/download/v1.3.0/my-app-2-1.3.0.tgz",
@@ -146,7 +159,9 @@ mod tests {
         ] {
             assert_eq!(version_in(listed, release, name), wanted, "{listed}");
         }
-        assert!(version("2025.01.5") < version("2025.02") && version("2025.02") < version("2025.10.0"));
+        assert!(
+            version("2025.01.5") < version("2025.02") && version("2025.02") < version("2025.10.0")
+        );
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Installs or upgrades a chart before its components are applied, or leaves it as it is.
 //!
-//! A chart counts as installed if there is a release of it (case 341). The kinds that it defines prove nothing: helm
-//! leaves definitions behind when a release is removed, and some clusters come with their own.
+//! A chart counts as installed if there is a release of it (case 341). The kinds that it defines
+//! prove nothing: helm leaves definitions behind when a release is removed, and some clusters come
+//! with their own.
 
 use std::cmp::Ordering;
 
@@ -26,11 +27,16 @@ impl ChartInstaller {
             // Its mark identifies the release without fetching the chart.
             let ours = self.releases(task, ReleaseFilter::OfChart).await?;
             let there = ours.into_iter().find(|release| {
-                release.namespace == *namespace && release.is_deployed() && release.version_of(&release.name).is_some()
+                release.namespace == *namespace
+                    && release.is_deployed()
+                    && release.version_of(&release.name).is_some()
             });
             if let Some(release) = there {
                 let note = match self.has_other_values(task, &release).await? {
-                    true => "installed already, with other values; set upgrade_dependencies to change them",
+                    true => {
+                        "installed already, with other values; set upgrade_dependencies to change \
+                         them"
+                    }
                     false => "installed already",
                 };
                 return Ok(unchanged(&release, note.into()));
@@ -39,12 +45,21 @@ impl ChartInstaller {
         let chart = self.fetch(task.key, task.bounds).await?;
         let name = chart.about.name.as_str();
         let releases = self.releases(task, ReleaseFilter::Anybodys).await?;
-        let under_its_name = releases.iter().find(|release| release.name == name && release.namespace == *namespace);
+        let under_its_name =
+            releases.iter().find(|release| release.name == name && release.namespace == *namespace);
         if let Some(release) = under_its_name {
-            return self.over(task, &chart, release).await.map_err(|failed| Failed { release: name.into(), ..failed });
+            return self
+                .over(task, &chart, release)
+                .await
+                .map_err(|failed| Failed { release: name.into(), ..failed });
         }
-        for release in releases.iter().filter(|release| release.is_deployed() && release.version_of(name).is_some()) {
-            if release.namespace == *namespace || self.is_for_the_cluster(task, &chart, release).await? {
+        for release in releases
+            .iter()
+            .filter(|release| release.is_deployed() && release.version_of(name).is_some())
+        {
+            if release.namespace == *namespace
+                || self.is_for_the_cluster(task, &chart, release).await?
+            {
                 return self.left(task, release, self.elsewhere(task, release)).await;
             }
         }
@@ -72,12 +87,21 @@ impl ChartInstaller {
         match release.status.as_str() {
             "deployed" if upgrades => {
                 let recorded = self.recorded(task, release).await?;
-                self.upgrade(&ChartTask { recorded: Some(&recorded), ..*task }, chart, release, there).await
+                self.upgrade(
+                    &ChartTask { recorded: Some(&recorded), ..*task },
+                    chart,
+                    release,
+                    there,
+                )
+                .await
             }
-            "deployed" => self.left(task, release, format!("installed already, from {}", release.chart)).await,
+            "deployed" => {
+                self.left(task, release, format!("installed already, from {}", release.chart)).await
+            }
             "failed" if !self.is_ours(task, release).await? => conflict(format!(
-                "{place} has failed and was not installed by Switchyard, so it is left as it is; repair it, or remove it with \
-                 `helm uninstall {name} --namespace {}`, and deploy again",
+                "{place} has failed and was not installed by Switchyard, so it is left as it is; \
+                 repair it, or remove it with `helm uninstall {name} --namespace {}`, and deploy \
+                 again",
                 release.namespace
             )),
             "failed" => {
@@ -89,7 +113,8 @@ impl ChartInstaller {
                     Some(last) if worked_once && !upgrades => {
                         let why = self.secrets(task).render(&last.description);
                         let text = format!(
-                            "the last upgrade of {place} failed: {why}; set upgrade_dependencies to try it again"
+                            "the last upgrade of {place} failed: {why}; set upgrade_dependencies \
+                             to try it again"
                         );
                         Err(Failure::new(Reason::ChartFailed, text).into())
                     }
@@ -102,10 +127,14 @@ impl ChartInstaller {
             status if status.starts_with("pending") || status == "uninstalling" => {
                 let history = self.history(task, release).await?;
                 // A release that once worked should be rolled back, not removed.
-                let how = if history.iter().any(|revision| revision.worked()) { "rollback" } else { "uninstall" };
+                let how = if history.iter().any(|revision| revision.worked()) {
+                    "rollback"
+                } else {
+                    "uninstall"
+                };
                 let text = format!(
-                    "{place} is {status}: helm is working on it, or was interrupted; if it stays so, run \
-                     `helm {how} {name} --namespace {}` and deploy again",
+                    "{place} is {status}: helm is working on it, or was interrupted; if it stays \
+                     so, run `helm {how} {name} --namespace {}` and deploy again",
                     release.namespace
                 );
                 Err(Failure::new(Reason::ChartPending, text).into())
@@ -117,8 +146,8 @@ impl ChartInstaller {
         }
     }
 
-    /// Upgrades a release that Switchyard installed, if its version or its values differ. It is only downgraded if the registry
-    /// names the version beside the chart's URL.
+    /// Upgrades a release that Switchyard installed, if its version or its values differ. It is
+    /// only downgraded if the registry names the version beside the chart's URL.
     async fn upgrade(
         &self,
         task: &ChartTask<'_>,
@@ -133,24 +162,30 @@ impl ChartInstaller {
             _ => Ordering::Greater,
         };
         let defaults = ReleaseValues::defaults();
-        let values = if self.has_lost_its_values(task, release).await? { Some(&defaults) } else { task.values };
+        let values = if self.has_lost_its_values(task, release).await? {
+            Some(&defaults)
+        } else {
+            task.values
+        };
         let task = &ChartTask { values, ..*task };
-        let has_values = values.is_none_or(|values| task.recorded.is_some_and(|recorded| values.are(recorded)));
+        let has_values =
+            values.is_none_or(|values| task.recorded.is_some_and(|recorded| values.are(recorded)));
         if release.is_deployed() && there == wanted && has_values {
             return Ok(unchanged(release, format!("installed already, from {}", release.chart)));
         }
         if !self.is_ours(task, release).await? {
             let to = if there == wanted { "the registry's values" } else { wanted };
             let note = format!(
-                "installed already, from {}, but not by Switchyard: it is left as it is and not changed to {to}",
+                "installed already, from {}, but not by Switchyard: it is left as it is and not \
+                 changed to {to}",
                 release.chart
             );
             return Ok(unchanged(release, note));
         }
         if order == Ordering::Less && task.key.version.is_empty() {
             let text = format!(
-                "{} has version {there}, newer than {wanted} in the registry; it is left as it is. To downgrade it, name \
-                 the version beside the chart's URL in the registry",
+                "{} has version {there}, newer than {wanted} in the registry; it is left as it \
+                 is. To downgrade it, name the version beside the chart's URL in the registry",
                 task.place(release)
             );
             return Err(Failure::new(Reason::ChartConflict, text).into());
@@ -180,11 +215,15 @@ impl ChartInstaller {
     /// Returns the note on a chart that is installed as a release of another name or namespace.
     fn elsewhere(&self, task: &ChartTask<'_>, release: &ListedRelease) -> String {
         let ListedRelease { name, namespace, chart, .. } = release;
-        let mut note = format!("installed already, as release {name} in namespace {namespace}, from {chart}");
+        let mut note =
+            format!("installed already, as release {name} in namespace {namespace}, from {chart}");
         let wanted = self.namespaces.get(&(task.key.cluster, task.key.identity()));
         if let Some(wanted) = wanted.filter(|wanted| wanted.len() > 1) {
             let wanted: Vec<_> = wanted.iter().map(String::as_str).collect();
-            note.push_str(&format!("; components disagree on its namespace: {}", wanted.join(", ")));
+            note.push_str(&format!(
+                "; components disagree on its namespace: {}",
+                wanted.join(", ")
+            ));
         }
         note
     }

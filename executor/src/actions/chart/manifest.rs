@@ -43,8 +43,8 @@ impl ChartInstaller {
         parsed(task, release, manifest).await
     }
 
-    /// Reports whether a release of the chart serves the whole cluster: it has cluster-scoped objects, with which a
-    /// second release would conflict (case 345).
+    /// Reports whether a release of the chart serves the whole cluster: it has cluster-scoped
+    /// objects, with which a second release would conflict (case 345).
     pub(super) async fn is_for_the_cluster(
         &self,
         task: &ChartTask<'_>,
@@ -55,15 +55,19 @@ impl ChartInstaller {
             return Ok(true);
         }
         let objects = self.objects(task, release).await?;
-        let kinds: BTreeSet<_> = objects.into_iter().map(|object| (object.api_version, object.kind)).collect();
+        let kinds: BTreeSet<_> =
+            objects.into_iter().map(|object| (object.api_version, object.kind)).collect();
         for (api_version, kind) in kinds {
-            match task.cluster.find(&api_version, &kind, Instant::now(), task.bounds.deadline).await {
+            match task.cluster.find(&api_version, &kind, Instant::now(), task.bounds.deadline).await
+            {
                 Ok(resource) if !resource.namespaced => return Ok(true),
                 // A kind that is not served has no objects.
                 Ok(_) | Err(discovery::Error::Unknown { .. } | discovery::Error::NoVersion) => {}
                 Err(discovery::Error::Failed(why)) => {
-                    let text =
-                        format!("cannot determine whether {} serves the whole cluster: {why}", task.place(release));
+                    let text = format!(
+                        "cannot determine whether {} serves the whole cluster: {why}",
+                        task.place(release)
+                    );
                     return Err(Failure::new(Reason::ChartFailed, text).into());
                 }
             }
@@ -73,7 +77,11 @@ impl ChartInstaller {
 }
 
 /// Parses a manifest on a blocking thread: the largest have some MiB.
-async fn parsed(task: &ChartTask<'_>, release: &ListedRelease, manifest: String) -> Result<Vec<ReleaseObject>, Failed> {
+async fn parsed(
+    task: &ChartTask<'_>,
+    release: &ListedRelease,
+    manifest: String,
+) -> Result<Vec<ReleaseObject>, Failed> {
     let read = tokio::task::spawn_blocking(move || read(&manifest)).await;
     let read = read.unwrap_or_else(|error| Err(error.to_string()));
     read.map_err(|why| {
@@ -86,8 +94,8 @@ async fn parsed(task: &ChartTask<'_>, release: &ListedRelease, manifest: String)
 fn read(manifest: &str) -> Result<Vec<ReleaseObject>, String> {
     let mut objects = Vec::new();
     for document in documents(manifest) {
-        let value: Value =
-            crate::clients::helm::archive::read_yaml(&document).ok_or("a part of it is not valid YAML")?;
+        let value: Value = crate::clients::helm::archive::read_yaml(&document)
+            .ok_or("a part of it is not valid YAML")?;
         gather(&value, &mut objects);
     }
     Ok(objects)
@@ -98,7 +106,9 @@ fn documents(manifest: &str) -> Vec<String> {
     let mut documents = vec![String::new()];
     for line in manifest.lines() {
         // What follows a separator on its line belongs to the document.
-        let begun = line.strip_prefix("---").filter(|rest| rest.is_empty() || rest.starts_with([' ', '\t']));
+        let begun = line
+            .strip_prefix("---")
+            .filter(|rest| rest.is_empty() || rest.starts_with([' ', '\t']));
         let line = begun.map_or(line, |rest| {
             documents.push(String::new());
             rest
@@ -115,17 +125,21 @@ fn documents(manifest: &str) -> Vec<String> {
 
 fn gather(value: &Value, objects: &mut Vec<ReleaseObject>) {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    if let Some(items) = value["items"].as_array().filter(|_| text(&value["kind"]).ends_with("List")) {
+    if let Some(items) =
+        value["items"].as_array().filter(|_| text(&value["kind"]).ends_with("List"))
+    {
         return items.iter().for_each(|item| gather(item, objects));
     }
     objects.push(ReleaseObject {
         api_version: text(&value["apiVersion"]),
         kind: text(&value["kind"]),
         name: text(&value["metadata"]["name"]),
-        is_kept: value["metadata"]["annotations"]["helm.sh/resource-policy"].as_str().is_some_and(|policy| {
-            // As helm reads it.
-            policy.trim().eq_ignore_ascii_case("keep")
-        }),
+        is_kept: value["metadata"]["annotations"]["helm.sh/resource-policy"].as_str().is_some_and(
+            |policy| {
+                // As helm reads it.
+                policy.trim().eq_ignore_ascii_case("keep")
+            },
+        ),
     });
 }
 
@@ -135,13 +149,18 @@ mod tests {
 
     #[test]
     fn objects_of_a_manifest_are_found() {
-        let manifest = "# a comment\n---\n# Source: a/templates/a.yaml\napiVersion: v1\nkind: Namespace\nmetadata:\n  name: \
-                        \"a\"\n--- {apiVersion: v1, kind: Secret, metadata: {name: b}}\n---\n\n---\nkind: List\nitems:\n- kind: \
-                        CustomResourceDefinition\n  apiVersion: apiextensions.k8s.io/v1\n  metadata: {name: c.d, annotations: \
-                        {helm.sh/resource-policy: Keep}}\n---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: e}\ndata:\n  \
-                        text: |\n    ---\n    kind: Namespace\n";
+        let manifest = "# a comment\n---\n# Source: a/templates/a.yaml\napiVersion: v1\nkind: \
+                        Namespace\nmetadata:\n  name: \"a\"\n--- {apiVersion: v1, kind: Secret, \
+                        metadata: {name: b}}\n---\n\n---\nkind: List\nitems:\n- kind: \
+                        CustomResourceDefinition\n  apiVersion: apiextensions.k8s.io/v1\n  \
+                        metadata: {name: c.d, annotations: {helm.sh/resource-policy: \
+                        Keep}}\n---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: \
+                        e}\ndata:\n  text: |\n    ---\n    kind: Namespace\n";
         let found = read(manifest).unwrap();
-        let found: Vec<_> = found.iter().map(|object| (object.kind.as_str(), &*object.name, object.is_kept)).collect();
+        let found: Vec<_> = found
+            .iter()
+            .map(|object| (object.kind.as_str(), &*object.name, object.is_kept))
+            .collect();
         let wanted = [
             ("Namespace", "a", false),
             ("Secret", "b", false),
@@ -149,7 +168,10 @@ mod tests {
             ("ConfigMap", "e", false),
         ];
         assert_eq!(found, wanted);
-        assert_eq!(read("kind: Pod\nmetadata: {name: a, labels: {x: y, x: y}, name: b}").unwrap()[0].name, "b");
+        assert_eq!(
+            read("kind: Pod\nmetadata: {name: a, labels: {x: y, x: y}, name: b}").unwrap()[0].name,
+            "b"
+        );
         read("---\n a: b\n  c: [").unwrap_err();
     }
 }

@@ -21,17 +21,19 @@ use crate::{
     },
 };
 
-/// Memory limit for helm's work on a cluster, in bytes. The largest charts need about a third of it.
+/// Memory limit for helm's work on a cluster, in bytes. The largest charts need about a third of
+/// it.
 const MEMORY: u64 = 1024 * 1024 * 1024;
-/// Flags of every install and upgrade. A chart's schema can refer to any URL or file, which helm would read to check the
-/// values against it.
+/// Flags of every install and upgrade. A chart's schema can refer to any URL or file, which helm
+/// would read to check the values against it.
 const PINS: [&str; 2] = ["--skip-schema-validation", "--hide-notes"];
 
 /// Way in which a chart is put onto a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Put {
     Install,
-    /// Replaces a release that never worked. An upgrade would skip what the chart does before it is installed.
+    /// Replaces a release that never worked. An upgrade would skip what the chart does before it is
+    /// installed.
     InstallAnew,
     Upgrade,
     /// An upgrade to an older version.
@@ -97,13 +99,21 @@ impl HelmRevision {
 impl ChartTask<'_> {
     /// Returns the name of a release for messages.
     pub(super) fn place(&self, release: &ListedRelease) -> String {
-        format!("release {} in namespace {} of cluster {}", release.name, release.namespace, self.cluster.name)
+        format!(
+            "release {} in namespace {} of cluster {}",
+            release.name, release.namespace, self.cluster.name
+        )
     }
 }
 
 impl ChartInstaller {
     /// Installs or upgrades the chart, or does a dry run of that.
-    pub(super) async fn put(&self, task: &ChartTask<'_>, chart: &Fetched, put: Put) -> Result<ChartResult, Failed> {
+    pub(super) async fn put(
+        &self,
+        task: &ChartTask<'_>,
+        chart: &Fetched,
+        put: Put,
+    ) -> Result<ChartResult, Failed> {
         let ChartTask { key, cluster, .. } = task;
         let release = chart.about.name.as_str();
         let mut arguments = vec![release.to_owned(), chart.path.display().to_string()];
@@ -117,29 +127,52 @@ impl ChartInstaller {
             Put::Downgrade => ("upgrade", "downgraded", Change::Configured),
         };
         let installs = change == Change::Created;
-        // With server-side apply helm 4.3.1 also changes existing definitions that are in the chart's crds, or fails on
-        // them. Without it they stay as they are, whoever installed them (case 341).
+        // With server-side apply helm 4.3.1 also changes existing definitions that are in the
+        // chart's crds, or fails on them. Without it they stay as they are, whoever installed them
+        // (case 341).
         let server_side = !(installs && chart.about.has_crds);
-        let with_values = task.values.map(|_| format!(",{}=registry", values::LABEL)).unwrap_or_default();
+        let with_values =
+            task.values.map(|_| format!(",{}=registry", values::LABEL)).unwrap_or_default();
         arguments.push(format!("--labels={}{with_values}", key.identity().label()));
-        if installs && namespace::is_to_be_created(cluster, &key.namespace, task.bounds.deadline).await {
+        if installs
+            && namespace::is_to_be_created(cluster, &key.namespace, task.bounds.deadline).await
+        {
             // As Meshery does it: a chart often has a namespace of its own.
             arguments.push("--create-namespace".into());
         }
         let manner = self.manner;
         arguments.extend(manner.flags.iter().map(|&flag| flag.to_owned()));
         let of = format!("{release}-{}", chart.about.version);
-        let mut result =
-            self.helm(task, release, &key.namespace, (command, Action::Put { server_side }), arguments.clone()).await;
-        // Helm 3 installs a chart that repeats a variable or has an unknown field, and server-side apply cannot.
+        let mut result = self
+            .helm(
+                task,
+                release,
+                &key.namespace,
+                (command, Action::Put { server_side }),
+                arguments.clone(),
+            )
+            .await;
+        // Helm 3 installs a chart that repeats a variable or has an unknown field, and server-side
+        // apply cannot.
         if server_side
-            && matches!(&result, Err(helm::Error::Refused(why)) if why.contains("failed to create typed patch object"))
+            && matches!(
+                &result,
+                Err(helm::Error::Refused(why)) if why.contains(
+                    "failed to create typed patch object"
+                ),
+            )
         {
             if put == Put::Install {
                 arguments.push("--replace".into());
             }
             result = self
-                .helm(task, release, &key.namespace, (command, Action::Put { server_side: false }), arguments)
+                .helm(
+                    task,
+                    release,
+                    &key.namespace,
+                    (command, Action::Put { server_side: false }),
+                    arguments,
+                )
                 .await;
         }
         let error = match result {
@@ -166,31 +199,41 @@ impl ChartInstaller {
         );
         let secrets = self.secrets(task);
         let failure = match classify::object_in_the_way(&error) {
-            Some(why) => Failure::new(Reason::ChartConflict, format!("{text}: {}", secrets.render(&why))),
+            Some(why) => {
+                Failure::new(Reason::ChartConflict, format!("{text}: {}", secrets.render(&why)))
+            }
             None => classify::helm_failed(Reason::ChartFailed, &text, &error, &secrets),
         };
         let mut failed = Failed { release: release.into(), ..failure.into() };
-        // In a dry run the kinds that a chart installs do not exist, so objects of these kinds cannot be checked (D20).
+        // In a dry run the kinds that a chart installs do not exist, so objects of these kinds
+        // cannot be checked (D20).
         if manner.work == ChartWorkMode::Look
             && matches!(&error, helm::Error::Refused(why) if why.contains("no matches for kind"))
         {
             failed.outcome = UnitOutcome::Indeterminate;
-            failed.failure.message = format!("cannot be determined in a dry run: {}", failed.failure.message);
+            failed.failure.message =
+                format!("cannot be determined in a dry run: {}", failed.failure.message);
         }
         Err(failed)
     }
 
     /// Removes a release.
-    pub(super) async fn uninstall(&self, task: &ChartTask<'_>, release: &ListedRelease) -> Result<(), Failed> {
+    pub(super) async fn uninstall(
+        &self,
+        task: &ChartTask<'_>,
+        release: &ListedRelease,
+    ) -> Result<(), Failed> {
         let ListedRelease { name, namespace, .. } = release;
         let command = ("uninstall", Action::Uninstall);
-        let Err(error) = self.helm(task, name, namespace, command, vec![name.clone()]).await else { return Ok(()) };
+        let Err(error) = self.helm(task, name, namespace, command, vec![name.clone()]).await else {
+            return Ok(());
+        };
         let text = format!("release {name} in namespace {namespace} was not removed");
         Err(self.failed(task, Reason::ChartFailed, &text, &error))
     }
 
-    /// Lists the releases on the cluster. Credentials that cannot list all namespaces only show those in the chart's
-    /// own.
+    /// Lists the releases on the cluster. Credentials that cannot list all namespaces only show
+    /// those in the chart's own.
     pub(super) async fn releases(
         &self,
         task: &ChartTask<'_>,
@@ -198,13 +241,18 @@ impl ChartInstaller {
     ) -> Result<Vec<ListedRelease>, Failed> {
         let mut arguments = vec!["--output=json".into(), "--max=0".into()];
         match whose {
-            ReleaseFilter::OfChart => arguments.push(format!("--selector={}", task.key.identity().label())),
+            ReleaseFilter::OfChart => {
+                arguments.push(format!("--selector={}", task.key.identity().label()))
+            }
             ReleaseFilter::Ours => arguments.push(format!("--selector={}", identity::LABEL)),
             ReleaseFilter::WithValues => arguments.push(format!("--selector={}", values::LABEL)),
             ReleaseFilter::Anybodys => {}
         }
         let everywhere = [arguments.as_slice(), &["--all-namespaces".into()]].concat();
-        let listed = match self.helm(task, "", &task.key.namespace, ("list", Action::List), everywhere).await {
+        let listed = match self
+            .helm(task, "", &task.key.namespace, ("list", Action::List), everywhere)
+            .await
+        {
             Err(helm::Error::Refused(why)) if why.contains("is forbidden") => {
                 self.helm(task, "", &task.key.namespace, ("list", Action::List), arguments).await
             }
@@ -214,7 +262,11 @@ impl ChartInstaller {
     }
 
     /// Reports whether Switchyard installed a release.
-    pub(super) async fn is_ours(&self, task: &ChartTask<'_>, release: &ListedRelease) -> Result<bool, Failed> {
+    pub(super) async fn is_ours(
+        &self,
+        task: &ChartTask<'_>,
+        release: &ListedRelease,
+    ) -> Result<bool, Failed> {
         self.is_among(task, ReleaseFilter::Ours, release).await
     }
 
@@ -226,19 +278,33 @@ impl ChartInstaller {
         release: &ListedRelease,
     ) -> Result<bool, Failed> {
         let listed = self.releases(task, whose).await?;
-        Ok(listed.iter().any(|listed| (&listed.name, &listed.namespace) == (&release.name, &release.namespace)))
+        Ok(listed
+            .iter()
+            .any(|listed| (&listed.name, &listed.namespace) == (&release.name, &release.namespace)))
     }
 
-    /// Returns the values that helm recorded for the last revision of a release, without the chart's defaults.
-    pub(super) async fn recorded(&self, task: &ChartTask<'_>, release: &ListedRelease) -> Result<Value, Failed> {
+    /// Returns the values that helm recorded for the last revision of a release, without the
+    /// chart's defaults.
+    pub(super) async fn recorded(
+        &self,
+        task: &ChartTask<'_>,
+        release: &ListedRelease,
+    ) -> Result<Value, Failed> {
         let arguments = vec!["values".into(), release.name.clone(), "--output=json".into()];
-        let output = self.helm(task, &release.name, &release.namespace, ("get", Action::Other), arguments).await;
-        let values: Option<Map<_, _>> = self.read(task, "the values of the release on cluster", output)?;
+        let output = self
+            .helm(task, &release.name, &release.namespace, ("get", Action::Other), arguments)
+            .await;
+        let values: Option<Map<_, _>> =
+            self.read(task, "the values of the release on cluster", output)?;
         Ok(Value::Object(values.unwrap_or_default()))
     }
 
     /// Reports whether the plan has values, and a release has others.
-    pub(super) async fn has_other_values(&self, task: &ChartTask<'_>, release: &ListedRelease) -> Result<bool, Failed> {
+    pub(super) async fn has_other_values(
+        &self,
+        task: &ChartTask<'_>,
+        release: &ListedRelease,
+    ) -> Result<bool, Failed> {
         let Some(values) = task.values else { return Ok(false) };
         Ok(!values.are(&self.recorded(task, release).await?))
     }
@@ -250,8 +316,8 @@ impl ChartInstaller {
         release: &ListedRelease,
     ) -> Result<bool, Failed> {
         // After a failed upgrade, helm would use the values of an earlier revision again.
-        let has_none =
-            release.is_deployed() && task.recorded.is_some_and(|recorded| ReleaseValues::defaults().are(recorded));
+        let has_none = release.is_deployed()
+            && task.recorded.is_some_and(|recorded| ReleaseValues::defaults().are(recorded));
         if task.values.is_some() || has_none {
             return Ok(false);
         }
@@ -259,9 +325,15 @@ impl ChartInstaller {
     }
 
     /// Returns the manifest that helm recorded for a release.
-    pub(super) async fn manifest(&self, task: &ChartTask<'_>, release: &ListedRelease) -> Result<String, Failed> {
+    pub(super) async fn manifest(
+        &self,
+        task: &ChartTask<'_>,
+        release: &ListedRelease,
+    ) -> Result<String, Failed> {
         let arguments = vec!["manifest".into(), release.name.clone()];
-        let output = self.helm(task, &release.name, &release.namespace, ("get", Action::Other), arguments).await;
+        let output = self
+            .helm(task, &release.name, &release.namespace, ("get", Action::Other), arguments)
+            .await;
         let what = format!("cannot read the manifest of {}", task.place(release));
         output.map_err(|error| self.failed(task, Reason::ChartFailed, &what, &error))
     }
@@ -278,7 +350,8 @@ impl ChartInstaller {
         arguments.extend(["--dry-run=server", "--hide-secret", "--output=json"].map(str::to_owned));
         let command = ("upgrade", Action::Put { server_side: true });
         let output = self.helm(task, &release.name, &release.namespace, command, arguments).await;
-        let rendered: Rendered = self.read(task, "the result of a trial upgrade on cluster", output)?;
+        let rendered: Rendered =
+            self.read(task, "the result of a trial upgrade on cluster", output)?;
         Ok(rendered.manifest)
     }
 
@@ -289,7 +362,9 @@ impl ChartInstaller {
         release: &ListedRelease,
     ) -> Result<Vec<HelmRevision>, Failed> {
         let arguments = vec![release.name.clone(), "--max=256".into(), "--output=json".into()];
-        let output = self.helm(task, &release.name, &release.namespace, ("history", Action::Other), arguments).await;
+        let output = self
+            .helm(task, &release.name, &release.namespace, ("history", Action::Other), arguments)
+            .await;
         self.read(task, "the history of the release on cluster", output)
     }
 
@@ -300,9 +375,11 @@ impl ChartInstaller {
         output: Result<String, helm::Error>,
     ) -> Result<T, Failed> {
         let what = format!("cannot read {what} {}", task.cluster.name);
-        let output = output.map_err(|error| self.failed(task, Reason::ChartFailed, &what, &error))?;
-        serde_json::from_str(&output)
-            .map_err(|_| Failure::new(Reason::ChartFailed, format!("{what}: unexpected output of helm")).into())
+        let output =
+            output.map_err(|error| self.failed(task, Reason::ChartFailed, &what, &error))?;
+        serde_json::from_str(&output).map_err(|_| {
+            Failure::new(Reason::ChartFailed, format!("{what}: unexpected output of helm")).into()
+        })
     }
 
     /// Runs helm on the cluster. An install or upgrade gets the task's values.
@@ -320,7 +397,8 @@ impl ChartInstaller {
         arguments.push(format!("--kubeconfig={}", HelmCall::file(kubeconfig)));
         arguments.push(format!("--namespace={namespace}"));
         let chart = task.key.shown();
-        let about = helm::HelmSpanFields { chart: &chart, release, namespace, cluster: &task.cluster.name };
+        let about =
+            helm::HelmSpanFields { chart: &chart, release, namespace, cluster: &task.cluster.name };
         let mut files = vec![(kubeconfig, task.kubeconfig.to_owned())];
         if let (Action::Put { .. }, Some(values)) = (action, task.values) {
             let name = "values.json";
@@ -334,11 +412,18 @@ impl ChartInstaller {
         self.helm.call(&call, task.bounds).await
     }
 
-    fn failed(&self, task: &ChartTask<'_>, reason: Reason, what: &str, error: &helm::Error) -> Failed {
+    fn failed(
+        &self,
+        task: &ChartTask<'_>,
+        reason: Reason,
+        what: &str,
+        error: &helm::Error,
+    ) -> Failed {
         classify::helm_failed(reason, what, error, &self.secrets(task)).into()
     }
 
-    /// Returns the secrets to mask in helm's messages: those of the design, the kubeconfig, and the chart's URL and values.
+    /// Returns the secrets to mask in helm's messages: those of the design, the kubeconfig, and the
+    /// chart's URL and values.
     pub(super) fn secrets(&self, task: &ChartTask<'_>) -> Secrets {
         let secrets = Secrets::around(b"", &self.secrets).and(Secrets::of_url(&task.key.url));
         secrets.and(Secrets::of_kubeconfig(task.kubeconfig)).and(self.secret_values(task))
@@ -350,7 +435,12 @@ mod tests {
     use super::*;
 
     fn listed(chart: &str) -> ListedRelease {
-        ListedRelease { name: "a".into(), namespace: "b".into(), status: "deployed".into(), chart: chart.into() }
+        ListedRelease {
+            name: "a".into(),
+            namespace: "b".into(),
+            status: "deployed".into(),
+            chart: chart.into(),
+        }
     }
 
     #[test]

@@ -9,16 +9,31 @@ use super::{
 use crate::policy::responses::failure::{Failure, Reason};
 
 impl ChartInstaller {
-    /// Removes the release if the plan asks for that and no component of the design on this cluster needs it any more.
-    /// Otherwise leaves it installed.
-    pub(super) async fn leave_or_remove(&self, task: &ChartTask<'_>, others: &[&str]) -> Result<ChartResult, Failed> {
+    /// Removes the release if the plan asks for that and no component of the design on this cluster
+    /// needs it any more. Otherwise leaves it installed.
+    pub(super) async fn leave_or_remove(
+        &self,
+        task: &ChartTask<'_>,
+        others: &[&str],
+    ) -> Result<ChartResult, Failed> {
         let removes = self.plan.options.remove_dependencies;
         let left = |release: String, why: String| {
-            let what = if release.is_empty() { "its release".to_owned() } else { format!("release {release}") };
-            ChartResult { change: Change::Unchanged, note: format!("left installed: {what}{why}"), release }
+            let what = if release.is_empty() {
+                "its release".to_owned()
+            } else {
+                format!("release {release}")
+            };
+            ChartResult {
+                change: Change::Unchanged,
+                note: format!("left installed: {what}{why}"),
+                release,
+            }
         };
         if removes && !others.is_empty() {
-            return Ok(left(String::new(), format!(", which is still needed by {}", others.join(", "))));
+            return Ok(left(
+                String::new(),
+                format!(", which is still needed by {}", others.join(", ")),
+            ));
         }
         let ours = match self.releases(task, ReleaseFilter::OfChart).await {
             // Leaving it installed needs no helm.
@@ -42,20 +57,32 @@ impl ChartInstaller {
         Ok(ChartResult { change: Change::Removed, release: names, note })
     }
 
-    /// Returns the releases in the namespaces that the design's components want the chart in. There is one, unless the
-    /// components use several namespaces, or somebody installed the chart under another name and with our mark.
-    fn of_this_design(&self, task: &ChartTask<'_>, releases: Vec<ListedRelease>) -> Vec<ListedRelease> {
+    /// Returns the releases in the namespaces that the design's components want the chart in. There
+    /// is one, unless the components use several namespaces, or somebody installed the chart under
+    /// another name and with our mark.
+    fn of_this_design(
+        &self,
+        task: &ChartTask<'_>,
+        releases: Vec<ListedRelease>,
+    ) -> Vec<ListedRelease> {
         let wanted = self.namespaces.get(&(task.key.cluster, task.key.identity()));
-        let is_wanted = |release: &ListedRelease| wanted.is_some_and(|wanted| wanted.contains(&release.namespace));
+        let is_wanted = |release: &ListedRelease| {
+            wanted.is_some_and(|wanted| wanted.contains(&release.namespace))
+        };
         releases.into_iter().filter(is_wanted).collect()
     }
 
     /// Removes a release. In a dry run only checks whether that would be done.
-    async fn remove_release(&self, task: &ChartTask<'_>, release: &ListedRelease) -> Result<(), Failed> {
+    async fn remove_release(
+        &self,
+        task: &ChartTask<'_>,
+        release: &ListedRelease,
+    ) -> Result<(), Failed> {
         let names = [&release.name, &task.key.identity().name];
         if names.iter().all(|name| release.version_of(name).is_none()) {
             let text = format!(
-                "{} carries Switchyard's mark but belongs to another chart, {}, so it is left in place",
+                "{} carries Switchyard's mark but belongs to another chart, {}, so it is left in \
+                 place",
                 task.place(release),
                 release.chart
             );

@@ -1,8 +1,8 @@
 //! Lets one run at a time work on a chart on a cluster, in any namespace (case 345).
 //!
-//! Helm itself only locks single releases, and two releases of one chart would race for its cluster-scoped objects.
-//! Runs of this process wait for each other. Runs of other executors are excluded by a Lease, separate from that of the
-//! run.
+//! Helm itself only locks single releases, and two releases of one chart would race for its
+//! cluster-scoped objects. Runs of this process wait for each other. Runs of other executors are
+//! excluded by a Lease, separate from that of the run.
 
 use std::sync::Arc;
 
@@ -48,7 +48,8 @@ impl ChartInstaller {
         let given = deadline.saturating_duration_since(Instant::now());
         let busy = |who: &str| {
             let text = format!(
-                "{who} was still working on chart {} on cluster {} after {given:.1?}; try again when that has ended",
+                "{who} was still working on chart {} on cluster {} after {given:.1?}; try again \
+                 when that has ended",
                 key.shown(),
                 cluster.name
             );
@@ -58,16 +59,18 @@ impl ChartInstaller {
         let here = self.helm.alone([cluster.server.clone(), name.clone()], deadline).await;
         let here = here.ok_or_else(|| busy("another run or component"))?;
         let everywhere = match &self.locking {
-            Some(locking) => lock(locking, &name, cluster, deadline).await.map_err(|()| busy("another executor"))?,
+            Some(locking) => lock(locking, &name, cluster, deadline)
+                .await
+                .map_err(|()| busy("another executor"))?,
             None => None,
         };
         Ok(ChartGuard { _here: here, _everywhere: everywhere })
     }
 }
 
-/// Acquires the Lease of a chart and renews it until the returned guard is dropped. Returns none if Leases cannot be
-/// used: then other executors are not excluded. An error means that another holder has the Lease. A caller that stops
-/// waiting may leave a Lease behind, which expires by itself.
+/// Acquires the Lease of a chart and renews it until the returned guard is dropped. Returns none if
+/// Leases cannot be used: then other executors are not excluded. An error means that another holder
+/// has the Lease. A caller that stops waiting may leave a Lease behind, which expires by itself.
 async fn lock(
     locking: &Locking,
     chart: &str,
@@ -109,15 +112,28 @@ async fn lock(
 }
 
 /// Renews the Lease until `end`, then releases it.
-async fn keep(claim: LeaseClaim, cluster: Arc<Cluster>, mut taken: HeldLease, end: CancellationToken) {
+async fn keep(
+    claim: LeaseClaim,
+    cluster: Arc<Cluster>,
+    mut taken: HeldLease,
+    end: CancellationToken,
+) {
     while end.run_until_cancelled(sleep(RENEWAL)).await.is_some() {
         match claim.renew(&cluster, &taken, &mut lease::deadline()).await {
             Ok(renewed) => taken = renewed,
             // Helm is running and is not interrupted. Its own time limit ends it.
-            Err(error) => tracing::warn!(cluster = cluster.name, ?error, "cannot renew the Lease of a chart"),
+            Err(error) => {
+                tracing::warn!(cluster = cluster.name, ?error, "cannot renew the Lease of a chart")
+            }
         }
     }
-    if let Err(error) = claim.release(&cluster, Some(taken), ReleaseReason::AllGone, &mut lease::deadline()).await {
-        tracing::warn!(cluster = cluster.name, ?error, "cannot release the Lease of a chart; it expires by itself");
+    if let Err(error) =
+        claim.release(&cluster, Some(taken), ReleaseReason::AllGone, &mut lease::deadline()).await
+    {
+        tracing::warn!(
+            cluster = cluster.name,
+            ?error,
+            "cannot release the Lease of a chart; it expires by itself"
+        );
     }
 }

@@ -9,8 +9,8 @@ use crate::{
     policy::responses::failure::{Failure, Reason},
 };
 
-/// Label on releases that have had values from a registry. Without values there, such a release goes back to the chart's
-/// defaults. Any other keeps the values that somebody gave it with helm.
+/// Label on releases that have had values from a registry. Without values there, such a release
+/// goes back to the chart's defaults. Any other keeps the values that somebody gave it with helm.
 pub(super) const LABEL: &str = "switchyard.values";
 
 /// Values that a release should have. They may be secret, so there is no `Debug`.
@@ -33,8 +33,8 @@ impl ReleaseValues<'_> {
 }
 
 impl ChartInstaller {
-    /// Returns the values that the plan has for a release, or none if it has none. A release has one set of values, so all
-    /// components that share it must agree.
+    /// Returns the values that the plan has for a release, or none if it has none. A release has
+    /// one set of values, so all components that share it must agree.
     pub(super) fn wanted(&self, key: &ChartKey) -> Result<Option<ReleaseValues<'_>>, Failure> {
         let name = |step: StepIx| &self.plan.steps[step].component.name;
         let mut first: Option<(StepIx, ReleaseValues<'_>)> = None;
@@ -43,15 +43,19 @@ impl ChartInstaller {
                 _ if text.is_empty() => ReleaseValues { text, ..ReleaseValues::defaults() },
                 Ok(parsed @ Value::Object(_)) => ReleaseValues { text, parsed },
                 _ => {
-                    let text = format!("chart {} is refused: its values are not a JSON object", key.shown());
+                    let text = format!(
+                        "chart {} is refused: its values are not a JSON object",
+                        key.shown()
+                    );
                     return Err(Failure::new(Reason::ChartRefused, text));
                 }
             };
             match &first {
                 Some((other, known)) if !known.are(&values.parsed) => {
                     let text = format!(
-                        "components {} and {} need chart {} in namespace {} with different values; give their models the \
-                         same values in the registry, or different namespaces",
+                        "components {} and {} need chart {} in namespace {} with different \
+                         values; give their models the same values in the registry, or different \
+                         namespaces",
                         name(*other),
                         name(step),
                         key.shown(),
@@ -66,7 +70,8 @@ impl ChartInstaller {
         Ok(first.map(|(_, values)| values).filter(|values| !values.text.is_empty()))
     }
 
-    /// Returns each distinct text of values that the plan has for a release, with the first step that has it.
+    /// Returns each distinct text of values that the plan has for a release, with the first step
+    /// that has it.
     fn given(&self, key: &ChartKey) -> impl Iterator<Item = (StepIx, &str)> {
         let steps = self.values.get(&(key.cluster, key.identity(), key.namespace.clone()));
         steps
@@ -75,10 +80,11 @@ impl ChartInstaller {
             .filter_map(|&step| Some((step, self.plan.steps[step].chart.as_ref()?.values.as_str())))
     }
 
-    /// Returns the values of the plan and of the release, to mask them. All of them are masked: the names of a chart's values
-    /// do not tell which are secret.
+    /// Returns the values of the plan and of the release, to mask them. All of them are masked: the
+    /// names of a chart's values do not tell which are secret.
     pub(super) fn secret_values(&self, task: &ChartTask<'_>) -> Secrets {
-        let given: Vec<Value> = self.given(task.key).filter_map(|(_, text)| serde_json::from_str(text).ok()).collect();
+        let given: Vec<Value> =
+            self.given(task.key).filter_map(|(_, text)| serde_json::from_str(text).ok()).collect();
         Secrets::of_everything(given.iter().chain(task.recorded))
     }
 }
@@ -96,7 +102,9 @@ fn same(one: &Value, other: &Value) -> bool {
         (Value::Number(one), Value::Number(other)) => {
             // serde_json may read two spellings of one fraction as neighbouring numbers.
             let tolerance = if one.is_f64() || other.is_f64() { 2.0 * f64::EPSILON } else { 0.0 };
-            one.as_f64().zip(other.as_f64()).is_some_and(|(one, other)| (one - other).abs() <= tolerance * one.abs())
+            one.as_f64()
+                .zip(other.as_f64())
+                .is_some_and(|(one, other)| (one - other).abs() <= tolerance * one.abs())
         }
         _ => one == other,
     }
@@ -109,7 +117,8 @@ mod tests {
     #[test]
     fn values_are_the_same_if_helm_records_them_alike() {
         let same = |one: &str, other: &str| {
-            let [one, other] = [one, other].map(|text| serde_json::from_str::<Value>(text).unwrap());
+            let [one, other] =
+                [one, other].map(|text| serde_json::from_str::<Value>(text).unwrap());
             assert_eq!(same(&one, &other), same(&other, &one));
             same(&one, &other)
         };

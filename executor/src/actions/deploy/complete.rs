@@ -1,5 +1,5 @@
-//! What follows a successful apply to an object that existed. Its response shows whether anything does, so a new object costs no
-//! further request.
+//! What follows a successful apply to an object that existed. Its response shows whether anything
+//! does, so a new object costs no further request.
 
 use serde_json::Value;
 
@@ -35,7 +35,10 @@ pub(super) async fn apply(
     warnings: &mut Vec<String>,
 ) -> Result<AppliedObject, Verdict> {
     // A value that was taken from others may have changed since the list, and back.
-    if applied.change == Change::Configured && !has_conflicted && has_changed_only_annotations(task, &applied).await {
+    if applied.change == Change::Configured
+        && !has_conflicted
+        && has_changed_only_annotations(task, &applied).await
+    {
         applied.change = Change::Unchanged;
         applied.only_records = true;
     }
@@ -53,20 +56,30 @@ pub(super) async fn apply(
     result
 }
 
-/// Reports whether a write has changed nothing but the design's annotations, as far as the object was seen before it.
+/// Reports whether a write has changed nothing but the design's annotations, as far as the object
+/// was seen before it.
 async fn has_changed_only_annotations(task: &ObjectTask<'_>, applied: &AppliedObject) -> bool {
-    let Some((content_before, applied_before)) = task.signs.and_then(|signs| signs.content) else { return false };
+    let Some((content_before, applied_before)) = task.signs.and_then(|signs| signs.content) else {
+        return false;
+    };
     let Ok(after) = serde_json::from_slice(&applied.body) else { return false };
     let content = fields::content(&after);
     if content == content_before {
         return true;
     }
-    if task.policy.ignored.is_empty() && fields::applied_content(&after, &task.cx.manager) != applied_before {
+    if task.policy.ignored.is_empty()
+        && fields::applied_content(&after, &task.cx.manager) != applied_before
+    {
         return false;
     }
     // Somebody else may have written the object since it was seen.
-    let before =
-        apply::whole_before(task.cluster, &task.patch(false).await, applied, task.order.response_deadline).await;
+    let before = apply::whole_before(
+        task.cluster,
+        &task.patch(false).await,
+        applied,
+        task.order.response_deadline,
+    )
+    .await;
     before.is_some_and(|before| fields::content(&before) == content)
 }
 
@@ -78,24 +91,30 @@ async fn complete_records(
 ) -> Result<AppliedObject, Verdict> {
     let ObjectTask { cx, cluster, order, subject, resource, .. } = task;
     let mut patch = task.patch(false).await;
-    // If the tracking annotation was not known, the write may have overwritten the other default namespaces in it. The state right
-    // before the write shows them, and API servers keep it for some minutes.
+    // If the tracking annotation was not known, the write may have overwritten the other default
+    // namespaces in it. The state right before the write shows them, and API servers keep it for
+    // some minutes.
     let is_known = task.seen.is_some() || task.tracking.is_some() || task.is_protected();
     if applied.change == Change::Configured
         && !is_known
-        && let Some(before) = apply::before(cluster, subject, resource, &applied, order.response_deadline).await
+        && let Some(before) =
+            apply::before(cluster, subject, resource, &applied, order.response_deadline).await
         && is_labelled(task.object)
     {
         if cx.state.instance.owner_of_planned(&before) == Owner::Nobody {
             warnings.push(ADOPTED.into());
         }
-        let wanted = task.tracking_after(Tracking::of(&cx.state.instance.id, &before, &task.address()).as_ref());
+        let wanted = task
+            .tracking_after(Tracking::of(&cx.state.instance.id, &before, &task.address()).as_ref());
         if wanted != task.wanted_tracking()
             && let Ok(mut manifest) = serde_json::from_slice::<Value>(&patch.manifest)
         {
             manifest["metadata"]["annotations"][TRACKING] = wanted.to_string().into();
             patch.manifest = manifest.to_string().into();
-            applied = AppliedObject { change: Change::Configured, ..writer::send(task, &patch).await.result? };
+            applied = AppliedObject {
+                change: Change::Configured,
+                ..writer::send(task, &patch).await.result?
+            };
         }
     }
     if !applied.has_other_designs {
@@ -129,9 +148,13 @@ async fn settle_with_others(
         go.retain(|field| field.has_changed(&object, &after));
         warnings.extend(other_managers::warnings(task, &object, &go, ForeignFieldOutcome::Removed));
         // A default that the design does not have may get another value, too.
-        let has_changed = !go.is_empty() || object["spec"] != after["spec"] && again.change == Change::Configured;
-        let change =
-            if applied.change == Change::Unchanged && has_changed { Change::Configured } else { applied.change };
+        let has_changed =
+            !go.is_empty() || object["spec"] != after["spec"] && again.change == Change::Configured;
+        let change = if applied.change == Change::Unchanged && has_changed {
+            Change::Configured
+        } else {
+            applied.change
+        };
         applied = AppliedObject { change, only_records: true, ..again };
     }
     warnings.extend(other_managers::warnings(task, &object, &stay, ForeignFieldOutcome::Stay));

@@ -1,4 +1,5 @@
-//! What the attempts of one step on one cluster have done so far, which the response to the last write does not show.
+//! What the attempts of one step on one cluster have done so far, which the response to the last
+//! write does not show.
 
 use std::sync::{
     Mutex, MutexGuard,
@@ -14,7 +15,8 @@ use crate::{
 };
 
 const RECREATED: &str = "it was deleted and created again, because an immutable field changed";
-const DELETED: &str = "the former object was deleted in order to recreate it; deploy again to create the new one";
+const DELETED: &str =
+    "the former object was deleted in order to recreate it; deploy again to create the new one";
 
 /// One step on one cluster.
 #[derive(Default)]
@@ -64,8 +66,12 @@ impl DeployUnit {
         matches!(*self.earlier(), Some(EarlierWrite::Deleted { .. }))
     }
 
-    /// Corrects a result by what the step has done before, and reports whether the object was recreated.
-    pub(super) fn include_earlier(&self, PatchOutcome { result, warnings }: &mut PatchOutcome<AppliedObject>) -> bool {
+    /// Corrects a result by what the step has done before, and reports whether the object was
+    /// recreated.
+    pub(super) fn include_earlier(
+        &self,
+        PatchOutcome { result, warnings }: &mut PatchOutcome<AppliedObject>,
+    ) -> bool {
         match (&*self.earlier(), result) {
             (Some(EarlierWrite::Changed(change)), Ok(applied)) => applied.change = *change,
             (Some(EarlierWrite::Deleted { uid, .. }), Ok(applied)) if applied.uid != *uid => {

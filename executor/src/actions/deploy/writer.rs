@@ -72,12 +72,18 @@ impl ApplyWriter for Writes {
     ) -> Result<AppliedObject, Verdict> {
         let step = (&*task.cx.plan, task.order.step, task.object);
         Ok(AppliedObject {
-            only_records: share::record_use(&task.records(), &metadata, step, task.origin()).await?,
+            only_records: share::record_use(&task.records(), &metadata, step, task.origin())
+                .await?,
             ..applied
         })
     }
 
-    async fn clear(&mut self, task: &ObjectTask<'_>, force: bool, live: Value) -> PatchOutcome<AppliedObject> {
+    async fn clear(
+        &mut self,
+        task: &ObjectTask<'_>,
+        force: bool,
+        live: Value,
+    ) -> PatchOutcome<AppliedObject> {
         self.sent += 1;
         take_over(task, &task.patch(force).await, live).await
     }
@@ -96,17 +102,26 @@ impl ApplyWriter for Writes {
             return failed(classify::changed_meanwhile(&task.subject));
         }
         let PatchOutcome { result, warnings } = self.send(task, force).await;
-        PatchOutcome { result: result.map(|applied| AppliedObject { change: Change::Configured, ..applied }), warnings }
+        PatchOutcome {
+            result: result.map(|applied| AppliedObject { change: Change::Configured, ..applied }),
+            warnings,
+        }
     }
 
-    async fn recreate(&mut self, task: &ObjectTask<'_>, live: Value) -> PatchOutcome<AppliedObject> {
+    async fn recreate(
+        &mut self,
+        task: &ObjectTask<'_>,
+        live: Value,
+    ) -> PatchOutcome<AppliedObject> {
         let ObjectTask { cluster, order, .. } = task;
         let uid = Metadata::of(&live).uid;
         let first_seen = OnceLock::from(uid.clone());
         // A cancel between the two writes would leave no object at all.
         let never = CancellationToken::new();
         let removal = Removal { stop: &never, ..task.removal(&first_seen) };
-        let removed = remove::remove(cluster, &removal, None, order.response_deadline, order.deadline, || {}).await;
+        let removed =
+            remove::remove(cluster, &removal, None, order.response_deadline, order.deadline, || {})
+                .await;
         self.sent += removed.sent;
         let is_gone = matches!(removed.result, Ok(Removed { kept: None, .. }));
         if is_gone || removed.sent > 0 {
@@ -116,14 +131,22 @@ impl ApplyWriter for Writes {
             Ok(Removed { kept: None, .. }) => {}
             Ok(Removed { kept: Some(kept), .. }) => {
                 let name = classify::name(&task.subject);
-                let text = format!("{name} changes an immutable field and is not recreated: {}", kept.about("it"));
+                let text = format!(
+                    "{name} changes an immutable field and is not recreated: {}",
+                    kept.about("it")
+                );
                 return failed(Verdict::Refused(Failure::new(Reason::Immutable, text)));
             }
             Err(verdict) => return failed(verdict),
         }
         self.sent += 1;
         let manifest = refusal::as_new(task).await.to_string().into();
-        apply::apply(cluster, &Patch { manifest, known_version: None, ..task.patch(false).await }, order.deadline).await
+        apply::apply(
+            cluster,
+            &Patch { manifest, known_version: None, ..task.patch(false).await },
+            order.deadline,
+        )
+        .await
     }
 }
 
@@ -172,17 +195,23 @@ async fn read_and_send(task: &ObjectTask<'_>, patch: &Patch<'_>) -> PatchOutcome
     let mut last = None;
     let mut overwritten = None;
     for _ in 0..TRIES {
-        let Adjusted { patch, live, overwrites } = match adjust::to_live(task, patch, overwritten.is_none()).await {
-            Ok(adjusted) => adjusted,
-            Err(verdict) => return overwritten.unwrap_or_else(|| failed(verdict)),
-        };
+        let Adjusted { patch, live, overwrites } =
+            match adjust::to_live(task, patch, overwritten.is_none()).await {
+                Ok(adjusted) => adjusted,
+                Err(verdict) => return overwritten.unwrap_or_else(|| failed(verdict)),
+            };
         // Nobody came in between, so the conflict is a real one.
         if last.replace(patch.manifest.clone()).is_some_and(|last| last == patch.manifest) {
             return overwritten.unwrap_or(outcome);
         }
         let read = live.as_ref().and_then(|live| live["metadata"]["resourceVersion"].as_str());
         let known_version = read.filter(|_| patch.lost_since.is_none());
-        outcome = apply::apply(task.cluster, &Patch { known_version, ..patch }, task.order.response_deadline).await;
+        outcome = apply::apply(
+            task.cluster,
+            &Patch { known_version, ..patch },
+            task.order.response_deadline,
+        )
+        .await;
         if adjust::is_conflict(&outcome) {
             continue;
         }
@@ -194,7 +223,10 @@ async fn read_and_send(task: &ObjectTask<'_>, patch: &Patch<'_>) -> PatchOutcome
             None => return outcome,
             Some(PatchOutcome::<AppliedObject> { result, warnings }) => {
                 let result = result.map(|first| {
-                    outcome.result.map_or(first.clone(), |latest| AppliedObject { change: first.change, ..latest })
+                    outcome.result.map_or(first.clone(), |latest| AppliedObject {
+                        change: first.change,
+                        ..latest
+                    })
                 });
                 return PatchOutcome { result, warnings };
             }
@@ -203,17 +235,23 @@ async fn read_and_send(task: &ObjectTask<'_>, patch: &Patch<'_>) -> PatchOutcome
     overwritten.unwrap_or_else(changed)
 }
 
-/// Makes the design the owner of the fields that the run takes over, which changes no value. Then applies the object, which removes
-/// those of them that the design does not have.
+/// Makes the design the owner of the fields that the run takes over, which changes no value. Then
+/// applies the object, which removes those of them that the design does not have.
 pub(super) async fn take_over(
     task: &ObjectTask<'_>,
     patch: &Patch<'_>,
     mut live: Value,
 ) -> PatchOutcome<AppliedObject> {
     for _ in 0..TRIES {
-        let owners = task.taken().owners(&live, &task.cx.manager, refusal::stale_strategy(task, &live).as_ref());
+        let owners = task.taken().owners(
+            &live,
+            &task.cx.manager,
+            refusal::stale_strategy(task, &live).as_ref(),
+        );
         let version = live["metadata"]["resourceVersion"].as_str().unwrap_or_default();
-        if apply::set_owners(task.cluster, patch, &owners, version, task.order.response_deadline).await {
+        if apply::set_owners(task.cluster, patch, &owners, version, task.order.response_deadline)
+            .await
+        {
             return with_empty_maps(task, patch, read_and_send(task, patch).await).await;
         }
         match task.read().await {
@@ -223,7 +261,8 @@ pub(super) async fn take_over(
         }
     }
     let text = format!(
-        "the managed fields of {} could not be changed: the object keeps changing, or the cluster refuses that",
+        "the managed fields of {} could not be changed: the object keeps changing, or the cluster \
+         refuses that",
         classify::name(&task.subject)
     );
     failed(classify::changed_meanwhile(&task.subject).with_message(text))

@@ -1,8 +1,9 @@
 //! The dry run of an apply.
 //!
-//! The API server processes a dry run like a write and only skips storing the result. So it cannot judge an object
-//! whose namespace the design itself creates. Such an object is tried in an existing namespace: findings about
-//! the object apply there too, findings about the namespace do not.
+//! The API server processes a dry run like a write and only skips storing the result. So it cannot
+//! judge an object whose namespace the design itself creates. Such an object is tried in an
+//! existing namespace: findings about the object apply there too, findings about the namespace do
+//! not.
 
 use serde_json::Value;
 use switchyard_proto::v1::Evidence;
@@ -35,7 +36,8 @@ use crate::{
 /// Namespace for such trials. Every cluster has it.
 const TRIED_IN: &str = "default";
 
-const WOULD_RECREATE: &str = "would recreate it: an immutable field changes, so it would be deleted and created again";
+const WOULD_RECREATE: &str =
+    "would recreate it: an immutable field changes, so it would be deleted and created again";
 
 /// Stands in for the writes of one attempt.
 #[derive(Default)]
@@ -66,8 +68,14 @@ impl ApplyWriter for NoWrites {
         Ok(DryRunApplied { applied, ..DryRunApplied::default() })
     }
 
-    /// This takes several writes, so no single dry run shows it, and the object is compared field by field.
-    async fn clear(&mut self, task: &ObjectTask<'_>, _: bool, live: Value) -> PatchOutcome<DryRunApplied> {
+    /// This takes several writes, so no single dry run shows it, and the object is compared field
+    /// by field.
+    async fn clear(
+        &mut self,
+        task: &ObjectTask<'_>,
+        _: bool,
+        live: Value,
+    ) -> PatchOutcome<DryRunApplied> {
         PatchOutcome { result: Ok(by_field(task, live)), warnings: Vec::new() }
     }
 
@@ -81,9 +89,16 @@ impl ApplyWriter for NoWrites {
         self.clear(task, force, live).await
     }
 
-    async fn recreate(&mut self, task: &ObjectTask<'_>, live: Value) -> PatchOutcome<DryRunApplied> {
+    async fn recreate(
+        &mut self,
+        task: &ObjectTask<'_>,
+        live: Value,
+    ) -> PatchOutcome<DryRunApplied> {
         self.recreates = true;
-        PatchOutcome { warnings: vec![WOULD_RECREATE.into()], ..self.clear(task, false, live).await }
+        PatchOutcome {
+            warnings: vec![WOULD_RECREATE.into()],
+            ..self.clear(task, false, live).await
+        }
     }
 }
 
@@ -94,9 +109,14 @@ fn by_field(task: &ObjectTask<'_>, live: Value) -> DryRunApplied {
 }
 
 /// Finds out what deploying the object would do.
-pub(super) async fn deploy(mut task: ObjectTask<'_>, schemas: &CrdSchemas) -> Result<AttemptResult, Verdict> {
-    if let Some(left) =
-        hold::look(&mut task).await?.map(|left| *left).or_else(|| task.proven().map(UntouchedObject::listed))
+pub(super) async fn deploy(
+    mut task: ObjectTask<'_>,
+    schemas: &CrdSchemas,
+) -> Result<AttemptResult, Verdict> {
+    if let Some(left) = hold::look(&mut task)
+        .await?
+        .map(|left| *left)
+        .or_else(|| task.proven().map(UntouchedObject::listed))
     {
         return Ok(left.into_attempt(&task));
     }
@@ -117,9 +137,12 @@ pub(super) async fn deploy(mut task: ObjectTask<'_>, schemas: &CrdSchemas) -> Re
         warnings.push(ADOPTED.into());
     }
     let result = match result.map_err(|verdict| task.refine(verdict)) {
-        Err(Verdict::Unknown(missing)) if missing.reason == Reason::NamespaceNotFound && creates_namespace(task) => {
+        Err(Verdict::Unknown(missing))
+            if missing.reason == Reason::NamespaceNotFound && creates_namespace(task) =>
+        {
             writes.sent += 1;
-            let tried = try_elsewhere(task).await.unwrap_or_else(|| failed(Verdict::Unknown(missing)));
+            let tried =
+                try_elsewhere(task).await.unwrap_or_else(|| failed(Verdict::Unknown(missing)));
             warnings.extend(tried.warnings);
             tried.result
         }
@@ -129,11 +152,14 @@ pub(super) async fn deploy(mut task: ObjectTask<'_>, schemas: &CrdSchemas) -> Re
         {
             warnings.push(checked?);
             let namespace = task.subject.namespace.to_owned();
-            let applied = AppliedObject { change: Change::Created, namespace, ..AppliedObject::default() };
+            let applied =
+                AppliedObject { change: Change::Created, namespace, ..AppliedObject::default() };
             Ok(task
                 .read()
                 .await?
-                .map_or(DryRunApplied { applied, ..DryRunApplied::default() }, |live| by_field(task, live)))
+                .map_or(DryRunApplied { applied, ..DryRunApplied::default() }, |live| {
+                    by_field(task, live)
+                }))
         }
         result => result,
     };
@@ -142,9 +168,17 @@ pub(super) async fn deploy(mut task: ObjectTask<'_>, schemas: &CrdSchemas) -> Re
         Ok(_) | Err(_) => String::new(),
     };
     let result = result.map(|DryRunApplied { applied, diff, diff_left_out, after, .. }| {
-        let altered = after.map(|after| diff::altered(task, &after, &mut warnings)).unwrap_or_default();
+        let altered =
+            after.map(|after| diff::altered(task, &after, &mut warnings)).unwrap_or_default();
         let done = done(&task.subject, applied, Evidence::Read);
-        UnitSuccess { shared_with, recreated: writes.recreates, altered, diff, diff_left_out, ..done }
+        UnitSuccess {
+            shared_with,
+            recreated: writes.recreates,
+            altered,
+            diff,
+            diff_left_out,
+            ..done
+        }
     });
     let observed = Some(Box::new(Observed { token, ..Observed::default() }));
     Ok(AttemptResult { observed, ..AttemptResult::new(result, writes.sent, warnings) })
@@ -157,15 +191,17 @@ fn creates_namespace(task: &ObjectTask<'_>) -> bool {
         || (task.options().create_namespaces && !task.is_of_an_adapter())
 }
 
-/// Tries an object in a namespace that exists, because its own one is missing. An error in the object itself is an
-/// error everywhere. Any other obstacle there proves nothing, and the result is `None`.
+/// Tries an object in a namespace that exists, because its own one is missing. An error in the
+/// object itself is an error everywhere. Any other obstacle there proves nothing, and the result is
+/// `None`.
 async fn try_elsewhere(task: &ObjectTask<'_>) -> Option<PatchOutcome<DryRunApplied>> {
     let mut manifest: Value = serde_json::from_slice(&task.manifest().await).ok()?;
     manifest.get_mut("metadata")?.as_object_mut()?.insert("namespace".into(), TRIED_IN.into());
     let subject = Subject { namespace: TRIED_IN, ..task.subject.clone() };
     let patch = Patch { subject, manifest: manifest.to_string().into(), ..task.patch(false).await };
     let PatchOutcome { result, mut warnings } =
-        dry_run(task.cluster, &patch, OwnershipDiff::Count, None, task.order.response_deadline).await;
+        dry_run(task.cluster, &patch, OwnershipDiff::Count, None, task.order.response_deadline)
+            .await;
     let namespace = task.subject.namespace;
     let result = match result {
         // Another object with this name there would prove nothing about this one.
@@ -175,11 +211,14 @@ async fn try_elsewhere(task: &ObjectTask<'_>) -> Option<PatchOutcome<DryRunAppli
                 after["metadata"]["namespace"] = namespace.into();
             }
             warnings.push(format!(
-                "tried in namespace {TRIED_IN}, because namespace {namespace} does not exist before the run"
+                "tried in namespace {TRIED_IN}, because namespace {namespace} does not exist \
+                 before the run"
             ));
             Ok(tried)
         }
-        Err(Verdict::Refused(failure)) if matches!(failure.reason, Reason::Invalid | Reason::TooLarge) => {
+        Err(Verdict::Refused(failure))
+            if matches!(failure.reason, Reason::Invalid | Reason::TooLarge) =>
+        {
             let message = format!("{} (tried in namespace {TRIED_IN})", failure.message);
             Err(Verdict::Refused(Failure { message, ..failure }))
         }

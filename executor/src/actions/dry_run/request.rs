@@ -1,5 +1,5 @@
-//! One apply as a dry run, with what the writes that follow a real one would add: the migration of former field managers, and the
-//! take-over of others.
+//! One apply as a dry run, with what the writes that follow a real one would add: the migration of
+//! former field managers, and the take-over of others.
 
 use serde_json::Value;
 
@@ -37,7 +37,9 @@ pub(in crate::actions) async fn send(
     }
     add_migration(task, result);
     let is_ours = |field: &FieldDiff| {
-        OWNERSHIP_ANNOTATIONS.iter().any(|key| field.path == changes::join("metadata.annotations", key))
+        OWNERSHIP_ANNOTATIONS
+            .iter()
+            .any(|key| field.path == changes::join("metadata.annotations", key))
     };
     // A run knows that only our annotations have changed if it has seen the object before.
     if result.before.is_some() && task.signs.is_some() && result.diff.iter().all(is_ours) {
@@ -47,8 +49,13 @@ pub(in crate::actions) async fn send(
     outcome
 }
 
-/// Sends the dry run. It cannot migrate an object, but an apply as the former manager has the same result.
-async fn as_if_migrated(task: &ObjectTask<'_>, patch: Patch<'_>, before: Option<Value>) -> PatchOutcome<DryRunApplied> {
+/// Sends the dry run. It cannot migrate an object, but an apply as the former manager has the same
+/// result.
+async fn as_if_migrated(
+    task: &ObjectTask<'_>,
+    patch: Patch<'_>,
+    before: Option<Value>,
+) -> PatchOutcome<DryRunApplied> {
     let outcome = adjust::dry_run(task, &patch, OwnershipDiff::Count, before).await;
     let unmigrated = match &outcome.result {
         Ok(rehearsed) => rehearsed
@@ -61,8 +68,17 @@ async fn as_if_migrated(task: &ObjectTask<'_>, patch: Patch<'_>, before: Option<
     let Some(object) = unmigrated else { return outcome };
     let manager = former_appliers(&object, &task.cx.manager).next().unwrap_or(&task.cx.manager);
     // If the fields are spread over several of our managers, only force gets past the others.
-    let causes = outcome.result.as_ref().err().map(|verdict| &verdict.failure().causes[..]).unwrap_or_default();
-    let patch = Patch { manager, force: patch.force || causes.iter().all(refusal::is_with_a_design), ..patch };
+    let causes = outcome
+        .result
+        .as_ref()
+        .err()
+        .map(|verdict| &verdict.failure().causes[..])
+        .unwrap_or_default();
+    let patch = Patch {
+        manager,
+        force: patch.force || causes.iter().all(refusal::is_with_a_design),
+        ..patch
+    };
     Box::pin(adjust::dry_run(task, &patch, OwnershipDiff::Count, Some(object.clone()))).await
 }
 
@@ -72,11 +88,24 @@ async fn add_take_over(
     result: &mut DryRunApplied,
     warnings: &mut Vec<String>,
 ) -> Result<(), Verdict> {
-    let DryRunApplied { applied, diff, diff_left_out, before: Some(before), after: Some(after), .. } = result else {
+    let DryRunApplied {
+        applied,
+        diff,
+        diff_left_out,
+        before: Some(before),
+        after: Some(after),
+        ..
+    } = result
+    else {
         return Ok(());
     };
     let (go, stay) = other_managers::undeclared(task, after).await?;
-    warnings.extend(other_managers::warnings(task, after, &go, ForeignFieldOutcome::WouldBeRemoved));
+    warnings.extend(other_managers::warnings(
+        task,
+        after,
+        &go,
+        ForeignFieldOutcome::WouldBeRemoved,
+    ));
     warnings.extend(other_managers::warnings(task, after, &stay, ForeignFieldOutcome::Stay));
     warnings.extend(fields::is_paused(before).then(|| PAUSE_UNSEEN.to_owned()));
     if !go.is_empty() {
@@ -90,12 +119,18 @@ async fn add_take_over(
 
 /// Adds the fields that only former managers keep, and that a migration would therefore remove.
 fn add_migration(task: &ObjectTask<'_>, result: &mut DryRunApplied) {
-    let Some(after) = result.after.as_ref().filter(|after| managers::needs_migration(after, &task.cx.state.instance))
+    let Some(after) = result
+        .after
+        .as_ref()
+        .filter(|after| managers::needs_migration(after, &task.cx.state.instance))
     else {
         return;
     };
     let own = task.cx.manager.as_str();
-    for field in former_appliers(after, own).chain([own]).flat_map(|manager| diff::dropped(task, after, manager)) {
+    for field in former_appliers(after, own)
+        .chain([own])
+        .flat_map(|manager| diff::dropped(task, after, manager))
+    {
         if result.diff.iter().all(|known| known.path != field.path) {
             result.diff.push(field);
             result.applied.change = Change::Configured;
@@ -103,9 +138,13 @@ fn add_migration(task: &ObjectTask<'_>, result: &mut DryRunApplied) {
     }
 }
 
-/// Returns the former managers that have applied the object. Their names go into a query, so those with other characters than
-/// ours are left out.
+/// Returns the former managers that have applied the object. Their names go into a query, so those
+/// with other characters than ours are left out.
 fn former_appliers<'a>(object: &'a Value, manager: &'a str) -> impl Iterator<Item = &'a str> {
-    let names = managers::former(object, manager).filter(|entry| entry.is_apply()).map(|entry| entry.manager);
-    names.filter(|name| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_.".contains(&byte)))
+    let names = managers::former(object, manager)
+        .filter(|entry| entry.is_apply())
+        .map(|entry| entry.manager);
+    names.filter(|name| {
+        name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_.".contains(&byte))
+    })
 }

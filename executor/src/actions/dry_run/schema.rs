@@ -1,6 +1,7 @@
-//! Dry runs of objects whose kind the cluster does not serve yet, because the design, or a deployment before it, has its CRD.
-//! They are checked against the CRD's own schema. The cluster is only asked whether the namespace exists. The same schema decides on
-//! an object that the cluster refuses while the run would change its CRD.
+//! Dry runs of objects whose kind the cluster does not serve yet, because the design, or a
+//! deployment before it, has its CRD. They are checked against the CRD's own schema. The cluster is
+//! only asked whether the namespace exists. The same schema decides on an object that the cluster
+//! refuses while the run would change its CRD.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -45,7 +46,8 @@ const NAMED: usize = 3;
 type SchemaResult = Result<Arc<Schema>, Unusable>;
 type SchemaCell = Arc<OnceCell<SchemaResult>>;
 
-const NOT_CHECKED: &str = "its validation rules (x-kubernetes-validations) and admission were not checked";
+const NOT_CHECKED: &str =
+    "its validation rules (x-kubernetes-validations) and admission were not checked";
 
 /// The schemas of the plan's CRDs.
 #[derive(Default)]
@@ -75,12 +77,24 @@ impl<'a> Crd<'a> {
             let step = &cx.plan.steps[by];
             let crd = step.work_on(at).and_then(Work::object_or_hook)?;
             let id = CrdId::OfStep { step: by, variant: crd.variant };
-            return Some(Self { id, owner: format!("component {}", step.component.name), manifest: &crd.manifest });
+            return Some(Self {
+                id,
+                owner: format!("component {}", step.component.name),
+                manifest: &crd.manifest,
+            });
         }
         let sources = &cx.plan.sources;
         let crd = sources.provided_crd(at, &object.head.api_version, &object.head.kind)?;
-        let id = CrdId::Provided { source: sources.position(at)?, group: crd.group.clone(), kind: crd.kind.clone() };
-        Some(Self { id, owner: format!("deployment {}", crd.deployment), manifest: crd.manifest.as_bytes() })
+        let id = CrdId::Provided {
+            source: sources.position(at)?,
+            group: crd.group.clone(),
+            kind: crd.kind.clone(),
+        };
+        Some(Self {
+            id,
+            owner: format!("deployment {}", crd.deployment),
+            manifest: crd.manifest.as_bytes(),
+        })
     }
 }
 
@@ -90,11 +104,19 @@ impl CrdSchemas {
         self.changed.lock().expect("nothing panics while it holds the lock").insert(unit);
     }
 
-    /// Checks an object against the CRD in the design if the run would change that CRD, or against a provided one. Returns a note if the object matches.
-    pub(super) async fn check_if_redefined(&self, task: &ObjectTask<'_>) -> Option<Result<String, Verdict>> {
+    /// Checks an object against the CRD in the design if the run would change that CRD, or against
+    /// a provided one. Returns a note if the object matches.
+    pub(super) async fn check_if_redefined(
+        &self,
+        task: &ObjectTask<'_>,
+    ) -> Option<Result<String, Verdict>> {
         let crd = Crd::of(task.cx, task.object, task.at)?;
         if let CrdId::OfStep { step, .. } = crd.id
-            && !self.changed.lock().expect("nothing panics while it holds the lock").contains(&(step, task.at))
+            && !self
+                .changed
+                .lock()
+                .expect("nothing panics while it holds the lock")
+                .contains(&(step, task.at))
         {
             return None;
         }
@@ -104,7 +126,9 @@ impl CrdSchemas {
         let causes = judge(schema, task.object, deadline).await?;
         let owner = &crd.owner;
         Some(match causes.is_empty() {
-            true => Ok(format!("as checked against the schema of {owner}, which the run changes; {NOT_CHECKED}")),
+            true => Ok(format!(
+                "as checked against the schema of {owner}, which the run changes; {NOT_CHECKED}"
+            )),
             false => Err(does_not_match(&task.subject, owner, causes)),
         })
     }
@@ -129,16 +153,24 @@ impl CrdSchemas {
         let schema = match timeout_at(order.response_deadline, reading).await {
             Ok(Ok(schema)) => schema,
             Ok(Err(Unusable::NotServed)) => {
-                let text = format!("{owner} defines kind {}, but not in version {version}", subject.kind);
-                return AttemptResult::ended(Verdict::Refused(Failure { message: text, ..failure.clone() }));
+                let text =
+                    format!("{owner} defines kind {}, but not in version {version}", subject.kind);
+                return AttemptResult::ended(Verdict::Refused(Failure {
+                    message: text,
+                    ..failure.clone()
+                }));
             }
             Ok(Err(Unusable::Unreadable)) => {
-                let text = format!("{}; the schema of its definition cannot be read", failure.message);
+                let text =
+                    format!("{}; the schema of its definition cannot be read", failure.message);
                 return AttemptResult::ended(missing.with_message(text));
             }
             Err(_) => return AttemptResult::ended(missing),
         };
-        let subject = Subject { namespace: if schema.is_namespaced() { subject.namespace } else { "" }, ..subject };
+        let subject = Subject {
+            namespace: if schema.is_namespaced() { subject.namespace } else { "" },
+            ..subject
+        };
         if let Some(verdict) = without_namespace(cx, cluster, &subject, object, order).await {
             return AttemptResult::ended(verdict);
         }
@@ -154,11 +186,14 @@ impl CrdSchemas {
             ..AppliedObject::default()
         };
         let note = format!(
-            "as checked against the schema of {owner}, because kind {} does not exist before the run; \
-             {NOT_CHECKED}",
+            "as checked against the schema of {owner}, because kind {} does not exist before the \
+             run; {NOT_CHECKED}",
             subject.kind
         );
-        AttemptResult { warnings: vec![note], ..AttemptResult::done(done(&subject, applied, Evidence::Written), 0) }
+        AttemptResult {
+            warnings: vec![note],
+            ..AttemptResult::done(done(&subject, applied, Evidence::Written), 0)
+        }
     }
 
     async fn schema(&self, crd: &Crd<'_>, version: &str) -> SchemaResult {
@@ -170,7 +205,8 @@ impl CrdSchemas {
             let manifest = Bytes::copy_from_slice(crd.manifest);
             let version = version.to_owned();
             // A schema can be megabytes long.
-            let read = tokio::task::spawn_blocking(move || Schema::of(&manifest, &version).map(Arc::new));
+            let read =
+                tokio::task::spawn_blocking(move || Schema::of(&manifest, &version).map(Arc::new));
             read.await.unwrap_or(Err(Unusable::Unreadable))
         };
         cell.get_or_init(read).await.clone()
@@ -178,16 +214,22 @@ impl CrdSchemas {
 }
 
 /// Returns what is wrong with an object; `None` if that takes too long.
-async fn judge(schema: Arc<Schema>, object: &plan::DirectObject, deadline: Instant) -> Option<Vec<FailureCause>> {
+async fn judge(
+    schema: Arc<Schema>,
+    object: &plan::DirectObject,
+    deadline: Instant,
+) -> Option<Vec<FailureCause>> {
     let manifest = object.manifest.clone();
     let judged = tokio::task::spawn_blocking(move || {
-        serde_json::from_slice::<Value>(&manifest).map(|object| schema.judge(&object)).unwrap_or_default()
+        serde_json::from_slice::<Value>(&manifest)
+            .map(|object| schema.judge(&object))
+            .unwrap_or_default()
     });
     timeout_at(deadline, judged).await.ok()?.ok()
 }
 
-/// Returns the verdict if the object's namespace would not exist in the run. None if it would, or if that is
-/// unknown.
+/// Returns the verdict if the object's namespace would not exist in the run. None if it would, or
+/// if that is unknown.
 async fn without_namespace(
     cx: &Context,
     cluster: &Cluster,
@@ -201,7 +243,14 @@ async fn without_namespace(
     if object.namespace_by.is_none() {
         let (namespace, resource) = namespace_of(subject);
         let deadline = order.response_deadline;
-        let found = object::read::<object::Bare>(cluster, &namespace, &resource, object::METADATA_ONLY, deadline).await;
+        let found = object::read::<object::Bare>(
+            cluster,
+            &namespace,
+            &resource,
+            object::METADATA_ONLY,
+            deadline,
+        )
+        .await;
         if !matches!(found, Ok(ReadResult::NotThere)) {
             return None;
         }
@@ -215,13 +264,19 @@ async fn without_namespace(
 
 /// Returns the verdict on an object that does not match the schema of its kind.
 fn does_not_match(subject: &Subject<'_>, owner: &str, causes: Vec<FailureCause>) -> Verdict {
-    let named = causes.iter().take(NAMED).map(|FailureCause { field, message, .. }| match field.as_str() {
-        "" => message.clone(),
-        field => format!("{field}: {message}"),
-    });
+    let named =
+        causes.iter().take(NAMED).map(|FailureCause { field, message, .. }| match field.as_str() {
+            "" => message.clone(),
+            field => format!("{field}: {message}"),
+        });
     let named = named.collect::<Vec<_>>().join("; ");
-    let more = if causes.len() > NAMED { format!("; and {} more", causes.len() - NAMED) } else { String::new() };
-    let text = format!("{} does not match the schema of {owner}: {named}{more}", classify::name(subject));
+    let more = if causes.len() > NAMED {
+        format!("; and {} more", causes.len() - NAMED)
+    } else {
+        String::new()
+    };
+    let text =
+        format!("{} does not match the schema of {owner}: {named}{more}", classify::name(subject));
     let causes = first_causes(causes.into_iter());
     Verdict::Refused(Failure { causes, ..Failure::new(Reason::Invalid, text) })
 }

@@ -1,4 +1,5 @@
-//! Reads and writes the record of a deployment's hooks: a Secret beside its objects, since hooks may hold secret values.
+//! Reads and writes the record of a deployment's hooks: a Secret beside its objects, since hooks
+//! may hold secret values.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
@@ -35,9 +36,15 @@ const TRIES: u32 = 3;
 const PAUSE: Duration = Duration::from_millis(300);
 
 impl<'a> HookRunner<'a> {
-    /// Returns the namespace of the record. Only a full deployment knows where its objects are, so others follow the Lease.
+    /// Returns the namespace of the record. Only a full deployment knows where its objects are, so
+    /// others follow the Lease.
     pub(super) fn home(self) -> &'a str {
-        let planned = || self.state.home.get_or_init(|| self.plan.home_of_hooks(self.at).map(String::from)).as_deref();
+        let planned = || {
+            self.state
+                .home
+                .get_or_init(|| self.plan.home_of_hooks(self.at).map(String::from))
+                .as_deref()
+        };
         let home = match self.direct.inventory.design_history(self.at) {
             Some(DesignHistory::Kinds(inventory)) if !self.plan.records_hooks(self.at) => {
                 inventory.hooks.as_deref().or_else(planned)
@@ -56,7 +63,10 @@ impl<'a> HookRunner<'a> {
         'a: 'n,
     {
         let resource = Resource { plural: "secrets".into(), namespaced: true, has_status: false };
-        ObjectLocation { subject: Subject::new(self.cluster_name(), "v1", "Secret", self.home(), name), resource }
+        ObjectLocation {
+            subject: Subject::new(self.cluster_name(), "v1", "Secret", self.home(), name),
+            resource,
+        }
     }
 
     /// Returns the record as it was before the run.
@@ -79,25 +89,30 @@ impl<'a> HookRunner<'a> {
         let cluster = self.direct.cx.cluster(self.at);
         let name = self.record_name();
         let ObjectLocation { subject, resource } = self.place(&name);
-        let secret: Value = match object::read(cluster, &subject, &resource, "application/json", self.deadline()).await
-        {
-            Ok(ReadResult::There(secret)) => secret,
-            Ok(ReadResult::NotThere) => return Ok(StoredHookRecord::Absent),
-            Err(Verdict::Refused(failure)) if failure.reason == Reason::Forbidden => {
-                return Ok(StoredHookRecord::Forbidden);
-            }
-            Err(verdict) => return Err(verdict),
-        };
+        let secret: Value =
+            match object::read(cluster, &subject, &resource, "application/json", self.deadline())
+                .await
+            {
+                Ok(ReadResult::There(secret)) => secret,
+                Ok(ReadResult::NotThere) => return Ok(StoredHookRecord::Absent),
+                Err(Verdict::Refused(failure)) if failure.reason == Reason::Forbidden => {
+                    return Ok(StoredHookRecord::Forbidden);
+                }
+                Err(verdict) => return Err(verdict),
+            };
         let bytes = secret["data"]["record"].as_str().and_then(|text| STANDARD.decode(text).ok());
-        bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).map(StoredHookRecord::There).ok_or_else(|| {
-            let namespace = subject.namespace;
-            let cluster = subject.cluster;
-            let text = format!(
-                "the record of the hooks on cluster {cluster} is damaged; delete it (kubectl delete secret -n {namespace} \
-                 {name}), and deploy again"
-            );
-            Verdict::Refused(Failure::new(Reason::UnexpectedAnswer, text))
-        })
+        bytes
+            .and_then(|bytes| serde_json::from_slice(&bytes).ok())
+            .map(StoredHookRecord::There)
+            .ok_or_else(|| {
+                let namespace = subject.namespace;
+                let cluster = subject.cluster;
+                let text = format!(
+                    "the record of the hooks on cluster {cluster} is damaged; delete it (kubectl \
+                     delete secret -n {namespace} {name}), and deploy again"
+                );
+                Verdict::Refused(Failure::new(Reason::UnexpectedAnswer, text))
+            })
     }
 
     pub(super) async fn write(self, record: &HookRecord) -> Result<(), Verdict> {
@@ -110,7 +125,10 @@ impl<'a> HookRunner<'a> {
             "type": "switchyard.dev/hooks",
             "metadata": {
                 "name": name,
-                "labels": {RECORD_OF: self.plan.design.id, "app.kubernetes.io/managed-by": "switchyard"},
+                "labels": {
+                    RECORD_OF: self.plan.design.id,
+                    "app.kubernetes.io/managed-by": "switchyard",
+                },
             },
             "data": {"record": STANDARD.encode(json!(record).to_string())},
         });
@@ -144,11 +162,16 @@ impl<'a> HookRunner<'a> {
         let place = self.place(&name);
         let deadline = Instant::now() + TIMEOUT;
         let was_found = self.state.stored.get().is_some_and(|stored| stored.record().is_some());
-        match object::read(cluster, &place.subject, &place.resource, METADATA_ONLY, deadline).await {
-            Ok(ReadResult::There(Bare { metadata })) => self.delete(&place, &metadata.uid, b"{}", deadline).await,
+        match object::read(cluster, &place.subject, &place.resource, METADATA_ONLY, deadline).await
+        {
+            Ok(ReadResult::There(Bare { metadata })) => {
+                self.delete(&place, &metadata.uid, b"{}", deadline).await
+            }
             Ok(ReadResult::NotThere) => Ok(()),
             // Credentials without rights to Secrets have written no record either.
-            Err(Verdict::Refused(failure)) if failure.reason == Reason::Forbidden && !was_found => Ok(()),
+            Err(Verdict::Refused(failure)) if failure.reason == Reason::Forbidden && !was_found => {
+                Ok(())
+            }
             Err(verdict) => Err(verdict),
         }
     }

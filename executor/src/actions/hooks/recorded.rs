@@ -1,4 +1,5 @@
-//! Runs hooks that are no steps of the plan, one after the other on each cluster: those that an earlier run has recorded.
+//! Runs hooks that are no steps of the plan, one after the other on each cluster: those that an
+//! earlier run has recorded.
 
 use std::collections::HashSet;
 
@@ -17,7 +18,10 @@ use tracing::{Instrument as _, field::Empty};
 
 use super::{HookRunner, run::HookRun};
 use crate::{
-    actions::{AttemptResult, ObjectId, direct::DirectActions, hook_state::EndOf, hook_state::StoredHookRecord},
+    actions::{
+        AttemptResult, ObjectId, direct::DirectActions, hook_state::EndOf,
+        hook_state::StoredHookRecord,
+    },
     kubernetes::locks::DesignHistory,
     plan::{
         Hook,
@@ -40,7 +44,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(crate) enum Moment {
     Start,
-    /// Everything has succeeded so far, and only Namespaces in which hooks run may still have to be deleted.
+    /// Everything has succeeded so far, and only Namespaces in which hooks run may still have to be
+    /// deleted.
     End,
     /// With the state of each cluster.
     BeforeRollback(Clusters<DeploymentState>),
@@ -71,10 +76,16 @@ impl DirectActions {
         stop: CancellationToken,
         reports: UnboundedSender<HookReport>,
     ) {
-        let due = self.cx.plan.clusters.keys().filter_map(|at| Some((at, self.hooks_on(at).event_at(&moment)?)));
+        let due = self
+            .cx
+            .plan
+            .clusters
+            .keys()
+            .filter_map(|at| Some((at, self.hooks_on(at).event_at(&moment)?)));
         let stop = &stop;
         let reports = &reports;
-        join_all(due.map(|(at, event)| Box::pin(self.hooks_on(at).run_all(event, stop, reports)))).await;
+        join_all(due.map(|(at, event)| Box::pin(self.hooks_on(at).run_all(event, stop, reports))))
+            .await;
     }
 }
 
@@ -84,7 +95,8 @@ impl HookRunner<'_> {
         // Without both options, an undeploy without steps deletes nothing.
         let removes_all = plan.undeploys() && plan.prunes() && plan.options.allow_prune_all;
         // Helm uninstalls a release whose install has failed.
-        let installs = self.state.decision.get().is_some_and(|decision| HookDecision::installs(*decision));
+        let installs =
+            self.state.decision.get().is_some_and(|decision| HookDecision::installs(*decision));
         let event = match moment {
             Moment::Start | Moment::End if !plan.steps.is_empty() || plan.partial => return None,
             Moment::Start if plan.tests() => Event::Test,
@@ -107,7 +119,8 @@ impl HookRunner<'_> {
             _ => return None,
         };
         let is_usable = self.direct.cx.cluster(self.at).given_up().is_none();
-        (plan.options.hooks != v1::Hooks::Never && self.may_have_record() && is_usable).then_some(event)
+        (plan.options.hooks != v1::Hooks::Never && self.may_have_record() && is_usable)
+            .then_some(event)
     }
 
     /// Returns the hooks of a record that are for an event, in their order.
@@ -124,14 +137,20 @@ impl HookRunner<'_> {
         hooks
     }
 
-    /// Returns the Namespaces that an undeploy without steps has to keep until its last hooks have run; `None` if it has no such hooks.
+    /// Returns the Namespaces that an undeploy without steps has to keep until its last hooks have
+    /// run; `None` if it has no such hooks.
     pub(in crate::actions) fn namespaces_for_later(self) -> Option<HashSet<String>> {
         let hooks = self.of_event(self.state.stored.get()?.record()?, self.event_at(&Moment::End)?);
-        let namespaces = hooks.iter().map(|(_, hook)| self.plan.namespace_of(&hook.object).to_owned());
+        let namespaces =
+            hooks.iter().map(|(_, hook)| self.plan.namespace_of(&hook.object).to_owned());
         (!hooks.is_empty()).then(|| namespaces.collect())
     }
 
-    async fn load(self, event: Event, stop: &CancellationToken) -> Result<Vec<(String, Hook)>, Verdict> {
+    async fn load(
+        self,
+        event: Event,
+        stop: &CancellationToken,
+    ) -> Result<Vec<(String, Hook)>, Verdict> {
         if self.plan.deploys() && matches!(event, Event::PreDelete | Event::PostDelete) {
             return Ok(self.of_event(self.planned(), event));
         }
@@ -142,13 +161,19 @@ impl HookRunner<'_> {
                 stored => break stored?,
             }
         };
-        let is_noted = matches!(self.direct.inventory.design_history(self.at), Some(DesignHistory::Kinds(inventory)) if inventory.hooks.is_some());
+        let is_noted = matches!(
+            self.direct.inventory.design_history(self.at),
+            Some(DesignHistory::Kinds(inventory)) if inventory.hooks.is_some(),
+        );
         match stored {
             StoredHookRecord::There(record) => Ok(self.of_event(record, event)),
-            StoredHookRecord::Forbidden if self.plan.tests() || (is_noted && self.plan.undeploys()) => {
+            StoredHookRecord::Forbidden
+                if self.plan.tests() || (is_noted && self.plan.undeploys()) =>
+            {
                 let text = format!(
-                    "the hooks of this deployment are recorded in a Secret in namespace {} on cluster {}, which the credentials \
-                     may not read; give the manifests, or set `hooks` to HOOKS_NEVER",
+                    "the hooks of this deployment are recorded in a Secret in namespace {} on \
+                     cluster {}, which the credentials may not read; give the manifests, or set \
+                     `hooks` to HOOKS_NEVER",
                     self.home(),
                     self.cluster_name()
                 );
@@ -166,7 +191,12 @@ impl HookRunner<'_> {
             && stop.run_until_cancelled(sleep(pause)).await.is_some()
     }
 
-    async fn run_all(self, event: Event, stop: &CancellationToken, reports: &UnboundedSender<HookReport>) {
+    async fn run_all(
+        self,
+        event: Event,
+        stop: &CancellationToken,
+        reports: &UnboundedSender<HookReport>,
+    ) {
         let began = Instant::now();
         let hooks = match self.load(event, stop).await {
             Ok(hooks) => hooks,
@@ -175,7 +205,13 @@ impl HookRunner<'_> {
                 let object = ObjectId::default();
                 let end = Some((AttemptResult::ended(verdict), began.elapsed()));
                 reports
-                    .send(HookReport::State(Box::new(RecordedHook { cluster: self.at, id, object, event, end })))
+                    .send(HookReport::State(Box::new(RecordedHook {
+                        cluster: self.at,
+                        id,
+                        object,
+                        event,
+                        end,
+                    })))
                     .ok();
                 return;
             }
@@ -184,11 +220,17 @@ impl HookRunner<'_> {
             let is_same = |(at, result): &&(_, v1::TargetResult)| {
                 *at == self.at
                     && result.step_id == *id
-                    && result.hook.as_ref().is_some_and(|hook_result| hook_result.event == event.name())
+                    && result
+                        .hook
+                        .as_ref()
+                        .is_some_and(|hook_result| hook_result.event == event.name())
             };
             let failure = match self.direct.cx.earlier.recorded_hooks.iter().find(is_same) {
                 Some((_, earlier)) => earlier.error.as_ref().map(Failure::recorded),
-                None => self.run_one((id, hook), event, position + 1 == hooks.len(), stop, reports).await,
+                None => {
+                    self.run_one((id, hook), event, position + 1 == hooks.len(), stop, reports)
+                        .await
+                }
             };
             let Some(failure) = failure else { continue };
             if self.plan.deploys() && matches!(event, Event::PreRollback | Event::PreDelete) {
@@ -219,7 +261,13 @@ impl HookRunner<'_> {
             ..ObjectId::default()
         };
         let report = |end| {
-            let state = RecordedHook { cluster: self.at, id: id.into(), object: object.clone(), event, end };
+            let state = RecordedHook {
+                cluster: self.at,
+                id: id.into(),
+                object: object.clone(),
+                event,
+                end,
+            };
             reports.send(HookReport::State(Box::new(state))).ok()
         };
         let began = Instant::now();
@@ -235,7 +283,17 @@ impl HookRunner<'_> {
             _ => "the deployment is removed",
         };
         let show = &|output| drop(reports.send(HookReport::Output(output)));
-        let run = HookRun { runner: self, hook, id, event, because, is_repeated: false, order: None, show, stop };
+        let run = HookRun {
+            runner: self,
+            hook,
+            id,
+            event,
+            because,
+            is_repeated: false,
+            order: None,
+            show,
+            stop,
+        };
         let span = span(id, hook, self.cluster_name());
         let mut attempt = loop {
             let attempt = Box::pin(run.attempt()).instrument(span.clone()).await;

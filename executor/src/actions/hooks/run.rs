@@ -1,4 +1,5 @@
-//! Runs one hook on one cluster: replaces its object, waits until it has completed, and deletes it as its policy says.
+//! Runs one hook on one cluster: replaces its object, waits until it has completed, and deletes it
+//! as its policy says.
 
 use std::sync::{OnceLock, atomic::Ordering};
 
@@ -67,9 +68,13 @@ pub(super) struct HookRun<'a> {
 }
 
 impl HookRun<'_> {
-    /// Makes one attempt. A further one, also by the run's next owner, finds the object of this one and only waits for it.
+    /// Makes one attempt. A further one, also by the run's next owner, finds the object of this one
+    /// and only waits for it.
     pub(super) async fn attempt(&self) -> AttemptResult {
-        let hook = Some(Box::new(v1::HookResult { event: self.event.name().into(), because: self.because.into() }));
+        let hook = Some(Box::new(v1::HookResult {
+            event: self.event.name().into(),
+            because: self.because.into(),
+        }));
         let mut log = AttemptResult { hook, ..AttemptResult::nothing_to_revert() };
         match self.carry_out(&mut log).await {
             Ok(Ok(done)) => AttemptResult { result: Ok(done), ..log },
@@ -82,28 +87,49 @@ impl HookRun<'_> {
         self.runner.direct.cx.cluster(self.runner.at)
     }
 
-    /// The inner error is why the hook does not run after all. `log` gets what was sent and changed.
-    async fn carry_out(&self, log: &mut AttemptResult) -> Result<Result<UnitSuccess, &'static str>, Verdict> {
+    /// The inner error is why the hook does not run after all. `log` gets what was sent and
+    /// changed.
+    async fn carry_out(
+        &self,
+        log: &mut AttemptResult,
+    ) -> Result<Result<UnitSuccess, &'static str>, Verdict> {
         let HookRunner { direct, plan, at, .. } = self.runner;
         let cluster = self.cluster();
         let cx = &direct.cx;
         let object = &self.hook.object;
         let run = format!("{} {} {}", direct.run_id, self.event.name(), self.id);
-        if let Some((_, earlier)) = cx.earlier.hooks_done.iter().find(|(on, done)| *on == at && done.run == run) {
-            return Ok(Ok(UnitSuccess::new(v1::Change::Created, Some(earlier.object.clone().into()))));
+        if let Some((_, earlier)) =
+            cx.earlier.hooks_done.iter().find(|(on, done)| *on == at && done.run == run)
+        {
+            return Ok(Ok(UnitSuccess::new(
+                v1::Change::Created,
+                Some(earlier.object.clone().into()),
+            )));
         }
-        let stands_in = self.order.is_some() && self.event.phase() == Phase::Pre && plan.has_ordinary(object, at);
+        let stands_in = self.order.is_some()
+            && self.event.phase() == Phase::Pre
+            && plan.has_ordinary(object, at);
         let manifest = self.manifest(&run, stands_in && !object.head.runs_to_an_end());
         let name = manifest["metadata"]["name"].as_str().unwrap_or_default();
         let subject = Subject { name, ..cx.subject(object, cluster) };
         let place = match cluster.locate(&subject, self.runner.deadline()).await {
             Ok(place) => place,
             // The run may still create the kind.
-            Err(Unseen::NotServed) if plan.dry_run => return Ok(Ok(UnitSuccess::new(v1::Change::Created, None))),
-            Err(Unseen::NotServed) => return Err(self.refine(classify::kind_unknown(&subject, None, None), &subject)),
+            Err(Unseen::NotServed) if plan.dry_run => {
+                return Ok(Ok(UnitSuccess::new(v1::Change::Created, None)));
+            }
+            Err(Unseen::NotServed) => {
+                return Err(self.refine(classify::kind_unknown(&subject, None, None), &subject));
+            }
             Err(Unseen::Unreadable(verdict)) => return Err(verdict),
         };
-        let read = object::read(cluster, &place.subject, &place.resource, "application/json", self.runner.deadline());
+        let read = object::read(
+            cluster,
+            &place.subject,
+            &place.resource,
+            "application/json",
+            self.runner.deadline(),
+        );
         let live: Option<Value> = match read.await {
             Ok(ReadResult::There(live)) => Some(live),
             Ok(ReadResult::NotThere) => None,
@@ -111,7 +137,12 @@ impl HookRun<'_> {
             Err(verdict) => return Err(verdict),
         };
         let metadata = live.as_ref().map(Metadata::of);
-        let as_live = |metadata| Live { api_version: subject.api_version, kind: subject.kind, plural: "", metadata };
+        let as_live = |metadata| Live {
+            api_version: subject.api_version,
+            kind: subject.kind,
+            plural: "",
+            metadata,
+        };
         let declared = Metadata::of(&manifest);
         let facts = HookDeletionFacts {
             kind: HookKind::of(subject.api_version, subject.kind),
@@ -152,7 +183,8 @@ impl HookRun<'_> {
             }
             HookTreatment::Replace => {
                 // Deleting the object of an earlier run is no attempt at the hook, unless it fails.
-                let deleted = self.runner.delete(&place, &metadata.uid, &object.manifest, deadline).await;
+                let deleted =
+                    self.runner.delete(&place, &metadata.uid, &object.manifest, deadline).await;
                 deleted.inspect_err(|_| log.sent += 1)?;
                 log.changed = Some(v1::Change::Removed);
                 self.write(&patch, log).await?
@@ -165,23 +197,27 @@ impl HookRun<'_> {
         self.conclude(&place, applied, (run, may_delete), deadline, log).await.map(Ok)
     }
 
-    /// Returns the object as it is sent. One that `stands_in` for an ordinary object is not marked as a hook, or a later run would
-    /// take the ordinary object for one.
+    /// Returns the object as it is sent. One that `stands_in` for an ordinary object is not marked
+    /// as a hook, or a later run would take the ordinary object for one.
     fn manifest(&self, run: &str, stands_in: bool) -> Value {
         let mut manifest: Value =
-            serde_json::from_slice(&without_records(&self.hook.object.manifest)).unwrap_or_default();
+            serde_json::from_slice(&without_records(&self.hook.object.manifest))
+                .unwrap_or_default();
         let metadata = &mut manifest["metadata"];
         if metadata["labels"].is_object() {
             metadata["labels"][DESIGN_LABEL] = self.runner.plan.design.id.as_str().into();
         }
         let Some(annotations) = metadata["annotations"].as_object_mut() else { return manifest };
         annotations.insert(RUN.into(), run.into());
-        annotations.retain(|key, _| !stands_in || !(key.starts_with(hooks::HELM) || key.starts_with(hooks::ARGO_CD)));
+        annotations.retain(|key, _| {
+            !stands_in || !(key.starts_with(hooks::HELM) || key.starts_with(hooks::ARGO_CD))
+        });
         if let Some(Value::String(prefix)) = annotations.remove(hooks::GENERATE_NAME) {
             // The name follows from the run, so that another attempt creates no second object.
             let suffix = hex::encode(Sha256::digest(run));
             if !self.runner.plan.dry_run {
-                metadata["name"] = format!("{}{}", &prefix[..prefix.floor_char_boundary(55)], &suffix[..8]).into();
+                metadata["name"] =
+                    format!("{}{}", &prefix[..prefix.floor_char_boundary(55)], &suffix[..8]).into();
             }
             metadata["generateName"] = prefix.into();
         }
@@ -204,14 +240,15 @@ impl HookRun<'_> {
             _ => (Reason::NotOurs, "is no hook, and was not deployed with this design".to_owned()),
         };
         let text = format!(
-            "{} exists and {whose}, so the hook does not replace it; rename the hook, delete the object, or set `existing` to \
-             EXISTING_TAKE_OVER",
+            "{} exists and {whose}, so the hook does not replace it; rename the hook, delete the \
+             object, or set `existing` to EXISTING_TAKE_OVER",
             classify::name(subject)
         );
         Verdict::Refused(Failure::new(reason, capped(&text)))
     }
 
-    /// Has the API server validate the object. Any other refusal may be due to what the run has not created yet.
+    /// Has the API server validate the object. Any other refusal may be due to what the run has not
+    /// created yet.
     async fn dry_run_apply(&self, patch: &Patch<'_>, is_new: bool) -> Result<UnitSuccess, Verdict> {
         if !self.runner.plan.compares && self.hook.object.kind_by.is_none() {
             match apply::validate_as_new(self.cluster(), patch, self.runner.deadline()).await {
@@ -222,26 +259,41 @@ impl HookRun<'_> {
             }
         }
         let change = if is_new { Change::Created } else { Change::Configured };
-        let applied =
-            AppliedObject { change, namespace: patch.subject.namespace.to_owned(), ..AppliedObject::default() };
+        let applied = AppliedObject {
+            change,
+            namespace: patch.subject.namespace.to_owned(),
+            ..AppliedObject::default()
+        };
         Ok(done(&patch.subject, applied, Evidence::Read))
     }
 
-    async fn write(&self, patch: &Patch<'_>, log: &mut AttemptResult) -> Result<AppliedObject, Verdict> {
+    async fn write(
+        &self,
+        patch: &Patch<'_>,
+        log: &mut AttemptResult,
+    ) -> Result<AppliedObject, Verdict> {
         let HookRunner { direct, plan, at, .. } = self.runner;
         let deadline = self.runner.deadline();
         log.sent += 1;
         let mut outcome = apply::apply(self.cluster(), patch, deadline).await;
-        // Helm creates hooks without strict validation, and nobody can correct a hook that was recorded for the undeploy.
+        // Helm creates hooks without strict validation, and nobody can correct a hook that was
+        // recorded for the undeploy.
         let mut manifest = None;
-        while let Err(Verdict::Refused(Failure { reason: Reason::Invalid, causes, .. })) = &outcome.result {
-            let manifest = manifest.get_or_insert_with(|| serde_json::from_slice(&patch.manifest).unwrap_or_default());
-            let dropped = [refused::drop_unknown(manifest, causes), refused::drop_nulls(manifest, causes)].concat();
+        while let Err(Verdict::Refused(Failure { reason: Reason::Invalid, causes, .. })) =
+            &outcome.result
+        {
+            let manifest = manifest
+                .get_or_insert_with(|| serde_json::from_slice(&patch.manifest).unwrap_or_default());
+            let dropped =
+                [refused::drop_unknown(manifest, causes), refused::drop_nulls(manifest, causes)]
+                    .concat();
             if dropped.is_empty() {
                 break;
             }
-            log.warnings
-                .push(capped(&format!("left out, because the schema does not allow it: {}", dropped.join(", "))));
+            log.warnings.push(capped(&format!(
+                "left out, because the schema does not allow it: {}",
+                dropped.join(", ")
+            )));
             log.sent += 1;
             let patch = Patch { manifest: manifest.to_string().into(), ..patch.clone() };
             outcome = apply::apply(self.cluster(), &patch, deadline).await;
@@ -249,9 +301,14 @@ impl HookRun<'_> {
         log.warnings.extend(outcome.warnings);
         match outcome.result {
             Err(Verdict::Refused(missing))
-                if missing.reason == Reason::NamespaceNotFound && plan.options.create_namespaces =>
+                if missing.reason == Reason::NamespaceNotFound
+                    && plan.options.create_namespaces =>
             {
-                Err(direct.hooks.namespaces.create(&direct.cx, at, &patch.subject, deadline, missing).await)
+                Err(direct
+                    .hooks
+                    .namespaces
+                    .create(&direct.cx, at, &patch.subject, deadline, missing)
+                    .await)
             }
             result => result.map_err(|verdict| self.refine(verdict, &patch.subject)),
         }
@@ -274,9 +331,19 @@ impl HookRun<'_> {
         let ended = match object.head.is_crd() {
             true => {
                 let Subject { api_version, name, .. } = place.subject;
-                crd::served(self.cluster(), api_version, name, &object.manifest, self.stop, deadline).await
+                crd::served(
+                    self.cluster(),
+                    api_version,
+                    name,
+                    &object.manifest,
+                    self.stop,
+                    deadline,
+                )
+                .await
             }
-            false if self.hook.is_awaited() => self.until_completed(place, &applied, deadline).await,
+            false if self.hook.is_awaited() => {
+                self.until_completed(place, &applied, deadline).await
+            }
             false => Ok(()),
         };
         let done = done(&place.subject, applied, Evidence::Written);
@@ -285,10 +352,20 @@ impl HookRun<'_> {
             Ok(()) => {
                 let is_temporary = may_delete && self.hook.spec.deletes_on_success;
                 let lasts_for_the_run = self.hook.spec.is_of_argo_cd;
-                let ended =
-                    HookDone { cluster: at.0.into(), run, object: id.clone().into(), is_temporary, lasts_for_the_run };
+                let ended = HookDone {
+                    cluster: at.0.into(),
+                    run,
+                    object: id.clone().into(),
+                    is_temporary,
+                    lasts_for_the_run,
+                };
                 let when = EndOf::of(&ended);
-                direct.cx.recorder.commit(|| Checkpoint::HookDone(ended)).await.map_err(Verdict::Unknown)?;
+                direct
+                    .cx
+                    .recorder
+                    .commit(|| Checkpoint::HookDone(ended))
+                    .await
+                    .map_err(Verdict::Unknown)?;
                 temporary().extend(is_temporary.then_some((id, when)));
                 Ok(done)
             }
@@ -313,8 +390,12 @@ impl HookRun<'_> {
         let HookRunner { direct, plan, state, at, .. } = self.runner;
         let cluster = self.cluster();
         let secrets = || {
-            let recorded =
-                state.stored.get().and_then(|stored| stored.record()).into_iter().flat_map(|record| &record.hooks);
+            let recorded = state
+                .stored
+                .get()
+                .and_then(|stored| stored.record())
+                .into_iter()
+                .flat_map(|record| &record.hooks);
             let recorded = recorded.filter_map(|hook| serde_json::from_str(&hook.manifest).ok());
             recorded
                 .map(|manifest| Secrets::of_value(&manifest))
@@ -336,16 +417,27 @@ impl HookRun<'_> {
             report: &|report| {
                 let Ready { readiness, note, .. } = Ready::masked(report, &secrets());
                 let note = note.map(|note| format!("the hook, which {note}"));
-                self.order
-                    .iter()
-                    .for_each(|order| order.progress.waiting(Ready { readiness, note: note.clone(), log: None }));
+                self.order.iter().for_each(|order| {
+                    order.progress.waiting(Ready { readiness, note: note.clone(), log: None })
+                });
             },
         };
         let object = &awaited.written.object.clone().unwrap_or_default();
-        let output = Output { cx: &direct.cx, at, step_id: self.id, object, secrets: &secrets, show: self.show };
-        let asked_for =
-            AskedFor { on_success: self.hook.spec.logs_on_success, on_failure: self.hook.spec.logs_on_failure };
-        let mut report = output.beside(readiness::until_ready(cluster, awaited, self.stop, deadline), asked_for).await;
+        let output = Output {
+            cx: &direct.cx,
+            at,
+            step_id: self.id,
+            object,
+            secrets: &secrets,
+            show: self.show,
+        };
+        let asked_for = AskedFor {
+            on_success: self.hook.spec.logs_on_success,
+            on_failure: self.hook.spec.logs_on_failure,
+        };
+        let mut report = output
+            .beside(readiness::until_ready(cluster, awaited, self.stop, deadline), asked_for)
+            .await;
         if report.readiness == Readiness::Ready {
             return Ok(());
         }
@@ -360,11 +452,14 @@ impl HookRun<'_> {
                 return Err(Verdict::Unknown(Failure::new(Reason::HookFailed, text)));
             }
             _ if self.stop.is_cancelled() => {
-                let text = capped(&format!("{hook} was started, and the run was stopped before it had completed"));
+                let text = capped(&format!(
+                    "{hook} was started, and the run was stopped before it had completed"
+                ));
                 return Err(Verdict::Unknown(Failure::new(Reason::Cancelled, text)));
             }
             _ => format!(
-                "{hook} {note}. It was not stopped, and may still be running; if it needs more than {:.0?}, raise the timeout",
+                "{hook} {note}. It was not stopped, and may still be running; if it needs more \
+                 than {:.0?}, raise the timeout",
                 plan.time_of_hook()
             ),
         };
@@ -395,16 +490,24 @@ impl HookRunner<'_> {
             attempt: 1,
             lost_before: false,
             first_seen: &OnceLock::new(),
-            // A cancel between a deletion and the creation that follows would leave no object at all.
+            // A cancel between a deletion and the creation that follows would leave no object at
+            // all.
             stop: &CancellationToken::new(),
         };
-        Box::pin(remove::permitted(cx.cluster(self.at), &removal, &Permit::of_hook(uid), deadline)).await.map(drop)
+        Box::pin(remove::permitted(cx.cluster(self.at), &removal, &Permit::of_hook(uid), deadline))
+            .await
+            .map(drop)
     }
 
-    /// Deletes the hooks whose policies ask for that, the last one first. Returns a warning for each that stays.
+    /// Deletes the hooks whose policies ask for that, the last one first. Returns a warning for
+    /// each that stays.
     pub(super) async fn delete_temporary(self, now: EndOf) -> Vec<String> {
-        let temporary = || self.state.temporary.lock().expect("nothing panics while it holds the lock");
-        let objects: Vec<_> = temporary().extract_if(.., |(_, when)| *when <= now).map(|(object, _)| object).collect();
+        let temporary =
+            || self.state.temporary.lock().expect("nothing panics while it holds the lock");
+        let objects: Vec<_> = temporary()
+            .extract_if(.., |(_, when)| *when <= now)
+            .map(|(object, _)| object)
+            .collect();
         let cluster = self.direct.cx.cluster(self.at);
         let deadline = Instant::now() + self.plan.time_on_cluster();
         let mut warnings = Vec::new();
@@ -415,11 +518,9 @@ impl HookRunner<'_> {
                 Err(Unseen::NotServed) => Ok(()),
                 Err(Unseen::Unreadable(verdict)) => Err(verdict),
             };
-            warnings.extend(
-                deleted
-                    .err()
-                    .map(|verdict| format!("a hook was not deleted after it had run: {}", verdict.failure().message)),
-            );
+            warnings.extend(deleted.err().map(|verdict| {
+                format!("a hook was not deleted after it had run: {}", verdict.failure().message)
+            }));
         }
         warnings
     }

@@ -1,5 +1,6 @@
-//! Recognizes earlier versions of the ConfigMaps and Secrets that kustomize generates. Their names end with a hash of their content, so
-//! a plan that has only such objects has no name in common with its last version.
+//! Recognizes earlier versions of the ConfigMaps and Secrets that kustomize generates. Their names
+//! end with a hash of their content, so a plan that has only such objects has no name in common
+//! with its last version.
 
 use std::collections::HashSet;
 
@@ -9,7 +10,8 @@ use crate::{
     policy::ownership::tracking::Tracking,
 };
 
-/// The characters of kustomize's hashes: hexadecimal digits, with some replaced so that they form no words.
+/// The characters of kustomize's hashes: hexadecimal digits, with some replaced so that they form
+/// no words.
 const HASH: &str = "2456789bcdfghkmt";
 const HASH_LENGTH: usize = 10;
 
@@ -20,13 +22,19 @@ pub(super) fn origins(plan: &Plan, at: ClusterIx, others: &[Labelled]) -> Vec<St
     }
     let planned: HashSet<_> = plan
         .objects_on(at)
-        .filter_map(|object| stem(&object.head.kind, plan.namespace_of(object), &object.head.metadata.name))
+        .filter_map(|object| {
+            stem(&object.head.kind, plan.namespace_of(object), &object.head.metadata.name)
+        })
         .collect();
     let is_planned = |other: &&Labelled| {
         stem(&other.kind.kind, &other.metadata.namespace, &other.metadata.name)
             .is_some_and(|stem| planned.contains(&stem))
     };
-    others.iter().filter(is_planned).filter_map(|other| Some(Tracking::on(&other.metadata)?.origin)).collect()
+    others
+        .iter()
+        .filter(is_planned)
+        .filter_map(|other| Some(Tracking::on(&other.metadata)?.origin))
+        .collect()
 }
 
 /// Returns what identifies a generated object in all its versions; `None` for any other object.

@@ -1,5 +1,5 @@
-//! Finds the objects that Helm has labelled. That is one request for each kind and namespace, where a read before each new object would
-//! double the requests of an install.
+//! Finds the objects that Helm has labelled. That is one request for each kind and namespace, where
+//! a read before each new object would double the requests of an install.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -41,28 +41,40 @@ impl Inventory {
     ) -> bool {
         let cluster = cx.cluster(at);
         let key = (at, [subject.api_version, subject.kind, subject.namespace].map(String::from));
-        let cell = self.of_helm.lock().expect("nothing panics while it holds the lock").entry(key).or_default().clone();
+        let cell = self
+            .of_helm
+            .lock()
+            .expect("nothing panics while it holds the lock")
+            .entry(key)
+            .or_default()
+            .clone();
         let list = async || {
-            // The kind has just been listed, and the API server can hold back another list for 100 ms until its cache is current.
-            // It answers a read at once.
+            // The kind has just been listed, and the API server can hold back another list for 100
+            // ms until its cache is current. It answers a read at once.
             if is_alone(&cx.plan, at, subject, resource) {
                 return HelmObjectNames::NotListed;
             }
-            let kind =
-                Kind { api_version: subject.api_version.into(), kind: subject.kind.into(), resource: resource.clone() };
+            let kind = Kind {
+                api_version: subject.api_version.into(),
+                kind: subject.kind.into(),
+                resource: resource.clone(),
+            };
             match listing::labelled(cluster, &kind, subject.namespace, LABEL, deadline).await {
-                Ok(found) => HelmObjectNames::Listed(found.into_iter().map(|metadata| metadata.name).collect()),
+                Ok(found) => HelmObjectNames::Listed(
+                    found.into_iter().map(|metadata| metadata.name).collect(),
+                ),
                 Err(_) => HelmObjectNames::Failed,
             }
         };
         match cell.get_or_init(list).await {
             HelmObjectNames::Listed(names) => names.contains(subject.name),
-            HelmObjectNames::NotListed => match object::read(cluster, subject, resource, METADATA_ONLY, deadline).await
-            {
-                Ok(ReadResult::There(Bare { metadata })) => has_label(&metadata),
-                Ok(ReadResult::NotThere) => false,
-                Err(_) => true,
-            },
+            HelmObjectNames::NotListed => {
+                match object::read(cluster, subject, resource, METADATA_ONLY, deadline).await {
+                    Ok(ReadResult::There(Bare { metadata })) => has_label(&metadata),
+                    Ok(ReadResult::NotThere) => false,
+                    Err(_) => true,
+                }
+            }
             HelmObjectNames::Failed => true,
         }
     }
@@ -73,7 +85,8 @@ fn has_label(metadata: &Metadata) -> bool {
     metadata.labels.get(key).is_some_and(|found| found == value)
 }
 
-/// Reports whether the plan has no other object of the same kind in the same namespace of the cluster.
+/// Reports whether the plan has no other object of the same kind in the same namespace of the
+/// cluster.
 fn is_alone(plan: &Plan, at: ClusterIx, subject: &Subject<'_>, resource: &Resource) -> bool {
     !plan.objects_on(at).any(|other| {
         other.head.kind == subject.kind

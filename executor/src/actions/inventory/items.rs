@@ -36,8 +36,9 @@ pub(super) enum InventoryItem {
     Other(Box<Labelled>),
 }
 
-/// The plan's objects by namespace and name, each with the step that it is checked for. There is none if an adapter writes the
-/// object, or if it is listed in another version, or if two steps declare it, so that each may undo the other's changes.
+/// The plan's objects by namespace and name, each with the step that it is checked for. There is
+/// none if an adapter writes the object, or if it is listed in another version, or if two steps
+/// declare it, so that each may undo the other's changes.
 type Planned<'a> = HashMap<(String, String), Option<(StepIx, &'a plan::DirectObject)>>;
 
 /// Reads the items of one list.
@@ -46,7 +47,8 @@ pub(super) struct InventoryItemReader<'a> {
     kind: &'a Arc<Kind>,
     at: ClusterIx,
     planned: Planned<'a>,
-    /// Memory for the objects that are kept until the run ends. One that does not fit is read again when it is needed.
+    /// Memory for the objects that are kept until the run ends. One that does not fit is read again
+    /// when it is needed.
     memory: &'a Mutex<Share>,
     /// Origins of the plan's objects, Namespaces aside, if the design's id is derived.
     pub(super) origins: BTreeSet<String>,
@@ -79,16 +81,30 @@ impl<'a> InventoryItemReader<'a> {
         Self { prover, kind, at, planned, memory, origins: BTreeSet::new() }
     }
 
-    /// Reads an item. A CRD is first tried with hashes in place of its schemas, which is much faster and enough if it is unchanged.
+    /// Reads an item. A CRD is first tried with hashes in place of its schemas, which is much
+    /// faster and enough if it is unchanged.
     pub(super) fn read(&mut self, text: &str) -> Option<InventoryItem> {
         let hashed = (!self.prover.hashed.is_empty()).then(|| schemas::hashed(text)).flatten();
-        let is_proven = |item: &InventoryItem| matches!(item, InventoryItem::Planned(_, seen) if seen.is_proven);
-        let item =
-            hashed.and_then(|hashed| self.sort(&hashed, true)).filter(is_proven).or_else(|| self.sort(text, false));
-        // Other objects may still repeat the values of a Secret that the run changes or no longer has.
-        if kind::is_secret(&self.kind.api_version, &self.kind.kind) && !item.as_ref().is_some_and(is_proven) {
+        let is_proven = |item: &InventoryItem| {
+            matches!(
+                item,
+                InventoryItem::Planned(_, seen) if seen.is_proven,
+            )
+        };
+        let item = hashed
+            .and_then(|hashed| self.sort(&hashed, true))
+            .filter(is_proven)
+            .or_else(|| self.sort(text, false));
+        // Other objects may still repeat the values of a Secret that the run changes or no longer
+        // has.
+        if kind::is_secret(&self.kind.api_version, &self.kind.kind)
+            && !item.as_ref().is_some_and(is_proven)
+        {
             let cx = self.prover.cx;
-            cx.secrets.add_former(&cx.plan.clusters[self.at], &serde_json::from_str(text).unwrap_or_default());
+            cx.secrets.add_former(
+                &cx.plan.clusters[self.at],
+                &serde_json::from_str(text).unwrap_or_default(),
+            );
         }
         item
     }
@@ -96,7 +112,8 @@ impl<'a> InventoryItemReader<'a> {
     fn sort(&mut self, text: &str, is_hashed: bool) -> Option<InventoryItem> {
         let cx = self.prover.cx;
         let Kind { api_version, kind, .. } = &**self.kind;
-        // Items are parsed one at a time and dropped after the check, because they may hold secrets.
+        // Items are parsed one at a time and dropped after the check, because they may hold
+        // secrets.
         let object: Value = serde_json::from_str(text).ok()?;
         let IdentityMetadata { name, namespace, uid, resource_version, .. } =
             wire::IdentityItem::deserialize(&object).ok()?.metadata;
@@ -111,12 +128,16 @@ impl<'a> InventoryItemReader<'a> {
         };
         let annotation = object["metadata"]["annotations"][TRACKING].as_str();
         let address = address(api_version, kind, &key.0, &key.1);
-        let tracking = annotation.map(Tracking::parse).filter(|tracking| tracking.names(&cx.plan.design.id, &address));
+        let tracking = annotation
+            .map(Tracking::parse)
+            .filter(|tracking| tracking.names(&cx.plan.design.id, &address));
         if cx.state.instance.is_derived
             && annotation.is_some() == tracking.is_some()
             && !kind::is_namespace(api_version, kind)
         {
-            self.origins.insert(tracking.as_ref().map(|tracking| tracking.origin.clone()).unwrap_or_default());
+            self.origins.insert(
+                tracking.as_ref().map(|tracking| tracking.origin.clone()).unwrap_or_default(),
+            );
         }
         if !cx.plan.undeploys() && !object["metadata"]["ownerReferences"].is_null() {
             cx.state.deploys_owned(self.at, labelled().live());
@@ -131,9 +152,20 @@ impl<'a> InventoryItemReader<'a> {
             cx.state.used_before(self.at, found.live(), found.relations.uses.clone(), is_held);
         }
         let step = (*step)?;
-        let seen = InventoryObject { namespace: key.0, uid, resource_version, tracking, ..InventoryObject::default() };
-        let has_memory =
-            || self.memory.lock().expect("nothing panics while it holds the lock").take(text.len()).is_ok();
+        let seen = InventoryObject {
+            namespace: key.0,
+            uid,
+            resource_version,
+            tracking,
+            ..InventoryObject::default()
+        };
+        let has_memory = || {
+            self.memory
+                .lock()
+                .expect("nothing panics while it holds the lock")
+                .take(text.len())
+                .is_ok()
+        };
         let seen = match cx.plan.undeploys() {
             true => InventoryObject { labelled: Some(labelled()), ..seen },
             false => self.prover.check(step, (object, is_hashed), seen, has_memory),

@@ -1,7 +1,9 @@
-//! Searches a cluster for the objects of the design that the plan no longer has, and says what it may have missed.
+//! Searches a cluster for the objects of the design that the plan no longer has, and says what it
+//! may have missed.
 //!
-//! Mostly the run's lists have shown them all. Kinds whose list failed are listed again. The Lease names the kinds to list, but it
-//! can be lost, and format version 1 kept none: then all kinds are searched once, and the Lease records the result.
+//! Mostly the run's lists have shown them all. Kinds whose list failed are listed again. The Lease
+//! names the kinds to list, but it can be lost, and format version 1 kept none: then all kinds are
+//! searched once, and the Lease records the result.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -92,13 +94,15 @@ impl LeftOverSearches {
     /// Records what an attempt shows about the past of the design.
     pub(in crate::actions) fn note(&self, cx: &Context, at: ClusterIx, attempt: &AttemptResult) {
         let done = attempt.result.as_ref().ok();
-        let Some(object) =
-            done.and_then(|done| done.object.as_ref()).or_else(|| attempt.observed.as_ref()?.object.as_ref())
+        let Some(object) = done
+            .and_then(|done| done.object.as_ref())
+            .or_else(|| attempt.observed.as_ref()?.object.as_ref())
         else {
             return;
         };
         let was_ours = done.is_none_or(|done| {
-            matches!(done.change, Change::Configured | Change::Unchanged) && done.shared_with.is_none()
+            matches!(done.change, Change::Configured | Change::Unchanged)
+                && done.shared_with.is_none()
         });
         if was_ours && !kind::is_protected(&object.api_version, &object.kind, &object.name) {
             self.has_met[at].store(true, Ordering::Relaxed);
@@ -117,7 +121,9 @@ impl LeftOverSearches {
         deadline: Instant,
     ) -> &Dropped {
         let search = || LeftOverSearch { cx, inventory, at, deadline, dropped: Dropped::default() };
-        self.by_cluster[at].get_or_init(|| search().run(self.has_met[at].load(Ordering::Relaxed)).boxed()).await
+        self.by_cluster[at]
+            .get_or_init(|| search().run(self.has_met[at].load(Ordering::Relaxed)).boxed())
+            .await
     }
 
     /// Reports whether all clusters have been searched.
@@ -137,7 +143,10 @@ impl Dropped {
     fn listed(&mut self, kind: &str, result: &Result<bool, ListError>) {
         match result {
             Ok(true) => {}
-            Ok(false) => self.gap(kind, "only the plan's namespaces were searched, because listing all is forbidden"),
+            Ok(false) => self.gap(
+                kind,
+                "only the plan's namespaces were searched, because listing all is forbidden",
+            ),
             Err(ListError::Forbidden(_)) => self.gap(kind, "listing is forbidden"),
             Err(ListError::Failed(why)) => self.gap(kind, why),
         }
@@ -145,12 +154,17 @@ impl Dropped {
 
     pub(in crate::actions) fn warning(&self, cluster: &str) -> Option<String> {
         let gaps = self.gaps.iter().map(|(cause, kinds)| {
-            let more = if kinds.len() > NAMED { format!(" and {} more", kinds.len() - NAMED) } else { String::new() };
+            let more = if kinds.len() > NAMED {
+                format!(" and {} more", kinds.len() - NAMED)
+            } else {
+                String::new()
+            };
             format!("{}{more} ({cause})", kinds[..kinds.len().min(NAMED)].join(", "))
         });
         let gaps = gaps.reduce(|all, gap| format!("{all}; {gap}"))?;
         Some(capped(&format!(
-            "the search for left-overs on cluster {cluster} was incomplete, so some may remain: {gaps}"
+            "the search for left-overs on cluster {cluster} was incomplete, so some may remain: \
+             {gaps}"
         )))
     }
 }
@@ -162,46 +176,55 @@ impl LeftOverSearch<'_> {
         let design_history = inventory.design_history(at);
         if !inventory.may_be_there(cx, at) && (design_history.is_none() || !has_met) {
             if design_history.is_none() {
-                self.dropped.gap("all kinds", "the executor keeps no Leases; PRUNE_DELETE searches without one");
+                self.dropped.gap(
+                    "all kinds",
+                    "the executor keeps no Leases; PRUNE_DELETE searches without one",
+                );
             }
             return self.dropped;
         }
         let lists = inventory.lists(cx, at, deadline).await;
         let mut recorded = match design_history {
             Some(DesignHistory::Kinds(recorded)) => recorded.clone(),
-            _ => lease::KindInventory { kinds: plan.kinds_on(at).collect(), ..lease::KindInventory::default() },
+            _ => lease::KindInventory {
+                kinds: plan.kinds_on(at).collect(),
+                ..lease::KindInventory::default()
+            },
         };
         let is_lost = design_history == Some(&DesignHistory::Nothing)
             && (has_met || !lists.seen.is_empty() || !lists.others.is_empty());
         let searches_all = recorded.is_complete != Some(true) && (plan.prunes() || is_lost);
         let unrecorded = if searches_all { self.unrecorded_kinds(lists).await } else { Vec::new() };
         if !searches_all
-            && (recorded.is_complete == Some(false) || matches!(design_history, None | Some(DesignHistory::Unknown)))
+            && (recorded.is_complete == Some(false)
+                || matches!(design_history, None | Some(DesignHistory::Unknown)))
         {
-            let cause = "the design's Lease was lost or cannot be read; PRUNE_DELETE searches without it";
+            let cause =
+                "the design's Lease was lost or cannot be read; PRUNE_DELETE searches without it";
             self.dropped.gap("kinds that the plan does not have", cause);
         }
         self.list(lists, &unrecorded, plan.prunes() || searches_all).await;
 
         let mut dropped = self.dropped;
         let mut uids = HashSet::new();
-        dropped
-            .objects
-            .retain(|object| is_left_over(cx, at, object.live()) && uids.insert(object.metadata.uid.clone()));
+        dropped.objects.retain(|object| {
+            is_left_over(cx, at, object.live()) && uids.insert(object.metadata.uid.clone())
+        });
         dropped.objects.sort_by_cached_key(|object| object.live().address());
         if searches_all {
-            dropped
-                .objects
-                .iter()
-                .for_each(|object| recorded.kinds.insert(&object.kind.api_version, &object.kind.kind));
+            dropped.objects.iter().for_each(|object| {
+                recorded.kinds.insert(&object.kind.api_version, &object.kind.kind)
+            });
             if dropped.gaps.is_empty() || is_lost {
                 recorded.is_complete = Some(dropped.gaps.is_empty());
             }
             dropped.inventory = Some(recorded);
         }
-        let reported = cx.earlier.left_overs.iter().filter(|left_over| left_over.cluster == plan.clusters[at]);
-        dropped.reported =
-            Mutex::new(reported.filter_map(|left_over| Some(left_over.object.as_ref()?.uid.clone())).collect());
+        let reported =
+            cx.earlier.left_overs.iter().filter(|left_over| left_over.cluster == plan.clusters[at]);
+        dropped.reported = Mutex::new(
+            reported.filter_map(|left_over| Some(left_over.object.as_ref()?.uid.clone())).collect(),
+        );
         needs::record(cx, at, lists, &dropped.objects, deadline).await;
         dropped
     }
@@ -210,27 +233,41 @@ impl LeftOverSearch<'_> {
     async fn unrecorded_kinds(&mut self, lists: &ClusterListings) -> Vec<(String, String)> {
         let (all, unknown) = listing::all_kinds(self.cx.cluster(self.at), self.deadline).await;
         unknown.iter().for_each(|why| self.dropped.gap("unknown kinds", why));
-        let listed: HashSet<_> = lists.kinds.keys().map(|(version, kind)| (group(version), kind)).collect();
-        let rest = all.iter().filter(|kind| !listed.contains(&(group(&kind.api_version), &kind.kind)));
+        let listed: HashSet<_> =
+            lists.kinds.keys().map(|(version, kind)| (group(version), kind)).collect();
+        let rest =
+            all.iter().filter(|kind| !listed.contains(&(group(&kind.api_version), &kind.kind)));
         rest.map(|kind| (kind.api_version.clone(), kind.kind.clone())).collect()
     }
 
-    /// Collects the design's objects: from the run's `lists`, from those that failed, and of the `unrecorded` kinds. `with_shared`
-    /// adds the objects of other designs that this one uses.
-    async fn list(&mut self, lists: &ClusterListings, unrecorded: &[(String, String)], with_shared: bool) {
+    /// Collects the design's objects: from the run's `lists`, from those that failed, and of the
+    /// `unrecorded` kinds. `with_shared` adds the objects of other designs that this one uses.
+    async fn list(
+        &mut self,
+        lists: &ClusterListings,
+        unrecorded: &[(String, String)],
+        with_shared: bool,
+    ) {
         let Self { cx, inventory, at, deadline, ref mut dropped } = *self;
         let user = user_key(&cx.plan.design.id);
         let owns = (DESIGN_LABEL, cx.plan.design.id.as_str());
         let uses = (user.as_str(), "true");
-        // The record names the namespaces of the objects, and what the credentials may not list is not theirs. It may lack some if a
-        // Lease was lost. An undeploy has to know of copies too, since it would delete the Lease that records them.
-        let is_lost = matches!(inventory.design_history(at), Some(DesignHistory::Kinds(recorded)) if recorded.is_complete == Some(false));
+        // The record names the namespaces of the objects, and what the credentials may not list is
+        // not theirs. It may lack some if a Lease was lost. An undeploy has to know of copies too,
+        // since it would delete the Lease that records them.
+        let is_lost = matches!(
+            inventory.design_history(at),
+            Some(DesignHistory::Kinds(recorded)) if recorded.is_complete == Some(false),
+        );
         let misses_copies = |record: &DeploymentRecord| record.has_copies && cx.plan.undeploys();
-        let is_enough = |record: &DeploymentRecord| !record.namespaces.is_empty() && !misses_copies(record);
-        let is_scoped =
-            cx.cluster(at).scope.get().is_some() || (!is_lost && cx.cluster(at).record.get().is_some_and(is_enough));
+        let is_enough =
+            |record: &DeploymentRecord| !record.namespaces.is_empty() && !misses_copies(record);
+        let is_scoped = cx.cluster(at).scope.get().is_some()
+            || (!is_lost && cx.cluster(at).record.get().is_some_and(is_enough));
         let judged = |kind: &(String, String), result: Result<bool, ListError>| match result {
-            Err(ListError::Forbidden(_)) if is_scoped && !lists.kinds.contains_key(kind) => Ok(true),
+            Err(ListError::Forbidden(_)) if is_scoped && !lists.kinds.contains_key(kind) => {
+                Ok(true)
+            }
             result => result.map(|is_whole| is_whole || is_scoped),
         };
         let mut wanted = Vec::new();
@@ -249,7 +286,9 @@ impl LeftOverSearch<'_> {
         let budget = &inventory.budget;
         let requests: Vec<_> = wanted
             .iter()
-            .map(|&(kind, label)| Query { cluster, label, namespaces, budget, deadline }.labelled(kind).boxed())
+            .map(|&(kind, label)| {
+                Query { cluster, label, namespaces, budget, deadline }.labelled(kind).boxed()
+            })
             .collect();
         let results: Vec<_> = stream::iter(requests).buffered(AT_ONCE).collect().await;
         dropped.objects.clone_from(&lists.others);
@@ -258,8 +297,14 @@ impl LeftOverSearch<'_> {
                 dropped.objects.extend(list.kept);
                 list.of_all_namespaces
             });
-            if matches!(result, Err(ListError::Failed(_))) && lists.kinds.contains_key(kind) && cx.plan.prunes() {
-                let why = format!("objects of kind {} could not be listed and may need it; run again", kind.1);
+            if matches!(result, Err(ListError::Failed(_)))
+                && lists.kinds.contains_key(kind)
+                && cx.plan.prunes()
+            {
+                let why = format!(
+                    "objects of kind {} could not be listed and may need it; run again",
+                    kind.1
+                );
                 cx.state.hold(at, KeepDecision::not_attempted(KeepReason::RunIncomplete, why));
             }
             dropped.listed(&kind.1, &judged(kind, result));
@@ -267,16 +312,22 @@ impl LeftOverSearch<'_> {
     }
 }
 
-/// Reports whether a labelled object is worth reporting. What controllers make with the labels of another object is not, and
-/// neither is a hook.
+/// Reports whether a labelled object is worth reporting. What controllers make with the labels of
+/// another object is not, and neither is a hook.
 fn is_left_over(cx: &Context, at: ClusterIx, object: Live<'_>) -> bool {
     let instance = &cx.state.instance;
     let metadata = object.metadata;
     let is_recorded = || Tracking::of(&instance.id, metadata, &object.address()).is_some();
     // It was an ordinary object when it was listed, and the hook may have taken it over since.
     let has_name_of_hook = || {
-        let mut hooks = cx.plan.hooks_of(at).map(|hook| &hook.object).filter(|hook| hook.head.kind == object.kind);
-        let is_there = |hook| metadata.namespace.is_empty() || cx.plan.namespace_of(hook) == metadata.namespace;
+        let mut hooks = cx
+            .plan
+            .hooks_of(at)
+            .map(|hook| &hook.object)
+            .filter(|hook| hook.head.kind == object.kind);
+        let is_there = |hook| {
+            metadata.namespace.is_empty() || cx.plan.namespace_of(hook) == metadata.namespace
+        };
         hooks.any(|hook| hook.head.metadata.name == metadata.name && is_there(hook))
     };
     !metadata.name.is_empty()

@@ -20,7 +20,8 @@ use crate::{
     wire::Metadata,
 };
 
-/// Longest annotation of others that stays in memory. Those that decide a deletion are short; long ones may hold whole manifests.
+/// Longest annotation of others that stays in memory. Those that decide a deletion are short; long
+/// ones may hold whole manifests.
 const LONGEST_ANNOTATION: usize = 1024;
 
 /// Where and what to list.
@@ -44,25 +45,31 @@ pub(in crate::actions) struct Labelled {
 }
 
 impl Query<'_> {
-    /// Returns the kind as it is served, preferably in the given version. `None` if it is not served, so that it has no objects.
+    /// Returns the kind as it is served, preferably in the given version. `None` if it is not
+    /// served, so that it has no objects.
     pub(in crate::actions) async fn served(
         &self,
         (api_version, kind): &(String, String),
     ) -> Result<Option<Arc<Kind>>, ListError> {
         let Self { cluster, deadline, .. } = *self;
-        let (api_version, resource) = match cluster.find(api_version, kind, Instant::now(), deadline).await {
-            Ok(resource) => (api_version.clone(), resource),
-            Err(discovery::Error::Unknown { .. }) => {
-                match cluster.absence(api_version, kind, deadline).await.map_err(ListError::Failed)? {
-                    Absence::Elsewhere(version, resource) => (version, resource),
-                    Absence::Proven => return Ok(None),
+        let (api_version, resource) =
+            match cluster.find(api_version, kind, Instant::now(), deadline).await {
+                Ok(resource) => (api_version.clone(), resource),
+                Err(discovery::Error::Unknown { .. }) => {
+                    match cluster
+                        .absence(api_version, kind, deadline)
+                        .await
+                        .map_err(ListError::Failed)?
+                    {
+                        Absence::Elsewhere(version, resource) => (version, resource),
+                        Absence::Proven => return Ok(None),
+                    }
                 }
-            }
-            Err(discovery::Error::NoVersion) => {
-                return Err(ListError::Failed("no version of its group is served".into()));
-            }
-            Err(discovery::Error::Failed(why)) => return Err(ListError::Failed(why)),
-        };
+                Err(discovery::Error::NoVersion) => {
+                    return Err(ListError::Failed("no version of its group is served".into()));
+                }
+                Err(discovery::Error::Failed(why)) => return Err(ListError::Failed(why)),
+            };
         Ok(Some(Arc::new(Kind { api_version, kind: kind.clone(), resource })))
     }
 
@@ -74,13 +81,23 @@ impl Query<'_> {
         keep: impl FnMut(&str) -> Option<T>,
     ) -> Result<KindListing<T>, ListError> {
         let Self { cluster, label, namespaces, budget, deadline } = *self;
-        let wanted =
-            holdings::ObjectQuery { label, api_version, kind, resource: resource.clone(), namespaces, metadata_only };
+        let wanted = holdings::ObjectQuery {
+            label,
+            api_version,
+            kind,
+            resource: resource.clone(),
+            namespaces,
+            metadata_only,
+        };
         holdings::objects(cluster, &wanted, budget, deadline, keep).await
     }
 
-    /// Lists what a deletion has to know of the objects of a kind. A failure is tried once more, since a CRD may just have been deleted.
-    pub(super) async fn labelled(self, kind: &(String, String)) -> Result<KindListing<Labelled>, ListError> {
+    /// Lists what a deletion has to know of the objects of a kind. A failure is tried once more,
+    /// since a CRD may just have been deleted.
+    pub(super) async fn labelled(
+        self,
+        kind: &(String, String),
+    ) -> Result<KindListing<Labelled>, ListError> {
         let list = || async {
             let Some(kind) = self.served(kind).await? else { return Ok(whole(Vec::new())) };
             let metadata_only = Relations::are_in_metadata(&kind.api_version, &kind.kind);
@@ -99,7 +116,9 @@ impl Query<'_> {
 impl Labelled {
     pub(super) fn new(kind: &Arc<Kind>, object: &Value) -> Self {
         let mut metadata = Metadata::of(object);
-        metadata.annotations.retain(|key, value| value.len() <= LONGEST_ANNOTATION || key.contains("switchyard.dev/"));
+        metadata.annotations.retain(|key, value| {
+            value.len() <= LONGEST_ANNOTATION || key.contains("switchyard.dev/")
+        });
         let relations = Relations::of(&kind.api_version, &kind.kind, &metadata.namespace, object);
         Self { kind: kind.clone(), metadata, relations }
     }

@@ -40,10 +40,13 @@ pub(super) async fn record(
     if plan.undeploys() || !left_overs.is_empty() {
         compare_copies(cx, at, lists, left_overs);
     }
-    for object in lists.seen.values().filter_map(|seen| seen.labelled.as_deref()).chain(left_overs) {
+    for object in lists.seen.values().filter_map(|seen| seen.labelled.as_deref()).chain(left_overs)
+    {
         cx.state.uses(at, &object.metadata.uid, &object.relations.uses);
     }
-    for (step, object) in lists.seen.iter().filter_map(|(step, seen)| Some((*step, seen.labelled.as_ref()?.live()))) {
+    for (step, object) in
+        lists.seen.iter().filter_map(|(step, seen)| Some((*step, seen.labelled.as_ref()?.live())))
+    {
         let judge = cx.judge(at, Some(step));
         if judge.is_asked_to_keep(object) {
             judge.record(object, &judge.decide(object, None));
@@ -61,20 +64,33 @@ pub(super) async fn record(
 /// Records whether runs with other default namespaces have made this same deployment.
 fn compare_copies(cx: &Context, at: ClusterIx, lists: &ClusterListings, left_overs: &[Labelled]) {
     // Only the cluster knows whether a custom kind is namespaced.
-    let namespaces = cx.plan.steps.iter_enumerated().filter_map(|(ix, step)| match lists.seen.get(&ix) {
-        Some(seen) => Some(seen.namespace.as_str()),
-        None => cx.plan.work_for(step, at)?.object()?.head.metadata.namespace.as_deref(),
-    });
+    let namespaces =
+        cx.plan.steps.iter_enumerated().filter_map(|(ix, step)| match lists.seen.get(&ix) {
+            Some(seen) => Some(seen.namespace.as_str()),
+            None => cx.plan.work_for(step, at)?.object()?.head.metadata.namespace.as_deref(),
+        });
     let planned = lists.seen.values().filter_map(|seen| {
         let defaults = seen.tracking.as_ref()?.default_namespaces.clone();
-        Some(ExistingObject { namespace: &seen.namespace, defaults, is_planned: true, is_elsewhere: false })
+        Some(ExistingObject {
+            namespace: &seen.namespace,
+            defaults,
+            is_planned: true,
+            is_elsewhere: false,
+        })
     });
     let dropped = left_overs.iter().filter_map(|left| {
-        let defaults = Tracking::of(&cx.plan.design.id, &left.metadata, &left.live().address())?.default_namespaces;
+        let defaults = Tracking::of(&cx.plan.design.id, &left.metadata, &left.live().address())?
+            .default_namespaces;
         let is_elsewhere = cx.state.planned_elsewhere(at, left.live()).is_some();
-        Some(ExistingObject { namespace: &left.metadata.namespace, defaults, is_planned: false, is_elsewhere })
+        Some(ExistingObject {
+            namespace: &left.metadata.namespace,
+            defaults,
+            is_planned: false,
+            is_elsewhere,
+        })
     });
-    let found: Vec<_> = planned.chain(dropped).filter(|object| !object.namespace.is_empty()).collect();
+    let found: Vec<_> =
+        planned.chain(dropped).filter(|object| !object.namespace.is_empty()).collect();
     cx.state.compare_copies(at, &namespaces.collect(), &found);
 }
 
@@ -87,11 +103,17 @@ async fn note_planned(cx: &Context, at: ClusterIx, deadline: Instant) {
     }
     for object in cx.plan.objects_on(at) {
         let head = &object.head;
-        let (plural, is_namespaced) = match &resources[&(head.api_version.as_str(), head.kind.as_str())] {
-            Some(resource) => (&resource.plural, resource.namespaced),
-            None => (&head.kind, head.metadata.namespace.is_some()),
-        };
-        cx.state.deploys(at, object, plural, if is_namespaced { cx.plan.namespace_of(object) } else { "" });
+        let (plural, is_namespaced) =
+            match &resources[&(head.api_version.as_str(), head.kind.as_str())] {
+                Some(resource) => (&resource.plural, resource.namespaced),
+                None => (&head.kind, head.metadata.namespace.is_some()),
+            };
+        cx.state.deploys(
+            at,
+            object,
+            plural,
+            if is_namespaced { cx.plan.namespace_of(object) } else { "" },
+        );
     }
 }
 
@@ -101,12 +123,17 @@ pub(in crate::actions) fn note_needs(cx: &Context, at: ClusterIx, objects: &[Lab
     let judge = cx.judge(at, None);
     let ordered = waves.into_iter().flat_map(|wave| wave.objects).collect::<Vec<_>>();
     let heads = cx.plan.objects_of(at).map(|object| &object.head);
-    let containers: HashSet<_> =
-        heads.filter(|head| head.is_namespace() || head.is_crd()).map(|head| &head.metadata.name).collect();
-    let has_crd = |object: Live<'_>| containers.contains(&format!("{}.{}", object.plural, group(object.api_version)));
+    let containers: HashSet<_> = heads
+        .filter(|head| head.is_namespace() || head.is_crd())
+        .map(|head| &head.metadata.name)
+        .collect();
+    let has_crd = |object: Live<'_>| {
+        containers.contains(&format!("{}.{}", object.plural, group(object.api_version)))
+    };
     let goes_with_another = |object: Live<'_>| {
         // A finalizer may wait for the object's operator, which would be gone by then.
-        let may_have_operator = is_custom(object.api_version) || !object.component(&cx.plan.design.id).1.is_empty();
+        let may_have_operator =
+            is_custom(object.api_version) || !object.component(&cx.plan.design.id).1.is_empty();
         let may_hang = !object.metadata.finalizers.is_empty() && may_have_operator;
         !may_hang && (containers.contains(&object.metadata.namespace) || has_crd(object))
     };
@@ -116,7 +143,9 @@ pub(in crate::actions) fn note_needs(cx: &Context, at: ClusterIx, objects: &[Lab
             match judge.decide(object, None) {
                 DeletionDecision::Delete(_) if cx.plan.prunes() || !cx.plan.undeploys() => {}
                 DeletionDecision::Delete(_) if object.is_terminating() => judge.not_removed(object),
-                DeletionDecision::Delete(_) if !goes_with_another(object) => judge.not_pruned(object, has_crd(object)),
+                DeletionDecision::Delete(_) if !goes_with_another(object) => {
+                    judge.not_pruned(object, has_crd(object))
+                }
                 decision => judge.record(object, &decision),
             }
         }

@@ -14,8 +14,9 @@ pub(in crate::actions) struct Wave<'a> {
     pub(in crate::actions) objects: Vec<&'a Labelled>,
 }
 
-/// Groups objects of a design in the order of their removal: by [`DeletionPhase`], and dependents first. An object moves up to the phase of
-/// what it depends on, and to that of custom resources if it waits for an operator as they do.
+/// Groups objects of a design in the order of their removal: by [`DeletionPhase`], and dependents
+/// first. An object moves up to the phase of what it depends on, and to that of custom resources if
+/// it waits for an operator as they do.
 pub(in crate::actions) fn waves<'a>(
     design: &str,
     objects: impl Iterator<Item = &'a Labelled>,
@@ -30,14 +31,20 @@ pub(in crate::actions) fn waves<'a>(
     let mut phases = HashMap::<&str, DeletionPhase>::new();
     for (found, (component, depends_on)) in objects {
         let mut phase = DeletionPhase::of(found.live().to_remove(), &found.relations, own);
-        let has_operator = found.metadata.finalizers.iter().any(|finalizer| !finalizer.contains("kubernetes.io/"));
+        let has_operator =
+            found.metadata.finalizers.iter().any(|finalizer| !finalizer.contains("kubernetes.io/"));
         // A claim also waits for its pods.
-        if has_operator && phase < DeletionPhase::Containers && !found.kind.kind.starts_with("PersistentVolume") {
+        if has_operator
+            && phase < DeletionPhase::Containers
+            && !found.kind.kind.starts_with("PersistentVolume")
+        {
             phase = phase.min(DeletionPhase::Custom);
         }
         if !found.live().has_contents() {
-            phase =
-                depends_on.iter().filter_map(|id| phases.get(id.as_str())).fold(phase, |own, other| own.min(*other));
+            phase = depends_on
+                .iter()
+                .filter_map(|id| phases.get(id.as_str()))
+                .fold(phase, |own, other| own.min(*other));
         }
         phases.entry(component).and_modify(|known| *known = phase.min(*known)).or_insert(phase);
         let depth = if phase == DeletionPhase::OwnRights { 0 } else { depths[component.as_str()] };
@@ -49,7 +56,8 @@ pub(in crate::actions) fn waves<'a>(
 /// Returns for each component the length of the longest chain of dependencies among these.
 fn depths(components: &[(String, Vec<String>)]) -> HashMap<&str, usize> {
     let mut depths: HashMap<_, _> = components.iter().map(|(id, _)| (id.as_str(), 0)).collect();
-    // One round per link of the longest chain. The bound also ends a cycle, which objects of several versions can form.
+    // One round per link of the longest chain. The bound also ends a cycle, which objects of
+    // several versions can form.
     for _ in 0..components.len() {
         let mut grew = false;
         for (id, depends_on) in components {
@@ -79,21 +87,32 @@ mod tests {
         policy::{ownership::COMPONENT_ID, proof::DEPENDS_ON},
     };
 
-    const WEBHOOK: (&str, &str) = ("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration");
+    const WEBHOOK: (&str, &str) =
+        ("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration");
     const DEPLOYMENT: (&str, &str) = ("apps/v1", "Deployment");
 
     fn found((api_version, kind): (&str, &str), name: &str, depends_on: &str) -> Labelled {
-        let resource = Resource { plural: kind.to_lowercase(), namespaced: false, has_status: false };
+        let resource =
+            Resource { plural: kind.to_lowercase(), namespaced: false, has_status: false };
         let kind = Arc::new(Kind { api_version: api_version.into(), kind: kind.into(), resource });
         Labelled::new(
             &kind,
-            &json!({"metadata": {"name": name, "annotations": {COMPONENT_ID: name, DEPENDS_ON: depends_on}}}),
+            &json!({
+                "metadata": {
+                    "name": name,
+                    "annotations": {COMPONENT_ID: name, DEPENDS_ON: depends_on},
+                },
+            }),
         )
     }
 
     fn order(objects: &[Labelled]) -> Vec<String> {
         let names = |wave: Wave<'_>| {
-            wave.objects.iter().map(|object| object.metadata.name.as_str()).collect::<Vec<_>>().join(" ")
+            wave.objects
+                .iter()
+                .map(|object| object.metadata.name.as_str())
+                .collect::<Vec<_>>()
+                .join(" ")
         };
         waves("design", objects.iter(), &OwnRights::default()).into_iter().map(names).collect()
     }
@@ -107,9 +126,16 @@ mod tests {
             found(("apiregistration.k8s.io/v1", "APIService"), "v1.a.example", ""),
             found(("a.example/v1", "Widget"), "widget", ""),
             found(WEBHOOK, "webhook", ""),
-            found(("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicyBinding"), "binding", ""),
+            found(
+                ("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicyBinding"),
+                "binding",
+                "",
+            ),
         ];
-        assert_eq!(order(&objects), ["webhook binding", "widget", "backend", "v1.a.example", "settings", "shop"]);
+        assert_eq!(
+            order(&objects),
+            ["webhook binding", "widget", "backend", "v1.a.example", "settings", "shop"]
+        );
     }
 
     #[test]
@@ -126,6 +152,9 @@ mod tests {
 
     #[test]
     fn declared_dependent_goes_before_a_webhook() {
-        assert_eq!(order(&[found(WEBHOOK, "webhook", ""), found(DEPLOYMENT, "web", "webhook")]), ["web", "webhook"]);
+        assert_eq!(
+            order(&[found(WEBHOOK, "webhook", ""), found(DEPLOYMENT, "web", "webhook")]),
+            ["web", "webhook"]
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Checks a listed object against its manifest: whether it is proven to be as planned, and what a write of it has to know. Sends no
-//! request.
+//! Checks a listed object against its manifest: whether it is proven to be as planned, and what a
+//! write of it has to know. Sends no request.
 
 use std::{collections::HashMap, sync::OnceLock};
 
@@ -37,8 +37,8 @@ pub(in crate::actions) struct InventoryObject {
     pub(in crate::actions) design_version: Option<Box<str>>,
     /// Token for its state; empty if the run needs none.
     pub(in crate::actions) observed: String,
-    /// The object as JSON, if its readiness will be checked, its differences reported, or a change to it may have to be reverted;
-    /// empty otherwise, or if there was no memory.
+    /// The object as JSON, if its readiness will be checked, its differences reported, or a change
+    /// to it may have to be reverted; empty otherwise, or if there was no memory.
     pub(in crate::actions) body: Bytes,
     /// Its metadata, in an undeploy.
     pub(in crate::actions) labelled: Option<Box<Labelled>>,
@@ -56,7 +56,8 @@ pub(in crate::actions) struct Signs {
     pub(in crate::actions) is_terminating: bool,
     /// Whether the manifest has to be adjusted to the live object, even without ignored fields.
     pub(in crate::actions) needs_adjusting: bool,
-    /// Hashes of its content and of the part that the design has applied, unless it is proven to be as planned.
+    /// Hashes of its content and of the part that the design has applied, unless it is proven to be
+    /// as planned.
     pub(in crate::actions) content: Option<(u64, u64)>,
 }
 
@@ -69,7 +70,8 @@ pub(super) struct Prover<'a> {
     pub(super) schema: Option<&'a str>,
     /// Whether each object gets a token.
     pub(super) observes: bool,
-    /// The manifests of CRDs with hashes in place of their schemas, for the steps whose objects may be checked in that form.
+    /// The manifests of CRDs with hashes in place of their schemas, for the steps whose objects may
+    /// be checked in that form.
     pub(super) hashed: HashMap<StepIx, OnceLock<Option<Stamp>>>,
 }
 
@@ -94,25 +96,40 @@ impl InventoryObject {
 
 impl Signs {
     /// Returns the signs of an object. One that `is_proven` to match its manifest drops no field.
-    pub(in crate::actions) fn of(manifest: &[u8], live: &Value, manager: &str, is_proven: bool) -> Self {
+    pub(in crate::actions) fn of(
+        manifest: &[u8],
+        live: &Value,
+        manager: &str,
+        is_proven: bool,
+    ) -> Self {
         Self {
             is_paused: fields::is_paused(live),
             is_create_only: !is_proven && fields::create_only_marker(live).is_some(),
             is_terminating: !live["metadata"]["deletionTimestamp"].is_null(),
             needs_adjusting: !is_proven && fields::needs_adjusting(manifest, live),
-            content: (!is_proven).then(|| (fields::content(live), fields::applied_content(live, manager))),
+            content: (!is_proven)
+                .then(|| (fields::content(live), fields::applied_content(live, manager))),
         }
     }
 }
 
 impl Prover<'_> {
     /// Returns a step's manifest as it is compared with an object, whose schemas may be hashed.
-    pub(super) fn stamp(&self, (step, planned): (StepIx, &plan::DirectObject), is_hashed: bool) -> Option<&Stamp> {
+    pub(super) fn stamp(
+        &self,
+        (step, planned): (StepIx, &plan::DirectObject),
+        is_hashed: bool,
+    ) -> Option<&Stamp> {
         let whole = self.cx.manifests.stamp(step, planned);
-        if is_hashed { self.hashed.get(&step)?.get_or_init(|| whole?.with_hashed_schemas()).as_ref() } else { whole }
+        if is_hashed {
+            self.hashed.get(&step)?.get_or_init(|| whole?.with_hashed_schemas()).as_ref()
+        } else {
+            whole
+        }
     }
 
-    /// Completes `seen`, which has the identity of the `listed` object. The object itself is kept if it is needed and `has_memory`.
+    /// Completes `seen`, which has the identity of the `listed` object. The object itself is kept
+    /// if it is needed and `has_memory`.
     pub(super) fn check(
         &self,
         step: (StepIx, &plan::DirectObject),
@@ -122,7 +139,8 @@ impl Prover<'_> {
     ) -> InventoryObject {
         let Self { cx, kind: Kind { api_version, kind, resource }, .. } = self;
         let planned = step.1;
-        let is_proven = self.stamp(step, is_hashed).is_some_and(|stamp| self.proves(stamp, planned, &listed));
+        let is_proven =
+            self.stamp(step, is_hashed).is_some_and(|stamp| self.proves(stamp, planned, &listed));
         let is_crd = kind::is_crd(api_version, kind);
         let mut seen = InventoryObject {
             is_proven,
@@ -135,10 +153,12 @@ impl Prover<'_> {
             crd: is_crd.then(|| crd::New::deserialize(&listed).ok()).flatten().map(Box::new),
             ..seen
         };
-        let is_awaited = cx.plan.options.wait_until_ready && (resource.has_status || readiness::is_custom(api_version));
+        let is_awaited = cx.plan.options.wait_until_ready
+            && (resource.has_status || readiness::is_custom(api_version));
         // Of what is proven, neither the differences nor the former state will be needed.
-        let is_needed =
-            is_awaited || (!is_proven && (cx.plan.dry_run || cx.plan.rolls_back() || cx.plan.options.report_diff));
+        let is_needed = is_awaited
+            || (!is_proven
+                && (cx.plan.dry_run || cx.plan.rolls_back() || cx.plan.options.report_diff));
         if is_needed && !is_hashed && has_memory() {
             // Items of a list do not always name their kind.
             listed["apiVersion"] = api_version.as_str().into();
@@ -156,20 +176,29 @@ impl Prover<'_> {
         if schema.is_none() || needs_migration {
             return false;
         }
-        let mut stamped = stamp.tracked(*schema, listed["metadata"]["annotations"][TRACKING].as_str());
+        let mut stamped =
+            stamp.tracked(*schema, listed["metadata"]["annotations"][TRACKING].as_str());
         stamped.manifest = self.as_it_would_be_sent(planned, stamped.manifest, listed);
         prove(&Wanted { manager: &cx.manager, api_version, stamped: &stamped }, listed).is_ok()
     }
 
     /// Returns a manifest as it is adjusted to the listed object.
-    fn as_it_would_be_sent(&self, planned: &plan::DirectObject, manifest: Bytes, listed: &Value) -> Bytes {
+    fn as_it_would_be_sent(
+        &self,
+        planned: &plan::DirectObject,
+        manifest: Bytes,
+        listed: &Value,
+    ) -> Bytes {
         let mut ignored = Policy::of(&planned.manifest).ignored;
         let is_scaled = self.cx.manifests.has_autoscaler(planned, self.at);
         let adjustable = Some(&manifest).filter(|_| is_scaled || !ignored.is_empty());
-        let Some(mut adjusted) = adjustable.and_then(|json| serde_json::from_slice::<Value>(json).ok()) else {
+        let Some(mut adjusted) =
+            adjustable.and_then(|json| serde_json::from_slice::<Value>(json).ok())
+        else {
             return manifest;
         };
-        ignored.extend((is_scaled && adjusted["spec"]["replicas"].is_null()).then(fields::replicas));
+        ignored
+            .extend((is_scaled && adjusted["spec"]["replicas"].is_null()).then(fields::replicas));
         ignore::adjust(&mut adjusted, listed, &ignored, &self.cx.manager);
         adjusted.to_string().into()
     }

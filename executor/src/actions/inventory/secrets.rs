@@ -1,4 +1,5 @@
-//! Reads the values that the plan's Secrets have before a run, so that a diff masks them where other objects repeat them.
+//! Reads the values that the plan's Secrets have before a run, so that a diff masks them where
+//! other objects repeat them.
 
 use futures::{FutureExt as _, StreamExt as _, stream};
 use tokio::time::Instant;
@@ -14,23 +15,37 @@ use crate::{
 };
 
 impl Inventory {
-    /// Reads those that no list has shown, such as Secrets that the run adopts. The first call for a cluster does it.
-    pub(in crate::actions) async fn read_secrets(&self, cx: &Context, at: ClusterIx, deadline: Instant) {
+    /// Reads those that no list has shown, such as Secrets that the run adopts. The first call for
+    /// a cluster does it.
+    pub(in crate::actions) async fn read_secrets(
+        &self,
+        cx: &Context,
+        at: ClusterIx,
+        deadline: Instant,
+    ) {
         let read_all = async || {
             let cluster = cx.cluster(at);
-            let resource = &Resource { plural: "secrets".into(), namespaced: true, has_status: false };
+            let resource =
+                &Resource { plural: "secrets".into(), namespaced: true, has_status: false };
             let mut reads = Vec::new();
             for (ix, step) in cx.plan.steps.iter_enumerated() {
-                let Some(secret) =
-                    step.work_on(at).and_then(Work::object_or_hook).filter(|object| object.head.is_secret())
+                let Some(secret) = step
+                    .work_on(at)
+                    .and_then(Work::object_or_hook)
+                    .filter(|object| object.head.is_secret())
                 else {
                     continue;
                 };
                 let read = async move {
                     if self.seen(cx, (ix, at), deadline).await.is_none()
-                        && let Ok(ReadResult::There(found)) =
-                            object::read(cluster, &cx.subject(secret, cluster), resource, "application/json", deadline)
-                                .await
+                        && let Ok(ReadResult::There(found)) = object::read(
+                            cluster,
+                            &cx.subject(secret, cluster),
+                            resource,
+                            "application/json",
+                            deadline,
+                        )
+                        .await
                     {
                         cx.secrets.add_former(&cluster.name, &found);
                     }

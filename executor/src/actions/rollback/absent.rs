@@ -1,6 +1,7 @@
 //! Learns from one list, in place of a read for each, that many objects do not exist yet.
 //!
-//! A list answers only those who have asked before it was sent, so it is as current as their own reads would be.
+//! A list answers only those who have asked before it was sent, so it is as current as their own
+//! reads would be.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -37,14 +38,20 @@ impl NameListCache {
     pub(super) async fn lack(&self, task: &ObjectTask<'_>) -> bool {
         let subject = &task.subject;
         let group = group(task.subject.api_version);
-        // Aggregated API servers, and proxies for tenants, may leave out of a list what they would let the caller read.
-        let is_listed_whole = !subject.namespace.is_empty() && (!group.contains('.') || group.ends_with(".k8s.io"));
+        // Aggregated API servers, and proxies for tenants, may leave out of a list what they would
+        // let the caller read.
+        let is_listed_whole =
+            !subject.namespace.is_empty() && (!group.contains('.') || group.ends_with(".k8s.io"));
         if !is_listed_whole || task.cx.plan.steps.len() < MANY {
             return false;
         }
-        let collection = (task.at, [subject.api_version, subject.kind, subject.namespace].map(String::from));
-        let next =
-            self.next().entry(collection.clone()).or_insert_with(|| Some(CollectionNamesCell::default())).clone();
+        let collection =
+            (task.at, [subject.api_version, subject.kind, subject.namespace].map(String::from));
+        let next = self
+            .next()
+            .entry(collection.clone())
+            .or_insert_with(|| Some(CollectionNamesCell::default()))
+            .clone();
         let Some(next) = next else { return false };
         let names = next.get_or_init(|| Box::pin(self.list(task, collection, &next))).await;
         names.as_ref().is_some_and(|all| !all.contains(subject.name))

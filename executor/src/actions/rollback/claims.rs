@@ -1,4 +1,5 @@
-//! Finds the new objects that a rollback keeps because users' data may be in them: the version has passed, and has been in use.
+//! Finds the new objects that a rollback keeps because users' data may be in them: the version has
+//! passed, and has been in use.
 
 use serde_json::Value;
 use switchyard_proto::v1::KeepReason;
@@ -19,8 +20,10 @@ const ADVICE: &str = "delete it by hand if the data is not needed";
 /// Returns `None` only if deleting the object is known to destroy no volume.
 pub(super) async fn reason_to_keep(task: &ObjectTask<'_>) -> Result<Option<KeepDecision>, Verdict> {
     let Subject { api_version, kind, .. } = task.subject;
-    let is_volume = api_version == "v1" && matches!(kind, "PersistentVolumeClaim" | "PersistentVolume");
-    let may_own_claims = (api_version, kind) == ("apps/v1", "StatefulSet") || is_custom(api_version);
+    let is_volume =
+        api_version == "v1" && matches!(kind, "PersistentVolumeClaim" | "PersistentVolume");
+    let may_own_claims =
+        (api_version, kind) == ("apps/v1", "StatefulSet") || is_custom(api_version);
     if !is_volume && !may_own_claims {
         return Ok(None);
     }
@@ -30,7 +33,11 @@ pub(super) async fn reason_to_keep(task: &ObjectTask<'_>) -> Result<Option<KeepD
 }
 
 fn bound(volume: &Value) -> Option<String> {
-    if volume["status"]["phase"] == "Bound" { Some("it is bound, and may hold data".into()) } else { None }
+    if volume["status"]["phase"] == "Bound" {
+        Some("it is bound, and may hold data".into())
+    } else {
+        None
+    }
 }
 
 async fn owned_claims(task: &ObjectTask<'_>, object: &Value) -> Result<Option<String>, Verdict> {

@@ -1,4 +1,5 @@
-//! Gives an object that the run has changed its former values and field managers, and verifies the result.
+//! Gives an object that the run has changed its former values and field managers, and verifies the
+//! result.
 
 use bytes::Bytes;
 use serde_json::Value;
@@ -33,15 +34,21 @@ use crate::{
     wire::Metadata,
 };
 
-/// Number of times that a conditional write is computed again, if controllers write the object at the same time.
+/// Number of times that a conditional write is computed again, if controllers write the object at
+/// the same time.
 const TRIES: u32 = 10;
 /// Number of fields that a message names.
 const NAMED: usize = 5;
 /// Warning for an object whose managed fields could not be set.
-const OWNERS_STAY: &str = "its fields have their former values, but some that others owned still belong to the design";
+const OWNERS_STAY: &str =
+    "its fields have their former values, but some that others owned still belong to the design";
 
 /// `former` is the object before the run, in the version in which the design had applied it.
-pub(super) async fn object(task: &ObjectTask<'_>, before: &RollbackSnapshot, former: &Value) -> AttemptResult {
+pub(super) async fn object(
+    task: &ObjectTask<'_>,
+    before: &RollbackSnapshot,
+    former: &Value,
+) -> AttemptResult {
     let mut warnings = Vec::new();
     match try_restore(task, before, former, &mut warnings).await {
         Ok(Some(applied)) => {
@@ -63,7 +70,8 @@ pub(super) async fn check(task: &ObjectTask<'_>, former: &Value) -> Result<(), V
     match apply::try_out(task.cluster, &patch, task.order.response_deadline).await {
         Ok(()) => Ok(()),
         Err(verdict) => match verdict.failure().reason {
-            // A repair may still succeed, and a webhook may answer again once its own workload is restored.
+            // A repair may still succeed, and a webhook may answer again once its own workload is
+            // restored.
             Reason::Invalid | Reason::WebhookUnavailable | Reason::ConversionUnavailable => Ok(()),
             _ => Err(without_advice(verdict)),
         },
@@ -79,7 +87,10 @@ struct Restoration<'a> {
 }
 
 /// Reads the object, and returns `None` if nobody has written it since it was `former`.
-async fn prepare<'a>(task: &'a ObjectTask<'_>, former: &'a Value) -> Result<Option<Restoration<'a>>, Verdict> {
+async fn prepare<'a>(
+    task: &'a ObjectTask<'_>,
+    former: &'a Value,
+) -> Result<Option<Restoration<'a>>, Verdict> {
     let ObjectTask { order, resource, .. } = task;
     let subject = Subject { api_version: version(task, former), ..task.subject.clone() };
     let name = classify::name(&subject);
@@ -95,10 +106,14 @@ async fn prepare<'a>(task: &'a ObjectTask<'_>, former: &'a Value) -> Result<Opti
         return Err(refused(Reason::Cancelled, format!("{name} was paused during the run")));
     }
     if task.object.head.is_crd()
-        && let Some(loss) = Box::pin(crd::loss(task, Replacement { live: &found, target: former })).await
+        && let Some(loss) =
+            Box::pin(crd::loss(task, Replacement { live: &found, target: former })).await
     {
         let text = capped(&format!("{name} stays, since the former CRD may destroy data: {loss}"));
-        return Err(Verdict::Refused(Failure { retryable: false, ..Failure::new(Reason::Cancelled, text) }));
+        return Err(Verdict::Refused(Failure {
+            retryable: false,
+            ..Failure::new(Reason::Cancelled, text)
+        }));
     }
     let manager = &task.cx.manager;
     let former = with_changes_of_others(task, former, &found);
@@ -127,10 +142,13 @@ fn gone(subject: &Subject<'_>) -> Verdict {
     refused(Reason::NotFound, format!("{} was deleted during the run", classify::name(subject)))
 }
 
-/// No option makes a rollback overwrite the change of somebody else, so a conflict must not name one.
+/// No option makes a rollback overwrite the change of somebody else, so a conflict must not name
+/// one.
 fn without_advice(verdict: Verdict) -> Verdict {
-    let message =
-        verdict.failure().message.replace(classify::RESOLVE_CONFLICT, "it was changed during the run, and stays");
+    let message = verdict
+        .failure()
+        .message
+        .replace(classify::RESOLVE_CONFLICT, "it was changed during the run, and stays");
     verdict.with_message(message)
 }
 
@@ -141,21 +159,27 @@ async fn try_restore(
     warnings: &mut Vec<String>,
 ) -> Result<Option<AppliedObject>, Verdict> {
     let ObjectTask { cluster, order, .. } = task;
-    let Some(Restoration { ref former, found, patch }) = prepare(task, former).await? else { return Ok(None) };
+    let Some(Restoration { ref former, found, patch }) = prepare(task, former).await? else {
+        return Ok(None);
+    };
     let patch = Patch { known_version: found["metadata"]["resourceVersion"].as_str(), ..patch };
     let subject = &patch.subject;
     let mut outcome = apply::apply(cluster, &patch, order.response_deadline).await;
     warnings.append(&mut outcome.warnings);
     let (change, applied) = match outcome.result {
         Ok(applied) => (applied.change, serde_json::from_slice(&applied.body).unwrap_or_default()),
-        // The former values may contradict a default that the run's values caused. Conflicts are checked before validity, so
-        // there are none.
-        Err(Verdict::Refused(failure)) if failure.reason == Reason::Invalid => (Change::Unchanged, found.clone()),
+        // The former values may contradict a default that the run's values caused. Conflicts are
+        // checked before validity, so there are none.
+        Err(Verdict::Refused(failure)) if failure.reason == Reason::Invalid => {
+            (Change::Unchanged, found.clone())
+        }
         Err(verdict) => return Err(without_advice(verdict)),
     };
     let (mut now, mut is_repaired) = repair(task, subject, (former, &found), applied).await?;
     // The version that the run wrote may have fields which the former one does not show.
-    if let Some(seen) = before.in_planned_version.as_ref().and_then(|json| serde_json::from_slice(json).ok()) {
+    if let Some(seen) =
+        before.in_planned_version.as_ref().and_then(|json| serde_json::from_slice(json).ok())
+    {
         let other = read_value(task, &task.subject).await?.ok_or_else(|| gone(subject))?;
         let seen = with_changes_of_others(task, &seen, &other);
         is_repaired |= repair(task, &task.subject, (&seen, &other), other.clone()).await?.1;
@@ -175,25 +199,33 @@ async fn try_restore(
     }))
 }
 
-/// Returns the manifest that brings back the fields which the design had applied, or which the run took from others.
+/// Returns the manifest that brings back the fields which the design had applied, or which the run
+/// took from others.
 fn former_manifest(task: &ObjectTask<'_>, former: &Value, found: &Value) -> Value {
     let manager = &task.cx.manager;
     // If the run has migrated the object, the fields of its former managers have to come back too.
-    let merged = managers::merged(former, manager).filter(|_| managers::former(found, manager).next().is_none());
+    let merged = managers::merged(former, manager)
+        .filter(|_| managers::former(found, manager).next().is_none());
     let migrated = merged.map(|merged| managed_fields::replaced(former, merged));
     let taken_over = &task.cx.plan.options.take_over_managers;
-    let mut manifest = revert::manifest_with(migrated.as_ref().unwrap_or(former), found, manager, taken_over);
+    let mut manifest =
+        revert::manifest_with(migrated.as_ref().unwrap_or(former), found, manager, taken_over);
     // An address can only be chosen while the Service has none.
-    if former["kind"] == "Service" && former["apiVersion"] == "v1" && found["spec"]["clusterIP"].is_null() {
-        for key in ["clusterIP", "clusterIPs"].into_iter().filter(|key| !former["spec"][key].is_null()) {
+    if former["kind"] == "Service"
+        && former["apiVersion"] == "v1"
+        && found["spec"]["clusterIP"].is_null()
+    {
+        for key in
+            ["clusterIP", "clusterIPs"].into_iter().filter(|key| !former["spec"][key].is_null())
+        {
             manifest["spec"][key] = former["spec"][key].clone();
         }
     }
     manifest
 }
 
-/// Writes what the apply could not, and returns the object and whether that was necessary. Fails if the object then still
-/// differs from what it was.
+/// Writes what the apply could not, and returns the object and whether that was necessary. Fails if
+/// the object then still differs from what it was.
 async fn repair(
     task: &ObjectTask<'_>,
     subject: &Subject<'_>,
@@ -209,12 +241,18 @@ async fn repair(
         }
         let differs = |reason, cause: &str| {
             let (differing, _) = changes::diff(Some(&now), &target, Secrets::default);
-            let paths: Vec<_> = differing.iter().take(NAMED).map(|field| field.path.as_str()).collect();
-            let text = format!("{} is not what it was in {}: {cause}", classify::name(subject), paths.join(", "));
+            let paths: Vec<_> =
+                differing.iter().take(NAMED).map(|field| field.path.as_str()).collect();
+            let text = format!(
+                "{} is not what it was in {}: {cause}",
+                classify::name(subject),
+                paths.join(", ")
+            );
             refused(reason, text)
         };
         if is_repaired {
-            let cause = "the cluster stores other values than were sent, as a mutating webhook may cause";
+            let cause =
+                "the cluster stores other values than were sent, as a mutating webhook may cause";
             return Err(differs(Reason::NotAsAsked, cause));
         }
         now = match records.replace(&now, &target).await {
@@ -226,14 +264,17 @@ async fn repair(
                 Some(read) if read["metadata"]["uid"] == former["metadata"]["uid"] => read,
                 _ => break,
             },
-            Err(Verdict::Refused(Failure { reason, message, .. })) => return Err(differs(reason, &message)),
+            Err(Verdict::Refused(Failure { reason, message, .. })) => {
+                return Err(differs(reason, &message));
+            }
             Err(verdict) => return Err(verdict),
         };
     }
     Err(classify::changed_meanwhile(subject))
 }
 
-/// Sets the managed fields as they were before the run. Returns whether that took a write; `None` if it failed.
+/// Sets the managed fields as they were before the run. Returns whether that took a write; `None`
+/// if it failed.
 async fn restore_owners(
     task: &ObjectTask<'_>,
     patch: &Patch<'_>,
@@ -241,9 +282,13 @@ async fn restore_owners(
     mut now: Value,
 ) -> Option<bool> {
     for _ in 0..TRIES {
-        let Some(owners) = revert::owners(former, found, &now, &task.cx.manager) else { return Some(false) };
+        let Some(owners) = revert::owners(former, found, &now, &task.cx.manager) else {
+            return Some(false);
+        };
         let version = now["metadata"]["resourceVersion"].as_str().unwrap_or_default();
-        if apply::set_owners(task.cluster, patch, &owners, version, task.order.response_deadline).await {
+        if apply::set_owners(task.cluster, patch, &owners, version, task.order.response_deadline)
+            .await
+        {
             return Some(true);
         }
         now = read_value(task, &patch.subject).await.ok()??;

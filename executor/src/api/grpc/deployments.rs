@@ -34,8 +34,12 @@ pub(crate) struct Deployments {
 }
 
 /// Returns the messages about one cluster.
-type ClusterReadFn<T> =
-    for<'a> fn(&'a Engine, Option<&'a Identity>, &'a ClusterPermit, &'a v1::DeploymentFilter) -> BoxFuture<'a, Vec<T>>;
+type ClusterReadFn<T> = for<'a> fn(
+    &'a Engine,
+    Option<&'a Identity>,
+    &'a ClusterPermit,
+    &'a v1::DeploymentFilter,
+) -> BoxFuture<'a, Vec<T>>;
 
 impl Deployments {
     pub(crate) fn server(
@@ -43,9 +47,13 @@ impl Deployments {
         max_message_bytes: usize,
         max_plan_bytes: usize,
     ) -> DeploymentServiceServer<Self> {
-        DeploymentServiceServer::new(Self { engine, places: Arc::new(Semaphore::new(ALL_AT_ONCE)), max_plan_bytes })
-            .accept_compressed(CompressionEncoding::Gzip)
-            .max_decoding_message_size(max_message_bytes)
+        DeploymentServiceServer::new(Self {
+            engine,
+            places: Arc::new(Semaphore::new(ALL_AT_ONCE)),
+            max_plan_bytes,
+        })
+        .accept_compressed(CompressionEncoding::Gzip)
+        .max_decoding_message_size(max_message_bytes)
     }
 
     async fn respond<T: Send + 'static>(
@@ -81,13 +89,23 @@ impl Deployments {
 fn check(
     v1::DeploymentFilter { clusters, name, instance, namespace, .. }: &v1::DeploymentFilter,
 ) -> Result<(), Status> {
-    if clusters.len() > MOST_CLUSTERS || clusters.iter().any(|name| !(1..=253).contains(&name.len())) {
-        return Err(refuse::request("filter.clusters", "must be at most 10,000 names of 1 to 253 bytes"));
+    if clusters.len() > MOST_CLUSTERS
+        || clusters.iter().any(|name| !(1..=253).contains(&name.len()))
+    {
+        return Err(refuse::request(
+            "filter.clusters",
+            "must be at most 10,000 names of 1 to 253 bytes",
+        ));
     }
     let instance = instance.as_deref().unwrap_or_default();
-    for (field, text, most) in [("name", &**name, 1024), ("instance", instance, 1024), ("namespace", namespace, 63)] {
+    for (field, text, most) in
+        [("name", &**name, 1024), ("instance", instance, 1024), ("namespace", namespace, 63)]
+    {
         if text.len() > most {
-            return Err(refuse::request(&format!("filter.{field}"), &format!("must have at most {most} bytes")));
+            return Err(refuse::request(
+                &format!("filter.{field}"),
+                &format!("must have at most {most} bytes"),
+            ));
         }
     }
     Ok(())
@@ -106,7 +124,8 @@ impl DeploymentService for Deployments {
         let caller = caller(&self.engine, &request)?;
         let _place = self.places.acquire().await;
         let share = self.engine.budget.share(self.max_plan_bytes);
-        let responses = revision::get(&self.engine, caller.as_deref(), request.into_inner(), share).await?;
+        let responses =
+            revision::get(&self.engine, caller.as_deref(), request.into_inner(), share).await?;
         Ok(Response::new(responses))
     }
 
@@ -129,9 +148,14 @@ impl DeploymentService for Deployments {
         let caller = caller(&self.engine, &request)?;
         let filter = request.into_inner().filter.unwrap_or_default();
         if filter.name.is_empty() {
-            return Err(refuse::request("filter.name", "name the deployment, or give the id of its design"));
+            return Err(refuse::request(
+                "filter.name",
+                "name the deployment, or give the id of its design",
+            ));
         }
-        self.respond(caller, filter, |engine, caller, cluster, filter| engine.status(caller, cluster, filter).boxed())
-            .await
+        self.respond(caller, filter, |engine, caller, cluster, filter| {
+            engine.status(caller, cluster, filter).boxed()
+        })
+        .await
     }
 }

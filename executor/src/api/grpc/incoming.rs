@@ -31,11 +31,13 @@ use crate::{
     kubernetes::{client::access::AccessSource, objects::revisions::RevisionContent},
 };
 
-/// Time that a stream may be silent before its plan is complete. Long enough for a person who types.
+/// Time that a stream may be silent before its plan is complete. Long enough for a person who
+/// types.
 const SILENCE: Duration = Duration::from_secs(300);
 /// The same while [`CROWD`] or more plans are being received.
 const SILENCE_IN_CROWD: Duration = Duration::from_secs(10);
-/// Number of plans from which silent streams get less time. A program sends a plan within milliseconds.
+/// Number of plans from which silent streams get less time. A program sends a plan within
+/// milliseconds.
 const CROWD: usize = 64;
 /// Maximum number of plans being received.
 const MOST: usize = 1024;
@@ -64,11 +66,14 @@ struct Receiving<'a> {
 }
 
 impl Receiving<'_> {
-    /// Returns how long its stream may be silent at the moment. The streams of one caller do not shorten that for another.
+    /// Returns how long its stream may be silent at the moment. The streams of one caller do not
+    /// shorten that for another.
     fn idle_timeout(&self) -> Duration {
         let all = self.number.load(Ordering::Relaxed);
         let is_crowded = match &self.of_caller {
-            Some(own) => MOST_OF_CALLER - own.semaphore().available_permits() >= CROWD || all >= MOST / 2,
+            Some(own) => {
+                MOST_OF_CALLER - own.semaphore().available_permits() >= CROWD || all >= MOST / 2
+            }
             None => all >= CROWD,
         };
         if is_crowded { SILENCE_IN_CROWD } else { SILENCE }
@@ -83,11 +88,18 @@ impl Drop for Receiving<'_> {
 
 impl Incoming {
     pub(crate) fn new(engine: Arc<Engine>, max_plan_bytes: usize, timeout: Duration) -> Self {
-        Self { engine, max_plan_bytes, timeout, number: AtomicUsize::new(0), of_callers: InUse::default() }
+        Self {
+            engine,
+            max_plan_bytes,
+            timeout,
+            number: AtomicUsize::new(0),
+            of_callers: InUse::default(),
+        }
     }
 
-    /// Reads messages until the plan is complete. `deadline` is the caller's. `begun` is called after each message from the
-    /// first step on. A stored plan comes with the clusters that its run was on.
+    /// Reads messages until the plan is complete. `deadline` is the caller's. `begun` is called
+    /// after each message from the first step on. A stored plan comes with the clusters that its
+    /// run was on.
     pub(crate) async fn receive(
         &self,
         caller: Option<&Identity>,
@@ -108,13 +120,21 @@ impl Incoming {
                 waiting.taken_out();
             }
             let Some(message) = message else { return Err(refuse::intake(&intake.cut_short())) };
-            if let Some(Part::Stored(stored @ v1::StoredPlan { revision: Some(revision), .. })) = &message.part {
-                return Ok((Box::pin(self.load_revision(caller, (stored, revision), intake)).await?, Vec::new()));
+            if let Some(Part::Stored(stored @ v1::StoredPlan { revision: Some(revision), .. })) =
+                &message.part
+            {
+                return Ok((
+                    Box::pin(self.load_revision(caller, (stored, revision), intake)).await?,
+                    Vec::new(),
+                ));
             }
             if let Some(Part::Stored(stored)) = &message.part
                 && !stored.revisions.is_empty()
             {
-                return Ok((Box::pin(self.load_revisions(caller, stored, intake)).await?, Vec::new()));
+                return Ok((
+                    Box::pin(self.load_revisions(caller, stored, intake)).await?,
+                    Vec::new(),
+                ));
             }
             if let Some(Part::Stored(stored)) = &message.part
                 && self.engine.has_store()
@@ -142,7 +162,10 @@ impl Incoming {
     ) -> Result<intake::rollout::PartialRolloutRequest, Status> {
         let place = self.enter(caller)?;
         let end = Instant::now() + self.timeout;
-        let mut request = intake::rollout::PartialRolloutRequest::new(self.engine.budget.clone(), self.max_plan_bytes);
+        let mut request = intake::rollout::PartialRolloutRequest::new(
+            self.engine.budget.clone(),
+            self.max_plan_bytes,
+        );
         while let Some(message) = self.next(&place, &mut requests, end, None).await? {
             waiting.iter().for_each(Received::taken_out);
             request.take(message).map_err(|error| refuse::intake(&error))?;
@@ -165,8 +188,12 @@ impl Incoming {
             .map_err(|error| refuse::intake(&error))?;
         let recorded = loaded.clusters.iter().filter(|cluster| !cluster.server.is_empty()).count();
         if accepted.plan.clusters.len() > recorded {
-            let what = "the API servers of that run are not recorded; plan its design again".to_owned();
-            return Err(refuse::intake(&intake::Error::Invalid { field: "stored.run_id".into(), what }));
+            let what =
+                "the API servers of that run are not recorded; plan its design again".to_owned();
+            return Err(refuse::intake(&intake::Error::Invalid {
+                field: "stored.run_id".into(),
+                what,
+            }));
         }
         Ok((accepted, loaded.clusters))
     }
@@ -194,13 +221,15 @@ impl Incoming {
     ) -> Result<Accepted, Status> {
         let refuse = |error: intake::Error| refuse::intake(&error);
         let mut revisions = RevisionIntake::new(stored).map_err(refuse)?;
-        let sources = stored.revisions.iter().map(|revision| intake.source_of_revision(stored, revision));
+        let sources =
+            stored.revisions.iter().map(|revision| intake.source_of_revision(stored, revision));
         let sources = sources.collect::<Result<Vec<_>, _>>().map_err(refuse)?;
         let mut reads = Vec::new();
         for (revision, (cluster, source)) in stored.revisions.iter().zip(&sources) {
             reads.push(self.read_revision(caller, (cluster, source), revision).boxed());
         }
-        let mut reads = stream::iter(reads).buffered(REVISIONS_AT_ONCE).zip(stream::iter(&stored.revisions));
+        let mut reads =
+            stream::iter(reads).buffered(REVISIONS_AT_ONCE).zip(stream::iter(&stored.revisions));
         while let Some((read, revision)) = reads.next().await {
             let (digest, content) = take_source(&mut intake, revision, read?).map_err(refuse)?;
             intake.add_revision(&mut revisions, revision, &digest, &content).map_err(refuse)?;
@@ -214,11 +243,16 @@ impl Incoming {
         cluster: (&String, &AccessSource),
         revision: &v1::StoredRevision,
     ) -> Result<Loaded, Status> {
-        self.engine.revision(caller, cluster, revision, Extent::All).await?.map_err(refuse::revision)
+        self.engine
+            .revision(caller, cluster, revision, Extent::All)
+            .await?
+            .map_err(refuse::revision)
     }
 
     fn enter(&self, caller: Option<&Identity>) -> Result<Receiving<'_>, Status> {
-        let places = caller.map(|caller| self.of_callers.get(caller.name.clone(), || Semaphore::new(MOST_OF_CALLER)));
+        let places = caller.map(|caller| {
+            self.of_callers.get(caller.name.clone(), || Semaphore::new(MOST_OF_CALLER))
+        });
         let of_caller = places.map(Semaphore::try_acquire_owned).transpose();
         let of_caller = of_caller.map_err(|_| refuse::too_many_plans_of_caller(MOST_OF_CALLER))?;
         let number = self.number.fetch_add(1, Ordering::Relaxed);
@@ -258,14 +292,18 @@ impl Incoming {
     }
 }
 
-/// Gives the clusters that go back to a revision its source too. Returns the digest and the content of its steps.
+/// Gives the clusters that go back to a revision its source too. Returns the digest and the content
+/// of its steps.
 fn take_source(
     intake: &mut Intake,
     revision: &v1::StoredRevision,
     Loaded { digest, content, source }: Loaded,
 ) -> Result<(String, RevisionContent), intake::Error> {
     if let Some(source) = source {
-        intake.take(Some(Part::Source(v1::PlanSource { clusters: revision.clusters.clone(), ..source })))?;
+        intake.take(Some(Part::Source(v1::PlanSource {
+            clusters: revision.clusters.clone(),
+            ..source
+        })))?;
     }
     Ok((digest, content.unwrap_or_default()))
 }

@@ -26,7 +26,9 @@ pub(crate) fn ended(run_id: &str, end: FeedEnd) -> Result<(), Status> {
         FeedEnd::Complete => return Ok(()),
         FeedEnd::Broken => broken_run(run_id),
         FeedEnd::Elsewhere => {
-            let text = format!("this executor is shutting down; run {run_id} goes on, use WatchRun to read it");
+            let text = format!(
+                "this executor is shutting down; run {run_id} goes on, use WatchRun to read it"
+            );
             let refusal = refusal(Reason::ShuttingDown, text).metadata("run_id", run_id);
             refusal.retry_after(std::time::Duration::from_secs(1)).into_status()
         }
@@ -53,12 +55,16 @@ pub(crate) fn intake(error: &intake::Error) -> Status {
         intake::Error::Incomplete(what) => {
             refusal(Reason::PlanIncomplete, text).violation("trailer", what).into_status()
         }
-        intake::Error::Digest { .. } => {
-            refusal(Reason::PlanDigestMismatch, &text).violation("header.plan_id", &text).into_status()
-        }
+        intake::Error::Digest { .. } => refusal(Reason::PlanDigestMismatch, &text)
+            .violation("header.plan_id", &text)
+            .into_status(),
         intake::Error::TooNew(unknown) => {
             let add = |refusal: switchyard_service::status::Refusal, what: &String| {
-                refusal.precondition("PLAN", what, "upgrade the executor, or use a planner of the same version")
+                refusal.precondition(
+                    "PLAN",
+                    what,
+                    "upgrade the executor, or use a planner of the same version",
+                )
             };
             unknown.iter().fold(refusal(Reason::PlanTooNew, text), add).into_status()
         }
@@ -67,20 +73,27 @@ pub(crate) fn intake(error: &intake::Error) -> Status {
             refusal(Reason::MessageTooLarge, text).quota("plan", what).into_status()
         }
         intake::Error::NoRoom(_) => status::too_busy("max-held-bytes", text).into_status(),
-        intake::Error::Address { component, address } => refusal(Reason::RegistrantAddressInvalid, &text)
-            .precondition("REGISTRANT_ADDRESS", component, format!("{address}: {text}"))
-            .into_status(),
+        intake::Error::Address { component, address } => {
+            refusal(Reason::RegistrantAddressInvalid, &text)
+                .precondition("REGISTRANT_ADDRESS", component, format!("{address}: {text}"))
+                .into_status()
+        }
         intake::Error::Cancelled => plain(Reason::RunCancelled, text),
     }
 }
 
 pub(crate) fn too_many_plans(most: usize) -> Status {
-    let text = format!("{most} plans are being received, the maximum of this executor; try again in a moment");
+    let text = format!(
+        "{most} plans are being received, the maximum of this executor; try again in a moment"
+    );
     status::too_busy("plans that come in", text).into_status()
 }
 
 pub(crate) fn too_many_plans_of_caller(most: usize) -> Status {
-    let text = format!("{most} plans of this caller are being received, the maximum for one; try again in a moment");
+    let text = format!(
+        "{most} plans of this caller are being received, the maximum for one; try again in a \
+         moment"
+    );
     status::too_busy("plans of the caller that come in", text).into_status()
 }
 

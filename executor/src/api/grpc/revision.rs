@@ -1,4 +1,5 @@
-//! GetRevision: what a revision holds, with its secret values masked unless the caller asks for them.
+//! GetRevision: what a revision holds, with its secret values masked unless the caller asks for
+//! them.
 
 use futures::{StreamExt as _, stream};
 use serde_json::Value;
@@ -28,7 +29,8 @@ pub(super) async fn get(
 ) -> Result<ResponseStream<GetRevisionResponse>, Status> {
     let revision = revision.unwrap_or_default();
     let mut intake = Intake::new(share);
-    let Ok((cluster, access)) = intake.source_of_revision(&v1::StoredPlan::default(), &revision) else {
+    let Ok((cluster, access)) = intake.source_of_revision(&v1::StoredPlan::default(), &revision)
+    else {
         return Err(refuse::request(
             "revision",
             "set design_id, namespace, number and clusters, as ListDeployments returns them",
@@ -47,7 +49,8 @@ pub(super) async fn get(
             Some(content) => intake.open(&revision, &digest, &content)?.1,
             None => Vec::new(),
         };
-        let mut manifests: Vec<_> = hooks::each_object_once(steps).into_iter().map(|(_, manifest)| manifest).collect();
+        let mut manifests: Vec<_> =
+            hooks::each_object_once(steps).into_iter().map(|(_, manifest)| manifest).collect();
         if !show_secrets {
             mask(&mut source, &mut manifests);
         }
@@ -59,7 +62,8 @@ pub(super) async fn get(
     let opened = opening.await.map_err(|_| internal().into_status())?;
     let (source, manifests, intake) = opened.map_err(|error| refuse::intake(&error))?;
     let first = GetRevisionResponse { source: Some(source), manifest: String::new() };
-    let objects = manifests.into_iter().map(|manifest| GetRevisionResponse { source: None, manifest });
+    let objects =
+        manifests.into_iter().map(|manifest| GetRevisionResponse { source: None, manifest });
     Ok(Box::pin(stream::iter([first].into_iter().chain(objects)).map(move |response| {
         // The memory stays reserved until the last object is sent.
         let _reserved = &intake;

@@ -50,9 +50,11 @@ impl RolloutsApi {
     }
 
     fn stored(&self) -> Result<&rollouts::Rollouts, Error> {
-        self.stored
-            .as_deref()
-            .ok_or_else(|| Error::Rollout("rollouts need a store, and this executor has none; give it --store".into()))
+        self.stored.as_deref().ok_or_else(|| {
+            Error::Rollout(
+                "rollouts need a store, and this executor has none; give it --store".into(),
+            )
+        })
     }
 
     async fn order<T: Sync>(
@@ -77,11 +79,21 @@ impl RolloutService for RolloutsApi {
         let stored = self.stored()?;
         let caller = caller(&self.engine, &request)?;
         let (_, mut extensions, requests) = request.into_parts();
-        let receiving = self.incoming.receive_rollout(caller.as_deref(), requests, extensions.remove::<Received>());
-        let request =
-            self.engine.shutdown.token().run_until_cancelled(receiving).await.ok_or(Error::ShuttingDown)??;
+        let receiving = self.incoming.receive_rollout(
+            caller.as_deref(),
+            requests,
+            extensions.remove::<Received>(),
+        );
+        let request = self
+            .engine
+            .shutdown
+            .token()
+            .run_until_cancelled(receiving)
+            .await
+            .ok_or(Error::ShuttingDown)??;
         // Plans may take minutes to arrive.
-        if let Some((caller, credential)) = caller.as_deref().zip(extensions.remove::<Credential>()) {
+        if let Some((caller, credential)) = caller.as_deref().zip(extensions.remove::<Credential>())
+        {
             credential.check(caller).await?;
         }
         Ok(Response::new(stored.create(caller.as_deref(), &request).await?))
@@ -93,17 +105,22 @@ impl RolloutService for RolloutsApi {
     ) -> Result<Response<Self::WatchRolloutStream>, Status> {
         let engine = self.engine.clone();
         let caller = caller(&self.engine, &request)?;
-        let (_, mut extensions, v1::WatchRolloutRequest { rollout_id, after_sequence }) = request.into_parts();
+        let (_, mut extensions, v1::WatchRolloutRequest { rollout_id, after_sequence }) =
+            request.into_parts();
         let (rollout, sight) = self.stored()?.read(caller.as_deref(), &rollout_id).await?;
         let last = rollout.last_sequence().await?;
         if after_sequence > last {
-            let text = format!("cannot read after event {after_sequence}: rollout {rollout_id} has only {last} events");
+            let text = format!(
+                "cannot read after event {after_sequence}: rollout {rollout_id} has only {last} \
+                 events"
+            );
             return Err(refusal(Reason::SequenceUnknown, text)
                 .metadata("last_sequence", last.to_string())
                 .into_status());
         }
         let (sender, batches) = tokio::sync::mpsc::channel(1);
-        // In a task, so that a client which stops reading cannot stop in the middle of a read that others wait for.
+        // In a task, so that a client which stops reading cannot stop in the middle of a read that
+        // others wait for.
         tokio::spawn(async move {
             let reading = async {
                 let mut after = after_sequence;
@@ -120,19 +137,35 @@ impl RolloutService for RolloutsApi {
                     }
                 }
             };
-            let elsewhere = "this executor is shutting down; the rollout goes on, so call WatchRollout again";
+            let elsewhere =
+                "this executor is shutting down; the rollout goes on, so call WatchRollout again";
             let ended = tokio::select! {
                 ended = reading => ended,
                 () = sender.closed() => Ok(()),
-                status = revoked(&engine, caller.as_deref().zip(extensions.remove::<Credential>()), &sight.permissions) => Err(status),
-                () = engine.shutdown.draining() => Err(refusal(Reason::ShuttingDown, elsewhere).retry_after(Duration::from_secs(1)).into_status()),
+                status = revoked(
+                    &engine,
+                    caller.as_deref().zip(extensions.remove::<Credential>()),
+                    &sight.permissions,
+                ) => {
+                    Err(status)
+                }
+                () = engine.shutdown.draining() => {
+                    Err(
+                        refusal(
+                            Reason::ShuttingDown,
+                            elsewhere,
+                        ).retry_after(Duration::from_secs(1)).into_status()
+                    )
+                }
             };
             if let Err(status) = ended {
                 sender.send(Err(status)).await.ok();
             }
         });
         let batches = tokio_stream::wrappers::ReceiverStream::new(batches);
-        Ok(Response::new(Box::pin(batches.map_ok(|events| stream::iter(events).map(Ok)).try_flatten())))
+        Ok(Response::new(Box::pin(
+            batches.map_ok(|events| stream::iter(events).map(Ok)).try_flatten(),
+        )))
     }
 
     async fn get_rollout(
@@ -140,12 +173,16 @@ impl RolloutService for RolloutsApi {
         request: Request<v1::GetRolloutRequest>,
     ) -> Result<Response<v1::GetRolloutResponse>, Status> {
         let caller = caller(&self.engine, &request)?;
-        let (rollout, sight) = self.stored()?.read(caller.as_deref(), &request.get_ref().rollout_id).await?;
+        let (rollout, sight) =
+            self.stored()?.read(caller.as_deref(), &request.get_ref().rollout_id).await?;
         let mut state = rollout.state().await?;
         state.clusters.iter_mut().for_each(|cluster| sight.limit(cluster));
         let all = state.clusters.len();
         keep_within(&mut state.clusters, MOST_CLUSTERS);
-        Ok(Response::new(v1::GetRolloutResponse { clusters_left_out: (all - state.clusters.len()) as u32, ..state }))
+        Ok(Response::new(v1::GetRolloutResponse {
+            clusters_left_out: (all - state.clusters.len()) as u32,
+            ..state
+        }))
     }
 
     async fn list_rollouts(
@@ -154,9 +191,11 @@ impl RolloutService for RolloutsApi {
     ) -> Result<Response<v1::ListRolloutsResponse>, Status> {
         let caller = caller(&self.engine, &request)?;
         let request = request.into_inner();
-        let before = if request.page_token.is_empty() { Ok(i64::MAX) } else { request.page_token.parse() };
         let before =
-            before.map_err(|_| refuse::request("page_token", "must be the `next_page_token` of the page before"))?;
+            if request.page_token.is_empty() { Ok(i64::MAX) } else { request.page_token.parse() };
+        let before = before.map_err(|_| {
+            refuse::request("page_token", "must be the `next_page_token` of the page before")
+        })?;
         Ok(Response::new(self.stored()?.list(caller.as_deref(), &request, before).await?))
     }
 
@@ -166,7 +205,9 @@ impl RolloutService for RolloutsApi {
     ) -> Result<Response<v1::ApproveRolloutResponse>, Status> {
         let v1::ApproveRolloutRequest { rollout_id, digest } = request.get_ref();
         let order = RolloutCommand::Approve { digest: digest.clone() };
-        Ok(Response::new(v1::ApproveRolloutResponse { rollout: self.order(&request, rollout_id, order).await? }))
+        Ok(Response::new(v1::ApproveRolloutResponse {
+            rollout: self.order(&request, rollout_id, order).await?,
+        }))
     }
 
     async fn pause_rollout(
@@ -175,8 +216,14 @@ impl RolloutService for RolloutsApi {
     ) -> Result<Response<v1::PauseRolloutResponse>, Status> {
         let v1::PauseRolloutRequest { rollout_id, reason, interrupted } = request.get_ref();
         let reason = capped(reason, MAX_REASON);
-        let order = if *interrupted { RolloutCommand::Interrupt { reason } } else { RolloutCommand::Pause { reason } };
-        Ok(Response::new(v1::PauseRolloutResponse { rollout: self.order(&request, rollout_id, order).await? }))
+        let order = if *interrupted {
+            RolloutCommand::Interrupt { reason }
+        } else {
+            RolloutCommand::Pause { reason }
+        };
+        Ok(Response::new(v1::PauseRolloutResponse {
+            rollout: self.order(&request, rollout_id, order).await?,
+        }))
     }
 
     async fn resume_rollout(
@@ -184,14 +231,23 @@ impl RolloutService for RolloutsApi {
         request: Request<v1::ResumeRolloutRequest>,
     ) -> Result<Response<v1::ResumeRolloutResponse>, Status> {
         let v1::ResumeRolloutRequest { rollout_id, failed, only_interrupted } = request.get_ref();
-        let failed =
-            (*failed).try_into().map_err(|_| refuse::request("failed", "must be retry, skip or unspecified"))?;
+        let failed = (*failed)
+            .try_into()
+            .map_err(|_| refuse::request("failed", "must be retry, skip or unspecified"))?;
         if *only_interrupted && failed != v1::FailedClusters::Unspecified {
-            return Err(refuse::request("failed", "must be unspecified if `only_interrupted` is set"));
+            return Err(refuse::request(
+                "failed",
+                "must be unspecified if `only_interrupted` is set",
+            ));
         }
-        let order =
-            if *only_interrupted { RolloutCommand::ResumeIfInterrupted } else { RolloutCommand::Resume(failed) };
-        Ok(Response::new(v1::ResumeRolloutResponse { rollout: self.order(&request, rollout_id, order).await? }))
+        let order = if *only_interrupted {
+            RolloutCommand::ResumeIfInterrupted
+        } else {
+            RolloutCommand::Resume(failed)
+        };
+        Ok(Response::new(v1::ResumeRolloutResponse {
+            rollout: self.order(&request, rollout_id, order).await?,
+        }))
     }
 
     async fn abort_rollout(
@@ -200,6 +256,8 @@ impl RolloutService for RolloutsApi {
     ) -> Result<Response<v1::AbortRolloutResponse>, Status> {
         let v1::AbortRolloutRequest { rollout_id, reason, keep } = request.get_ref();
         let order = RolloutCommand::Abort { reason: capped(reason, MAX_REASON), keeps: *keep };
-        Ok(Response::new(v1::AbortRolloutResponse { rollout: self.order(&request, rollout_id, order).await? }))
+        Ok(Response::new(v1::AbortRolloutResponse {
+            rollout: self.order(&request, rollout_id, order).await?,
+        }))
     }
 }

@@ -30,10 +30,12 @@ use crate::{
     run::journal::{BATCH, fit::MAX_LISTED},
 };
 
-/// Maximum number of event batches that wait for the transport. Further events stay in the run's journal.
+/// Maximum number of event batches that wait for the transport. Further events stay in the run's
+/// journal.
 const MAX_QUEUED_BATCHES: usize = 256 / BATCH;
 
-/// Pause between two checks of the permissions that a stream relies on. Nearly all are answered from the cache.
+/// Pause between two checks of the permissions that a stream relies on. Nearly all are answered
+/// from the cache.
 const RECHECK: Duration = Duration::from_millis(250);
 
 /// Features of the contract, beyond its first version, that this executor supports.
@@ -126,7 +128,8 @@ impl Executor {
         compares: bool,
     ) -> Result<Response<ResponseStream<Kept<v1::ExecuteResponse>>>, Status> {
         let caller = caller(&self.engine, &request)?;
-        // Answered before the first message is read: a client may wait for headers before it sends (case 108).
+        // Answered before the first message is read: a client may wait for headers before it sends
+        // (case 108).
         let (responses, batches) = mpsc::channel(MAX_QUEUED_BATCHES);
         let deadline = deadline(request.metadata());
         let unparented = request.extensions().get::<Unparented>().cloned();
@@ -136,8 +139,17 @@ impl Executor {
         let engine = self.engine.clone();
         let incoming = self.incoming.clone();
         let preflight = self.ahead.take(&engine, caller.clone());
-        let session =
-            ExecuteSession { engine, incoming, caller, credential, requests, waiting, responses, compares, deadline };
+        let session = ExecuteSession {
+            engine,
+            incoming,
+            caller,
+            credential,
+            requests,
+            waiting,
+            responses,
+            compares,
+            deadline,
+        };
         self.streams.spawn(session.serve(preflight, unparented).in_current_span());
         Ok(Response::new(Box::pin(one_by_one(batches))))
     }
@@ -163,41 +175,61 @@ impl ExecutorService for Executor {
         self.start_session(request, true)
     }
 
-    async fn watch_run(&self, request: Request<v1::WatchRunRequest>) -> Result<Response<Self::WatchRunStream>, Status> {
+    async fn watch_run(
+        &self,
+        request: Request<v1::WatchRunRequest>,
+    ) -> Result<Response<Self::WatchRunStream>, Status> {
         let engine = self.engine.clone();
         let caller = caller(&self.engine, &request)?;
         let credential = request.extensions().get::<Credential>().cloned();
         let v1::WatchRunRequest { run_id, after_sequence } = request.into_inner();
-        let permit = engine.may_read(caller.as_deref(), &run_id).await?.ok_or_else(|| refuse::unknown_run(&run_id))?;
+        let permit = engine
+            .may_read(caller.as_deref(), &run_id)
+            .await?
+            .ok_or_else(|| refuse::unknown_run(&run_id))?;
         let feed = engine.watch(&permit, after_sequence).await;
-        let feed =
-            feed.map_err(|end| refuse::ended(&run_id, end).err().unwrap_or_else(|| refuse::unknown_run(&run_id)))?;
+        let feed = feed.map_err(|end| {
+            refuse::ended(&run_id, end).err().unwrap_or_else(|| refuse::unknown_run(&run_id))
+        })?;
         let (responses, batches) = mpsc::channel(MAX_QUEUED_BATCHES);
         let reading = async move {
             tokio::select! {
                 end = hand_on(feed, &responses) => match end {
                     Some(Ok(())) => {}
                     Some(Err(status)) => _ = responses.send(Err(status)).await,
-                    None => tracing::warn!(run_id, "the client stopped reading; closing its WatchRun stream"),
+                    None => tracing::warn!(run_id, "the client stopped reading; closing its \
+                                                    WatchRun stream"),
                 },
-                status = revoked(&engine, caller.as_deref().zip(credential), &permit.permissions) => {
+                status = revoked(
+                    &engine,
+                    caller.as_deref().zip(credential),
+                    &permit.permissions,
+                ) => {
                     responses.send(Err(status)).await.ok();
                 }
                 () = responses.closed() => {}
             }
         };
         self.streams.spawn(reading.in_current_span());
-        let events = one_by_one(batches).map_ok(|event| KeptWatchRunResponse { event: Some(event) });
+        let events =
+            one_by_one(batches).map_ok(|event| KeptWatchRunResponse { event: Some(event) });
         Ok(Response::new(Box::pin(events)))
     }
 
-    async fn list_runs(&self, request: Request<v1::ListRunsRequest>) -> Result<Response<v1::ListRunsResponse>, Status> {
+    async fn list_runs(
+        &self,
+        request: Request<v1::ListRunsRequest>,
+    ) -> Result<Response<v1::ListRunsResponse>, Status> {
         let caller = caller(&self.engine, &request)?;
-        let page = RunPageRequest::of(request.get_ref()).map_err(|(field, what)| refuse::request(field, what))?;
+        let page = RunPageRequest::of(request.get_ref())
+            .map_err(|(field, what)| refuse::request(field, what))?;
         Ok(Response::new(self.engine.list(caller.as_deref(), &page).await?))
     }
 
-    async fn get_run(&self, request: Request<v1::GetRunRequest>) -> Result<Response<v1::GetRunResponse>, Status> {
+    async fn get_run(
+        &self,
+        request: Request<v1::GetRunRequest>,
+    ) -> Result<Response<v1::GetRunResponse>, Status> {
         let caller = caller(&self.engine, &request)?;
         let v1::GetRunRequest { run_id } = request.into_inner();
         let unknown = || refuse::unknown_run(&run_id);
@@ -210,7 +242,8 @@ impl ExecutorService for Executor {
         request: Request<v1::ExecutorServiceGetCapabilitiesRequest>,
     ) -> Result<Response<v1::ExecutorServiceGetCapabilitiesResponse>, Status> {
         let caller = caller(&self.engine, &request)?;
-        let mut contexts = self.engine.callers.usable(caller.as_deref(), &self.engine.access.contexts()).await?;
+        let mut contexts =
+            self.engine.callers.usable(caller.as_deref(), &self.engine.access.contexts()).await?;
         contexts.truncate(MAX_LISTED);
         let helm = self.engine.helm.clone();
         let has_helm = tokio::task::spawn_blocking(move || helm.is_there()).await.unwrap_or(false);
@@ -228,7 +261,8 @@ impl ExecutorService for Executor {
         let caller = caller(&self.engine, &request)?;
         let v1::CancelRunRequest { run_id, reason } = request.into_inner();
         let unknown = || refuse::unknown_run(&run_id);
-        let permit = self.engine.may_cancel(caller.as_deref(), &run_id).await?.ok_or_else(unknown)?;
+        let permit =
+            self.engine.may_cancel(caller.as_deref(), &run_id).await?.ok_or_else(unknown)?;
         let reason = if reason.is_empty() { "cancelled by CancelRun".into() } else { reason };
         let run = self.engine.cancel(&permit, &reason).await?.ok_or_else(unknown)?;
         Ok(Response::new(v1::CancelRunResponse { run: Some(run) }))
@@ -236,15 +270,18 @@ impl ExecutorService for Executor {
 }
 
 /// Returns who makes a call; `None` without authentication.
-pub(super) fn caller<T>(engine: &Engine, request: &Request<T>) -> Result<Option<Arc<Identity>>, Status> {
+pub(super) fn caller<T>(
+    engine: &Engine,
+    request: &Request<T>,
+) -> Result<Option<Arc<Identity>>, Status> {
     match request.extensions().get::<Arc<Identity>>() {
         None if engine.callers.auth.is_some() => Err(status::internal().into_status()),
         caller => Ok(caller.cloned()),
     }
 }
 
-/// Returns once the caller has lost its credential or one of these permissions, or they cannot be checked. A stream that needs no
-/// permission is that of the caller's own run, and goes on.
+/// Returns once the caller has lost its credential or one of these permissions, or they cannot be
+/// checked. A stream that needs no permission is that of the caller's own run, and goes on.
 pub(super) async fn revoked(
     engine: &Engine,
     caller: Option<(&Identity, Credential)>,
@@ -266,7 +303,8 @@ pub(super) async fn revoked(
     }
 }
 
-/// Flattens batches into events. All events of a batch are ready at once, so that the transport sends them together.
+/// Flattens batches into events. All events of a batch are ready at once, so that the transport
+/// sends them together.
 fn one_by_one(
     batches: mpsc::Receiver<Result<Vec<Kept<v1::ExecuteResponse>>, Status>>,
 ) -> impl Stream<Item = Result<Kept<v1::ExecuteResponse>, Status>> {
@@ -276,7 +314,8 @@ fn one_by_one(
     })
 }
 
-/// Returns the caller's deadline. The guard applies it to the handler only, which returns at once here (case 113).
+/// Returns the caller's deadline. The guard applies it to the handler only, which returns at once
+/// here (case 113).
 fn deadline(metadata: &tonic::metadata::MetadataMap) -> Option<Instant> {
     Instant::now().checked_add(rpc::timeout(metadata.as_ref())?)
 }

@@ -1,5 +1,6 @@
-//! One Execute stream from its first message to its last: receives the plan, has the engine start the run, and streams
-//! the events of its journal. The run is a task of its own and can outlive the stream.
+//! One Execute stream from its first message to its last: receives the plan, has the engine start
+//! the run, and streams the events of its journal. The run is a task of its own and can outlive the
+//! stream.
 
 mod follow;
 
@@ -50,8 +51,9 @@ pub(crate) struct ExecuteSession {
 }
 
 impl ExecuteSession {
-    /// Serves the stream to its end. `unparented` is the call's span if the caller sent no trace context. The plan's is used then
-    /// (S24), so that a plan piped from Plan to Execute is one trace.
+    /// Serves the stream to its end. `unparented` is the call's span if the caller sent no trace
+    /// context. The plan's is used then (S24), so that a plan piped from Plan to Execute is one
+    /// trace.
     pub(crate) async fn serve(mut self, mut preflight: Preflight, unparented: Option<Unparented>) {
         let gone = self.responses.clone();
         let mut is_unparented = unparented.is_some();
@@ -68,11 +70,20 @@ impl ExecuteSession {
         };
         let Self { engine, incoming, caller, requests, waiting, deadline, .. } = &mut self;
         let received = tokio::select! {
-            received = incoming.receive(caller.as_deref(), requests, waiting.as_ref(), *deadline, begun) => received,
+            received = incoming.receive(
+                caller.as_deref(),
+                requests,
+                waiting.as_ref(),
+                *deadline,
+                begun,
+            ) => {
+                received
+            }
             // Waiting for an incomplete plan would delay the drain.
             () = engine.shutdown.draining() => Err(engine::Error::ShuttingDown.into()),
             () = gone.closed() => {
-                tracing::info!("the client went away before its plan was complete; nothing was started");
+                tracing::info!("the client went away before its plan was complete; nothing was \
+                                started");
                 return;
             }
         };
@@ -85,29 +96,52 @@ impl ExecuteSession {
     }
 
     async fn carry_out(self, received: Result<Accepted, Status>, preflight: Preflight) {
-        let Self { engine, caller, credential, requests, waiting, responses, compares, deadline, .. } = self;
+        let Self {
+            engine,
+            caller,
+            credential,
+            requests,
+            waiting,
+            responses,
+            compares,
+            deadline,
+            ..
+        } = self;
         let started = async {
-            let received = received.and_then(|accepted| if compares { comparison(accepted) } else { Ok(accepted) });
-            let accepted = received.inspect_err(|status| record_refusal(status, caller.as_deref()))?;
+            let received = received
+                .and_then(|accepted| if compares { comparison(accepted) } else { Ok(accepted) });
+            let accepted =
+                received.inspect_err(|status| record_refusal(status, caller.as_deref()))?;
             // A plan may take minutes to arrive.
             if let Some((caller, credential)) = caller.as_deref().zip(credential) {
                 credential.check(caller).await?;
             }
             let responses = responses.clone();
-            engine.start(accepted, preflight, move || responses.is_closed()).await.map_err(Status::from)
+            engine
+                .start(accepted, preflight, move || responses.is_closed())
+                .await
+                .map_err(Status::from)
         };
         let started = tokio::select! {
             started = started => started,
             () = responses.closed() => {
-                tracing::info!("{} before the run began; nothing was started", why_closed(&engine.shutdown));
+                tracing::info!(
+                    "{} before the run began; nothing was started",
+                    why_closed(&engine.shutdown),
+                );
                 return;
             }
         };
         let ended = match started {
             Ok(caller) => {
-                let followed = follow(caller, (requests, waiting), &responses, deadline, &engine).await;
+                let followed =
+                    follow(caller, (requests, waiting), &responses, deadline, &engine).await;
                 followed.inspect_err(|status| {
-                    tracing::info!(code = ?status.code(), why = status.message(), "the stream of a run ended early");
+                    tracing::info!(
+                        code = ?status.code(),
+                        why = status.message(),
+                        "the stream of a run ended early",
+                    );
                 })
             }
             Err(status) => Err(status),
@@ -121,7 +155,11 @@ impl ExecuteSession {
 /// Returns the reason why a stream is closed, for the log.
 fn why_closed(shutdown: &Shutdown) -> &'static str {
     // At the end of a drain, the server closes all open streams.
-    if shutdown.time_left().is_some() { "the stream was closed by the shutdown" } else { "the client went away" }
+    if shutdown.time_left().is_some() {
+        "the stream was closed by the shutdown"
+    } else {
+        "the client went away"
+    }
 }
 
 /// Logs and counts a plan that was not accepted.
@@ -133,8 +171,12 @@ fn record_refusal(status: &Status, caller: Option<&Identity>) {
 /// Turns an accepted plan into one that is only compared with the clusters.
 fn comparison(mut accepted: Accepted) -> Result<Accepted, Status> {
     if accepted.plan.operation != Operation::Deploy {
-        let what = "the plan undeploys or tests its design; Compare needs a plan that deploys it".to_owned();
-        return Err(refuse::intake(&intake::Error::Invalid { field: "header.operation".into(), what }));
+        let what = "the plan undeploys or tests its design; Compare needs a plan that deploys it"
+            .to_owned();
+        return Err(refuse::intake(&intake::Error::Invalid {
+            field: "header.operation".into(),
+            what,
+        }));
     }
     accepted.compare_only();
     Ok(accepted)

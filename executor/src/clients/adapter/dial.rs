@@ -52,18 +52,24 @@ impl Line {
         match self.greeting.peer() {
             Some(Peer::Stranger(what)) => Error::NotGrpc { address, what: what.into() },
             Some(Peer::Silent) => {
-                let why = "it closed the connection without an answer; if it speaks TLS, set --adapter-ca";
+                let why = "it closed the connection without an answer; if it speaks TLS, set \
+                           --adapter-ca";
                 Error::Unreachable { address, why: why.into() }
             }
             Some(Peer::Http2) | None => error,
         }
     }
 
-    pub(super) async fn dial(&mut self, adapter: &Adapter, call: &AdapterCall<'_>) -> Result<Channel, Error> {
+    pub(super) async fn dial(
+        &mut self,
+        adapter: &Adapter,
+        call: &AdapterCall<'_>,
+    ) -> Result<Channel, Error> {
         if let Some(channel) = &self.channel {
             return Ok(channel.clone());
         }
-        let unreachable = |why: String| Error::Unreachable { address: adapter.address.clone(), why };
+        let unreachable =
+            |why: String| Error::Unreachable { address: adapter.address.clone(), why };
         if let Some(Rest { run_id, until, why }) = &self.rest
             && run_id == call.run_id
             && Instant::now() < *until
@@ -81,7 +87,10 @@ impl Line {
             { common::SERVER_PORT } = i64::from(adapter.port),
         );
         self.greeting = Greeting::default();
-        let why = match connect(adapter, self.greeting.clone(), call.deadline).instrument(span.clone()).await {
+        let why = match connect(adapter, self.greeting.clone(), call.deadline)
+            .instrument(span.clone())
+            .await
+        {
             Ok(channel) => {
                 self.rest = None;
                 self.channel = Some(channel.clone());
@@ -91,14 +100,21 @@ impl Line {
         };
         let shown = call.render(&why);
         crate::telemetry::errors::call_ended(&span, Some("unreachable"));
-        span.in_scope(|| tracing::warn!(address = adapter.address, why = shown, "adapter cannot be reached"));
-        self.rest = Some(Rest { run_id: call.run_id.to_owned(), until: Instant::now() + REST, why });
+        span.in_scope(|| {
+            tracing::warn!(address = adapter.address, why = shown, "adapter cannot be reached")
+        });
+        self.rest =
+            Some(Rest { run_id: call.run_id.to_owned(), until: Instant::now() + REST, why });
         Err(self.explain(adapter, unreachable(shown)))
     }
 }
 
 /// Connects, or returns the reason why that failed.
-async fn connect(adapter: &Adapter, greeting: Greeting, deadline: Instant) -> Result<Channel, Unmasked> {
+async fn connect(
+    adapter: &Adapter,
+    greeting: Greeting,
+    deadline: Instant,
+) -> Result<Channel, Unmasked> {
     adapter.reach.check(&adapter.host).map_err(|denied| Unmasked::from(denied.to_string()))?;
     let scheme = if adapter.tls.is_some() { "https" } else { "http" };
     let endpoint = Endpoint::from_shared(format!("{scheme}://{}", adapter.address))
@@ -108,8 +124,8 @@ async fn connect(adapter: &Adapter, greeting: Greeting, deadline: Instant) -> Re
         })
         .and_then(|endpoint| endpoint.user_agent(user_agent::program()))
         .map_err(|error| crate::mask::sources::innermost(&error))?
-        // For the reconnects that the channel makes by itself. The first dial has its own limit below, and should end
-        // there, where its error is described.
+        // For the reconnects that the channel makes by itself. The first dial has its own limit
+        // below, and should end there, where its error is described.
         .connect_timeout(CONNECT_TIMEOUT + Duration::from_secs(1));
     let mut http = adapter.reach.connector();
     http.enforce_http(false);
@@ -120,7 +136,8 @@ async fn connect(adapter: &Adapter, greeting: Greeting, deadline: Instant) -> Re
         let greeting = greeting.clone();
         async move {
             let io = http.oneshot(uri).await?.into_inner();
-            // Inside TLS the first bytes cannot be seen here. The handshake shows that the server speaks TLS.
+            // Inside TLS the first bytes cannot be seen here. The handshake shows that the server
+            // speaks TLS.
             let io = if is_plain { greeting.watch(io) } else { Greeting::unwatched(io) };
             Ok::<_, tower::BoxError>(TokioIo::new(io))
         }

@@ -1,7 +1,8 @@
 //! Detects whether the server at an adapter's address speaks HTTP/2 at all (case 287).
 //!
-//! A server's first frame is SETTINGS (RFC 9113 section 3.4). A server that begins otherwise has understood nothing of
-//! the request, so it cannot have acted on it. hyper's error would only report a broken frame.
+//! A server's first frame is SETTINGS (RFC 9113 section 3.4). A server that begins otherwise has
+//! understood nothing of the request, so it cannot have acted on it. hyper's error would only
+//! report a broken frame.
 
 use std::{
     io,
@@ -21,14 +22,15 @@ const SETTINGS: u8 = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Peer {
     Http2,
-    /// It closed the connection before the first frame, which a server sends before it reads a request.
+    /// It closed the connection before the first frame, which a server sends before it reads a
+    /// request.
     Silent,
     /// It speaks another protocol, which the text describes.
     Stranger(&'static str),
 }
 
-/// Kind of server on a channel's first connection. Later connections of the channel prove nothing about a request on
-/// the first one.
+/// Kind of server on a channel's first connection. Later connections of the channel prove nothing
+/// about a request on the first one.
 #[derive(Clone, Default)]
 pub(super) struct Greeting(Arc<OnceLock<Peer>>);
 
@@ -78,7 +80,11 @@ pub(super) struct GreetingReader<T> {
 }
 
 impl<T: AsyncRead + Unpin> AsyncRead for GreetingReader<T> {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         let read = ready!(Pin::new(&mut self.io).poll_read(cx, buf));
         let missing = TO_TYPE - self.begun.len();
@@ -95,7 +101,9 @@ impl<T: AsyncRead + Unpin> AsyncRead for GreetingReader<T> {
         self.greeting.0.set(peer).ok();
         match peer {
             Peer::Http2 | Peer::Silent => Poll::Ready(read),
-            Peer::Stranger(what) => Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, what))),
+            Peer::Stranger(what) => {
+                Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, what)))
+            }
         }
     }
 }
@@ -106,7 +114,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns what is read from a peer that sends these pieces and closes, and which kind of server it is.
+    /// Returns what is read from a peer that sends these pieces and closes, and which kind of
+    /// server it is.
     async fn talk(pieces: &[&[u8]]) -> (Result<Vec<u8>, io::ErrorKind>, Option<Peer>) {
         let (ours, mut theirs) = tokio::io::duplex(64);
         let greeting = Greeting::default();
@@ -147,7 +156,10 @@ mod tests {
         for (begun, what) in peers {
             let (read, seen) = talk(&[begun]).await;
             assert_eq!(read, Err(io::ErrorKind::InvalidData));
-            assert!(matches!(seen, Some(Peer::Stranger(stranger)) if stranger.contains(what)), "{seen:?}");
+            assert!(
+                matches!(seen, Some(Peer::Stranger(stranger)) if stranger.contains(what)),
+                "{seen:?}"
+            );
         }
     }
 }

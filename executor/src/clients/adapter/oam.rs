@@ -1,8 +1,10 @@
-//! Converts a component of a design to what adapters in the field expect of `ProcessOAM` (`meshes` contract). Pure.
+//! Converts a component of a design to what adapters in the field expect of `ProcessOAM` (`meshes`
+//! contract). Pure.
 
 use serde_json::{Map, Value, json};
 
-/// Three generations of adapters read three pairs of annotations for apiVersion and kind; each ignores the others'.
+/// Three generations of adapters read three pairs of annotations for apiVersion and kind; each
+/// ignores the others'.
 const ANNOTATIONS: [(&str, &str); 3] = [
     ("design.meshmodel.io.k8s.APIVersion", "design.meshmodel.io.k8s.Kind"),
     ("pattern.meshery.io.k8s.k8sAPIVersion", "pattern.meshery.io.k8s.k8sKind"),
@@ -79,23 +81,27 @@ pub(crate) fn identity(declaration: &Value) -> (&str, &str, &str) {
 }
 
 fn model(declaration: &Value) -> (&str, &str) {
-    let of =
-        |key: &str, path: &str| declaration[key].pointer(path).and_then(Value::as_str).filter(|text| !text.is_empty());
-    let either = |path: &str| of("model", path).or_else(|| of("modelReference", path)).unwrap_or_default();
+    let of = |key: &str, path: &str| {
+        declaration[key].pointer(path).and_then(Value::as_str).filter(|text| !text.is_empty())
+    };
+    let either =
+        |path: &str| of("model", path).or_else(|| of("modelReference", path)).unwrap_or_default();
     (either("/name"), either("/model/version"))
 }
 
 /// Returns the component without a namespace, for a cluster-scoped kind.
 pub(crate) fn without_namespace(declaration: &str) -> Result<String, serde_json::Error> {
     let mut declaration: Value = serde_json::from_str(declaration)?;
-    if let Some(metadata) = declaration.pointer_mut("/configuration/metadata").and_then(Value::as_object_mut) {
+    if let Some(metadata) =
+        declaration.pointer_mut("/configuration/metadata").and_then(Value::as_object_mut)
+    {
         metadata.remove("namespace");
     }
     Ok(declaration.to_string())
 }
 
-/// Returns the object that adapters make of one without a `spec`: everything but its head becomes the spec. None if it
-/// has a `spec`.
+/// Returns the object that adapters make of one without a `spec`: everything but its head becomes
+/// the spec. None if it has a `spec`.
 pub(crate) fn as_spec(object: &Value) -> Option<Value> {
     let (head, rest): (Map<_, _>, Map<_, _>) = object
         .as_object()?
@@ -109,7 +115,8 @@ pub(crate) fn as_spec(object: &Value) -> Option<Value> {
     })
 }
 
-/// Returns the `settings`, which adapters use as the object's whole `spec`. So a declared spec is not nested in itself.
+/// Returns the `settings`, which adapters use as the object's whole `spec`. So a declared spec is
+/// not nested in itself.
 fn settings(configuration: &Value) -> Value {
     if let Some(spec) = configuration.get("spec") {
         return spec.clone();
@@ -129,7 +136,11 @@ mod tests {
             "component": {"kind": "VirtualService", "version": "networking.istio.io/v1beta1"},
             "modelReference": {"name": "istio", "model": {"version": "1.20.0"}},
             "configuration": {
-                "metadata": {"namespace": "shop", "labels": {"design.meshery.io/id": "d"}, "annotations": {"a": "b"}},
+                "metadata": {
+                    "namespace": "shop",
+                    "labels": {"design.meshery.io/id": "d"},
+                    "annotations": {"a": "b"},
+                },
                 "spec": {"hosts": ["shop.example"], "weight": 9007199254740993i64},
             },
             "traits": {"meshmap": {"x": 1}, "mTLS": {"policy": "mutual"}},
@@ -157,30 +168,43 @@ mod tests {
 
     #[test]
     fn what_has_no_spec_is_settings_as_a_whole() {
-        let text = json!({"displayName": "m", "component": {"kind": "IstioMesh"}, "configuration": {"metadata": {}, "profile": "demo"}});
-        let component: Value = serde_json::from_str(&component(&text.to_string()).unwrap()).unwrap();
+        let text = json!({
+            "displayName": "m",
+            "component": {"kind": "IstioMesh"},
+            "configuration": {"metadata": {}, "profile": "demo"},
+        });
+        let component: Value =
+            serde_json::from_str(&component(&text.to_string()).unwrap()).unwrap();
         assert_eq!(component["spec"]["settings"], json!({"profile": "demo"}));
     }
 
     #[test]
     fn cluster_scoped_component_has_no_namespace() {
         let component: Value =
-            serde_json::from_str(&component(&without_namespace(&declaration()).unwrap()).unwrap()).unwrap();
+            serde_json::from_str(&component(&without_namespace(&declaration()).unwrap()).unwrap())
+                .unwrap();
         assert_eq!(component["metadata"].get("namespace"), None);
         assert_eq!(component["spec"]["settings"]["hosts"][0], "shop.example");
     }
 
     #[test]
     fn object_without_a_spec_has_all_but_its_head_as_one() {
-        let object = json!({"apiVersion": "a/v1", "kind": "B", "metadata": {"name": "c"}, "hosts": [1]});
-        let wanted = json!({"apiVersion": "a/v1", "kind": "B", "metadata": {"name": "c"}, "spec": {"hosts": [1]}});
+        let object =
+            json!({"apiVersion": "a/v1", "kind": "B", "metadata": {"name": "c"}, "hosts": [1]});
+        let wanted = json!({
+            "apiVersion": "a/v1",
+            "kind": "B",
+            "metadata": {"name": "c"},
+            "spec": {"hosts": [1]},
+        });
         assert_eq!(as_spec(&object), Some(wanted.clone()));
         assert_eq!(as_spec(&wanted), None);
     }
 
     #[test]
     fn traits_of_drawings_stay_behind() {
-        let configuration: Value = serde_json::from_str(&configuration(&declaration()).unwrap()).unwrap();
+        let configuration: Value =
+            serde_json::from_str(&configuration(&declaration()).unwrap()).unwrap();
         let traits = configuration["spec"]["Components"][0]["Traits"].as_array().unwrap();
         assert_eq!(traits.len(), 1);
         assert_eq!(traits[0]["Name"], "mTLS");

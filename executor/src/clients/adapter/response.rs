@@ -10,9 +10,14 @@ use crate::mask::{
     sources::{innermost, sources},
 };
 
-/// Returns the error of a call that did not return OK. `late` means that its deadline has passed. The adapter knows the
-/// deadline too, and may have cancelled the call before we did.
-pub(super) fn judge(adapter: &Adapter, status: &Status, call: &AdapterCall<'_>, late: bool) -> Error {
+/// Returns the error of a call that did not return OK. `late` means that its deadline has passed.
+/// The adapter knows the deadline too, and may have cancelled the call before we did.
+pub(super) fn judge(
+    adapter: &Adapter,
+    status: &Status,
+    call: &AdapterCall<'_>,
+    late: bool,
+) -> Error {
     let address = adapter.address.clone();
     if was_not_sent(status) {
         return Error::Unreachable { address, why: call.render(&why_no_connection(status)) };
@@ -25,7 +30,11 @@ pub(super) fn judge(adapter: &Adapter, status: &Status, call: &AdapterCall<'_>, 
         let what = format!("it answered HTTP status {http} without a gRPC status");
         // Gateways answer so if the server behind them has received the request and did not answer.
         let is_of_a_gateway = http >= 500 || http == 408;
-        return if is_of_a_gateway { Error::Lost { address, why: what } } else { Error::NotGrpc { address, what } };
+        return if is_of_a_gateway {
+            Error::Lost { address, why: what }
+        } else {
+            Error::NotGrpc { address, what }
+        };
     }
     match code(status, late) {
         Code::Unimplemented => Error::NotOffered { address, methods: "ProcessOAM" },
@@ -38,10 +47,13 @@ pub(super) fn judge(adapter: &Adapter, status: &Status, call: &AdapterCall<'_>, 
     }
 }
 
-/// Returns the code of a status. A call that ran into its deadline looks cancelled, whether tonic or the adapter has ended it.
+/// Returns the code of a status. A call that ran into its deadline looks cancelled, whether tonic
+/// or the adapter has ended it.
 pub(super) fn code(status: &Status, late: bool) -> Code {
     match status.code() {
-        Code::Cancelled if late || sources(status).any(|error| error.is::<tonic::TimeoutExpired>()) => {
+        Code::Cancelled
+            if late || sources(status).any(|error| error.is::<tonic::TimeoutExpired>()) =>
+        {
             Code::DeadlineExceeded
         }
         code => code,
@@ -49,17 +61,23 @@ pub(super) fn code(status: &Status, late: bool) -> Code {
 }
 
 impl AdapterCall<'_> {
-    /// Returns an adapter's message without the credentials and secret values that the adapter was given (D25).
+    /// Returns an adapter's message without the credentials and secret values that the adapter was
+    /// given (D25).
     pub(super) fn render(&self, text: &Unmasked) -> String {
-        let of_kubeconfigs = self.kubeconfigs.iter().map(|kubeconfig| Secrets::of_kubeconfig(kubeconfig));
+        let of_kubeconfigs =
+            self.kubeconfigs.iter().map(|kubeconfig| Secrets::of_kubeconfig(kubeconfig));
         of_kubeconfigs.fold(Secrets::of_declaration(self.declaration), Secrets::and).render(text)
     }
 }
 
-/// Returns the HTTP status of an answer without a gRPC status. tonic derives a gRPC status from it, and names it in the
-/// message.
+/// Returns the HTTP status of an answer without a gRPC status. tonic derives a gRPC status from it,
+/// and names it in the message.
 fn http_status(status: &Status) -> Option<u16> {
-    status.message().strip_prefix("grpc-status header missing, mapped from HTTP status code ")?.parse().ok()
+    status
+        .message()
+        .strip_prefix("grpc-status header missing, mapped from HTTP status code ")?
+        .parse()
+        .ok()
 }
 
 pub(super) fn no_response() -> Unmasked {
@@ -70,16 +88,21 @@ pub(super) fn no_response() -> Unmasked {
 pub(super) fn why_no_connection(error: &(dyn StdError + 'static)) -> Unmasked {
     let is_late = |error: &(dyn StdError + 'static)| {
         error.is::<tokio::time::error::Elapsed>()
-            || error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::TimedOut)
+            || error
+                .downcast_ref::<io::Error>()
+                .is_some_and(|error| error.kind() == io::ErrorKind::TimedOut)
     };
     if sources(error).any(is_late) { no_response() } else { innermost(error) }
 }
 
 /// Reports whether the request was never sent, so that the adapter cannot have seen it.
 fn was_not_sent(status: &Status) -> bool {
-    // hyper only cancels requests that it has not sent yet. One that was sent ends with another error.
-    sources(status)
-        .any(|error| error.is::<tonic::ConnectError>() || error.downcast_ref().is_some_and(hyper::Error::is_canceled))
+    // hyper only cancels requests that it has not sent yet. One that was sent ends with another
+    // error.
+    sources(status).any(|error| {
+        error.is::<tonic::ConnectError>()
+            || error.downcast_ref().is_some_and(hyper::Error::is_canceled)
+    })
 }
 
 #[cfg(test)]
@@ -96,7 +119,8 @@ mod tests {
 
     fn judged_in_time(status: &Status, late: bool) -> Error {
         let kubeconfigs =
-            [r#"{"users": [{"name": "u", "user": {"client-key-data": "a2V5LTdmMS1jYW5hcnk="}}]}"#.to_owned()];
+            [r#"{"users": [{"name": "u", "user": {"client-key-data": "a2V5LTdmMS1jYW5hcnk="}}]}"#
+                .to_owned()];
         let call = AdapterCall {
             protocol: AdapterProtocol::Auto,
             removes: false,
@@ -112,18 +136,34 @@ mod tests {
 
     #[test]
     fn an_adapters_word_and_a_broken_connection_are_distinguished() {
-        assert!(matches!(judged(&Status::unknown("")), Error::Failed { why, .. } if why == "it gave no reason"));
+        assert!(matches!(
+            judged(&Status::unknown("")),
+            Error::Failed { why, .. } if why == "it gave no reason",
+        ));
         assert!(matches!(judged(&Status::unavailable("Socket closed")), Error::Lost { .. }));
         assert!(matches!(judged(&Status::deadline_exceeded("")), Error::Late { .. }));
-        assert!(matches!(judged(&Status::unimplemented("unknown method")), Error::NotOffered { .. }));
+        assert!(matches!(
+            judged(&Status::unimplemented("unknown method")),
+            Error::NotOffered { .. }
+        ));
         assert!(matches!(judged(&Status::cancelled("stream reset")), Error::Lost { .. }));
-        assert!(matches!(judged_in_time(&Status::cancelled("stream reset"), true), Error::Late { .. }));
-        assert_eq!(code(&Status::cancelled("stream reset"), true), Code::DeadlineExceeded, "in the span too");
+        assert!(matches!(
+            judged_in_time(&Status::cancelled("stream reset"), true),
+            Error::Late { .. }
+        ));
+        assert_eq!(
+            code(&Status::cancelled("stream reset"), true),
+            Code::DeadlineExceeded,
+            "in the span too"
+        );
         let expired = Status::from_error(Box::new(tonic::TimeoutExpired(())));
         assert!(matches!(judged(&expired), Error::Late { .. }));
         assert!(matches!(judged(&Status::resource_exhausted("4 calls")), Error::Busy { .. }));
         let refused = tonic::ConnectError("connection refused".into());
-        assert!(matches!(judged(&Status::from_error(Box::new(refused))), Error::Unreachable { .. }));
+        assert!(matches!(
+            judged(&Status::from_error(Box::new(refused))),
+            Error::Unreachable { .. }
+        ));
     }
 
     #[test]
@@ -132,12 +172,17 @@ mod tests {
             let text = format!("grpc-status header missing, mapped from HTTP status code {http}");
             judged(&Status::new(code, text))
         };
-        for (code, http) in [(Code::Unimplemented, 404), (Code::PermissionDenied, 403), (Code::Unavailable, 429)] {
+        for (code, http) in
+            [(Code::Unimplemented, 404), (Code::PermissionDenied, 403), (Code::Unavailable, 429)]
+        {
             assert!(matches!(mapped(code, http), Error::NotGrpc { .. }), "{http}");
         }
-        for (code, http) in
-            [(Code::Unavailable, 502), (Code::Unavailable, 504), (Code::Unknown, 500), (Code::Unknown, 408)]
-        {
+        for (code, http) in [
+            (Code::Unavailable, 502),
+            (Code::Unavailable, 504),
+            (Code::Unknown, 500),
+            (Code::Unknown, 408),
+        ] {
             assert!(matches!(mapped(code, http), Error::Lost { .. }), "{http}");
         }
     }

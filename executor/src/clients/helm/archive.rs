@@ -1,8 +1,8 @@
 //! Checks a chart's archive before helm reads it (case 145).
 //!
-//! The total unpacked size is limited. That limits every file too, and makes a limit on the compression ratio
-//! unnecessary. No entry may lead out of the chart's own folder. Nothing is ever unpacked to disk, neither here nor by
-//! helm.
+//! The total unpacked size is limited. That limits every file too, and makes a limit on the
+//! compression ratio unnecessary. No entry may lead out of the chart's own folder. Nothing is ever
+//! unpacked to disk, neither here nor by helm.
 
 use std::{
     fs::File,
@@ -16,8 +16,8 @@ use tar::{Archive, Entry, EntryType};
 
 use crate::mask::sources::with_wrapped;
 
-/// Largest archive, in bytes. The largest published ones have about 1 MiB, and a release's record must fit into an
-/// object.
+/// Largest archive, in bytes. The largest published ones have about 1 MiB, and a release's record
+/// must fit into an object.
 const MAX_ARCHIVE: u64 = 20 * 1024 * 1024;
 /// Largest unpacked size, in bytes. Helm has the same limit.
 const MAX_UNPACKED: u64 = 100 * 1024 * 1024;
@@ -80,7 +80,8 @@ struct BoundReached;
 impl<R: Read> Read for Bounded<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.inner.read(buffer)?;
-        self.left = self.left.checked_sub(read as u64).ok_or_else(|| io::Error::other(BoundReached))?;
+        self.left =
+            self.left.checked_sub(read as u64).ok_or_else(|| io::Error::other(BoundReached))?;
         Ok(read)
     }
 }
@@ -104,7 +105,11 @@ pub(crate) fn check(path: &Path) -> Result<ChartMetadata, Error> {
     }
     let bounded = Bounded { inner: MultiGzDecoder::new(BufReader::new(file)), left: MAX_UNPACKED };
     read(bounded).map_err(|error| match error {
-        Error::Unreadable(error) if with_wrapped(&error).any(|error| error.is::<BoundReached>()) => Error::Bomb,
+        Error::Unreadable(error)
+            if with_wrapped(&error).any(|error| error.is::<BoundReached>()) =>
+        {
+            Error::Bomb
+        }
         error => error,
     })
 }
@@ -119,7 +124,8 @@ fn read(unpacked: impl Read) -> Result<ChartMetadata, Error> {
         }
         let mut entry = entry?;
         let depth = place(&entry)?;
-        has_crds |= entry.header().entry_type() != EntryType::Directory && holds_crds(&entry.path()?);
+        has_crds |=
+            entry.header().entry_type() != EntryType::Directory && holds_crds(&entry.path()?);
         if depth == 2 && entry.path_bytes().ends_with(b"/Chart.yaml") {
             let mut text = String::new();
             (&mut entry).take(MAX_ABOUT).read_to_string(&mut text)?;
@@ -139,14 +145,16 @@ fn read(unpacked: impl Read) -> Result<ChartMetadata, Error> {
     if fits { Ok(about) } else { Err(Error::Name(about.name)) }
 }
 
-/// Reports whether helm reads a file as a definition: it is in the folder `crds` of the chart or of a subchart (case
-/// 347).
+/// Reports whether helm reads a file as a definition: it is in the folder `crds` of the chart or of
+/// a subchart (case 347).
 fn holds_crds(path: &Path) -> bool {
-    if !path.extension().is_some_and(|end| ["yaml", "yml", "json"].iter().any(|known| end.eq_ignore_ascii_case(known)))
-    {
+    if !path.extension().is_some_and(|end| {
+        ["yaml", "yml", "json"].iter().any(|known| end.eq_ignore_ascii_case(known))
+    }) {
         return false;
     }
-    let parts = path.components().filter(|part| *part != Component::CurDir).map(Component::as_os_str);
+    let parts =
+        path.components().filter(|part| *part != Component::CurDir).map(Component::as_os_str);
     let parts: Vec<_> = parts.skip(1).collect();
     let mut within = parts.as_slice();
     while let [charts, _, rest @ ..] = within
@@ -159,9 +167,13 @@ fn holds_crds(path: &Path) -> bool {
 
 /// Returns the depth of an entry, or an error if the entry is not allowed.
 fn place(entry: &Entry<'_, impl Read>) -> Result<usize, Error> {
-    let name = || switchyard_service::status::capped(&String::from_utf8_lossy(&entry.path_bytes()), 256);
+    let name =
+        || switchyard_service::status::capped(&String::from_utf8_lossy(&entry.path_bytes()), 256);
     match entry.header().entry_type() {
-        EntryType::Regular | EntryType::Continuous | EntryType::Directory | EntryType::XGlobalHeader => {}
+        EntryType::Regular
+        | EntryType::Continuous
+        | EntryType::Directory
+        | EntryType::XGlobalHeader => {}
         _ => return Err(Error::NotAFile(name())),
     }
     let path = entry.path()?;
@@ -230,22 +242,36 @@ mod tests {
         assert!(!about.has_crds);
         assert!(look(&chart().file("widgets/crds/a.yaml", "a: b").bytes()).unwrap().has_crds);
         let place = |path: &str| look(&chart().file(path, "a: b").bytes()).unwrap().has_crds;
-        assert!(place("widgets/charts/inner/crds/a.yaml") && place("widgets/charts/a/charts/b/crds/c/d.yaml"));
+        assert!(
+            place("widgets/charts/inner/crds/a.yaml")
+                && place("widgets/charts/a/charts/b/crds/c/d.yaml")
+        );
         assert!(place("./widgets/crds/a.yaml"));
-        for path in
-            ["templates/crds/a.yaml", "crds", "files/crds/a.yaml", "charts/crds/a.yaml", "charts/a/templates/crds/b"]
-        {
+        for path in [
+            "templates/crds/a.yaml",
+            "crds",
+            "files/crds/a.yaml",
+            "charts/crds/a.yaml",
+            "charts/a/templates/crds/b",
+        ] {
             assert!(!place(&format!("widgets/{path}")), "{path}");
         }
         // The chart's own `Chart.yaml`, not that of a subchart.
-        let nested = Making::new().file("widgets/charts/inner/Chart.yaml", "name: inner\nversion: '1'\n");
-        assert_eq!(look(&nested.file("widgets/Chart.yaml", ABOUT).bytes()).unwrap().name, "widgets");
+        let nested =
+            Making::new().file("widgets/charts/inner/Chart.yaml", "name: inner\nversion: '1'\n");
+        assert_eq!(
+            look(&nested.file("widgets/Chart.yaml", ABOUT).bytes()).unwrap().name,
+            "widgets"
+        );
     }
 
     #[test]
     fn the_last_of_a_repeated_key_counts() {
         let about = format!("name: other\nhome: a\nhome: a\n{ABOUT}");
-        assert_eq!(look(&Making::new().file("widgets/Chart.yaml", &about).bytes()).unwrap().name, "widgets");
+        assert_eq!(
+            look(&Making::new().file("widgets/Chart.yaml", &about).bytes()).unwrap().name,
+            "widgets"
+        );
     }
 
     #[test]
@@ -272,7 +298,8 @@ mod tests {
         assert!(bytes.len() < 2 * 1024 * 1024, "{}", bytes.len());
         assert_eq!(look(&bytes).unwrap_err(), Error::Bomb.to_string());
 
-        let crowd = (0..=MAX_ENTRIES).fold(chart(), |making, ix| making.file(&format!("widgets/{ix}"), ""));
+        let crowd =
+            (0..=MAX_ENTRIES).fold(chart(), |making, ix| making.file(&format!("widgets/{ix}"), ""));
         assert_eq!(look(&crowd.bytes()).unwrap_err(), Error::TooMany.to_string());
         let heavy = vec![0; MAX_ARCHIVE as usize + 1];
         assert_eq!(look(&heavy).unwrap_err(), Error::TooLarge(MAX_ARCHIVE + 1).to_string());
@@ -283,15 +310,20 @@ mod tests {
         let whole = chart().bytes();
         assert!(look(&whole[..whole.len() / 2]).unwrap_err().contains("cannot be read"));
         assert!(look(b"<html>not found</html>").unwrap_err().contains("cannot be read"));
-        assert_eq!(look(&Making::new().file("a/b", "").bytes()).unwrap_err(), Error::NotAChart.to_string());
+        assert_eq!(
+            look(&Making::new().file("a/b", "").bytes()).unwrap_err(),
+            Error::NotAChart.to_string()
+        );
         for twice in ["widgets/Chart.yaml", "other/Chart.yaml", "./widgets/Chart.yaml"] {
-            let error = look(&chart().file(twice, "name: other\nversion: '1'\n").bytes()).unwrap_err();
+            let error =
+                look(&chart().file(twice, "name: other\nversion: '1'\n").bytes()).unwrap_err();
             assert_eq!(error, Error::Twice.to_string());
         }
         let library = Making::new().file("w/Chart.yaml", "name: w\nversion: '1'\ntype: library\n");
         assert_eq!(look(&library.bytes()).unwrap_err(), Error::Library.to_string());
         for name in ["--post-renderer", "Widgets", ""] {
-            let named = Making::new().file("w/Chart.yaml", &format!("name: '{name}'\nversion: '1'\n"));
+            let named =
+                Making::new().file("w/Chart.yaml", &format!("name: '{name}'\nversion: '1'\n"));
             assert_eq!(look(&named.bytes()).unwrap_err(), Error::Name(name.into()).to_string());
         }
     }

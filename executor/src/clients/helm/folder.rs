@@ -1,8 +1,8 @@
 //! Private folders, and the removal of those that a killed executor left behind (case 348).
 //!
-//! Each folder is locked with `flock` while it is in use. The kernel releases the lock however the process ends, so a
-//! folder that can be locked is abandoned. This also works for containers that share a volume, where process ids mean
-//! nothing.
+//! Each folder is locked with `flock` while it is in use. The kernel releases the lock however the
+//! process ends, so a folder that can be locked is abandoned. This also works for containers that
+//! share a volume, where process ids mean nothing.
 
 use std::{
     env,
@@ -57,8 +57,8 @@ impl Folder {
         File::open(self.path().join(name))
     }
 
-    /// Removes it on a blocking thread, because helm's caches are many files. If a call is dropped midway, dropping the
-    /// folder removes it.
+    /// Removes it on a blocking thread, because helm's caches are many files. If a call is dropped
+    /// midway, dropping the folder removes it.
     pub(super) async fn remove(self) {
         let removed = tokio::task::spawn_blocking(move || self.folder.close()).await;
         if !matches!(removed, Ok(Ok(()))) {
@@ -67,7 +67,8 @@ impl Folder {
     }
 }
 
-/// Locks a new folder. Until then it looks abandoned, so this returns none if a sweep has taken or removed it.
+/// Locks a new folder. Until then it looks abandoned, so this returns none if a sweep has taken or
+/// removed it.
 fn lock(folder: &Path) -> io::Result<Option<File>> {
     let lock = match File::open(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -79,17 +80,23 @@ fn lock(folder: &Path) -> io::Result<Option<File>> {
         Ok(()) | Err(TryLockError::Error(_)) => {}
     }
     // A sweep may have removed the folder before it was locked.
-    let is_there = fs::metadata(folder).is_ok_and(|there| lock.metadata().is_ok_and(|ours| ours.ino() == there.ino()));
+    let is_there = fs::metadata(folder)
+        .is_ok_and(|there| lock.metadata().is_ok_and(|ours| ours.ino() == there.ino()));
     Ok(is_there.then_some(lock))
 }
 
 /// Removes the folders of executors that no longer run.
 pub(crate) fn sweep() {
     let Ok(entries) = fs::read_dir(env::temp_dir()) else { return };
-    let ours = entries.flatten().filter(|entry| entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes()));
+    let ours = entries
+        .flatten()
+        .filter(|entry| entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes()));
     let swept = ours.filter(|entry| sweep_one(&entry.path()).is_ok_and(|swept| swept)).count();
     if swept > 0 {
-        tracing::warn!(swept, "removed private folders of helm that a killed executor had left behind");
+        tracing::warn!(
+            swept,
+            "removed private folders of helm that a killed executor had left behind"
+        );
     }
 }
 
@@ -98,7 +105,10 @@ fn sweep_one(path: &Path) -> io::Result<bool> {
     let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW;
     let lock = OpenOptions::new().read(true).custom_flags(flags.bits() as i32).open(path)?;
     let about = lock.metadata()?;
-    if about.uid() != geteuid().as_raw() || about.mode() & 0o777 != 0o700 || lock.try_lock().is_err() {
+    if about.uid() != geteuid().as_raw()
+        || about.mode() & 0o777 != 0o700
+        || lock.try_lock().is_err()
+    {
         return Ok(false);
     }
     // The lock is held until the folder is gone, so that nobody uses the folder as their new one.
@@ -120,8 +130,8 @@ mod tests {
         let place = tempfile::tempdir().unwrap();
         let moved = place.path().join("moved");
         fs::rename(used.path(), &moved).unwrap();
-        // As the kernel does when a process ends. Closing the file would leave the lock to a child that another test is
-        // starting.
+        // As the kernel does when a process ends. Closing the file would leave the lock to a child
+        // that another test is starting.
         used._lock.unlock().unwrap();
         assert!(sweep_one(&moved).unwrap());
         assert!(!moved.exists());

@@ -1,7 +1,9 @@
-//! Limits helm's memory and files, and ends helm together with the executor, however the executor ends.
+//! Limits helm's memory and files, and ends helm together with the executor, however the executor
+//! ends.
 //!
-//! Each system has `command`, which returns the command to spawn, and `started`, whose result is kept until helm has ended.
-//! Helm gets a process group of its own, so that signals from a terminal do not reach it: the executor decides how it ends.
+//! Each system has `command`, which returns the command to spawn, and `started`, whose result is
+//! kept until helm has ended. Helm gets a process group of its own, so that signals from a terminal
+//! do not reach it: the executor decides how it ends.
 
 #[cfg(target_os = "linux")]
 mod linux;
@@ -25,8 +27,8 @@ pub(super) struct ProcessLimits {
     pub(super) file: u64,
 }
 
-/// Becomes helm if this process was started for that, and then only returns if that fails. Must be called first in
-/// `main`.
+/// Becomes helm if this process was started for that, and then only returns if that fails. Must be
+/// called first in `main`.
 pub fn become_helm() -> Option<ExitCode> {
     system::become_helm()
 }

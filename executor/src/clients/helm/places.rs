@@ -1,7 +1,9 @@
-//! Limits how many charts are worked on at a time: each chart on a cluster takes one place (case 346).
+//! Limits how many charts are worked on at a time: each chart on a cluster takes one place (case
+//! 346).
 //!
-//! The limit over all runs bounds the memory. The limits for one caller or run, and for one cluster in a run, keep
-//! charts that hang from taking all places. Charts wait for a place in line, and their time limit only begins after that.
+//! The limit over all runs bounds the memory. The limits for one caller or run, and for one cluster
+//! in a run, keep charts that hang from taking all places. Charts wait for a place in line, and
+//! their time limit only begins after that.
 
 use std::sync::Arc;
 
@@ -24,7 +26,9 @@ pub(crate) struct Places {
 }
 
 /// A place that is taken until the value is dropped.
-pub(crate) struct HelmPermit<'a>(#[expect(dead_code, reason = "held, never read")] [SemaphorePermit<'a>; 3]);
+pub(crate) struct HelmPermit<'a>(
+    #[expect(dead_code, reason = "held, never read")] [SemaphorePermit<'a>; 3],
+);
 
 impl Places {
     pub(super) fn new(all: Arc<Semaphore>, run: Arc<Semaphore>, clusters: usize) -> Self {
@@ -32,8 +36,8 @@ impl Places {
         Self { all, run, clusters }
     }
 
-    /// Waits for a place for work on a cluster. The narrowest limit comes first, so that nobody holds a place that
-    /// others need while waiting.
+    /// Waits for a place for work on a cluster. The narrowest limit comes first, so that nobody
+    /// holds a place that others need while waiting.
     pub(crate) async fn take(&self, cluster: ClusterIx) -> HelmPermit<'_> {
         let mut taken = Vec::with_capacity(3);
         for places in [&self.clusters[cluster], &*self.run, &*self.all] {
@@ -55,7 +59,8 @@ mod tests {
         let helm = Helm::new(None);
         let first = helm.places("", 2);
         let second = helm.places("", 1);
-        let take = |places: &'static Places, cluster| places.take(ClusterIx::from(cluster)).now_or_never();
+        let take =
+            |places: &'static Places, cluster| places.take(ClusterIx::from(cluster)).now_or_never();
         let first: &'static _ = Box::leak(Box::new(first));
         let second: &'static _ = Box::leak(Box::new(second));
         let silent: Vec<_> = (0..20).filter_map(|_| take(first, 0)).collect();
@@ -71,9 +76,14 @@ mod tests {
     fn caller_leaves_places_to_other_callers() {
         let helm = Helm::new(None);
         let runs = ["ann", "ann", "ann", "bob"].map(|caller| helm.places(caller, 1));
-        let taken = runs
-            .each_ref()
-            .map(|run| (0..20).filter_map(|_| run.take(ClusterIx::from(0_usize)).now_or_never()).collect::<Vec<_>>());
-        assert_eq!(taken.each_ref().map(Vec::len), [OF_CLUSTER, OF_RUN - OF_CLUSTER, 0, OF_CLUSTER]);
+        let taken = runs.each_ref().map(|run| {
+            (0..20)
+                .filter_map(|_| run.take(ClusterIx::from(0_usize)).now_or_never())
+                .collect::<Vec<_>>()
+        });
+        assert_eq!(
+            taken.each_ref().map(Vec::len),
+            [OF_CLUSTER, OF_RUN - OF_CLUSTER, 0, OF_CLUSTER]
+        );
     }
 }

@@ -25,11 +25,15 @@ pub(crate) enum Action {
 }
 
 impl Major {
-    /// Reads the output of `helm version --short`. The error is the version, if it is too old. A build that reports no version
-    /// is taken for a current one.
+    /// Reads the output of `helm version --short`. The error is the version, if it is too old. A
+    /// build that reports no version is taken for a current one.
     pub(crate) fn of(output: &str) -> Result<Self, (u32, u32)> {
         let version = output.split_whitespace().find_map(|word| {
-            let mut numbers = word.strip_prefix('v').unwrap_or(word).split(['.', '+', '-']).map(str::parse::<u32>);
+            let mut numbers = word
+                .strip_prefix('v')
+                .unwrap_or(word)
+                .split(['.', '+', '-'])
+                .map(str::parse::<u32>);
             Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
         });
         match version {
@@ -39,8 +43,8 @@ impl Major {
         }
     }
 
-    /// Returns the flags with which every version does the same: it waits for hooks only, forces no conflicts, and lists
-    /// releases in any state.
+    /// Returns the flags with which every version does the same: it waits for hooks only, forces no
+    /// conflicts, and lists releases in any state.
     pub(crate) fn flags(self, action: Action) -> &'static [&'static str] {
         match (self, action) {
             (Self::Four, Action::Put { server_side: true }) => {
@@ -52,9 +56,9 @@ impl Major {
             (Self::Four, Action::Uninstall) => &["--wait=hookOnly"],
             // Otherwise pending and uninstalled releases are left out.
             (Self::Three, Action::List) => &["--all"],
-            (Self::Three, Action::Put { .. } | Action::Uninstall) | (Self::Four, Action::List) | (_, Action::Other) => {
-                &[]
-            }
+            (Self::Three, Action::Put { .. } | Action::Uninstall)
+            | (Self::Four, Action::List)
+            | (_, Action::Other) => &[],
         }
     }
 }

@@ -1,11 +1,13 @@
-//! A run's caller as the store keeps it for a takeover: in front of the run's secrets, encrypted and erased with them.
+//! A run's caller as the store keeps it for a takeover: in front of the run's secrets, encrypted
+//! and erased with them.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use switchyard_service::auth::Identity;
 
-/// Encloses the caller. JSON does not contain it and no protobuf message begins with it, so an executor that knows nothing of
-/// callers cannot read the secrets, and does not continue the run with its own rights.
+/// Encloses the caller. JSON does not contain it and no protobuf message begins with it, so an
+/// executor that knows nothing of callers cannot read the secrets, and does not continue the run
+/// with its own rights.
 const DELIMITER: u8 = 0;
 
 /// A stored format, so fields may only be added.

@@ -1,7 +1,7 @@
 //! Size limits for the parts of a plan, and the memory that they take from the budget.
 //!
-//! Texts that results repeat (ids, names) have limits of their own: a name of a megabyte on which a hundred thousand steps depend
-//! would be repeated a hundred thousand times.
+//! Texts that results repeat (ids, names) have limits of their own: a name of a megabyte on which a
+//! hundred thousand steps depend would be repeated a hundred thousand times.
 
 use prost::Message;
 use serde::de::IgnoredAny;
@@ -22,12 +22,14 @@ const MAX_TEXT: usize = 1024;
 const MAX_OBSERVED: usize = 128;
 /// Longest URL of a chart, in bytes.
 const MAX_URL: usize = 8 * 1024;
-/// Maximum size of the access to a cluster, in bytes: that of a Secret, in which kubeconfigs are stored.
+/// Maximum size of the access to a cluster, in bytes: that of a Secret, in which kubeconfigs are
+/// stored.
 const MAX_ACCESS: usize = 1024 * 1024;
 /// Maximum number and bytes of accesses before the header, which selects the clusters.
 const MAX_EARLY_ACCESS: usize = MAX_CLUSTERS;
 const MAX_EARLY_ACCESS_BYTES: usize = 16 * 1024 * 1024;
-/// Size from which a declaration is not parsed, in bytes. Adapters take no messages of this size, so it is not sent (D27).
+/// Size from which a declaration is not parsed, in bytes. Adapters take no messages of this size,
+/// so it is not sent (D27).
 const MAX_DECLARATION: usize = 4 * 1024 * 1024;
 
 /// Memory that a run needs for a step besides its texts, for a unit, and for an edge, in bytes.
@@ -45,16 +47,23 @@ pub(super) fn held_for(part: &Part) -> usize {
         },
         // The decoded message.
         Part::Encoded(part) => OF_A_STEP + part.bytes.len(),
-        Part::Header(_) | Part::Cluster(_) | Part::Cancel(_) | Part::Trailer(_) | Part::Start(_) => OF_A_STEP,
+        Part::Header(_)
+        | Part::Cluster(_)
+        | Part::Cancel(_)
+        | Part::Trailer(_)
+        | Part::Start(_) => OF_A_STEP,
         Part::Expect(_) | Part::Stored(_) => OF_A_UNIT,
         // It is kept for the store too, and each value is masked in several spellings.
-        Part::Source(source) => OF_A_STEP + 4 * source.encoded_len() + source.secret_values.len() * OF_A_UNIT,
+        Part::Source(source) => {
+            OF_A_STEP + 4 * source.encoded_len() + source.secret_values.len() * OF_A_UNIT
+        }
     };
     part.encoded_len() + beside
 }
 
-/// Returns the memory to reserve for a step's units and edges, in bytes. `before` yields the clusters of each step that it runs
-/// after: if both steps have the same clusters, a unit waits for the one on its own cluster, otherwise for all of them.
+/// Returns the memory to reserve for a step's units and edges, in bytes. `before` yields the
+/// clusters of each step that it runs after: if both steps have the same clusters, a unit waits for
+/// the one on its own cluster, otherwise for all of them.
 pub(super) fn held_for_order<'a>(
     work: &Work,
     depends_on: usize,
@@ -67,10 +76,16 @@ pub(super) fn held_for_order<'a>(
 
 pub(super) fn check_header(header: &v1::PlanHeader) -> Result<(), Error> {
     if header.step_count as usize > MAX_STEPS {
-        return Err(Error::TooLarge(format!("{} steps; the maximum is {MAX_STEPS}", header.step_count)));
+        return Err(Error::TooLarge(format!(
+            "{} steps; the maximum is {MAX_STEPS}",
+            header.step_count
+        )));
     }
     if header.clusters.len() > MAX_CLUSTERS {
-        return Err(Error::TooLarge(format!("{} clusters; the maximum is {MAX_CLUSTERS}", header.clusters.len())));
+        return Err(Error::TooLarge(format!(
+            "{} clusters; the maximum is {MAX_CLUSTERS}",
+            header.clusters.len()
+        )));
     }
     for name in &header.clusters {
         check(name, MAX_NAME, "header.clusters")?;
@@ -95,8 +110,15 @@ pub(super) fn check_design(design: Option<&v1::DesignRef>, field: &str) -> Resul
 pub(super) fn check_step(step: &v1::PlanStep, field: &str) -> Result<(), Error> {
     let inside = |name: &str| format!("{field}.{name}");
     check(&step.id, MAX_NAME, &inside("id"))?;
-    if let Some(v1::Component { name, kind, api_version, model, model_version, registrant, registrant_kind }) =
-        &step.component
+    if let Some(v1::Component {
+        name,
+        kind,
+        api_version,
+        model,
+        model_version,
+        registrant,
+        registrant_kind,
+    }) = &step.component
     {
         for text in [name, kind, api_version, model, model_version, registrant, registrant_kind] {
             check(text, MAX_TEXT, &inside("component"))?;
@@ -108,7 +130,9 @@ pub(super) fn check_step(step: &v1::PlanStep, field: &str) -> Result<(), Error> 
         }
     }
     match &step.route {
-        Some(v1::plan_step::Route::Adapter(route)) => check(&route.host, MAX_NAME, &inside("adapter.host"))?,
+        Some(v1::plan_step::Route::Adapter(route)) => {
+            check(&route.host, MAX_NAME, &inside("adapter.host"))?
+        }
         Some(v1::plan_step::Route::Direct(_)) | None => {}
     }
     match &step.chart {
@@ -127,13 +151,16 @@ pub(super) fn check_access(access: &v1::ClusterAccess) -> Result<usize, Error> {
     check(&access.name, MAX_NAME, "cluster.name")?;
     let bytes = access.encoded_len();
     if bytes > MAX_ACCESS {
-        let what = format!("access to `{}` has {bytes} bytes; the maximum is {MAX_ACCESS}", access.name);
+        let what =
+            format!("access to `{}` has {bytes} bytes; the maximum is {MAX_ACCESS}", access.name);
         return Err(Error::TooLarge(what));
     }
     Ok(bytes)
 }
 
-pub(super) fn check_expectation(v1::Expectation { step_id, cluster, observed }: &v1::Expectation) -> Result<(), Error> {
+pub(super) fn check_expectation(
+    v1::Expectation { step_id, cluster, observed }: &v1::Expectation,
+) -> Result<(), Error> {
     check(step_id, MAX_NAME, "expect.step_id")?;
     check(cluster, MAX_NAME, "expect.cluster")?;
     check(observed, MAX_OBSERVED, "expect.observed")
@@ -142,8 +169,9 @@ pub(super) fn check_expectation(v1::Expectation { step_id, cluster, observed }: 
 pub(super) fn check_early_access(number: usize, bytes: usize) -> Result<(), Error> {
     if number > MAX_EARLY_ACCESS || bytes > MAX_EARLY_ACCESS_BYTES {
         return Err(Error::TooLarge(format!(
-            "access to {number} clusters ({bytes} bytes) before the header; the maximum is {MAX_EARLY_ACCESS} clusters and \
-             {MAX_EARLY_ACCESS_BYTES} bytes, so send the header first"
+            "access to {number} clusters ({bytes} bytes) before the header; the maximum is \
+             {MAX_EARLY_ACCESS} clusters and {MAX_EARLY_ACCESS_BYTES} bytes, so send the header \
+             first"
         )));
     }
     Ok(())
@@ -174,7 +202,11 @@ mod tests {
     fn limits_are_exact() {
         let header = |steps: usize, clusters: usize| {
             let clusters = vec!["east".into(); clusters];
-            check_header(&v1::PlanHeader { step_count: steps as u32, clusters, ..Default::default() })
+            check_header(&v1::PlanHeader {
+                step_count: steps as u32,
+                clusters,
+                ..Default::default()
+            })
         };
         assert!(header(MAX_STEPS, MAX_CLUSTERS).is_ok());
         assert!(header(MAX_STEPS + 1, 1).is_err() && header(1, MAX_CLUSTERS + 1).is_err());

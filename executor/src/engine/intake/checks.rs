@@ -11,7 +11,8 @@ use switchyard_service::checks::{Address, MAX_CHECKS, MAX_QUERY, Query, check_bo
 
 use super::{Error, invalid, known, start};
 
-/// Maximum size of the checks of all stages, in bytes. They have to fit into one response of GetRollout, beside its clusters.
+/// Maximum size of the checks of all stages, in bytes. They have to fit into one response of
+/// GetRollout, beside its clusters.
 const MAX_BYTES: usize = 512 << 10;
 
 /// The labels of clusters, by the names of these.
@@ -23,18 +24,22 @@ pub(crate) fn labels(strategy: &v1::Strategy) -> Labels<'_> {
 }
 
 pub(super) fn check(strategy: &v1::Strategy) -> Result<(), Error> {
-    let on_failure = known::<OnStageFailure>(strategy.on_failure_with_checks, "strategy.on_failure_with_checks")?;
+    let on_failure = known::<OnStageFailure>(
+        strategy.on_failure_with_checks,
+        "strategy.on_failure_with_checks",
+    )?;
     let is_with_checks = strategy.on_failure() == OnStageFailure::WithChecks;
     if !strategy.has_checks() {
         if is_with_checks {
-            let why = "it is WITH_CHECKS, but no stage has a check; a client with older protos may have dropped them, so update it";
+            let why = "it is WITH_CHECKS, but no stage has a check; a client with older protos \
+                       may have dropped them, so update it";
             return invalid("strategy.on_failure", why);
         }
         return Ok(());
     }
     if !is_with_checks || on_failure == OnStageFailure::WithChecks {
-        let why =
-            "must be WITH_CHECKS, so that no executor ignores the checks; put the choice into `on_failure_with_checks`";
+        let why = "must be WITH_CHECKS, so that no executor ignores the checks; put the choice \
+                   into `on_failure_with_checks`";
         return invalid("strategy.on_failure", why);
     }
     if let Err(why) = Address::of(&strategy.prometheus.clone().unwrap_or_default()) {
@@ -42,17 +47,25 @@ pub(super) fn check(strategy: &v1::Strategy) -> Result<(), Error> {
     }
     let all = strategy.stages.iter().flat_map(|stage| &stage.checks);
     if all.map(v1::PlannedCheck::encoded_len).sum::<usize>() > MAX_BYTES {
-        return invalid("strategy.stages", "the checks of all stages may have 512 KiB together; shorten their queries");
+        return invalid(
+            "strategy.stages",
+            "the checks of all stages may have 512 KiB together; shorten their queries",
+        );
     }
     let labels = labels(strategy);
     for (ix, stage) in strategy.stages.iter().enumerate() {
         if stage.checks.len() > MAX_CHECKS {
-            return invalid(format!("strategy.stages[{ix}].checks"), format!("a stage may have {MAX_CHECKS} checks"));
+            return invalid(
+                format!("strategy.stages[{ix}].checks"),
+                format!("a stage may have {MAX_CHECKS} checks"),
+            );
         }
         for (position, check) in stage.checks.iter().enumerate() {
             let field = format!("strategy.stages[{ix}].checks[{position}]");
             known::<v1::OnNoData>(check.on_no_data, &format!("{field}.on_no_data"))?;
-            if let Err(why) = check_settings(stage, position).and_then(|()| check_query(stage, check, &labels)) {
+            if let Err(why) =
+                check_settings(stage, position).and_then(|()| check_query(stage, check, &labels))
+            {
                 return invalid(field, why);
             }
         }
@@ -62,26 +75,37 @@ pub(super) fn check(strategy: &v1::Strategy) -> Result<(), Error> {
 
 fn check_settings(stage: &v1::PlannedStage, position: usize) -> Result<(), String> {
     let v1::PlannedCheck { name, min, max, after, .. } = &stage.checks[position];
-    if !start::is_name(name) || stage.checks[..position].iter().any(|earlier| earlier.name == *name) {
-        return Err("`name` must be unique in its stage, and have 1 to 63 letters, digits and `-_./`".into());
+    if !start::is_name(name) || stage.checks[..position].iter().any(|earlier| earlier.name == *name)
+    {
+        return Err("`name` must be unique in its stage, and have 1 to 63 letters, digits and \
+                    `-_./`"
+            .into());
     }
     check_bounds(*min, *max)?;
     let soak = Duration::try_from(stage.soak.unwrap_or_default()).unwrap_or_default();
-    if soak.is_zero() || !Duration::try_from(after.unwrap_or_default()).is_ok_and(|after| after <= soak) {
+    if soak.is_zero()
+        || !Duration::try_from(after.unwrap_or_default()).is_ok_and(|after| after <= soak)
+    {
         return Err("its stage needs a soak, and `after` must lie within that".into());
     }
     Ok(())
 }
 
-fn check_query(stage: &v1::PlannedStage, check: &v1::PlannedCheck, labels: &Labels<'_>) -> Result<(), String> {
+fn check_query(
+    stage: &v1::PlannedStage,
+    check: &v1::PlannedCheck,
+    labels: &Labels<'_>,
+) -> Result<(), String> {
     if !(1..=MAX_QUERY).contains(&check.query.len()) {
         return Err(format!("`query` must have 1 to {MAX_QUERY} bytes"));
     }
     for key in Query::parse(&check.query)?.labels() {
-        let has_label = |cluster: &str| labels.get(cluster).is_some_and(|labels| labels.contains_key(key));
+        let has_label =
+            |cluster: &str| labels.get(cluster).is_some_and(|labels| labels.contains_key(key));
         if let Some(cluster) = stage.clusters.iter().find(|cluster| !has_label(cluster)) {
             return Err(format!(
-                "its query names the label `{key}`, which `labeled` does not give cluster `{cluster}`"
+                "its query names the label `{key}`, which `labeled` does not give cluster \
+                 `{cluster}`"
             ));
         }
     }

@@ -1,6 +1,7 @@
 //! The plan of one cluster, from that of several: for a revision, and for the runs of a rollout.
 //!
-//! It has the steps and the variants of that cluster alone, so that no cluster holds the secrets of another.
+//! It has the steps and the variants of that cluster alone, so that no cluster holds the secrets of
+//! another.
 
 use std::collections::{HashMap, HashSet};
 
@@ -17,7 +18,8 @@ pub(crate) struct Whole {
     /// Without clusters and versions.
     header: v1::PlanHeader,
     clusters_differ: bool,
-    /// Without their clusters, each with the position of the first variant of its step, which has the edges.
+    /// Without their clusters, each with the position of the first variant of its step, which has
+    /// the edges.
     messages: Vec<(v1::PlanStep, usize)>,
     /// The positions of each cluster's messages.
     by_cluster: HashMap<String, Vec<u32>>,
@@ -28,7 +30,8 @@ impl Whole {
     /// Returns `None` if the parts cannot be decoded.
     pub(crate) fn read(parts: &Parts) -> Option<Self> {
         let (_, mut header, encoded) = stored::read(&parts.head, &parts.steps).ok()?;
-        let mut by_cluster: HashMap<_, Vec<_>> = header.clusters.drain(..).map(|name| (name, Vec::new())).collect();
+        let mut by_cluster: HashMap<_, Vec<_>> =
+            header.clusters.drain(..).map(|name| (name, Vec::new())).collect();
         let mut messages = Vec::<(v1::PlanStep, usize)>::with_capacity(encoded.len());
         for (bytes, position) in encoded.into_iter().zip(0..) {
             let mut message = v1::PlanStep::decode(bytes).ok()?;
@@ -40,8 +43,12 @@ impl Whole {
             messages.push((message, first));
         }
         let mut versions = HashMap::new();
-        for v1::ClusterVersion { clusters, design, app_version } in std::mem::take(&mut header.versions) {
-            versions.extend(clusters.into_iter().map(|name| (name, (design.clone(), app_version.clone()))));
+        for v1::ClusterVersion { clusters, design, app_version } in
+            std::mem::take(&mut header.versions)
+        {
+            versions.extend(
+                clusters.into_iter().map(|name| (name, (design.clone(), app_version.clone()))),
+            );
         }
         let clusters_differ = std::mem::take(&mut header.clusters_differ);
         Some(Self { header, clusters_differ, messages, by_cluster, versions })
@@ -57,18 +64,29 @@ impl Whole {
         header
     }
 
-    /// Returns the steps of a cluster. They name no cluster, and what they wait for on other clusters is left out.
+    /// Returns the steps of a cluster. They name no cluster, and what they wait for on other
+    /// clusters is left out.
     pub(super) fn steps(&self, cluster: &str) -> impl Iterator<Item = v1::PlanStep> {
         let mut earlier = HashSet::new();
         self.messages_of(cluster).map(move |(message, first)| {
-            let mut step =
-                v1::PlanStep { depends_on: Vec::new(), runs_after: Vec::new(), variant: None, ..message.clone() };
-            step.runs_after.extend(first.runs_after.iter().filter(|id| earlier.contains(id)).cloned());
+            let mut step = v1::PlanStep {
+                depends_on: Vec::new(),
+                runs_after: Vec::new(),
+                variant: None,
+                ..message.clone()
+            };
+            step.runs_after
+                .extend(first.runs_after.iter().filter(|id| earlier.contains(id)).cloned());
             for id in first.depends_on.iter().filter(|id| earlier.contains(id)) {
-                // The object records its dependencies, so one that only another cluster declares is kept as a mere order.
+                // The object records its dependencies, so one that only another cluster declares is
+                // kept as a mere order.
                 let is_foreign = is_declared(&step.id, id)
-                    && message.variant.as_ref().is_some_and(|variant| !variant.depends_on.contains(id));
-                if is_foreign { &mut step.runs_after } else { &mut step.depends_on }.push(id.clone());
+                    && message
+                        .variant
+                        .as_ref()
+                        .is_some_and(|variant| !variant.depends_on.contains(id));
+                if is_foreign { &mut step.runs_after } else { &mut step.depends_on }
+                    .push(id.clone());
             }
             earlier.insert(&message.id);
             step
@@ -79,9 +97,12 @@ impl Whole {
     pub(super) fn needing_another_cluster(&self, cluster: &str) -> Option<&v1::PlanStep> {
         let own: HashSet<_> = self.messages_of(cluster).map(|(message, _)| &message.id).collect();
         self.messages_of(cluster).map(|(message, _)| message).find(|message| {
-            let needed = message.variant.as_ref().map_or(&message.depends_on, |variant| &variant.depends_on);
+            let needed =
+                message.variant.as_ref().map_or(&message.depends_on, |variant| &variant.depends_on);
             // Where clusters differ, an edge to a hook may be that of another cluster.
-            needed.iter().any(|id| !own.contains(id) && (!self.clusters_differ || is_declared(&message.id, id)))
+            needed.iter().any(|id| {
+                !own.contains(id) && (!self.clusters_differ || is_declared(&message.id, id))
+            })
         })
     }
 

@@ -1,5 +1,6 @@
-//! Computes the digest that a plan had before a client with the protos of an earlier release dropped the fields that it does not
-//! know. Only defaults and derived fields are restored, so a plan that lost anything else still does not match its id.
+//! Computes the digest that a plan had before a client with the protos of an earlier release
+//! dropped the fields that it does not know. Only defaults and derived fields are restored, so a
+//! plan that lost anything else still does not match its id.
 
 use serde::Deserialize;
 use switchyard_proto::{
@@ -11,8 +12,8 @@ use switchyard_proto::{
 
 use crate::plan::ManifestHead;
 
-/// Starts the digest with the restored header. Returns `None` if the header has lost nothing: the planner always fills in the
-/// defaults, so such a client is recognised by their absence.
+/// Starts the digest with the restored header. Returns `None` if the header has lost nothing: the
+/// planner always fills in the defaults, so such a client is recognised by their absence.
 pub(super) fn digest(header: &v1::PlanHeader) -> Option<PlanDigest> {
     let mut options = header.options.clone()?;
     derived::fill_defaults(&mut options);
@@ -42,7 +43,9 @@ pub(super) fn add_step(digest: &mut PlanDigest, step: &mut v1::PlanStep) {
 /// Returns the events of a hook's step that has none.
 pub(super) fn dropped_hook_events(step: &v1::PlanStep) -> Vec<String> {
     match &step.route {
-        Some(Route::Direct(route)) if step.hook_events.is_empty() => hooks::event_names(&step.id, &route.manifest),
+        Some(Route::Direct(route)) if step.hook_events.is_empty() => {
+            hooks::event_names(&step.id, &route.manifest)
+        }
         _ => Vec::new(),
     }
 }
@@ -72,10 +75,16 @@ fn identity(step: &v1::PlanStep) -> Option<v1::ObjectIdentity> {
             (metadata.name, metadata.namespace)
         }
         Route::Adapter(route) => {
-            let Declaration { display_name, configuration } = serde_json::from_str(&route.declaration).ok()?;
+            let Declaration { display_name, configuration } =
+                serde_json::from_str(&route.declaration).ok()?;
             (display_name, configuration.metadata.namespace)
         }
     };
     let is_object = !api_version.is_empty() && !kind.is_empty() && !name.is_empty();
-    is_object.then(|| v1::ObjectIdentity { api_version, kind, namespace: namespace.unwrap_or_default(), name })
+    is_object.then(|| v1::ObjectIdentity {
+        api_version,
+        kind,
+        namespace: namespace.unwrap_or_default(),
+        name,
+    })
 }

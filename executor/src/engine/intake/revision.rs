@@ -1,8 +1,9 @@
 //! A plan as a revision of one cluster, and the way back. This is a stored format.
 //!
-//! A revision has the steps of its cluster alone, so that no cluster holds the secrets of another, and no names of clusters, since
-//! these differ from one kubeconfig to the next. Its header is a `PlanHeader`. Its steps are `PlanStep`s, each after its length as a
-//! varint, compressed with zstd.
+//! A revision has the steps of its cluster alone, so that no cluster holds the secrets of another,
+//! and no names of clusters, since these differ from one kubeconfig to the next. Its header is a
+//! `PlanHeader`. Its steps are `PlanStep`s, each after its length as a varint, compressed with
+//! zstd.
 
 use std::{
     collections::BTreeSet,
@@ -24,11 +25,13 @@ use crate::kubernetes::{client::access, objects::revisions::RevisionContent};
 pub(crate) const FIELD: &str = "stored.revision";
 /// The fastest level, since it takes processor time from the run.
 const LEVEL: i32 = 1;
-/// Matches are searched in the last 2 MiB. The CRDs of one operator repeat each other's schemas, further apart than that level looks.
+/// Matches are searched in the last 2 MiB. The CRDs of one operator repeat each other's schemas,
+/// further apart than that level looks.
 const WINDOW_LOG: u32 = 21;
 /// Bytes that are decompressed at a time.
 const CHUNK: u64 = 1 << 20;
-/// Bytes of a digest that only tells the revisions of one deployment apart. A Lease has one for each of them.
+/// Bytes of a digest that only tells the revisions of one deployment apart. A Lease has one for
+/// each of them.
 const SHORT_DIGEST: usize = 12;
 
 /// Reports whether a plan with this header has to be kept, to become a revision.
@@ -45,15 +48,17 @@ pub(crate) fn digest(plan: &Whole, cluster: &str) -> Option<String> {
     Some(hex::encode(digest.finish()))
 }
 
-/// Returns a digest that is the same for each order of the steps. In a plan for clusters that differ, that order depends on all of
-/// them, and a run of one alone must not become another revision.
+/// Returns a digest that is the same for each order of the steps. In a plan for clusters that
+/// differ, that order depends on all of them, and a run of one alone must not become another
+/// revision.
 pub(crate) fn unordered_digest(plan: &Whole, cluster: &str) -> Option<String> {
     let mut of_steps = BTreeSet::new();
     for mut step in plan.steps(cluster) {
         step.depends_on.retain(|earlier| is_declared(&step.id, earlier));
         step.depends_on.sort_unstable();
         let unordered = v1::PlanStep { runs_after: Vec::new(), wave: 0, ..step };
-        of_steps.insert(ring::digest::digest(&SHA256, &unordered.encode_to_vec()).as_ref().to_vec());
+        of_steps
+            .insert(ring::digest::digest(&SHA256, &unordered.encode_to_vec()).as_ref().to_vec());
     }
     let mut digest = digest_of(&header_of(plan, cluster));
     of_steps.iter().for_each(|of_step| digest.update(of_step));
@@ -73,13 +78,22 @@ pub(crate) fn content(plan: &Whole, cluster: &str) -> Option<RevisionContent> {
 }
 
 fn header_of(plan: &Whole, cluster: &str) -> v1::PlanHeader {
-    let v1::PlanHeader { operation, design, include_dependencies, options, instance, .. } = plan.header(cluster);
-    v1::PlanHeader { operation, design, include_dependencies, options, instance, ..Default::default() }
+    let v1::PlanHeader { operation, design, include_dependencies, options, instance, .. } =
+        plan.header(cluster);
+    v1::PlanHeader {
+        operation,
+        design,
+        include_dependencies,
+        options,
+        instance,
+        ..Default::default()
+    }
 }
 
 /// Begins the digest. It leaves out the options that only say how a plan is carried out.
 fn digest_of(header: &v1::PlanHeader) -> Context {
-    let v1::RunOptions { default_namespace, app_version, .. } = header.options.clone().unwrap_or_default();
+    let v1::RunOptions { default_namespace, app_version, .. } =
+        header.options.clone().unwrap_or_default();
     let options = Some(v1::RunOptions { default_namespace, app_version, ..Default::default() });
     let mut digest = Context::new(&SHA256);
     digest.update(&v1::PlanHeader { options, ..header.clone() }.encode_length_delimited_to_vec());
@@ -87,28 +101,37 @@ fn digest_of(header: &v1::PlanHeader) -> Context {
 }
 
 impl Intake {
-    /// Checks the request for a revision, and returns the cluster to read it from, with the access that has arrived for it.
+    /// Checks the request for a revision, and returns the cluster to read it from, with the access
+    /// that has arrived for it.
     pub(crate) fn source_of_revision<'a>(
         &self,
         stored: &v1::StoredPlan,
         v1::StoredRevision { design_id, namespace, number, clusters }: &'a v1::StoredRevision,
     ) -> Result<(&'a String, access::AccessSource), Error> {
-        if !stored.run_id.is_empty() || (stored.revision.is_some() && !stored.revisions.is_empty()) {
+        if !stored.run_id.is_empty() || (stored.revision.is_some() && !stored.revisions.is_empty())
+        {
             return invalid(FIELD, "set only one of run_id, revision and revisions");
         }
         let fits = |text: &str, most: usize| (1..=most).contains(&text.len());
         match clusters.first() {
-            Some(first) if fits(first, 253) && fits(design_id, 1024) && fits(namespace, 63) && *number > 0 => {
+            Some(first)
+                if fits(first, 253)
+                    && fits(design_id, 1024)
+                    && fits(namespace, 63)
+                    && *number > 0 =>
+            {
                 Ok((first, self.access.get(first).cloned().unwrap_or(access::AccessSource::Name)))
             }
             _ => invalid(
                 FIELD,
-                "design_id, namespace, number and clusters are required, as ListDeployments returns them",
+                "design_id, namespace, number and clusters are required, as ListDeployments \
+                 returns them",
             ),
         }
     }
 
-    /// Takes the part that stands for a revision. `digest` is what the cluster's record says of `content`.
+    /// Takes the part that stands for a revision. `digest` is what the cluster's record says of
+    /// `content`.
     pub(crate) fn take_revision(
         &mut self,
         stored: &v1::StoredPlan,
@@ -120,7 +143,8 @@ impl Intake {
         self.take_decoded(stored, header, steps)
     }
 
-    /// Returns the plan of a revision, for the clusters that the request names. Its memory is reserved.
+    /// Returns the plan of a revision, for the clusters that the request names. Its memory is
+    /// reserved.
     pub(crate) fn open(
         &mut self,
         v1::StoredRevision { design_id, clusters, number, .. }: &v1::StoredRevision,
@@ -129,13 +153,19 @@ impl Intake {
     ) -> Result<(v1::PlanHeader, Vec<v1::PlanStep>), Error> {
         let damaged = || Error::Invalid {
             field: FIELD.into(),
-            what: format!("the Secrets of revision {number} are damaged or were replaced; choose another revision"),
+            what: format!(
+                "the Secrets of revision {number} are damaged or were replaced; choose another \
+                 revision"
+            ),
         };
-        let mut header: v1::PlanHeader = decode("switchyard.v1.PlanHeader", "header", &content.header)?;
+        let mut header: v1::PlanHeader =
+            decode("switchyard.v1.PlanHeader", "header", &content.header)?;
         let mut decoder = zstd::Decoder::new(&*content.steps).map_err(|_| damaged())?;
         let mut all = Vec::new();
         // Memory is reserved as it is needed, since a few bytes can stand for gigabytes.
-        while let read @ 1.. = decoder.by_ref().take(CHUNK).read_to_end(&mut all).map_err(|_| damaged())? {
+        while let read @ 1.. =
+            decoder.by_ref().take(CHUNK).read_to_end(&mut all).map_err(|_| damaged())?
+        {
             self.share.take(read)?;
         }
         let mut found = digest_of(&header);
@@ -143,7 +173,11 @@ impl Intake {
         if hex::encode(found.finish()) != digest {
             return Err(damaged());
         }
-        if header.design.as_ref().is_none_or(|design| crate::plan::design_key(design, "") != design_id) {
+        if header
+            .design
+            .as_ref()
+            .is_none_or(|design| crate::plan::design_key(design, "") != design_id)
+        {
             return invalid(FIELD, format!("revision {number} is a plan of another design"));
         }
         let mut rest = &all[..];
@@ -151,9 +185,12 @@ impl Intake {
         while !rest.is_empty() {
             let length = prost::decode_length_delimiter(&mut rest).map_err(|_| damaged())?;
             let bytes = rest.split_off(..length).ok_or_else(damaged)?;
-            let mut step: v1::PlanStep = decode("switchyard.v1.PlanStep", &format!("steps[{}]", steps.len()), bytes)?;
+            let mut step: v1::PlanStep =
+                decode("switchyard.v1.PlanStep", &format!("steps[{}]", steps.len()), bytes)?;
             clusters_of(&mut step).ok_or_else(damaged)?.clone_from(clusters);
-            self.share.take(step.encoded_len() + size_of_val(&step) + clusters.len() * size_of::<String>())?;
+            self.share.take(
+                step.encoded_len() + size_of_val(&step) + clusters.len() * size_of::<String>(),
+            )?;
             steps.push(step);
         }
         header.clusters.clone_from(clusters);
@@ -167,7 +204,8 @@ impl Intake {
         header: v1::PlanHeader,
         steps: Vec<v1::PlanStep>,
     ) -> Result<Accepted, Error> {
-        let steps: Vec<_> = steps.into_iter().map(|step| Bytes::from(step.encode_to_vec())).collect();
+        let steps: Vec<_> =
+            steps.into_iter().map(|step| Bytes::from(step.encode_to_vec())).collect();
         self.take_again(stored, stored::StoredPlanHead::default(), header, &steps)
     }
 }
@@ -211,8 +249,11 @@ mod tests {
     }
 
     fn stored(design_id: &str) -> v1::StoredPlan {
-        let revision =
-            v1::StoredRevision { design_id: design_id.into(), clusters: vec!["prod".into()], ..Default::default() };
+        let revision = v1::StoredRevision {
+            design_id: design_id.into(),
+            clusters: vec!["prod".into()],
+            ..Default::default()
+        };
         v1::StoredPlan { revision: Some(revision), ..Default::default() }
     }
 
@@ -221,9 +262,14 @@ mod tests {
         for (cluster, wanted) in [("east", &["a", "b"][..]), ("west", &["b"])] {
             let source = source(cluster, |_| ());
             let digest = source.digest().unwrap();
-            let accepted = intake().take_revision(&stored("shop"), &digest, &source.content().unwrap()).unwrap();
+            let accepted = intake()
+                .take_revision(&stored("shop"), &digest, &source.content().unwrap())
+                .unwrap();
             assert_eq!(accepted.plan.steps.iter().map(|step| &step.id).collect::<Vec<_>>(), wanted);
-            assert_eq!(Source { parts: accepted.parts.unwrap(), cluster: "prod".into() }.digest(), Some(digest));
+            assert_eq!(
+                Source { parts: accepted.parts.unwrap(), cluster: "prod".into() }.digest(),
+                Some(digest)
+            );
         }
     }
 
@@ -242,13 +288,26 @@ mod tests {
         let digest = east.digest().unwrap();
         let RevisionContent { header, steps } = east.content().unwrap();
         let with = |steps: Bytes| RevisionContent { header: header.clone(), steps };
-        assert_invalid(intake().take_revision(&stored("other"), &digest, &with(steps.clone())), FIELD);
-        assert_invalid(intake().take_revision(&stored("shop"), &digest, &west.content().unwrap()), FIELD);
+        assert_invalid(
+            intake().take_revision(&stored("other"), &digest, &with(steps.clone())),
+            FIELD,
+        );
+        assert_invalid(
+            intake().take_revision(&stored("shop"), &digest, &west.content().unwrap()),
+            FIELD,
+        );
         for length in 0..steps.len() {
-            assert_invalid(intake().take_revision(&stored("shop"), &digest, &with(steps.slice(..length))), FIELD);
+            assert_invalid(
+                intake().take_revision(&stored("shop"), &digest, &with(steps.slice(..length))),
+                FIELD,
+            );
         }
         let bomb = with(zstd::bulk::compress(&vec![0; 64 << 20], 1).unwrap().into());
-        let refused = Intake::new(Budget::new(1 << 30).share(4 << 20)).take_revision(&stored("shop"), &digest, &bomb);
+        let refused = Intake::new(Budget::new(1 << 30).share(4 << 20)).take_revision(
+            &stored("shop"),
+            &digest,
+            &bomb,
+        );
         assert!(matches!(refused, Err(Error::TooLarge(_))));
     }
 }

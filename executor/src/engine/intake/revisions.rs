@@ -22,7 +22,8 @@ pub(crate) struct RevisionIntake {
 impl RevisionIntake {
     /// Checks the clusters of the request, before any of them is contacted.
     pub(crate) fn new(stored: &v1::StoredPlan) -> Result<Self, Error> {
-        let clusters: Vec<_> = stored.revisions.iter().flat_map(|revision| revision.clusters.clone()).collect();
+        let clusters: Vec<_> =
+            stored.revisions.iter().flat_map(|revision| revision.clusters.clone()).collect();
         if HashSet::<_>::from_iter(&clusters).len() < clusters.len() {
             return invalid(FIELD, "a cluster is named twice; each can go back to one revision");
         }
@@ -70,19 +71,26 @@ fn refusal(conflict: Conflict) -> Error {
     Error::Invalid { field: FIELD.into(), what: conflict.to_string() }
 }
 
-/// Returns the options for a run of two revisions. What one cluster was allowed to take or delete is not allowed on another, and no
-/// cluster gets less time, fewer checks or a shorter history than it had.
+/// Returns the options for a run of two revisions. What one cluster was allowed to take or delete
+/// is not allowed on another, and no cluster gets less time, fewer checks or a shorter history than
+/// it had.
 fn cautious(mut one: v1::RunOptions, other: v1::RunOptions) -> v1::RunOptions {
     if one.existing != other.existing {
-        let refuses_unmarked = [one.existing(), other.existing()].contains(&v1::Existing::RefuseUnmarked);
-        one.set_existing(if refuses_unmarked { v1::Existing::RefuseUnmarked } else { v1::Existing::Refuse });
+        let refuses_unmarked =
+            [one.existing(), other.existing()].contains(&v1::Existing::RefuseUnmarked);
+        one.set_existing(if refuses_unmarked {
+            v1::Existing::RefuseUnmarked
+        } else {
+            v1::Existing::Refuse
+        });
     }
     if (one.prune, one.prune_at_most) != (other.prune, other.prune_at_most) {
         one.set_prune(v1::Prune::Report);
     }
     if one.step_timeout != other.step_timeout {
-        let length =
-            |timeout: Option<_>| timeout.and_then(|timeout| Duration::try_from(timeout).ok()).unwrap_or(ON_CLUSTER);
+        let length = |timeout: Option<_>| {
+            timeout.and_then(|timeout| Duration::try_from(timeout).ok()).unwrap_or(ON_CLUSTER)
+        };
         one.step_timeout = length(one.step_timeout).max(length(other.step_timeout)).try_into().ok();
     }
     one.take_over_managers.retain(|manager| other.take_over_managers.contains(manager));

@@ -1,4 +1,5 @@
-//! Receives the strategy and the plans of a rollout, and accepts them only if every cluster of a stage has one plan.
+//! Receives the strategy and the plans of a rollout, and accepts them only if every cluster of a
+//! stage has one plan.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -16,7 +17,9 @@ use switchyard_service::{
     status::capped,
 };
 
-use super::{Accepted, Error, Intake, bounds, checks, decode, invalid, known, narrow::Whole, start, stored};
+use super::{
+    Accepted, Error, Intake, bounds, checks, decode, invalid, known, narrow::Whole, start, stored,
+};
 use crate::{plan::target::ClusterIx, policy::deployment::Deployment, rollout::outcome::MAX_CAUSE};
 
 const MAX_CLUSTERS: usize = 10_000;
@@ -81,22 +84,35 @@ impl PartialRolloutRequest {
     }
 
     pub(crate) fn take(&mut self, message: KeptStartRolloutRequest) -> Result<(), Error> {
-        // A stage must not run without a setting that this executor does not know, such as a condition for passing.
+        // A stage must not run without a setting that this executor does not know, such as a
+        // condition for passing.
         let part = match &message.strategy {
-            Some(encoded) => Some(Part::Strategy(decode("switchyard.v1.Strategy", "strategy", encoded)?)),
+            Some(encoded) => {
+                Some(Part::Strategy(decode("switchyard.v1.Strategy", "strategy", encoded)?))
+            }
             None => message.other.part,
         };
         match part {
-            None => return invalid("part", "the message is empty; send the strategy or a part of a plan"),
+            None => {
+                return invalid(
+                    "part",
+                    "the message is empty; send the strategy or a part of a plan",
+                );
+            }
             Some(Part::Header(header)) => self.of_plan(OfPlan::Header(header))?,
             Some(Part::Step(step)) => self.of_plan(OfPlan::Step(step))?,
             Some(Part::Trailer(trailer)) => self.of_plan(OfPlan::Trailer(trailer))?,
             Some(Part::Encoded(encoded)) => self.of_plan(OfPlan::Encoded(encoded))?,
             Some(Part::Source(source)) => self.of_plan(OfPlan::Source(source))?,
             Some(Part::Paused(is_paused)) => self.is_paused = is_paused,
-            Some(Part::Join(_)) if self.join.is_some() => return invalid("join", "join was sent twice"),
+            Some(Part::Join(_)) if self.join.is_some() => {
+                return invalid("join", "join was sent twice");
+            }
             Some(Part::Join(join)) if join.source_digest.len() > MAX_SOURCE_DIGEST => {
-                return invalid("join.source_digest", format!("must have at most {MAX_SOURCE_DIGEST} bytes"));
+                return invalid(
+                    "join.source_digest",
+                    format!("must have at most {MAX_SOURCE_DIGEST} bytes"),
+                );
             }
             Some(Part::Join(join)) => self.join = Some(join),
             Some(Part::Start(_)) if self.start != v1::Start::default() => {
@@ -110,7 +126,8 @@ impl PartialRolloutRequest {
                 return invalid("strategy", "the strategy was sent twice");
             }
             Some(Part::Strategy(strategy)) => {
-                let labels: usize = strategy.labeled.iter().map(|cluster| 1 + cluster.labels.len()).sum();
+                let labels: usize =
+                    strategy.labeled.iter().map(|cluster| 1 + cluster.labels.len()).sum();
                 self.share.take(strategy.encoded_len() + labels * OVERHEAD)?;
                 self.share.take(check(&strategy)? * OVERHEAD)?;
                 self.strategy = strategy;
@@ -120,7 +137,10 @@ impl PartialRolloutRequest {
                 if access.source.is_none() || self.access.contains_key(&access.name) {
                     return invalid(
                         "cluster",
-                        format!("send access to `{}` once, with a kubeconfig or a context", access.name),
+                        format!(
+                            "send access to `{}` once, with a kubeconfig or a context",
+                            access.name
+                        ),
                     );
                 }
                 self.access.insert(access.name.clone(), access);
@@ -134,23 +154,37 @@ impl PartialRolloutRequest {
     }
 
     fn of_plan(&mut self, part: OfPlan) -> Result<(), Error> {
-        let intake = self.intake.get_or_insert_with(|| Intake::new(self.budget.share(self.max_bytes)).keeping());
+        let intake = self
+            .intake
+            .get_or_insert_with(|| Intake::new(self.budget.share(self.max_bytes)).keeping());
         let Some(accepted) = intake.take(Some(part))? else { return Ok(()) };
         self.intake = None;
         let plan = &accepted.plan;
         if !plan.deploys() {
-            return invalid("header.operation", "a rollout deploys; use Execute to undeploy or test");
+            return invalid(
+                "header.operation",
+                "a rollout deploys; use Execute to undeploy or test",
+            );
         }
         if self.variants.first().is_some_and(|variant| {
-            variant.deployment.design != plan.design_key() || variant.template.header.dry_run != plan.dry_run
+            variant.deployment.design != plan.design_key()
+                || variant.template.header.dry_run != plan.dry_run
         }) {
-            return invalid("header", "the plans of a rollout must be of one design, and either all dry runs or none");
+            return invalid(
+                "header",
+                "the plans of a rollout must be of one design, and either all dry runs or none",
+            );
         }
-        let whole = accepted.parts.as_ref().and_then(Whole::read).expect("the intake has decoded and kept the parts");
+        let whole = accepted
+            .parts
+            .as_ref()
+            .and_then(Whole::read)
+            .expect("the intake has decoded and kept the parts");
         let mut positions = HashMap::new();
         for (at, name) in plan.clusters.iter_enumerated() {
-            let position =
-                *positions.entry((plan.content_on(at), plan.sources.position(at))).or_insert(self.variants.len());
+            let position = *positions
+                .entry((plan.content_on(at), plan.sources.position(at)))
+                .or_insert(self.variants.len());
             if position == self.variants.len() {
                 let variant = variant(&accepted, &whole, at)?;
                 self.share.take(2 * variant.template.encoded_len() + plan.steps.len())?;
@@ -179,11 +213,20 @@ impl PartialRolloutRequest {
             for name in &stage.clusters {
                 named.insert(name);
                 match (self.planned.get(name), self.unplanned.contains_key(name)) {
-                    (None, false) => return Err(Error::Incomplete(format!("no plan for cluster `{name}` was sent"))),
-                    (Some(_), true) => return invalid("unplanned.name", format!("cluster `{name}` has a plan")),
-                    (Some(variant), _) if stage.run_tests && !self.variants[*variant as usize].has_tests => {
+                    (None, false) => {
+                        return Err(Error::Incomplete(format!(
+                            "no plan for cluster `{name}` was sent"
+                        )));
+                    }
+                    (Some(_), true) => {
+                        return invalid("unplanned.name", format!("cluster `{name}` has a plan"));
+                    }
+                    (Some(variant), _)
+                        if stage.run_tests && !self.variants[*variant as usize].has_tests =>
+                    {
                         let what = format!(
-                            "stage {} is to run tests, but no test hook would run on cluster `{name}`",
+                            "stage {} is to run tests, but no test hook would run on cluster \
+                             `{name}`",
                             stage.name
                         );
                         return invalid(format!("strategy.stages[{ix}].run_tests"), what);
@@ -201,23 +244,32 @@ impl PartialRolloutRequest {
         {
             return invalid(
                 "strategy",
-                format!("cluster `{}` is neither in a stage nor in `without_stage`", capped(name, 253)),
+                format!(
+                    "cluster `{}` is neither in a stage nor in `without_stage`",
+                    capped(name, 253)
+                ),
             );
         }
         Ok(self)
     }
 }
 
-fn variant(Accepted { plan, header, .. }: &Accepted, whole: &Whole, at: ClusterIx) -> Result<Variant, Error> {
+fn variant(
+    Accepted { plan, header, .. }: &Accepted,
+    whole: &Whole,
+    at: ClusterIx,
+) -> Result<Variant, Error> {
     let cluster = &plan.clusters[at];
     if let Some(step) = whole.needing_another_cluster(cluster) {
         let what = format!(
-            "{} depends on a component that is not on cluster `{cluster}`; a rollout deploys each cluster alone",
+            "{} depends on a component that is not on cluster `{cluster}`; a rollout deploys each \
+             cluster alone",
             step.component.as_ref().map_or("", |component| &component.name)
         );
         return invalid("step.depends_on", what);
     }
-    let steps: Vec<_> = whole.steps(cluster).map(|step| Bytes::from(step.encode_to_vec())).collect();
+    let steps: Vec<_> =
+        whole.steps(cluster).map(|step| Bytes::from(step.encode_to_vec())).collect();
     if steps.is_empty() {
         return invalid(
             "header.clusters",
@@ -235,7 +287,8 @@ fn variant(Accepted { plan, header, .. }: &Accepted, whole: &Whole, at: ClusterI
     let has_tests = plan.options.hooks != v1::Hooks::Never
         && plan.hooks_on(at).any(|(_, hook)| hook.spec.events.contains(&hooks::Event::Test));
     let source = plan.sources.on(at).cloned();
-    let template = Template { header, steps: stored::EncodedSteps { steps }.encode_to_vec().into(), source };
+    let template =
+        Template { header, steps: stored::EncodedSteps { steps }.encode_to_vec().into(), source };
     Ok(Variant { template, deployment: Deployment::of(plan, at), has_tests })
 }
 
@@ -250,11 +303,17 @@ fn check(strategy: &v1::Strategy) -> Result<usize, Error> {
         );
     }
     for (ix, stage) in stages.iter().enumerate() {
-        let is_soak =
-            |soak| Duration::try_from(soak).is_ok_and(|length| length <= LONGEST_SOAK && length.try_into() == Ok(soak));
+        let is_soak = |soak| {
+            Duration::try_from(soak)
+                .is_ok_and(|length| length <= LONGEST_SOAK && length.try_into() == Ok(soak))
+        };
         for (field, holds, what) in [
             ("name", start::is_name(&stage.name), "must be 1 to 63 letters, digits and `-_./`"),
-            ("name", stages[..ix].iter().all(|other| other.name != stage.name), "an earlier stage has this name"),
+            (
+                "name",
+                stages[..ix].iter().all(|other| other.name != stage.name),
+                "an earlier stage has this name",
+            ),
             ("clusters", !stage.clusters.is_empty(), "a stage needs a cluster"),
             ("soak", stage.soak.is_none_or(is_soak), "must be between 0 and 30 days"),
             ("separate_approver", stage.approval || !stage.separate_approver, "needs `approval`"),
@@ -268,7 +327,8 @@ fn check(strategy: &v1::Strategy) -> Result<usize, Error> {
     for name in stages.iter().flat_map(|stage| &stage.clusters).chain(without_stage) {
         if !(1..=253).contains(&name.len()) || !seen.insert(name) || seen.len() > MAX_CLUSTERS {
             let what = format!(
-                "cluster `{}`: name at most {MAX_CLUSTERS} clusters, each once and with 1 to 253 bytes",
+                "cluster `{}`: name at most {MAX_CLUSTERS} clusters, each once and with 1 to 253 \
+                 bytes",
                 capped(name, 253)
             );
             return invalid("strategy", what);

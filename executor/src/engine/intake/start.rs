@@ -1,5 +1,5 @@
-//! Limits for a run's request id and labels. They are repeated in events, spans and the log, so they must be short and must not
-//! break a line.
+//! Limits for a run's request id and labels. They are repeated in events, spans and the log, so
+//! they must be short and must not break a line.
 
 use switchyard_proto::v1;
 
@@ -14,8 +14,12 @@ const MAX_KEY: usize = 63;
 const MAX_VALUE: usize = 255;
 
 pub(super) fn check(v1::Start { request_id, labels }: &v1::Start) -> Result<(), Error> {
-    if request_id.len() > MAX_REQUEST_ID || !request_id.bytes().all(|byte| is_plain(byte) || byte == b':') {
-        let what = format!("a request id is at most {MAX_REQUEST_ID} bytes of letters, digits and `-_.:/`");
+    if request_id.len() > MAX_REQUEST_ID
+        || !request_id.bytes().all(|byte| is_plain(byte) || byte == b':')
+    {
+        let what = format!(
+            "a request id is at most {MAX_REQUEST_ID} bytes of letters, digits and `-_.:/`"
+        );
         return invalid("start.request_id", what);
     }
     if labels.len() > MAX_LABELS {
@@ -27,11 +31,14 @@ pub(super) fn check(v1::Start { request_id, labels }: &v1::Start) -> Result<(), 
     labels.sort_unstable();
     for (key, value) in labels {
         if key.is_empty() || key.len() > MAX_KEY || !key.bytes().all(is_plain) {
-            let what = format!("the key of a label is 1 to {MAX_KEY} bytes of letters, digits and `-_./`");
+            let what =
+                format!("the key of a label is 1 to {MAX_KEY} bytes of letters, digits and `-_./`");
             return invalid("start.labels", what);
         }
         if value.len() > MAX_VALUE || value.chars().any(char::is_control) {
-            let what = format!("the value of a label is at most {MAX_VALUE} bytes, without control characters");
+            let what = format!(
+                "the value of a label is at most {MAX_VALUE} bytes, without control characters"
+            );
             return invalid(format!("start.labels[{key}]"), what);
         }
     }
@@ -52,7 +59,8 @@ mod tests {
     use super::*;
 
     fn start(request_id: &str, labels: &[(&str, &str)]) -> v1::Start {
-        let labels = labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        let labels =
+            labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         v1::Start { request_id: request_id.into(), labels }
     }
 

@@ -1,7 +1,8 @@
-//! A plan as the store keeps it, and the way back: for an executor that takes its run over, and for a new run of it.
+//! A plan as the store keeps it, and the way back: for an executor that takes its run over, and for
+//! a new run of it.
 //!
-//! The messages below are a stored format, so fields may only be added. A stored plan passes the same checks as one that
-//! arrives in a stream.
+//! The messages below are a stored format, so fields may only be added. A stored plan passes the
+//! same checks as one that arrives in a stream.
 
 use std::fmt;
 
@@ -46,7 +47,8 @@ pub(super) struct StoredPlanHead {
     /// Names of the clusters that came with a kubeconfig.
     #[prost(string, repeated, tag = "3")]
     with_kubeconfig: Vec<String>,
-    /// Whether the steps name no cluster and are for those of the header, so that the runs of a rollout can share them.
+    /// Whether the steps name no cluster and are for those of the header, so that the runs of a
+    /// rollout can share them.
     #[prost(bool, tag = "4")]
     shares_steps: bool,
     #[prost(message, repeated, tag = "5")]
@@ -75,7 +77,9 @@ impl Parts {
         for part in parts {
             match part.kind() {
                 v1::PlanPartKind::Header => _ = encoder.header(part.bytes.clone()),
-                v1::PlanPartKind::Step => _ = encoder.step(&v1::PlanStep::default(), Some(&part.bytes)),
+                v1::PlanPartKind::Step => {
+                    _ = encoder.step(&v1::PlanStep::default(), Some(&part.bytes))
+                }
                 v1::PlanPartKind::Trailer | v1::PlanPartKind::Unspecified => {}
             }
         }
@@ -137,8 +141,14 @@ impl PartsEncoder {
     }
 }
 
-/// Returns the plan of a run that is taken over, with the same id and access. It has no start and no expectations.
-pub(crate) fn restore(share: Share, head: &[u8], steps: &Bytes, secrets: &[u8]) -> Result<Accepted, Error> {
+/// Returns the plan of a run that is taken over, with the same id and access. It has no start and
+/// no expectations.
+pub(crate) fn restore(
+    share: Share,
+    head: &[u8],
+    steps: &Bytes,
+    secrets: &[u8],
+) -> Result<Accepted, Error> {
     let (mut head, header, steps) = read(head, steps)?;
     let mut intake = Intake::new(share);
     intake.take(encoded(v1::PlanPartKind::Header, std::mem::take(&mut head.header)))?;
@@ -151,7 +161,8 @@ pub(crate) fn restore(share: Share, head: &[u8], steps: &Bytes, secrets: &[u8]) 
 }
 
 impl Intake {
-    /// Takes the part that stands for the plan of an earlier run. `head` and `steps` are that run's [`Parts`].
+    /// Takes the part that stands for the plan of an earlier run. `head` and `steps` are that run's
+    /// [`Parts`].
     pub(crate) fn take_stored(
         &mut self,
         stored: &v1::StoredPlan,
@@ -171,7 +182,10 @@ impl Intake {
         steps: &[Bytes],
     ) -> Result<Accepted, Error> {
         if self.header.is_some() {
-            return invalid("stored", "a stored plan was sent after a header; a stream carries one plan");
+            return invalid(
+                "stored",
+                "a stored plan was sent after a header; a stream carries one plan",
+            );
         }
         // The clusters are no longer as they were when the chart was rendered.
         for source in &mut head.sources {
@@ -203,8 +217,12 @@ impl Intake {
         header: &v1::PlanHeader,
         steps: &[Bytes],
     ) -> Result<Accepted, Error> {
-        if let Some(name) = head.with_kubeconfig.iter().find(|name| !self.access.contains_key(*name)) {
-            let what = format!("that run reached `{name}` with a kubeconfig, which is not kept; send it again");
+        if let Some(name) =
+            head.with_kubeconfig.iter().find(|name| !self.access.contains_key(*name))
+        {
+            let what = format!(
+                "that run reached `{name}` with a kubeconfig, which is not kept; send it again"
+            );
             return invalid("cluster", what);
         }
         for access in head.contexts {
@@ -218,32 +236,41 @@ impl Intake {
         for step in steps {
             self.take(encoded(v1::PlanPartKind::Step, step.to_vec()))?;
         }
-        self.trailer(&v1::PlanTrailer { plan_id: header.plan_id.clone(), step_count: header.step_count })
+        self.trailer(&v1::PlanTrailer {
+            plan_id: header.plan_id.clone(),
+            step_count: header.step_count,
+        })
     }
 }
 
 /// Returns the header for a new run of a plan, without an id.
 fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::PlanHeader, Error> {
     if header.dry_run {
-        return invalid(FIELD, "that run was a dry run, so its plan was never deployed; name a run that deployed");
+        return invalid(
+            FIELD,
+            "that run was a dry run, so its plan was never deployed; name a run that deployed",
+        );
     }
     if header.operation() != v1::Operation::Deploy {
         return invalid(FIELD, "that run was an undeploy or a test; name a run that deployed");
     }
     let prune: v1::Prune = known(stored.prune, "stored.prune")?;
     if header.partial && prune == v1::Prune::Delete {
-        let what = "that run deployed only some components, so nothing can be pruned; leave prune out, or name a run \
-                    of the whole design";
+        let what = "that run deployed only some components, so nothing can be pruned; leave prune \
+                    out, or name a run of the whole design";
         return invalid("stored.prune", what);
     }
     let options = header.options.get_or_insert_default();
     if prune != v1::Prune::Unspecified {
         options.set_prune(prune);
     }
-    if known::<v1::OnFailure>(stored.on_failure, "stored.on_failure")? != v1::OnFailure::Unspecified {
+    if known::<v1::OnFailure>(stored.on_failure, "stored.on_failure")? != v1::OnFailure::Unspecified
+    {
         options.on_failure = stored.on_failure;
     }
-    if known::<v1::OnDisconnect>(stored.on_disconnect, "stored.on_disconnect")? != v1::OnDisconnect::Unspecified {
+    if known::<v1::OnDisconnect>(stored.on_disconnect, "stored.on_disconnect")?
+        != v1::OnDisconnect::Unspecified
+    {
         options.on_disconnect = stored.on_disconnect;
     }
     options.prune_at_most = stored.prune_at_most.unwrap_or(options.prune_at_most);
@@ -280,10 +307,18 @@ fn again(mut header: v1::PlanHeader, stored: &v1::StoredPlan) -> Result<v1::Plan
         }
         super::check_managers(&options.take_over_managers, "stored.take_over_managers")?;
     }
-    Ok(v1::PlanHeader { plan_id: String::new(), traceparent: String::new(), dry_run: stored.dry_run, ..header })
+    Ok(v1::PlanHeader {
+        plan_id: String::new(),
+        traceparent: String::new(),
+        dry_run: stored.dry_run,
+        ..header
+    })
 }
 
-pub(super) fn read(head: &[u8], steps: &Bytes) -> Result<(StoredPlanHead, v1::PlanHeader, Vec<Bytes>), Error> {
+pub(super) fn read(
+    head: &[u8],
+    steps: &Bytes,
+) -> Result<(StoredPlanHead, v1::PlanHeader, Vec<Bytes>), Error> {
     let head = StoredPlanHead::decode(head).or_else(|_| damaged())?;
     let header: v1::PlanHeader = decode("switchyard.v1.PlanHeader", "header", &head.header)?;
     let steps = split(steps, head.shares_steps.then_some(&header.clusters))?;
@@ -302,7 +337,8 @@ fn split(steps: &Bytes, clusters: Option<&Vec<String>>) -> Result<Vec<Bytes>, Er
     each.collect()
 }
 
-/// Returns the plan for a run of a rollout. `shared` are encoded [`EncodedSteps`] that name no cluster.
+/// Returns the plan for a run of a rollout. `shared` are encoded [`EncodedSteps`] that name no
+/// cluster.
 pub(crate) fn of_rollout(
     share: Share,
     mut header: v1::PlanHeader,
@@ -381,7 +417,9 @@ mod tests {
 
     fn as_bytes(part: Part) -> Part {
         match part {
-            Part::Header(header) => encoded(v1::PlanPartKind::Header, header.encode_to_vec()).unwrap(),
+            Part::Header(header) => {
+                encoded(v1::PlanPartKind::Header, header.encode_to_vec()).unwrap()
+            }
             Part::Step(step) => encoded(v1::PlanPartKind::Step, step.encode_to_vec()).unwrap(),
             other => other,
         }
@@ -399,7 +437,11 @@ mod tests {
         restore(share(), &parts.head, &parts.steps, &parts.secrets)
     }
 
-    fn run_again(parts: &Parts, before: Vec<Part>, stored: &v1::StoredPlan) -> Result<Accepted, Error> {
+    fn run_again(
+        parts: &Parts,
+        before: Vec<Part>,
+        stored: &v1::StoredPlan,
+    ) -> Result<Accepted, Error> {
         let mut intake = intake().keeping();
         for part in before {
             assert!(intake.take(Some(part)).unwrap().is_none());
@@ -409,14 +451,19 @@ mod tests {
 
     #[test]
     fn restored_plan_has_the_same_id_steps_and_access() {
-        let parts = || [kubeconfig("east"), context("west", "prod")].into_iter().chain(plan(|_| ()));
+        let parts =
+            || [kubeconfig("east"), context("west", "prod")].into_iter().chain(plan(|_| ()));
         let first = accept(intake().keeping(), parts());
         let kept = first.parts.unwrap();
         let second = restored(&kept).unwrap();
         assert_eq!((&second.header, second.plan.steps.len()), (&first.header, 2));
         assert_eq!(
             second.access.raw,
-            [AccessSource::Kubeconfig("canary".into()), AccessSource::Context("prod".into()), AccessSource::Name]
+            [
+                AccessSource::Kubeconfig("canary".into()),
+                AccessSource::Context("prod".into()),
+                AccessSource::Name
+            ]
         );
         let has_canary = |bytes: &Bytes| bytes.windows(6).any(|window| window == b"canary");
         assert_eq!([&kept.head, &kept.steps, &kept.secrets].map(has_canary), [false, false, true]);
@@ -456,7 +503,9 @@ mod tests {
     fn kept_parts_are_charged_once() {
         let held = |intake, parts: Vec<Part>| accept(intake, parts).share.held();
         let Parts { steps, .. } = keep(plan(|_| ()));
-        assert!(held(intake().keeping(), plan(|_| ())) > held(intake(), plan(|_| ())) + steps.len());
+        assert!(
+            held(intake().keeping(), plan(|_| ())) > held(intake(), plan(|_| ())) + steps.len()
+        );
         let bytes = || plan(|_| ()).into_iter().map(as_bytes).collect();
         assert!(held(intake().keeping(), bytes()) < held(intake(), bytes()) + steps.len());
     }
@@ -465,7 +514,9 @@ mod tests {
     fn parts_that_are_cut_or_of_another_plan_are_refused() {
         let kept = keep(plan(|_| ()));
         for length in 0..kept.steps.len() {
-            assert!(restored(&Parts { steps: kept.steps.slice(..length), ..kept.clone() }).is_err());
+            assert!(
+                restored(&Parts { steps: kept.steps.slice(..length), ..kept.clone() }).is_err()
+            );
         }
         for length in 0..kept.head.len() {
             assert!(restored(&Parts { head: kept.head.slice(..length), ..kept.clone() }).is_err());
@@ -511,9 +562,15 @@ mod tests {
             ..Default::default()
         };
         assert_eq!((other.plan.dry_run, &other.header.options), (true, &Some(expected)));
-        assert_eq!(other.plan.id, digest::plan_id(&other.header, &[step("a", &[]), step("b", &["a"])]));
+        assert_eq!(
+            other.plan.id,
+            digest::plan_id(&other.header, &[step("a", &[]), step("b", &["a"])])
+        );
         let parts = other.parts.unwrap();
-        assert_eq!((&parts.steps, &restored(&parts).unwrap().plan.id), (&kept.steps, &other.plan.id));
+        assert_eq!(
+            (&parts.steps, &restored(&parts).unwrap().plan.id),
+            (&kept.steps, &other.plan.id)
+        );
     }
 
     #[test]
@@ -522,8 +579,12 @@ mod tests {
         let kept = keep(before.into_iter().chain(plan(|_| ())));
         let stored = v1::StoredPlan::default();
         assert_invalid(run_again(&kept, vec![], &stored), "cluster");
-        assert_invalid(run_again(&kept, vec![kubeconfig("east"), kubeconfig("south")], &stored), "cluster.name");
-        let accepted = run_again(&kept, vec![kubeconfig("east"), context("north", "new")], &stored).unwrap();
+        assert_invalid(
+            run_again(&kept, vec![kubeconfig("east"), kubeconfig("south")], &stored),
+            "cluster.name",
+        );
+        let accepted =
+            run_again(&kept, vec![kubeconfig("east"), context("north", "new")], &stored).unwrap();
         assert_eq!(
             accepted.access.raw[1..],
             [AccessSource::Context("prod".into()), AccessSource::Context("new".into())]
@@ -534,7 +595,10 @@ mod tests {
     #[test]
     fn run_that_is_no_state_to_return_to_is_refused() {
         let stored = v1::StoredPlan::default();
-        assert_invalid(run_again(&keep(plan(|header| header.dry_run = true)), vec![], &stored), FIELD);
+        assert_invalid(
+            run_again(&keep(plan(|header| header.dry_run = true)), vec![], &stored),
+            FIELD,
+        );
         let undeploy = keep(plan(|header| header.set_operation(v1::Operation::Undeploy)));
         assert_invalid(run_again(&undeploy, vec![], &stored), FIELD);
         let partial = keep(plan(|header| header.partial = true));
@@ -542,8 +606,10 @@ mod tests {
         let prunes = v1::StoredPlan { prune: v1::Prune::Delete.into(), ..Default::default() };
         assert_invalid(run_again(&partial, vec![], &prunes), "stored.prune");
         assert_invalid(run_again(&partial, plan(|_| ())[..1].to_vec(), &stored), "stored");
-        let many =
-            v1::StoredPlan { take_over_managers: (0..33).map(|n| n.to_string()).collect(), ..Default::default() };
+        let many = v1::StoredPlan {
+            take_over_managers: (0..33).map(|n| n.to_string()).collect(),
+            ..Default::default()
+        };
         assert_invalid(run_again(&partial, vec![], &many), "stored.take_over_managers");
         assert!(matches!(intake().take(Some(Part::Stored(stored))), Err(Error::Invalid { .. })));
     }

@@ -23,7 +23,10 @@ fn plan(steps: Vec<v1::PlanStep>) -> Vec<Part> {
 }
 
 /// Does the same for a plan whose header was changed.
-pub(crate) fn plan_with(steps: Vec<v1::PlanStep>, change: impl FnOnce(&mut v1::PlanHeader)) -> Vec<Part> {
+pub(crate) fn plan_with(
+    steps: Vec<v1::PlanStep>,
+    change: impl FnOnce(&mut v1::PlanHeader),
+) -> Vec<Part> {
     let mut header = v1::PlanHeader {
         operation: v1::Operation::Deploy.into(),
         clusters: vec!["east".into()],
@@ -32,7 +35,8 @@ pub(crate) fn plan_with(steps: Vec<v1::PlanStep>, change: impl FnOnce(&mut v1::P
     };
     change(&mut header);
     header.plan_id = digest::plan_id(&header, &steps);
-    let trailer = v1::PlanTrailer { plan_id: header.plan_id.clone(), step_count: header.step_count };
+    let trailer =
+        v1::PlanTrailer { plan_id: header.plan_id.clone(), step_count: header.step_count };
     let mut parts = vec![Part::Header(header)];
     parts.extend(steps.into_iter().map(Part::Step));
     parts.push(Part::Trailer(trailer));
@@ -123,7 +127,10 @@ fn each_breach_of_the_protocol_is_named() {
     assert_invalid(feed(plan(vec![step("a", &[]), step("a", &[])])), "steps[1].id");
     assert_invalid(feed(plan(vec![step("a", &["b"]), step("b", &[])])), "steps[0].depends_on");
     assert_invalid(feed(plan(vec![step("a", &["a"])])), "steps[0].depends_on");
-    assert_invalid(feed(plan(vec![v1::PlanStep { route: None, ..step("a", &[]) }])), "steps[0].route");
+    assert_invalid(
+        feed(plan(vec![v1::PlanStep { route: None, ..step("a", &[]) }])),
+        "steps[0].route",
+    );
     let mut more = plan(vec![step("a", &[])]);
     more.insert(2, Part::Step(step("b", &[])));
     assert_invalid(feed(more), "step");
@@ -213,7 +220,10 @@ fn what_this_executor_does_not_know_is_refused_by_name() {
     }
     let options = v1::RunOptions { on_disconnect: 9, ..Default::default() };
     let parts = plan_with(vec![step("a", &[])], |header| header.options = Some(options));
-    assert_eq!(feed(parts).err(), Some(Error::TooNew(vec!["header.options.on_disconnect: value 9".into()])));
+    assert_eq!(
+        feed(parts).err(),
+        Some(Error::TooNew(vec!["header.options.on_disconnect: value 9".into()]))
+    );
 }
 
 #[test]
@@ -233,10 +243,13 @@ fn altered_bytes_are_found_out() {
 /// Case 270: positions never wrap.
 #[test]
 fn more_adapters_than_can_be_numbered_are_refused() {
-    let through = |port: usize| through(&format!("mesh-{}", port / 60_000), (port % 60_000 + 1) as u32, "{}");
+    let through =
+        |port: usize| through(&format!("mesh-{}", port / 60_000), (port % 60_000 + 1) as u32, "{}");
     let most = MAX_TARGETS - 1;
     let accepted = feed(plan((0..most).map(through).collect())).unwrap();
-    let Work::Adapter(last) = accepted.plan.steps[StepIx::from(most - 1)].first() else { panic!("not an adapter") };
+    let Work::Adapter(last) = accepted.plan.steps[StepIx::from(most - 1)].first() else {
+        panic!("not an adapter")
+    };
     assert_eq!((last.address, accepted.plan.adapters.len()), (AdapterIx::from(most - 1), most));
     let refused = feed(plan((0..=most).map(through).collect()));
     assert!(matches!(refused, Err(Error::TooLarge(_))), "{refused:?}");
@@ -280,7 +293,9 @@ fn all_that_is_kept_is_counted() {
 #[test]
 fn access_is_bounded_before_the_header_and_named_by_it_afterwards() {
     let early = (0..100).map(|number| with_kubeconfig(&number.to_string(), 1_000_000)).collect();
-    assert!(matches!(feed(early), Err(Error::TooLarge(what)) if what.contains("send the header first")));
+    assert!(
+        matches!(feed(early), Err(Error::TooLarge(what)) if what.contains("send the header first"))
+    );
     assert!(matches!(feed(vec![with_kubeconfig("east", 1 << 20)]), Err(Error::TooLarge(_))));
     let many = (0..=10_000).map(|number| access(&number.to_string())).collect();
     assert!(matches!(feed(many), Err(Error::TooLarge(_))));
@@ -299,11 +314,15 @@ fn plan_that_finds_no_room_is_distinguished_from_one_that_is_too_large() {
     };
     let _others = {
         let mut share = budget.share(1 << 20);
-        assert!(matches!(held(1000), Some(Error::TooLarge(what)) if what.contains("--max-plan-bytes")));
+        assert!(
+            matches!(held(1000), Some(Error::TooLarge(what)) if what.contains("--max-plan-bytes"))
+        );
         share.take_anyway(1_000_000);
         share
     };
-    assert!(matches!(held(1 << 20), Some(Error::NoRoom(what)) if what.contains("--max-held-bytes")));
+    assert!(
+        matches!(held(1 << 20), Some(Error::NoRoom(what)) if what.contains("--max-held-bytes"))
+    );
 }
 
 #[test]
@@ -355,7 +374,10 @@ fn start_comes_first_and_once() {
 fn clusters_have_different_names_that_are_not_empty() {
     for clusters in [vec!["east", "east"], vec!["east", ""], vec![""]] {
         let clusters = clusters.into_iter().map(String::from).collect();
-        assert_invalid(feed(plan_with(vec![], |header| header.clusters = clusters)), "header.clusters");
+        assert_invalid(
+            feed(plan_with(vec![], |header| header.clusters = clusters)),
+            "header.clusters",
+        );
     }
 }
 
@@ -389,7 +411,10 @@ fn expectations_are_about_objects_of_the_plan() {
         feed(parts)
     };
     let expected = expect(&[("a", "east")]).unwrap().expected;
-    assert_eq!(expected.into_iter().collect::<Vec<_>>(), [((StepIx(0), ClusterIx(0)), "token".to_owned())]);
+    assert_eq!(
+        expected.into_iter().collect::<Vec<_>>(),
+        [((StepIx(0), ClusterIx(0)), "token".to_owned())]
+    );
     assert_invalid(expect(&[("b", "east")]), "expect.step_id");
     assert_invalid(expect(&[("mesh:1", "east")]), "expect.step_id");
     assert_invalid(expect(&[("a", "west")]), "expect.cluster");
@@ -418,10 +443,14 @@ fn adapter_address_must_be_usable_unless_nobody_is_called() {
         feed(plan_with(vec![through(host, port, "{}")], |header| header.dry_run = dry_run))
     };
     assert!(run("mesh", 65_535, false).is_ok() && run("mesh", 1, true).is_ok());
-    for (host, port) in [("", 1), ("a b", 1), ("user@mesh", 1), ("mesh/path", 1), ("mesh", 0), ("mesh", 65_536)] {
+    for (host, port) in
+        [("", 1), ("a b", 1), ("user@mesh", 1), ("mesh/path", 1), ("mesh", 0), ("mesh", 65_536)]
+    {
         assert!(matches!(run(host, port, false), Err(Error::Address { .. })), "{host}:{port}");
         let accepted = run(host, port, true).unwrap();
-        let Work::Adapter(adapter) = accepted.plan.steps[StepIx(0)].first() else { panic!("not an adapter") };
+        let Work::Adapter(adapter) = accepted.plan.steps[StepIx(0)].first() else {
+            panic!("not an adapter")
+        };
         assert_eq!(adapter.port, 0);
     }
 }
@@ -437,14 +466,20 @@ fn object_of_an_adapters_component_is_the_one_that_is_declared() {
         })
     };
     let object = |declaration: serde_json::Value, identity: Option<v1::ObjectIdentity>| {
-        let steps = vec![v1::PlanStep { object: identity, ..through("mesh", 1, &declaration.to_string()) }];
+        let steps =
+            vec![v1::PlanStep { object: identity, ..through("mesh", 1, &declaration.to_string()) }];
         let accepted = feed(plan(steps)).unwrap();
         let object = accepted.plan.steps[StepIx(0)].first().object();
         object.map(|object| serde_json::from_slice::<serde_json::Value>(&object.manifest).unwrap())
     };
     let of_declaration = object(declared("web", "Route", "a/v1"), None).unwrap();
     let metadata = serde_json::json!({"namespace": "shop", "name": "web"});
-    let wanted = serde_json::json!({"apiVersion": "a/v1", "kind": "Route", "metadata": metadata, "spec": {"a": 1}});
+    let wanted = serde_json::json!({
+        "apiVersion": "a/v1",
+        "kind": "Route",
+        "metadata": metadata,
+        "spec": {"a": 1},
+    });
     assert_eq!(of_declaration, wanted);
     // The planner's word counts.
     let identity = v1::ObjectIdentity {
@@ -454,27 +489,44 @@ fn object_of_an_adapters_component_is_the_one_that_is_declared() {
         ..Default::default()
     };
     let of_planner = object(declared("web", "Route", "a/v1"), Some(identity)).unwrap();
-    let wanted =
-        serde_json::json!({"apiVersion": "b/v1", "kind": "Gate", "metadata": {"name": "other"}, "spec": {"a": 1}});
+    let wanted = serde_json::json!({
+        "apiVersion": "b/v1",
+        "kind": "Gate",
+        "metadata": {"name": "other"},
+        "spec": {"a": 1},
+    });
     assert_eq!(of_planner, wanted);
-    for incomplete in [declared("", "Route", "a/v1"), declared("web", "", "a/v1"), declared("web", "Route", "")] {
+    for incomplete in
+        [declared("", "Route", "a/v1"), declared("web", "", "a/v1"), declared("web", "Route", "")]
+    {
         assert_eq!(object(incomplete, None), None);
     }
 }
 
 #[test]
 fn kubeconfig_is_not_printed() {
-    let sources = [AccessSource::Kubeconfig("canary".into()), AccessSource::Context("east".into()), AccessSource::Name];
+    let sources = [
+        AccessSource::Kubeconfig("canary".into()),
+        AccessSource::Context("east".into()),
+        AccessSource::Name,
+    ];
     assert_eq!(format!("{sources:?}"), r#"[Kubeconfig([redacted]), Context("east"), Name]"#);
 }
 
 #[test]
 fn options_that_are_not_set_have_their_defaults() {
     let with = |options: v1::RunOptions| {
-        feed(plan_with(vec![], |header| header.options = Some(options))).unwrap().plan.options.clone()
+        feed(plan_with(vec![], |header| header.options = Some(options)))
+            .unwrap()
+            .plan
+            .options
+            .clone()
     };
     let unset = with(v1::RunOptions::default());
-    assert_eq!((unset.prune_at_most, unset.max_in_flight, unset.default_namespace.as_str()), (None, None, "default"));
+    assert_eq!(
+        (unset.prune_at_most, unset.max_in_flight, unset.default_namespace.as_str()),
+        (None, None, "default")
+    );
     assert!(!unset.wait_until_ready && !unset.continues_without_client);
     let set = with(v1::RunOptions {
         prune_at_most: 1,
@@ -484,7 +536,10 @@ fn options_that_are_not_set_have_their_defaults() {
         on_disconnect: v1::OnDisconnect::Continue.into(),
         ..Default::default()
     });
-    assert_eq!((set.prune_at_most, set.max_in_flight, set.default_namespace.as_str()), (Some(1), Some(1), "shop"));
+    assert_eq!(
+        (set.prune_at_most, set.max_in_flight, set.default_namespace.as_str()),
+        (Some(1), Some(1), "shop")
+    );
     assert!(set.wait_until_ready && set.continues_without_client);
     let required = with(v1::RunOptions { require_ready: true, ..Default::default() });
     assert!(required.wait_until_ready, "who requires it waits for it");

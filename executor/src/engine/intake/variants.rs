@@ -1,4 +1,5 @@
-//! Checks what a plan says of clusters that differ: the variants of its steps, and the versions in its header.
+//! Checks what a plan says of clusters that differ: the variants of its steps, and the versions in
+//! its header.
 
 use std::collections::{HashMap, HashSet};
 
@@ -26,7 +27,9 @@ impl Further {
 
     /// Reports whether a message is a further variant of `last`.
     pub(super) fn continues(&self, last: Option<&Step>, message: &v1::PlanStep) -> bool {
-        !self.clusters.is_empty() && message.variant.is_some() && last.is_some_and(|last| last.id == message.id)
+        !self.clusters.is_empty()
+            && message.variant.is_some()
+            && last.is_some_and(|last| last.id == message.id)
     }
 
     pub(super) fn add(&mut self, step: &Step, work: Work, field: &str) -> Result<(), Error> {
@@ -44,7 +47,10 @@ impl Further {
             );
         }
         if !work.clusters().iter().all(|&at| self.clusters.insert(at)) {
-            return invalid(format!("{field}.route"), "two variants of the step name the same cluster");
+            return invalid(
+                format!("{field}.route"),
+                "two variants of the step name the same cluster",
+            );
         }
         self.works.push(work);
         Ok(())
@@ -75,25 +81,38 @@ pub(super) fn versions(
         of_design: design.map(|design| design.version.clone()).unwrap_or_default(),
         of_application: app_version.to_owned(),
     };
-    let common = version(header.design.as_ref(), header.options.as_ref().map_or("", |options| &options.app_version));
+    let common = version(
+        header.design.as_ref(),
+        header.options.as_ref().map_or("", |options| &options.app_version),
+    );
     let mut versions: Clusters<_> = vec![common; header.clusters.len()].into();
     if !header.versions.is_empty() && !header.clusters_differ {
         return invalid("header.versions", "needs `clusters_differ`");
     }
-    let id = |design: &Option<v1::DesignRef>| design.as_ref().map(|design| design.id.clone()).unwrap_or_default();
+    let id = |design: &Option<v1::DesignRef>| {
+        design.as_ref().map(|design| design.id.clone()).unwrap_or_default()
+    };
     let mut seen = HashSet::new();
-    for (ix, v1::ClusterVersion { clusters, design, app_version }) in header.versions.iter().enumerate() {
+    for (ix, v1::ClusterVersion { clusters, design, app_version }) in
+        header.versions.iter().enumerate()
+    {
         let field = format!("header.versions[{ix}]");
         bounds::check_design(design.as_ref(), &field)?;
         if app_version.len() > MAX_APP_VERSION {
-            return invalid(format!("{field}.app_version"), format!("must have at most {MAX_APP_VERSION} bytes"));
+            return invalid(
+                format!("{field}.app_version"),
+                format!("must have at most {MAX_APP_VERSION} bytes"),
+            );
         }
         if id(design) != id(&header.design) {
             return invalid(format!("{field}.design.id"), "must be the id in `header.design`");
         }
         for at in named(positions, clusters, &field)? {
             if !seen.insert(at) {
-                return invalid(format!("{field}.clusters"), "names a cluster that has a version already");
+                return invalid(
+                    format!("{field}.clusters"),
+                    "names a cluster that has a version already",
+                );
             }
             versions[at] = version(design.as_ref(), app_version);
         }
@@ -112,13 +131,17 @@ mod tests {
     };
 
     fn variant(cluster: &str, depends_on: &[&str]) -> v1::PlanStep {
-        let mut variant = v1::PlanStep { variant: Some(v1::StepVariant::default()), ..step("b", depends_on) };
+        let mut variant =
+            v1::PlanStep { variant: Some(v1::StepVariant::default()), ..step("b", depends_on) };
         *clusters_of(&mut variant).unwrap() = vec![cluster.into()];
         variant
     }
 
     /// Takes a plan with the step `a`, and these messages of one more step.
-    fn taken(variants: Vec<v1::PlanStep>, change: impl FnOnce(&mut v1::PlanHeader)) -> Result<Accepted, Error> {
+    fn taken(
+        variants: Vec<v1::PlanStep>,
+        change: impl FnOnce(&mut v1::PlanHeader),
+    ) -> Result<Accepted, Error> {
         let parts = plan_with([vec![step("a", &[])], variants].concat(), |header| {
             header.clusters = vec!["east".into(), "west".into()];
             header.step_count = 2;
@@ -150,25 +173,43 @@ mod tests {
         };
         assert_invalid(after_east(variant("east", &[])), "steps[1].route");
         assert_invalid(
-            after_east(v1::PlanStep { route: Some(Route::Adapter(adapter)), ..variant("west", &[]) }),
+            after_east(v1::PlanStep {
+                route: Some(Route::Adapter(adapter)),
+                ..variant("west", &[])
+            }),
             "steps[1].route",
         );
         assert_invalid(after_east(variant("west", &["a"])), "steps[1]");
         assert_invalid(after_east(v1::PlanStep { variant: None, ..variant("west", &[]) }), "step");
-        assert_invalid(taken(vec![variant("east", &[])], |header| header.clusters_differ = false), "steps[1].variant");
+        assert_invalid(
+            taken(vec![variant("east", &[])], |header| header.clusters_differ = false),
+            "steps[1].variant",
+        );
         let with_chart = v1::PlanStep { chart: Some(v1::Chart::default()), ..variant("west", &[]) };
-        let refused = taken(vec![variant("east", &[]), with_chart], |header| header.include_dependencies = true);
+        let refused = taken(vec![variant("east", &[]), with_chart], |header| {
+            header.include_dependencies = true
+        });
         assert_invalid(refused, "steps[1].chart");
     }
 
     #[test]
     fn each_cluster_has_one_version_of_the_same_design() {
-        let of_west = || v1::ClusterVersion { clusters: vec!["west".into()], design: None, app_version: "2".into() };
+        let of_west = || v1::ClusterVersion {
+            clusters: vec!["west".into()],
+            design: None,
+            app_version: "2".into(),
+        };
         let with = |versions| taken(vec![step("b", &[])], |header| header.versions = versions);
         let plan = with(vec![of_west()]).unwrap().plan;
-        assert_eq!(plan.versions.iter().map(|version| &version.of_application).collect::<Vec<_>>(), ["", "2"]);
+        assert_eq!(
+            plan.versions.iter().map(|version| &version.of_application).collect::<Vec<_>>(),
+            ["", "2"]
+        );
         assert_invalid(with(vec![of_west(), of_west()]), "header.versions[1].clusters");
         let design = Some(v1::DesignRef { id: "other".into(), ..Default::default() });
-        assert_invalid(with(vec![v1::ClusterVersion { design, ..of_west() }]), "header.versions[0].design.id");
+        assert_invalid(
+            with(vec![v1::ClusterVersion { design, ..of_west() }]),
+            "header.versions[0].design.id",
+        );
     }
 }

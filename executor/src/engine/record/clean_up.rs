@@ -29,34 +29,45 @@ pub(super) async fn delete_unnamed(
     let Some(former) = &record.former else { return Vec::new() };
     let cluster = &record.cluster;
     let deployments = record.others.iter().chain(after);
-    let named: Vec<_> = deployments.flat_map(|deployment| &deployment.revisions).flat_map(Revision::places).collect();
+    let named: Vec<_> = deployments
+        .flat_map(|deployment| &deployment.revisions)
+        .flat_map(Revision::places)
+        .collect();
     let mut unnamed: BTreeSet<_> = former.revisions.iter().flat_map(Revision::places).collect();
     unnamed.retain(|place| !named.iter().any(|named| named.is_same(*place)));
-    // Credentials that are confined to some namespaces cannot delete revisions in the lock namespace.
-    let is_in_reach =
-        |place: &RevisionLocation<'_>| cluster.scope.get().is_none_or(|scope| scope.contains(place.namespace));
+    // Credentials that are confined to some namespaces cannot delete revisions in the lock
+    // namespace.
+    let is_in_reach = |place: &RevisionLocation<'_>| {
+        cluster.scope.get().is_none_or(|scope| scope.contains(place.namespace))
+    };
     let (unnamed, out_of_reach): (Vec<_>, Vec<_>) = unnamed.into_iter().partition(is_in_reach);
     let mut warnings = Vec::new();
     if let Some(RevisionLocation { namespace, .. }) = out_of_reach.first()
         && end.undeploys
     {
         warnings.push(capped(&format!(
-            "revisions with the values of the deployment's Secrets stay in namespace {namespace} of cluster {}, where the credentials \
-             may not delete them; an administrator finds them with `kubectl get secrets -n {namespace} -l {REVISION_OF}={}`",
+            "revisions with the values of the deployment's Secrets stay in namespace {namespace} \
+             of cluster {}, where the credentials may not delete them; an administrator finds \
+             them with `kubectl get secrets -n {namespace} -l {REVISION_OF}={}`",
             cluster.name, run.design
         )));
     }
-    // Once the design is gone from the cluster, all its revision Secrets are deleted by their label, also those that no record
-    // names. That would destroy the revisions of a copy of the design in another namespace. The Lease alone cannot rule such a
-    // copy out, since it may have been lost or be full, so the search for left-overs must have found nothing either.
-    let is_design_gone = after.is_none() && record.others.is_empty() && end.left.is_nothing && !end.left.of_copies;
+    // Once the design is gone from the cluster, all its revision Secrets are deleted by their
+    // label, also those that no record names. That would destroy the revisions of a copy of the
+    // design in another namespace. The Lease alone cannot rule such a copy out, since it may have
+    // been lost or be full, so the search for left-overs must have found nothing either.
+    let is_design_gone =
+        after.is_none() && record.others.is_empty() && end.left.is_nothing && !end.left.of_copies;
     let revisions = RevisionStore { cluster, design: &run.design, deadline };
     if is_design_gone && delete_by_label(revisions, record, former, &unnamed).await {
         return warnings;
     }
-    if let Err(Failure { message, .. }) = delete(revisions, record, former, &unnamed, &named).await {
-        warnings
-            .push(capped(&format!("a revision that is no longer needed stays on cluster {}: {message}", cluster.name)));
+    if let Err(Failure { message, .. }) = delete(revisions, record, former, &unnamed, &named).await
+    {
+        warnings.push(capped(&format!(
+            "a revision that is no longer needed stays on cluster {}: {message}",
+            cluster.name
+        )));
     }
     warnings
 }
@@ -72,7 +83,8 @@ async fn delete_by_label(
     if former.is_removed {
         namespaces.extend(record.namespaces.first().map(String::as_str));
     }
-    let deletions: Vec<_> = namespaces.into_iter().map(|namespace| revisions.delete_all(namespace)).collect();
+    let deletions: Vec<_> =
+        namespaces.into_iter().map(|namespace| revisions.delete_all(namespace)).collect();
     join_all(deletions).await.iter().all(Result::is_ok)
 }
 

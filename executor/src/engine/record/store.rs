@@ -45,7 +45,8 @@ struct Draft {
     content: OnceCell<Option<RevisionContent>>,
 }
 
-/// The plan while its revisions are made. It is decoded on first use, and has to be dropped soon: it takes as much memory again.
+/// The plan while its revisions are made. It is decoded on first use, and has to be dropped soon:
+/// it takes as much memory again.
 pub(super) type Decoded = Arc<Mutex<Option<Whole>>>;
 
 /// The plan as a revision of one cluster.
@@ -84,7 +85,10 @@ struct RevisionWriter<'a> {
 impl Drafts {
     pub(super) fn new(plan: &Plan, parts: Parts) -> Self {
         let mut by_content = HashMap::<_, Arc<Draft>>::new();
-        let drafts = plan.clusters.keys().map(|at| by_content.entry(plan.content_on(at)).or_default().clone());
+        let drafts = plan
+            .clusters
+            .keys()
+            .map(|at| by_content.entry(plan.content_on(at)).or_default().clone());
         Self { by_cluster: drafts.collect(), parts }
     }
 
@@ -95,7 +99,8 @@ impl Drafts {
         deployment: &Deployment,
     ) -> Result<WrittenRevisions, Failure> {
         let RevisionWriteAttempt { plan, decoded, at, record, deadline, .. } = attempt;
-        let writer = RevisionWriter { attempt, deployment, former: record.checked_former(deadline).await };
+        let writer =
+            RevisionWriter { attempt, deployment, former: record.checked_former(deadline).await };
         let given = plan.sources.on(at);
         let secret_values = given.map_or(&[][..], |source| &source.secret_values);
         let chart = plan.sources.chart_on(at);
@@ -112,7 +117,9 @@ impl Drafts {
         let source = writer.source(chart, secret_values).await?.or(revision.source.clone());
         let own = Revision { number: chart.map_or(0, |chart| chart.revision), source, ..revision };
         let replaced = match given.and_then(|source| source.replaces.as_ref()) {
-            Some(release) if !release.plan.is_empty() => Some(writer.release(release, secret_values).await?),
+            Some(release) if !release.plan.is_empty() => {
+                Some(writer.release(release, secret_values).await?)
+            }
             _ => None,
         };
         Ok(WrittenRevisions { own, replaced })
@@ -126,26 +133,39 @@ impl Drafts {
         at: ClusterIx,
         former: Option<&'a Deployment>,
     ) -> Result<Prepared<'a>, Failure> {
-        if let Some(applied) = former.filter(|former| former.plan == plan.id).and_then(Deployment::applied) {
+        if let Some(applied) =
+            former.filter(|former| former.plan == plan.id).and_then(Deployment::applied)
+        {
             return Ok(Prepared::Known(applied));
         }
         let draft = &self.by_cluster[at];
         let cluster = &plan.clusters[at];
-        let digest = draft.digest.get_or_init(|| self.make(decoded, cluster, revision::digest)).await;
+        let digest =
+            draft.digest.get_or_init(|| self.make(decoded, cluster, revision::digest)).await;
         let digest = digest.as_ref().ok_or_else(unreadable)?;
         if let Some(repeated) = former.and_then(|former| former.repeated(digest)) {
             return Ok(Prepared::Known(repeated));
         }
-        let unordered = draft.unordered_digest.get_or_init(|| self.make(decoded, cluster, revision::unordered_digest));
+        let unordered = draft
+            .unordered_digest
+            .get_or_init(|| self.make(decoded, cluster, revision::unordered_digest));
         let unordered_digest = unordered.await.as_ref().ok_or_else(unreadable)?;
-        if let Some(reordered) = former.and_then(|former| former.reordered(digest, unordered_digest)) {
+        if let Some(reordered) =
+            former.and_then(|former| former.reordered(digest, unordered_digest))
+        {
             return Ok(Prepared::Known(reordered));
         }
-        let content = draft.content.get_or_init(|| self.make(decoded, cluster, revision::content)).await;
-        Ok(Prepared::New { digest, unordered_digest, content: content.as_ref().ok_or_else(unreadable)? })
+        let content =
+            draft.content.get_or_init(|| self.make(decoded, cluster, revision::content)).await;
+        Ok(Prepared::New {
+            digest,
+            unordered_digest,
+            content: content.as_ref().ok_or_else(unreadable)?,
+        })
     }
 
-    /// Makes something of the plan for a cluster, on another thread. One at a time, since many clusters would need as many threads.
+    /// Makes something of the plan for a cluster, on another thread. One at a time, since many
+    /// clusters would need as many threads.
     async fn make<T: Send + 'static>(
         &self,
         decoded: &Decoded,
@@ -186,24 +206,36 @@ impl RevisionWriter<'_> {
         chart: Option<&v1::RenderedChart>,
         secret_values: &[String],
     ) -> Result<Option<StoredRevisionSource>, Failure> {
-        let Some((source, content)) = source::to_store(chart, secret_values) else { return Ok(None) };
+        let Some((source, content)) = source::to_store(chart, secret_values) else {
+            return Ok(None);
+        };
         // Only the Secrets of the applied revision were looked for.
-        let applied = self.former.and_then(Deployment::applied).and_then(|applied| applied.source.as_ref());
+        let applied =
+            self.former.and_then(Deployment::applied).and_then(|applied| applied.source.as_ref());
         if let Some(known) = applied.filter(|known| known.digest == source.digest) {
             return Ok(Some(known.clone()));
         }
-        Ok(Some(StoredRevisionSource { namespace: self.write(&source.digest, &content).await?, ..source }))
+        Ok(Some(StoredRevisionSource {
+            namespace: self.write(&source.digest, &content).await?,
+            ..source
+        }))
     }
 
-    async fn release(&self, release: &v1::HelmRelease, secret_values: &[String]) -> Result<Revision, Failure> {
+    async fn release(
+        &self,
+        release: &v1::HelmRelease,
+        secret_values: &[String],
+    ) -> Result<Revision, Failure> {
         let parts = Parts::of_encoded(&release.plan);
         let cluster = self.attempt.plan.clusters[self.attempt.at].clone();
         let making = spawn_blocking(move || {
             let whole = &Whole::read(&parts)?;
-            let digests = revision::digest(whole, &cluster).zip(revision::unordered_digest(whole, &cluster))?;
+            let digests = revision::digest(whole, &cluster)
+                .zip(revision::unordered_digest(whole, &cluster))?;
             Some((digests, revision::content(whole, &cluster)?))
         });
-        let ((digest, unordered_digest), content) = making.await.ok().flatten().ok_or_else(unreadable)?;
+        let ((digest, unordered_digest), content) =
+            making.await.ok().flatten().ok_or_else(unreadable)?;
         let mut known = self.former.into_iter().flat_map(|former| &former.revisions);
         if let Some(known) = known.find(|known| known.digest == digest) {
             return Ok(known.clone());
@@ -229,7 +261,8 @@ impl RevisionWriter<'_> {
             let text = format!("the compressed plan does not fit into {MOST_PARTS} Secrets");
             return Err(Failure::new(Reason::TooLarge, text));
         }
-        let revisions = RevisionStore { cluster: &record.cluster, design: &self.deployment.design, deadline };
+        let revisions =
+            RevisionStore { cluster: &record.cluster, design: &self.deployment.design, deadline };
         let mut refusal = unreadable();
         for namespace in self.namespaces() {
             let place = RevisionLocation { namespace, digest, parts: content.parts() };
@@ -237,8 +270,8 @@ impl RevisionWriter<'_> {
                 Ok(()) => return Ok(namespace.clone()),
                 Err(failure) => refusal = failure,
             }
-            let tries_next =
-                refusal.reason == Reason::Forbidden || (refusal.reason == Reason::NamespaceNotFound && is_last);
+            let tries_next = refusal.reason == Reason::Forbidden
+                || (refusal.reason == Reason::NamespaceNotFound && is_last);
             if !tries_next {
                 break;
             }
@@ -246,8 +279,9 @@ impl RevisionWriter<'_> {
         Err(refusal)
     }
 
-    /// Returns the namespaces of the run's Leases. A deployment within one namespace prefers that one, so that its secret values go
-    /// with the namespace. The charts of a registry may have credentials, which are not for the users of that namespace.
+    /// Returns the namespaces of the run's Leases. A deployment within one namespace prefers that
+    /// one, so that its secret values go with the namespace. The charts of a registry may have
+    /// credentials, which are not for the users of that namespace.
     fn namespaces(&self) -> Vec<&String> {
         let mut namespaces: Vec<_> = self.attempt.record.namespaces.iter().collect();
         if self.deployment.namespaces.len() == 1 && !self.attempt.plan.names_charts {

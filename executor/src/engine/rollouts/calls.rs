@@ -38,13 +38,22 @@ pub(crate) struct Sight {
 }
 
 impl Sight {
-    /// Leaves only the state of a cluster that the caller may not read. Its texts may quote its objects and logs.
+    /// Leaves only the state of a cluster that the caller may not read. Its texts may quote its
+    /// objects and logs.
     pub(crate) fn limit(&self, cluster: &mut v1::RolloutCluster) {
         if self.only_stages.as_ref().is_some_and(|stages| !stages.contains(&cluster.stage)) {
             let v1::RolloutCluster { name, stage, state, failed, skipped, unknown, soaked, .. } =
                 std::mem::take(cluster);
-            *cluster =
-                v1::RolloutCluster { name, stage, state, failed, skipped, unknown, soaked, ..Default::default() };
+            *cluster = v1::RolloutCluster {
+                name,
+                stage,
+                state,
+                failed,
+                skipped,
+                unknown,
+                soaked,
+                ..Default::default()
+            };
         }
     }
 }
@@ -56,7 +65,11 @@ impl Rollouts {
     }
 
     /// Returns a rollout that the caller may see, and how much of it.
-    pub(crate) async fn read(&self, caller: Option<&Identity>, id: &str) -> Result<(Arc<Rollout>, Sight), Error> {
+    pub(crate) async fn read(
+        &self,
+        caller: Option<&Identity>,
+        id: &str,
+    ) -> Result<(Arc<Rollout>, Sight), Error> {
         let rollout = self.find(id).await?;
         let setup = rollout.setup().await?;
         let permissions = setup.origin().needs(callers::name(caller), Verb::Get);
@@ -71,7 +84,11 @@ impl Rollouts {
     }
 
     /// Returns `None` unless the caller may approve a stage and read its runs.
-    async fn sight_of_approver(&self, caller: Option<&Identity>, setup: &Setup) -> Result<Option<Sight>, Error> {
+    async fn sight_of_approver(
+        &self,
+        caller: Option<&Identity>,
+        setup: &Setup,
+    ) -> Result<Option<Sight>, Error> {
         let Some((auth, caller)) = self.engine.callers.to_check(caller)? else { return Ok(None) };
         let mut stages = BTreeSet::new();
         let mut permissions = Vec::new();
@@ -82,7 +99,11 @@ impl Rollouts {
                 permissions.extend(needed);
             }
         }
-        Ok(if stages.is_empty() { None } else { Some(Sight { permissions, only_stages: Some(stages) }) })
+        Ok(if stages.is_empty() {
+            None
+        } else {
+            Some(Sight { permissions, only_stages: Some(stages) })
+        })
     }
 
     /// `before` is what the page token stands for.
@@ -93,15 +114,17 @@ impl Rollouts {
         before: i64,
     ) -> Result<v1::ListRolloutsResponse, Error> {
         let size = if request.page_size == 0 { PAGE } else { PAGE.min(request.page_size as usize) };
-        let found = self.history.counted(self.history.store.list_rollouts(request, before, SEARCHED + 1).await)?;
+        let found = self
+            .history
+            .counted(self.history.store.list_rollouts(request, before, SEARCHED + 1).await)?;
         let mut page = v1::ListRolloutsResponse::default();
         for (position, (key, info)) in found.into_iter().enumerate() {
             if page.rollouts.len() == size || position == SEARCHED {
                 page.next_page_token = (key.number + 1).to_string();
                 break;
             }
-            let has_name =
-                request.name.is_empty() || info.design.as_ref().is_some_and(|design| design.name == request.name);
+            let has_name = request.name.is_empty()
+                || info.design.as_ref().is_some_and(|design| design.name == request.name);
             if has_name && self.is_visible(caller, key).await? {
                 page.rollouts.push(info);
             }
@@ -113,7 +136,10 @@ impl Rollouts {
         let Some((auth, identity)) = self.engine.callers.to_check(caller)? else { return Ok(true) };
         let may_get = async |origin: Origin| {
             Ok::<_, Error>(
-                auth.for_lists().missing(identity, &origin.needs(&identity.name, Verb::Get)).await?.is_empty(),
+                auth.for_lists()
+                    .missing(identity, &origin.needs(&identity.name, Verb::Get))
+                    .await?
+                    .is_empty(),
             )
         };
         let rollout = self.get(key);
@@ -138,13 +164,17 @@ impl Rollouts {
             ProgramKind::Command => return refuse("by a server; go on with --executor"),
         }
         let given = setup::flags(&self.engine, &setup.prometheus);
-        let missing: Vec<_> = setup.flags.iter().filter(|flag| !given.contains(flag)).cloned().collect();
+        let missing: Vec<_> =
+            setup.flags.iter().filter(|flag| !given.contains(flag)).cloned().collect();
         if !missing.is_empty() {
             return refuse(&format!("with {}; pass that here too", missing.join(" and ")));
         }
-        // With another kubeconfig, every cluster would fail. A single cluster that was retired must not hold up the others.
+        // With another kubeconfig, every cluster would fail. A single cluster that was retired must
+        // not hold up the others.
         let mut first_error = None;
-        for target in setup.targets.iter().filter(|target| !target.has_access && !target.server.is_empty()) {
+        for target in
+            setup.targets.iter().filter(|target| !target.has_access && !target.server.is_empty())
+        {
             match target.locate(&self.engine, &AccessSource::Name).await {
                 Ok(_) => return Ok(()),
                 Err(error) => _ = first_error.get_or_insert(error),
@@ -153,14 +183,24 @@ impl Rollouts {
         first_error.map_or(Ok(()), Err)
     }
 
-    /// Deletes a rollout that cannot be decrypted, since it would keep other runs from its deployment for ever.
-    async fn discard(&self, caller: Option<&Identity>, rollout: &Rollout) -> Result<v1::RolloutInfo, Error> {
+    /// Deletes a rollout that cannot be decrypted, since it would keep other runs from its
+    /// deployment for ever.
+    async fn discard(
+        &self,
+        caller: Option<&Identity>,
+        rollout: &Rollout,
+    ) -> Result<v1::RolloutInfo, Error> {
         let by = callers::name(caller);
         self.engine.callers.require(caller, &Origin::default().needs(by, Verb::Cancel)).await?;
         self.history.written(self.history.store.delete_rollout(&rollout.key).await)?;
         let rollout_id = rollout.key.id.clone();
-        let message = "the rollout could not be read, and was deleted from the store; its clusters keep what they have";
-        tracing::warn!({ attributes::ROLLOUT_ID } = rollout_id, { CALLER } = attributes::non_empty(by), "{message}");
+        let message = "the rollout could not be read, and was deleted from the store; its \
+                       clusters keep what they have";
+        tracing::warn!(
+            { attributes::ROLLOUT_ID } = rollout_id,
+            { CALLER } = attributes::non_empty(by),
+            "{message}"
+        );
         Ok(v1::RolloutInfo {
             rollout_id,
             state: v1::RolloutState::Aborted.into(),
@@ -181,13 +221,20 @@ impl Rollouts {
         let by = callers::name(caller);
         let reading = async { Ok((rollout.setup().await?, rollout.current().await?)) };
         let (setup, log) = match reading.await {
-            Err(store::Error::Unreadable(_)) if matches!(order, RolloutCommand::Abort { keeps: true, .. }) => {
+            Err(store::Error::Unreadable(_))
+                if matches!(order, RolloutCommand::Abort { keeps: true, .. }) =>
+            {
                 return self.discard(caller, &rollout).await;
             }
             read => read?,
         };
         let stage = log.machine.current();
-        let needed = setup.needed_for(&order, by, log.machine.members(only(stage)), log.machine.head.info.dry_run);
+        let needed = setup.needed_for(
+            &order,
+            by,
+            log.machine.members(only(stage)),
+            log.machine.head.info.dry_run,
+        );
         drop(log);
         if let Err(denied) = self.engine.callers.require(caller, &needed).await {
             // A denial would tell a caller who may not read the rollout that it exists.
@@ -195,7 +242,9 @@ impl Rollouts {
             return Err(denied);
         }
         let starts_runs = match order {
-            RolloutCommand::Approve { .. } | RolloutCommand::Resume(_) | RolloutCommand::ResumeIfInterrupted => true,
+            RolloutCommand::Approve { .. }
+            | RolloutCommand::Resume(_)
+            | RolloutCommand::ResumeIfInterrupted => true,
             RolloutCommand::Pause { .. } | RolloutCommand::Interrupt { .. } => false,
             RolloutCommand::Abort { keeps, .. } => !keeps,
         };
@@ -203,17 +252,19 @@ impl Rollouts {
             self.can_continue(id, setup).await?;
         }
         if matches!(order, RolloutCommand::ResumeIfInterrupted) {
-            // No person has decided to go on, so the rollout must not lose the pause that its next task would get.
+            // No person has decided to go on, so the rollout must not lose the pause that its next
+            // task would get.
             rollout.pause_if_restored().await?;
         }
         let mut refusal = None;
         let committing = rollout.commit(|machine, now| {
             // The permission to approve was checked for the clusters of that stage only.
-            let result = if matches!(order, RolloutCommand::Approve { .. }) && machine.current() != stage {
-                Err("the rollout has reached another stage; look at it again".into())
-            } else {
-                machine.order(&order, by, now)
-            };
+            let result =
+                if matches!(order, RolloutCommand::Approve { .. }) && machine.current() != stage {
+                    Err("the rollout has reached another stage; look at it again".into())
+                } else {
+                    machine.order(&order, by, now)
+                };
             result.unwrap_or_else(|why| {
                 refusal = Some(why);
                 Vec::new()

@@ -52,25 +52,39 @@ impl<'a> Queries<'a> {
         for check in &work.settings.checks {
             let query = Query::parse(&check.query).map_err(|why| Error::Rollout(why.into()))?;
             let sent = query.for_cluster(&work.target.name, &work.target.labels);
-            queries.push((check, sent.map_err(|key| Error::Rollout(format!("the cluster has no label {key}")))?));
+            queries.push((
+                check,
+                sent.map_err(|key| Error::Rollout(format!("the cluster has no label {key}")))?,
+            ));
         }
         let prometheus = match Address::of(&work.rollout.setup().await?.prometheus) {
             Ok(Address::Proxy(path)) => Prometheus::InCluster(path),
-            Ok(Address::Url(url)) => {
-                work.engine.prometheus.get(&url).map_or_else(Prometheus::Unusable, Prometheus::Shared)
-            }
+            Ok(Address::Url(url)) => work
+                .engine
+                .prometheus
+                .get(&url)
+                .map_or_else(Prometheus::Unusable, Prometheus::Shared),
             Err(why) => Prometheus::Unusable(why.into()),
         };
         Ok(Self { work, queries, prometheus })
     }
 
     /// Evaluates the checks that have begun once a soak has lasted for `elapsed`.
-    pub(super) async fn evaluate(&self, cluster: &Connection, elapsed: Duration) -> Vec<CheckResult> {
+    pub(super) async fn evaluate(
+        &self,
+        cluster: &Connection,
+        elapsed: Duration,
+    ) -> Vec<CheckResult> {
         let begun = self.queries.iter().filter(|(check, _)| checks::after(check) <= elapsed);
         join_all(begun.map(|(check, query)| self.evaluate_one(cluster, check, query))).await
     }
 
-    async fn evaluate_one(&self, cluster: &Connection, check: &PlannedCheck, query: &str) -> CheckResult {
+    async fn evaluate_one(
+        &self,
+        cluster: &Connection,
+        check: &PlannedCheck,
+        query: &str,
+    ) -> CheckResult {
         let response = self.send(cluster, query).await;
         let render = |text: &Unmasked| match &self.prometheus {
             Prometheus::Shared(server) => cluster.render(&server.secrets().render(text).into()),
@@ -81,17 +95,27 @@ impl<'a> Queries<'a> {
         result
     }
 
-    /// GET needs only the verb `get` on the proxy. Without `partial_response`, Thanos leaves out the stores that are down.
+    /// GET needs only the verb `get` on the proxy. Without `partial_response`, Thanos leaves out
+    /// the stores that are down.
     async fn send(&self, cluster: &Connection, query: &str) -> Response {
         let query = utf8_percent_encode(query, NON_ALPHANUMERIC);
-        let path = format!("/api/v1/query?query={query}&timeout={}&partial_response=false", QUERY_LIMIT.as_secs());
+        let path = format!(
+            "/api/v1/query?query={query}&timeout={}&partial_response=false",
+            QUERY_LIMIT.as_secs()
+        );
         match &self.prometheus {
             Prometheus::InCluster(proxy) => {
-                let request =
-                    Request::get(format!("{proxy}{path}")).body(Body::empty()).map_err(|error| error.to_string())?;
-                let target = client::RequestTarget { method: "GET", resource: "services/proxy", ..Default::default() };
+                let request = Request::get(format!("{proxy}{path}"))
+                    .body(Body::empty())
+                    .map_err(|error| error.to_string())?;
+                let target = client::RequestTarget {
+                    method: "GET",
+                    resource: "services/proxy",
+                    ..Default::default()
+                };
                 let reply = cluster.send(request, &target, Instant::now() + QUERY_LIMIT).await;
-                let reply = reply.map_err(|why| format!("no response through the API server: {why}"))?;
+                let reply =
+                    reply.map_err(|why| format!("no response through the API server: {why}"))?;
                 Ok((reply.status, reply.body))
             }
             Prometheus::Shared(server) => server.get(&path, QUEUE_LIMIT, QUERY_LIMIT).await,
@@ -102,7 +126,11 @@ impl<'a> Queries<'a> {
     /// Adds a span for each of these results to that of the task.
     pub(super) fn trace(&self, results: &[CheckResult]) {
         for result in results {
-            let query = self.queries.iter().find(|(check, _)| check.name == result.name).map(|(_, query)| query);
+            let query = self
+                .queries
+                .iter()
+                .find(|(check, _)| check.name == result.name)
+                .map(|(_, query)| query);
             let span = tracing::info_span!(
                 parent: &self.work.span,
                 "check",

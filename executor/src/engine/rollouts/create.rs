@@ -35,7 +35,8 @@ use crate::{
 const NAMED: usize = 50;
 
 impl Rollouts {
-    /// Starts a rollout, or returns the one that has the same request id, or the open one that the request joins.
+    /// Starts a rollout, or returns the one that has the same request id, or the open one that the
+    /// request joins.
     pub(crate) async fn create(
         &self,
         caller: Option<&Identity>,
@@ -43,10 +44,12 @@ impl Rollouts {
     ) -> Result<v1::StartRolloutResponse, Error> {
         let Self { engine, history, .. } = self;
         if caller.is_none()
-            && let Some(stage) = request.strategy.stages.iter().find(|stage| stage.separate_approver)
+            && let Some(stage) =
+                request.strategy.stages.iter().find(|stage| stage.separate_approver)
         {
             return Err(Error::Rollout(format!(
-                "stage {} demands a separate approver, but only an executor with --auth-cluster knows who calls; use one",
+                "stage {} demands a separate approver, but only an executor with --auth-cluster \
+                 knows who calls; use one",
                 stage.name
             )));
         }
@@ -58,11 +61,15 @@ impl Rollouts {
         let info = info(caller, request);
         let (stages, traceparents) =
             request.strategy.stages.iter().map(|stage| traced(&info.rollout_id, stage)).unzip();
-        let (machine, entries) = Machine::begin(info, stages, &request.unplanned, request.is_paused, SystemTime::now());
+        let (machine, entries) =
+            Machine::begin(info, stages, &request.unplanned, request.is_paused, SystemTime::now());
         let info = &machine.head.info;
 
-        let plans: Vec<Bytes> =
-            request.variants.iter().map(|variant| variant.template.encode_to_vec().into()).collect();
+        let plans: Vec<Bytes> = request
+            .variants
+            .iter()
+            .map(|variant| variant.template.encode_to_vec().into())
+            .collect();
         let setup = Setup {
             digest: repeated::digest(&request.strategy, &plans, &targets),
             join_digest: repeated::join_digest(request, &targets),
@@ -75,13 +82,16 @@ impl Rollouts {
             with_approval: with_approval(&machine),
         };
         let impersonated = engine.callers.impersonates;
-        let stored_caller = caller.map(|identity| StoredCaller { identity: identity.clone(), impersonated });
+        let stored_caller =
+            caller.map(|identity| StoredCaller { identity: identity.clone(), impersonated });
 
         let is_written = |target: &&RolloutTarget| !target.server.is_empty() && !info.dry_run;
         let written: Vec<_> = setup.targets.iter().filter(is_written).collect();
-        let deployment = |target: &RolloutTarget| &request.variants[target.variant as usize].deployment;
-        let against_author =
-            |target: &&RolloutTarget| reservations::against(&info.caller, deployment(target), &target.server);
+        let deployment =
+            |target: &RolloutTarget| &request.variants[target.variant as usize].deployment;
+        let against_author = |target: &&RolloutTarget| {
+            reservations::against(&info.caller, deployment(target), &target.server)
+        };
         let check_free = |reserved: &Reserved| {
             let check = |target: &&RolloutTarget| {
                 reserved.check_free(&info.caller, deployment(target), &target.name, &target.server)
@@ -92,8 +102,18 @@ impl Rollouts {
             request_id: request_key(&info.caller, &request.start.request_id),
             parts: parts(request, plans, &setup, stored_caller),
             design: request.variants[0].deployment.design.clone(),
-            reserves: written.iter().flat_map(against_author).map(|reservation| reservation.key).collect(),
-            first: log::change(history, &Machine::default(), &machine, &entries, setup.is_of_command),
+            reserves: written
+                .iter()
+                .flat_map(against_author)
+                .map(|reservation| reservation.key)
+                .collect(),
+            first: log::change(
+                history,
+                &Machine::default(),
+                &machine,
+                &entries,
+                setup.is_of_command,
+            ),
         };
         // The store itself refuses only what the same author has reserved.
         if check_free(&Reserved::of(history, &new.design).await?).is_ok()
@@ -104,7 +124,9 @@ impl Rollouts {
             return Ok(v1::StartRolloutResponse { rollout: Some(info.clone()), joined: false });
         }
         // Either the request id of the rollout or one of its deployments is taken.
-        if let Some(key) = history.counted(history.store.find_rollout(By::Request(&new.request_id)).await)? {
+        if let Some(key) =
+            history.counted(history.store.find_rollout(By::Request(&new.request_id)).await)?
+        {
             let earlier = self.get(key);
             if earlier.setup().await?.digest != setup.digest {
                 return Err(Error::OtherRollout(earlier.key.id.clone()));
@@ -114,11 +136,14 @@ impl Rollouts {
             return Ok(v1::StartRolloutResponse { rollout, joined: false });
         }
         match check_free(&Reserved::of(history, &new.design).await?) {
-            Ok(()) => Err(Error::Superseded("another rollout of this deployment has just ended; try again".into())),
+            Ok(()) => Err(Error::Superseded(
+                "another rollout of this deployment has just ended; try again".into(),
+            )),
             Err(Error::InRollout { id, named, cluster }) if request.join.is_some() => {
                 let open = self.find(&id).await?;
                 let likeness = match open.setup().await {
-                    // The refusal names the rollout and how to end it, which also works if its key is lost.
+                    // The refusal names the rollout and how to end it, which also works if its key
+                    // is lost.
                     Err(store::Error::Unreadable(_)) => Likeness::NotComparable,
                     of_open => repeated::compare(of_open?, &setup),
                 };
@@ -135,7 +160,8 @@ impl Rollouts {
         }
     }
 
-    /// Returns the clusters of all stages, if the caller may deploy to them and this executor has access to them.
+    /// Returns the clusters of all stages, if the caller may deploy to them and this executor has
+    /// access to them.
     async fn targets(
         &self,
         caller: Option<&Identity>,
@@ -231,7 +257,8 @@ fn info(
     }
 }
 
-/// Begins the trace of a stage. Its root ends at once, since no process lasts as long as a stage may; its tasks add their spans.
+/// Begins the trace of a stage. Its root ends at once, since no process lasts as long as a stage
+/// may; its tasks add their spans.
 fn traced(rollout_id: &str, stage: &v1::PlannedStage) -> (v1::RolloutStage, String) {
     let span = tracing::info_span!(
         parent: None,
@@ -243,5 +270,8 @@ fn traced(rollout_id: &str, stage: &v1::PlannedStage) -> (v1::RolloutStage, Stri
     link(&Span::current(), &span);
     let trace_id = telemetry::trace_id_of(&span).unwrap_or_default();
     let traceparent = telemetry::traceparent_of(&span).unwrap_or_default();
-    (v1::RolloutStage { settings: Some(stage.clone()), trace_id, ..Default::default() }, traceparent)
+    (
+        v1::RolloutStage { settings: Some(stage.clone()), trace_id, ..Default::default() },
+        traceparent,
+    )
 }

@@ -1,4 +1,5 @@
-//! One rollout in this executor: a copy of its log, which all its tasks and readers here share, and the commits that add to it.
+//! One rollout in this executor: a copy of its log, which all its tasks and readers here share, and
+//! the commits that add to it.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -58,8 +59,9 @@ pub(crate) struct Rollout {
 #[derive(Default)]
 pub(super) struct RolloutLog {
     pub(super) machine: Machine,
-    /// A copy of `machine` on which the next decision is made, kept because copying takes long for a large fleet. It is taken out
-    /// until the decision is committed, so that a failed commit leaves nothing behind.
+    /// A copy of `machine` on which the next decision is made, kept because copying takes long for
+    /// a large fleet. It is taken out until the decision is committed, so that a failed commit
+    /// leaves nothing behind.
     draft: Option<Machine>,
     events: Vec<v1::WatchRolloutResponse>,
     rows: i64,
@@ -100,7 +102,8 @@ pub(super) fn change(
     entries: &[RolloutLogEntry],
     is_of_command: bool,
 ) -> RolloutCommit {
-    let of_clusters = entries.iter().filter(|entry| matches!(entry.part, Some(RolloutPart::Cluster(_))));
+    let of_clusters =
+        entries.iter().filter(|entry| matches!(entry.part, Some(RolloutPart::Cluster(_))));
     let changed: BTreeSet<_> = of_clusters.map(|entry| entry.position).collect();
     let mut ended = Vec::new();
     let mut begun = Vec::new();
@@ -128,8 +131,9 @@ pub(super) fn change(
     }
 }
 
-/// A rollout gets the webhooks of this executor with its first row, and with any later one that they might be told of, since
-/// they may be newer than the rollout. A command does not take over the rollout of a server that it pauses, nor the other way round.
+/// A rollout gets the webhooks of this executor with its first row, and with any later one that
+/// they might be told of, since they may be newer than the rollout. A command does not take over
+/// the rollout of a server that it pauses, nor the other way round.
 fn subscribers(
     history: &History,
     before: &Machine,
@@ -138,14 +142,20 @@ fn subscribers(
 ) -> Vec<Subscriber> {
     let is_own = is_of_command == (history.role == ProgramKind::Command);
     let is_first = before.stages.is_empty();
-    if is_own && (is_first || entries.iter().any(may_have_notice)) { history.subscribers() } else { Vec::new() }
+    if is_own && (is_first || entries.iter().any(may_have_notice)) {
+        history.subscribers()
+    } else {
+        Vec::new()
+    }
 }
 
 fn queued(cluster: u32, ClusterTask { number, purpose }: ClusterTask) -> NewTask {
     let kind = match purpose {
         Purpose::Soak => TaskKind::Soak,
         Purpose::Recheck => TaskKind::Recheck,
-        Purpose::DryRun | Purpose::Deploy | Purpose::Test | Purpose::Prune | Purpose::RollBack => TaskKind::Run,
+        Purpose::DryRun | Purpose::Deploy | Purpose::Test | Purpose::Prune | Purpose::RollBack => {
+            TaskKind::Run
+        }
     };
     NewTask { cluster, number, kind, is_urgent: purpose == Purpose::RollBack }
 }
@@ -157,7 +167,8 @@ pub(super) fn announce(history: &History, id: &str, before: &Machine, entries: &
     for RolloutLogEntry { position, part, .. } in entries {
         match part {
             Some(RolloutPart::Cluster(cluster)) => {
-                let former = latest.insert(position, cluster).or(before.clusters.get(*position as usize));
+                let former =
+                    latest.insert(position, cluster).or(before.clusters.get(*position as usize));
                 announce_cluster(history, id, former.map(|former| &former.shown), &cluster.shown);
             }
             Some(RolloutPart::Head(head)) if head.info.state != before.head.info.state => {
@@ -171,12 +182,20 @@ pub(super) fn announce(history: &History, id: &str, before: &Machine, entries: &
                     "the rollout has a new state"
                 );
             }
-            Some(RolloutPart::Head(_) | RolloutPart::Stage(_) | RolloutPart::StageWithChecks(_)) | None => {}
+            Some(
+                RolloutPart::Head(_) | RolloutPart::Stage(_) | RolloutPart::StageWithChecks(_),
+            )
+            | None => {}
         }
     }
 }
 
-fn announce_cluster(history: &History, id: &str, former: Option<&v1::RolloutCluster>, cluster: &v1::RolloutCluster) {
+fn announce_cluster(
+    history: &History,
+    id: &str,
+    former: Option<&v1::RolloutCluster>,
+    cluster: &v1::RolloutCluster,
+) {
     if former.is_none_or(|former| former.state != cluster.state) {
         history.metrics.cluster_entered(cluster.state());
     }
@@ -192,7 +211,12 @@ fn announce_cluster(history: &History, id: &str, former: Option<&v1::RolloutClus
 }
 
 impl Rollout {
-    pub(super) fn new(key: RolloutKey, history: Arc<History>, wake: Arc<Notify>, tail: Arc<LogLength>) -> Self {
+    pub(super) fn new(
+        key: RolloutKey,
+        history: Arc<History>,
+        wake: Arc<Notify>,
+        tail: Arc<LogLength>,
+    ) -> Self {
         Self {
             key,
             history,
@@ -213,7 +237,8 @@ impl Rollout {
 
     /// Returns the log as far as the last poll has seen it.
     pub(super) async fn recent(&self) -> Result<MutexGuard<'_, RolloutLog>, store::Error> {
-        // A store that was restored from a backup has fewer rows than this executor, so any difference needs a read.
+        // A store that was restored from a backup has fewer rows than this executor, so any
+        // difference needs a read.
         let differs = |log: &RolloutLog| self.tail.length() != Some(log.rows.unsigned_abs());
         self.read_if(|log| log.rows == 0 || differs(log) || self.tail.has_failed()).await
     }
@@ -225,7 +250,8 @@ impl Rollout {
         let mut log = self.log.lock().await;
         if is_behind(&log) {
             let sent = Instant::now();
-            let rows = self.history.counted(self.history.store.rollout_log(&self.key, log.rows).await);
+            let rows =
+                self.history.counted(self.history.store.rollout_log(&self.key, log.rows).await);
             let result = rows.and_then(|rows| self.add_rows(&mut log, rows));
             self.settle(&mut log, sent, result)?;
         }
@@ -241,13 +267,19 @@ impl Rollout {
 
     fn entries_of(&self, row: Bytes) -> Result<Vec<RolloutLogEntry>, store::Error> {
         match RolloutLogRow::decode(row) {
-            Ok(RolloutLogRow { entries }) if entries.iter().all(|entry| entry.part.is_some()) => Ok(entries),
+            Ok(RolloutLogRow { entries }) if entries.iter().all(|entry| entry.part.is_some()) => {
+                Ok(entries)
+            }
             _ => Err(self.history.store.lost_of_rollout(&self.key, "log")),
         }
     }
 
-    /// Reads the rows after the first `known` from the store. Unlike the copy in memory, they show what was committed together.
-    pub(super) async fn rows_after(&self, known: i64) -> Result<Vec<Vec<RolloutLogEntry>>, store::Error> {
+    /// Reads the rows after the first `known` from the store. Unlike the copy in memory, they show
+    /// what was committed together.
+    pub(super) async fn rows_after(
+        &self,
+        known: i64,
+    ) -> Result<Vec<Vec<RolloutLogEntry>>, store::Error> {
         let rows = self.history.counted(self.history.store.rollout_log(&self.key, known).await)?;
         rows.into_iter().map(|row| self.entries_of(row)).collect()
     }
@@ -272,7 +304,8 @@ impl Rollout {
         Ok(())
     }
 
-    /// Commits what `decide` makes of the rollout's latest state, and returns the rollout after that.
+    /// Commits what `decide` makes of the rollout's latest state, and returns the rollout after
+    /// that.
     pub(super) async fn commit(
         &self,
         decide: impl FnOnce(&mut Machine, SystemTime) -> Vec<RolloutLogEntry> + Send,
@@ -285,8 +318,8 @@ impl Rollout {
             self.add_rows(&mut log, rows)?;
             let mut draft = log.draft.take().unwrap_or_else(|| log.machine.clone());
             let entries = decide(&mut draft, SystemTime::now());
-            let change =
-                (!entries.is_empty()).then(|| change(&self.history, &log.machine, &draft, &entries, is_of_command));
+            let change = (!entries.is_empty())
+                .then(|| change(&self.history, &log.machine, &draft, &entries, is_of_command));
             decided = Some((draft, entries));
             Ok(change)
         });
@@ -306,10 +339,14 @@ impl Rollout {
     }
 
     /// Waits for the events after a sequence number. Returns none once the rollout has ended.
-    pub(crate) async fn events(&self, after: u64) -> Result<Vec<v1::WatchRolloutResponse>, store::Error> {
+    pub(crate) async fn events(
+        &self,
+        after: u64,
+    ) -> Result<Vec<v1::WatchRolloutResponse>, store::Error> {
         let attempt = || async move {
             let log = self.recent().await?;
-            let events: Vec<_> = log.events.iter().skip(after as usize).take(BATCH).cloned().collect();
+            let events: Vec<_> =
+                log.events.iter().skip(after as usize).take(BATCH).cloned().collect();
             Ok(if events.is_empty() && !log.machine.has_ended() {
                 LogReadResult::UpToDate
             } else {
@@ -325,8 +362,9 @@ impl Rollout {
 
     /// Returns the state of the rollout, with all its clusters.
     pub(crate) async fn state(&self) -> Result<v1::GetRolloutResponse, store::Error> {
-        let has_no_claim =
-            self.history.counted(self.history.store.is_unattended(self.key.number, CLAIMED_WITHIN).await)?;
+        let has_no_claim = self
+            .history
+            .counted(self.history.store.is_unattended(self.key.number, CLAIMED_WITHIN).await)?;
         let log = self.current().await?;
         let quiet_for = log.changed_at().and_then(|time| time.elapsed().ok());
         Ok(v1::GetRolloutResponse {
@@ -339,7 +377,8 @@ impl Rollout {
         })
     }
 
-    /// Pauses a rollout that comes from a backup: it may have been stopped since, for a good reason.
+    /// Pauses a rollout that comes from a backup: it may have been stopped since, for a good
+    /// reason.
     pub(super) async fn pause_if_restored(&self) -> Result<(), store::Error> {
         let is_restored = |log: &RolloutLog| {
             let info = &log.machine.head.info;
@@ -347,8 +386,8 @@ impl Rollout {
             log.changed_at() < self.history.restored_at && !waits_for_person
         };
         if self.history.restored_at.is_some() && is_restored(&*self.current().await?) {
-            let reason =
-                "the store was restored from a backup (--restored-at), so it may have got further than it shows";
+            let reason = "the store was restored from a backup (--restored-at), so it may have \
+                          got further than it shows";
             let pause = RolloutCommand::Pause { reason: reason.into() };
             self.commit(|machine, now| machine.order(&pause, "", now).unwrap_or_default()).await?;
         }
@@ -362,7 +401,9 @@ impl Rollout {
     /// Returns the caller whose permissions the runs of the rollout need.
     pub(super) async fn caller(&self) -> Result<Option<&StoredCaller>, store::Error> {
         let read = || async {
-            let stored = self.history.counted(self.history.store.rollout_part(&self.key, setup::CALLER).await)?;
+            let stored = self
+                .history
+                .counted(self.history.store.rollout_part(&self.key, setup::CALLER).await)?;
             StoredCaller::split(&stored)
                 .map(|(caller, _)| caller)
                 .map_err(|_| self.history.store.lost_of_rollout(&self.key, setup::CALLER))

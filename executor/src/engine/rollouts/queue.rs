@@ -1,6 +1,7 @@
 //! Claims the tasks of rollouts and keeps them running.
 //!
-//! The store says which tasks this executor has, so a claim whose response was lost is noticed, and so is a task that was taken away.
+//! The store says which tasks this executor has, so a claim whose response was lost is noticed, and
+//! so is a task that was taken away.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,21 +35,27 @@ const PAUSE: Duration = Duration::from_secs(1);
 const DEFERRAL: Duration = Duration::from_secs(2);
 /// Least pause between two searches, so that tasks which end together cause one search.
 const GATHER: Duration = Duration::from_millis(40);
-/// Time for which a rollout stays in memory after its last task here. Reading its whole log for each task would take quadratic time.
+/// Time for which a rollout stays in memory after its last task here. Reading its whole log for
+/// each task would take quadratic time.
 const KEPT_FOR: Duration = Duration::from_secs(5);
 
 struct Queue {
     rollouts: Arc<Rollouts>,
     running: BTreeMap<StoredTask, AbortOnDropHandle<()>>,
-    /// The rollouts that are kept in memory, by their number, each with the last time that it had a task here.
+    /// The rollouts that are kept in memory, by their number, each with the last time that it had a
+    /// task here.
     kept: BTreeMap<i64, (Arc<Rollout>, Instant)>,
     renewed: Instant,
 }
 
 pub(super) async fn serve(rollouts: Arc<Rollouts>) {
     let Rollouts { engine, history, in_use, wake, .. } = &*rollouts;
-    let mut queue =
-        Queue { rollouts: rollouts.clone(), running: BTreeMap::new(), kept: BTreeMap::new(), renewed: Instant::now() };
+    let mut queue = Queue {
+        rollouts: rollouts.clone(),
+        running: BTreeMap::new(),
+        kept: BTreeMap::new(),
+        renewed: Instant::now(),
+    };
     let serving = async {
         loop {
             let is_idle = in_use.count(|_| true) == 0;
@@ -84,13 +91,18 @@ impl Queue {
         let mut own = BTreeSet::new();
         let queues = queues.lock().expect("nothing panics while it holds the lock").clone();
         for queue in queues {
-            own.extend(history.counted(history.store.claim_tasks(&history.owner, queue, limit, term()).await)?);
+            own.extend(
+                history.counted(
+                    history.store.claim_tasks(&history.owner, queue, limit, term()).await,
+                )?,
+            );
         }
         self.running.retain(|task, work| own.contains(task) && !work.is_finished());
         for task in own {
             let rollout = self.rollout_of(task).await?;
             self.kept.insert(task.rollout, (rollout.clone(), now));
-            let spawn = || AbortOnDropHandle::new(tokio::spawn(perform(rollouts.clone(), rollout, task)));
+            let spawn =
+                || AbortOnDropHandle::new(tokio::spawn(perform(rollouts.clone(), rollout, task)));
             self.running.entry(task).or_insert_with(spawn);
         }
         self.kept.retain(|_, (_, used)| now < *used + KEPT_FOR);
@@ -110,7 +122,8 @@ impl Queue {
 
 /// Does a task, and tries again as long as something fails that says nothing about its cluster.
 ///
-/// A task whose obstacle may last goes back to the queue. It would otherwise keep its place in the executor from other rollouts.
+/// A task whose obstacle may last goes back to the queue. It would otherwise keep its place in the
+/// executor from other rollouts.
 async fn perform(rollouts: Arc<Rollouts>, rollout: Arc<Rollout>, task: StoredTask) {
     let history = &rollouts.history;
     let mut logged = String::new();
@@ -122,11 +135,17 @@ async fn perform(rollouts: Arc<Rollouts>, rollout: Arc<Rollout>, task: StoredTas
             Err(error) => {
                 log_once(&rollout, &error, &mut logged);
                 // Another executor may have the key that this one lacks.
-                if matches!(error, Error::Store(store::Error::Unreadable(_))) { Some(Deferred::Rollout) } else { None }
+                if matches!(error, Error::Store(store::Error::Unreadable(_))) {
+                    Some(Deferred::Rollout)
+                } else {
+                    None
+                }
             }
         };
         if let Some(whom) = deferred
-            && history.counted(history.store.defer_task(&history.owner, task, whom, DEFERRAL).await).is_ok()
+            && history
+                .counted(history.store.defer_task(&history.owner, task, whom, DEFERRAL).await)
+                .is_ok()
         {
             return;
         }
@@ -137,7 +156,11 @@ async fn perform(rollouts: Arc<Rollouts>, rollout: Arc<Rollout>, task: StoredTas
 fn log_once(rollout: &Rollout, error: &Error, logged: &mut String) {
     let text = error.to_string();
     if text != *logged {
-        tracing::warn!({ attributes::ROLLOUT_ID } = rollout.key.id, %error, "a task of the rollout has to wait");
+        tracing::warn!(
+            { attributes::ROLLOUT_ID } = rollout.key.id,
+            %error,
+            "a task of the rollout has to wait",
+        );
         *logged = text;
     }
 }
@@ -148,8 +171,14 @@ enum Attempted {
     Waits,
 }
 
-async fn attempt(rollouts: &Rollouts, rollout: &Rollout, task: StoredTask) -> Result<Attempted, Error> {
-    let Some(work) = RolloutWork::load(rollouts, rollout, task).await? else { return Ok(Attempted::Ended) };
+async fn attempt(
+    rollouts: &Rollouts,
+    rollout: &Rollout,
+    task: StoredTask,
+) -> Result<Attempted, Error> {
+    let Some(work) = RolloutWork::load(rollouts, rollout, task).await? else {
+        return Ok(Attempted::Ended);
+    };
     let working = async {
         let ended = match task.kind {
             TaskKind::Run => run::carry_out(&work).await,
@@ -176,7 +205,8 @@ async fn attempt(rollouts: &Rollouts, rollout: &Rollout, task: StoredTask) -> Re
             }
             _ => {}
         }
-        // A second soak might not see the harm that the first has seen, so the outcome waits for a store that is down.
+        // A second soak might not see the harm that the first has seen, so the outcome waits for a
+        // store that is down.
         let mut logged = String::new();
         while let Err(error) = work.commit(&report).await {
             if matches!(error, store::Error::Unreadable(_)) {

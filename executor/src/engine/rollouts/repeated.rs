@@ -12,18 +12,22 @@ use crate::engine::intake::rollout::{PartialRolloutRequest, Template};
 pub(super) enum Likeness {
     Same,
     Other,
-    /// The rollout is of another caller, who must not have its secret values guessed, or it has no digest to compare.
+    /// The rollout is of another caller, who must not have its secret values guessed, or it has no
+    /// digest to compare.
     NotComparable,
 }
 
 pub(super) fn compare(open: &Setup, new: &Setup) -> Likeness {
-    // A cluster has no URL if it was down when a chart was rendered, and that may be so for only one of the requests.
+    // A cluster has no URL if it was down when a chart was rendered, and that may be so for only
+    // one of the requests.
     let has_moved = |(before, now): (&RolloutTarget, &RolloutTarget)| {
         !before.server.is_empty() && !now.server.is_empty() && before.server != now.server
     };
     if open.author != new.author || open.join_digest.is_empty() {
         Likeness::NotComparable
-    } else if open.join_digest != new.join_digest || open.targets.iter().zip(&new.targets).any(has_moved) {
+    } else if open.join_digest != new.join_digest
+        || open.targets.iter().zip(&new.targets).any(has_moved)
+    {
         Likeness::Other
     } else {
         Likeness::Same
@@ -31,7 +35,11 @@ pub(super) fn compare(open: &Setup, new: &Setup) -> Likeness {
 }
 
 /// Returns what requests with the same request id must have in common.
-pub(super) fn digest(strategy: &v1::Strategy, plans: &[Bytes], targets: &[RolloutTarget]) -> Vec<u8> {
+pub(super) fn digest(
+    strategy: &v1::Strategy,
+    plans: &[Bytes],
+    targets: &[RolloutTarget],
+) -> Vec<u8> {
     let mut digest = of_strategy(strategy);
     for plan in plans {
         digest.update(plan);
@@ -42,7 +50,8 @@ pub(super) fn digest(strategy: &v1::Strategy, plans: &[Bytes], targets: &[Rollou
     digest.finalize().to_vec()
 }
 
-/// Returns what a request must have in common with a rollout to join it, besides the caller and the API servers.
+/// Returns what a request must have in common with a rollout to join it, besides the caller and the
+/// API servers.
 pub(super) fn join_digest(request: &PartialRolloutRequest, targets: &[RolloutTarget]) -> Vec<u8> {
     let join = request.join.clone().unwrap_or_default();
     let compares_plans = join.source_digest.is_empty();
@@ -51,7 +60,8 @@ pub(super) fn join_digest(request: &PartialRolloutRequest, targets: &[RolloutTar
     for target in targets {
         let variant = if compares_plans { target.variant } else { 0 };
         digest.update(
-            RolloutTarget { server: String::new(), variant, ..target.clone() }.encode_length_delimited_to_vec(),
+            RolloutTarget { server: String::new(), variant, ..target.clone() }
+                .encode_length_delimited_to_vec(),
         );
     }
     if compares_plans {
@@ -68,7 +78,8 @@ fn of_strategy(strategy: &v1::Strategy) -> Sha256 {
     Sha256::new_with_prefix(strategy.encode_length_delimited_to_vec())
 }
 
-/// Leaves out what only changes the output. Warnings name files, whose paths differ between the machines of a CI system.
+/// Leaves out what only changes the output. Warnings name files, whose paths differ between the
+/// machines of a CI system.
 fn without_output(template: &Template) -> Template {
     let mut header = v1::PlanHeader { warnings: Vec::new(), ..template.header.clone() };
     if let Some(options) = &mut header.options {

@@ -1,4 +1,5 @@
-//! Starts the run of a task, or finds the one that it has, and follows it to its end in whichever executor.
+//! Starts the run of a task, or finds the one that it has, and follows it to its end in whichever
+//! executor.
 
 use std::{collections::HashMap, convert::Infallible, time::Duration};
 
@@ -53,12 +54,19 @@ pub(super) async fn carry_out(work: &RolloutWork<'_>) -> Result<TaskReport, Erro
     let follower = match history.counted(history.store.requested(&key).await)? {
         Some(run) => RunFollower::elsewhere(run.run_id),
         None if work.may_start => Box::pin(start(work)).instrument(trace.clone()).await?,
-        None => return Ok(work.report_of("", TaskOutcome::Interrupted(ClusterChangeState::Untouched))),
+        None => {
+            return Ok(work.report_of("", TaskOutcome::Interrupted(ClusterChangeState::Untouched)));
+        }
     };
     let run_id = follower.run_id();
     let awaited = watch::Sender::new(WaitReasons::default());
     let events = tokio::select! {
-        events = read(engine.follow(&follower), |event| awaited.send_modify(|awaited| awaited.take(event))) => events?,
+        events = read(
+            engine.follow(&follower),
+            |event| awaited.send_modify(|awaited| awaited.take(event)),
+        ) => {
+            events?
+        }
         never = attend(work, CancelPermit::of(&follower), awaited.subscribe()) => match never {},
     };
     let mut outcome = TaskOutcome::of(work.purpose, &events);
@@ -68,7 +76,8 @@ pub(super) async fn carry_out(work: &RolloutWork<'_>) -> Result<TaskReport, Erro
             checks = Box::pin(soak::try_checks(work)).await?;
             preview.take_checks(&checks);
         }
-        let record = inherited::record_in(&history.counted(history.store.checkpoints(run_id).await)?);
+        let record =
+            inherited::record_in(&history.counted(history.store.checkpoints(run_id).await)?);
         preview.is_unchanged &= record.as_ref().is_some_and(has_passed);
         preview.recorded_run = record.map(|record| record.run).unwrap_or_default();
     }
@@ -86,25 +95,30 @@ pub(super) async fn carry_out(work: &RolloutWork<'_>) -> Result<TaskReport, Erro
     Ok(report)
 }
 
-/// Reports whether what a cluster has was deployed successfully, and has passed any soak and tests that were to follow.
+/// Reports whether what a cluster has was deployed successfully, and has passed any soak and tests
+/// that were to follow.
 fn has_passed(record: &Deployment) -> bool {
     match record.applied() {
         Some(revision) => revision.is_good(),
-        None => record.state == DeploymentState::Deployed && !record.labels.contains_key(FOLLOWED_BY),
+        None => {
+            record.state == DeploymentState::Deployed && !record.labels.contains_key(FOLLOWED_BY)
+        }
     }
 }
 
 async fn start(work: &RolloutWork<'_>) -> Result<RunFollower, Error> {
     let engine = work.engine;
     let caller = work.caller().await?;
-    // If there is no room for another run, the task waits. Trying to start would count a refusal, and lock the cluster for nothing.
+    // If there is no room for another run, the task waits. Trying to start would count a refusal,
+    // and lock the cluster for nothing.
     drop(engine.callers.slot(caller.as_deref())?);
     if engine.runs.room() == 0 {
         return Err(Error::TooManyRuns(engine.runs.most));
     }
     let mut accepted = work.plan(work.purpose).await?;
     if work.purpose == Purpose::Deploy && work.is_reviewed {
-        accepted.expected = expected(&accepted.plan, ended(work, &work.cluster.last_dry_run).await?);
+        accepted.expected =
+            expected(&accepted.plan, ended(work, &work.cluster.last_dry_run).await?);
     }
     let mut preflight = Preflight::new(engine.clone(), uuid::Uuid::new_v4().to_string(), caller);
     preflight.hold_to(vec![work.target.info()]);
@@ -114,7 +128,10 @@ async fn start(work: &RolloutWork<'_>) -> Result<RunFollower, Error> {
 
 /// Returns the states in which a dry run has found the plan's objects.
 fn expected(plan: &Plan, dry_run: Vec<Event>) -> ExpectedTokens {
-    let direct = plan.steps.iter_enumerated().filter(|(_, step)| matches!(step.first(), plan::Work::Direct(_)));
+    let direct = plan
+        .steps
+        .iter_enumerated()
+        .filter(|(_, step)| matches!(step.first(), plan::Work::Direct(_)));
     let positions: HashMap<_, _> = direct.map(|(ix, step)| (&step.id, ix)).collect();
     let only_cluster = 0.into();
     let mut expected = ExpectedTokens::default();
@@ -137,9 +154,13 @@ async fn inheritance(work: &RolloutWork<'_>) -> Result<Vec<Bytes>, Error> {
         Purpose::RollBack if cluster.shown.failed => Some(cluster.shown.cause.clone()),
         Purpose::RollBack if head.because.is_empty() => Some("the rollout deploys it again".into()),
         Purpose::RollBack => Some(head.because.clone()),
-        Purpose::DryRun | Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Recheck => return Ok(Vec::new()),
+        Purpose::DryRun | Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Recheck => {
+            return Ok(Vec::new());
+        }
     };
-    let before = inherited::record_in(&history.counted(history.store.checkpoints(&cluster.first_dry_run).await)?);
+    let before = inherited::record_in(
+        &history.counted(history.store.checkpoints(&cluster.first_dry_run).await)?,
+    );
     let checkpoints = history.counted(history.store.checkpoints(&cluster.deployed_by).await)?;
     let mut rest = inherited::after(ended(work, &cluster.deployed_by).await?, checkpoints, reverts);
     if work.purpose == Purpose::RollBack && cluster.shown.has_passed {
@@ -157,20 +178,30 @@ async fn read(mut feed: Feed, each: impl Fn(&Event)) -> Result<Vec<Event>, Error
     let mut all = Vec::new();
     loop {
         match feed.next().await {
-            Ok(events) => all.extend(events.iter().filter_map(|event| event.message().ok()?.event).inspect(&each)),
+            Ok(events) => all.extend(
+                events.iter().filter_map(|event| event.message().ok()?.event).inspect(&each),
+            ),
             Err(FeedEnd::Complete | FeedEnd::Broken) => return Ok(all),
             Err(FeedEnd::Elsewhere) => return Err(Error::ShuttingDown),
             Err(FeedEnd::Store(error)) => return Err(error.into()),
             Err(FeedEnd::UnknownRun | FeedEnd::UnknownSequence { .. }) => {
-                return Err(store::Error::Unreadable(format!("run {} is no longer in the store", feed.run_id)).into());
+                return Err(store::Error::Unreadable(format!(
+                    "run {} is no longer in the store",
+                    feed.run_id
+                ))
+                .into());
             }
         }
     }
 }
 
-/// Lists a run that takes a while, reports what it waits for, and cancels it if the rollout no longer wants it. What fails is tried
-/// again at the next look.
-async fn attend(work: &RolloutWork<'_>, permit: CancelPermit, awaited: watch::Receiver<WaitReasons>) -> Infallible {
+/// Lists a run that takes a while, reports what it waits for, and cancels it if the rollout no
+/// longer wants it. What fails is tried again at the next look.
+async fn attend(
+    work: &RolloutWork<'_>,
+    permit: CancelPermit,
+    awaited: watch::Receiver<WaitReasons>,
+) -> Infallible {
     let began = Instant::now();
     // Dry runs are listed only at their end, since a large fleet would have a commit for each.
     let is_listed_early = work.purpose != Purpose::DryRun;
@@ -180,14 +211,22 @@ async fn attend(work: &RolloutWork<'_>, permit: CancelPermit, awaited: watch::Re
     let mut is_cancelled = false;
     loop {
         sleep(LOOK).await;
-        if !is_cancelled && work.rollout.recent().await.is_ok_and(|log| log.machine.cancels(work.purpose)) {
+        if !is_cancelled
+            && work.rollout.recent().await.is_ok_and(|log| log.machine.cancels(work.purpose))
+        {
             is_cancelled = work.engine.cancel(&permit, STOPPED).await.is_ok();
         }
         let waits_for = awaited.borrow().line();
         let is_due = reported.as_ref() != Some(&waits_for) && Instant::now() >= next_report;
-        if is_due && work.report(run_id, TaskOutcome::Running { waits_for: waits_for.clone() }).await.is_ok() {
+        if is_due
+            && work
+                .report(run_id, TaskOutcome::Running { waits_for: waits_for.clone() })
+                .await
+                .is_ok()
+        {
             reported = Some(waits_for);
-            // The pause grows, so that a count of replicas that changes for an hour does not fill the rollout's log.
+            // The pause grows, so that a count of replicas that changes for an hour does not fill
+            // the rollout's log.
             next_report = Instant::now() + (began.elapsed() / 4).min(LONGEST_PAUSE);
         }
     }

@@ -1,4 +1,5 @@
-//! What is fixed when a rollout starts. The messages are a stored format, so fields may only be added.
+//! What is fixed when a rollout starts. The messages are a stored format, so fields may only be
+//! added.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -107,11 +108,14 @@ impl Setup {
     /// Returns the permissions with which the approver of a stage may read the rollout.
     pub(super) fn needed_to_review(&self, stage: &StageWithApproval) -> Vec<Permission> {
         let targets = &self.targets[stage.start as usize..stage.end as usize];
-        let on = |target: &RolloutTarget| [Verb::Approve, Verb::Get].map(|verb| permissions::on(verb, &target.context));
+        let on = |target: &RolloutTarget| {
+            [Verb::Approve, Verb::Get].map(|verb| permissions::on(verb, &target.context))
+        };
         targets.iter().flat_map(on).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Returns the permissions that the caller `by` needs for an order. `current` are the clusters of the current stage.
+    /// Returns the permissions that the caller `by` needs for an order. `current` are the clusters
+    /// of the current stage.
     pub(super) fn needed_for(
         &self,
         order: &RolloutCommand,
@@ -121,16 +125,18 @@ impl Setup {
     ) -> Vec<Permission> {
         let to_steer = || self.origin().needs(by, Verb::Cancel);
         let needed: BTreeSet<_> = match order {
-            RolloutCommand::Approve { .. } => {
-                self.targets[current].iter().map(|target| permissions::on(Verb::Approve, &target.context)).collect()
-            }
-            // The runs go on with the rights of the author, so the permission to deploy on the same clusters is not enough.
+            RolloutCommand::Approve { .. } => self.targets[current]
+                .iter()
+                .map(|target| permissions::on(Verb::Approve, &target.context))
+                .collect(),
+            // The runs go on with the rights of the author, so the permission to deploy on the same
+            // clusters is not enough.
             RolloutCommand::Resume(_) | RolloutCommand::ResumeIfInterrupted => {
                 self.targets.iter().map(|target| target.needs(dry_run)).chain(to_steer()).collect()
             }
-            RolloutCommand::Pause { .. } | RolloutCommand::Interrupt { .. } | RolloutCommand::Abort { .. } => {
-                to_steer().into_iter().collect()
-            }
+            RolloutCommand::Pause { .. }
+            | RolloutCommand::Interrupt { .. }
+            | RolloutCommand::Abort { .. } => to_steer().into_iter().collect(),
         };
         needed.into_iter().collect()
     }
@@ -140,19 +146,33 @@ impl RolloutTarget {
     /// Returns what the author of a rollout needs for all its runs on this cluster.
     pub(super) fn needs(&self, dry_run: bool) -> Permission {
         let verb = if dry_run { Verb::Compare } else { Verb::Deploy };
-        if self.context == UNNAMED { Permission::use_kubeconfigs() } else { permissions::on(verb, &self.context) }
+        if self.context == UNNAMED {
+            Permission::use_kubeconfigs()
+        } else {
+            permissions::on(verb, &self.context)
+        }
     }
 
     /// Returns what keeps a run from going to another API server.
     pub(super) fn info(&self) -> v1::ClusterInfo {
-        v1::ClusterInfo { name: self.name.clone(), server: capped(&self.server, MAX_INFO), ..Default::default() }
+        v1::ClusterInfo {
+            name: self.name.clone(),
+            server: capped(&self.server, MAX_INFO),
+            ..Default::default()
+        }
     }
 
     /// Returns the URL that this executor has for the cluster, without contacting it.
-    pub(super) async fn locate(&self, engine: &Engine, source: &AccessSource) -> Result<String, Error> {
+    pub(super) async fn locate(
+        &self,
+        engine: &Engine,
+        source: &AccessSource,
+    ) -> Result<String, Error> {
         let url = engine.access.url(&self.name, source).await;
         let unusable = |why: String| Error::Unusable(vec![(self.name.clone(), why)]);
-        let server = without_credentials(&url.map_err(|error| unusable(for_caller(engine, error).to_string()))?);
+        let server = without_credentials(
+            &url.map_err(|error| unusable(for_caller(engine, error).to_string()))?,
+        );
         if !self.server.is_empty() && self.server != server {
             return Err(unusable(format!(
                 "its API server is {server}, but the rollout was started for {}",
@@ -163,8 +183,8 @@ impl RolloutTarget {
     }
 }
 
-/// Returns the flags that a later command has to repeat. Without them, it would read other Leases, take objects for ready that are
-/// not, or be refused by adapters or by the rollout's `prometheus`.
+/// Returns the flags that a later command has to repeat. Without them, it would read other Leases,
+/// take objects for ready that are not, or be refused by adapters or by the rollout's `prometheus`.
 pub(super) fn flags(engine: &Engine, prometheus: &v1::Prometheus) -> Vec<String> {
     let mut flags = Vec::new();
     if matches!(Address::of(prometheus), Ok(Address::Url(url)) if engine.prometheus.lists(&url)) {

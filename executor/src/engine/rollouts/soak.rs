@@ -1,4 +1,5 @@
-//! Watches a cluster until it has been healthy for the soak of its stage, or looks at it once more. Records on the cluster that it has passed.
+//! Watches a cluster until it has been healthy for the soak of its stage, or looks at it once more.
+//! Records on the cluster that it has passed.
 
 use std::time::Duration;
 
@@ -16,7 +17,8 @@ use crate::{
     },
 };
 
-/// Number of times that the progress of a soak is committed. An executor that is lost loses at most one of these parts.
+/// Number of times that the progress of a soak is committed. An executor that is lost loses at most
+/// one of these parts.
 const PARTS: u32 = 10;
 
 /// A soak in progress in this executor.
@@ -32,21 +34,29 @@ struct Soaking<'a> {
 
 /// Returns the task's last report.
 pub(super) async fn watch(work: &RolloutWork<'_>) -> Result<TaskReport, Error> {
-    let duration = |duration: Option<prost_types::Duration>| Duration::try_from(duration.unwrap_or_default());
+    let duration =
+        |duration: Option<prost_types::Duration>| Duration::try_from(duration.unwrap_or_default());
     let length = duration(work.settings.soak).unwrap_or_default();
     let watched = SoakContext::new(work).await?;
     let planned = work.settings.checks.clone();
     if work.purpose == Purpose::Recheck {
-        // This is the last look of a soak. Restarts and failures before it do not count: a single one in days of waiting is no reason
-        // to go back.
+        // This is the last look of a soak. Restarts and failures before it do not count: a single
+        // one in days of waiting is no reason to go back.
         let length = if planned.is_empty() { Duration::ZERO } else { length };
-        let soak = Soak::new(length, watched.health_timeout, length, None, Checks::new(planned, Vec::new()));
+        let soak = Soak::new(
+            length,
+            watched.health_timeout,
+            length,
+            None,
+            Checks::new(planned, Vec::new()),
+        );
         return Soaking::new(watched, soak).recheck().await;
     }
     let shown = &work.cluster.shown;
     let soaked = duration(shown.soaked).unwrap_or_default();
     let checks = Checks::new(planned, shown.checks.clone());
-    let soak = Soak::new(length, watched.health_timeout, soaked, work.cluster.counters.clone(), checks);
+    let soak =
+        Soak::new(length, watched.health_timeout, soaked, work.cluster.counters.clone(), checks);
     Soaking::new(watched, soak).soak(length).await
 }
 
@@ -54,13 +64,15 @@ pub(super) async fn watch(work: &RolloutWork<'_>) -> Result<TaskReport, Error> {
 pub(super) async fn try_checks(work: &RolloutWork<'_>) -> Result<Vec<CheckResult>, Error> {
     let watched = SoakContext::new(work).await?;
     let cluster = watched.connect().await;
-    let cluster = cluster.map_err(|error| Error::Unusable(vec![(work.target.name.clone(), error.to_string())]))?;
+    let cluster = cluster
+        .map_err(|error| Error::Unusable(vec![(work.target.name.clone(), error.to_string())]))?;
     let results = watched.queries.evaluate(&cluster, Duration::MAX).await;
     watched.queries.trace(&results);
     Ok(results)
 }
 
-/// Records on the cluster that its revision has passed its tests. The error is a warning, since the cluster has passed all the same.
+/// Records on the cluster that its revision has passed its tests. The error is a warning, since the
+/// cluster has passed all the same.
 pub(super) async fn record_passed(work: &RolloutWork<'_>) -> Result<(), String> {
     let watched = SoakContext::new(work).await.map_err(|error| not_recorded(&error.to_string()))?;
     watched.record_passed().await.map_err(|why| not_recorded(&watched.mask(&why)))
@@ -68,8 +80,8 @@ pub(super) async fn record_passed(work: &RolloutWork<'_>) -> Result<(), String> 
 
 fn not_recorded(why: &str) -> String {
     format!(
-        "the cluster has not recorded that this version has passed, so a later rollback does not return to it unless you name its \
-         revision or deploy it again: {why}"
+        "the cluster has not recorded that this version has passed, so a later rollback does not \
+         return to it unless you name its revision or deploy it again: {why}"
     )
 }
 
@@ -116,9 +128,11 @@ impl<'a> Soaking<'a> {
                 }
                 return Ok(self.report_of(self.progress()));
             }
-            let has_progress = reported.is_none_or(|reported| self.soak.soaked >= reported + length / PARTS);
+            let has_progress =
+                reported.is_none_or(|reported| self.soak.soaked >= reported + length / PARTS);
             let has_recovered = is_wait_reason_reported && self.soak.wait_reason().is_none();
-            let is_report_due = self.soak.counters.is_some() && (has_progress || has_recovered || self.has_news);
+            let is_report_due =
+                self.soak.counters.is_some() && (has_progress || has_recovered || self.has_news);
             if is_report_due && self.report(self.progress()).await {
                 reported = Some(self.soak.soaked);
                 is_wait_reason_reported = false;
@@ -130,7 +144,8 @@ impl<'a> Soaking<'a> {
         }
     }
 
-    /// Has the soak judge one look. Returns the outcome if the cluster does not pass, whose cause begins with `when`.
+    /// Has the soak judge one look. Returns the outcome if the cluster does not pass, whose cause
+    /// begins with `when`.
     async fn look(&mut self, when: &str) -> Result<Option<TaskOutcome>, Error> {
         let look = self.watched.look(self.soaked_before + self.began.elapsed()).await?;
         let mut judged = self.soak.take(look.as_ref(), Instant::now().into_std());
@@ -145,8 +160,12 @@ impl<'a> Soaking<'a> {
         let cause = |why: String| format!("{when}, {}", self.watched.mask(&why));
         Ok(match judged {
             Ok(()) => None,
-            Err(SoakFailure::Regression(why)) => Some(TaskOutcome::Failed(cause(why), ClusterChangeState::Changed)),
-            Err(SoakFailure::Unknown(why)) => Some(TaskOutcome::Unknown(cause(why), ClusterChangeState::Changed)),
+            Err(SoakFailure::Regression(why)) => {
+                Some(TaskOutcome::Failed(cause(why), ClusterChangeState::Changed))
+            }
+            Err(SoakFailure::Unknown(why)) => {
+                Some(TaskOutcome::Unknown(cause(why), ClusterChangeState::Changed))
+            }
         })
     }
 
@@ -157,7 +176,10 @@ impl<'a> Soaking<'a> {
     }
 
     fn report_of(&self, outcome: TaskOutcome) -> TaskReport {
-        TaskReport { checks: self.soak.checks.results.clone(), ..self.watched.work.report_of("", outcome) }
+        TaskReport {
+            checks: self.soak.checks.results.clone(),
+            ..self.watched.work.report_of("", outcome)
+        }
     }
 
     /// Returns whether the store has taken the outcome.

@@ -1,4 +1,5 @@
-//! What the work on one cluster of a rollout needs: its plan, its rights, its span, and the way to report.
+//! What the work on one cluster of a rollout needs: its plan, its rights, its span, and the way to
+//! report.
 
 use std::{
     sync::Arc,
@@ -41,7 +42,8 @@ use crate::{
     telemetry::attributes,
 };
 
-/// Longest time for which a rollback waits for a cluster that cannot be used. The earlier stages keep the bad version meanwhile.
+/// Longest time for which a rollback waits for a cluster that cannot be used. The earlier stages
+/// keep the bad version meanwhile.
 const ROLLBACK_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A task, with the state of its rollout when the work began.
@@ -83,7 +85,9 @@ impl<'a> RolloutWork<'a> {
         let ix = task.cluster as usize;
         let machine = &rollout.current().await?.machine;
         let Some(cluster) = machine.clusters.get(ix) else { return Ok(None) };
-        let Some(purpose) = cluster.task_with_number(task.number).map(|task| task.purpose) else { return Ok(None) };
+        let Some(purpose) = cluster.task_with_number(task.number).map(|task| task.purpose) else {
+            return Ok(None);
+        };
         let stage = cluster.stage as usize;
         let target = &setup.targets[ix];
         let mut settings = machine.settings(stage);
@@ -133,13 +137,24 @@ impl<'a> RolloutWork<'a> {
         )
     }
 
-    pub(super) async fn report(&self, run_id: &str, outcome: TaskOutcome) -> Result<(), store::Error> {
+    pub(super) async fn report(
+        &self,
+        run_id: &str,
+        outcome: TaskOutcome,
+    ) -> Result<(), store::Error> {
         self.commit(&self.report_of(run_id, outcome)).await
     }
 
     pub(super) fn report_of(&self, run_id: &str, outcome: TaskOutcome) -> TaskReport {
         let cluster = self.task.cluster as usize;
-        TaskReport { cluster, task: self.task.number, run_id: run_id.into(), outcome, notes: None, checks: Vec::new() }
+        TaskReport {
+            cluster,
+            task: self.task.number,
+            run_id: run_id.into(),
+            outcome,
+            notes: None,
+            checks: Vec::new(),
+        }
     }
 
     pub(super) async fn commit(&self, report: &TaskReport) -> Result<(), store::Error> {
@@ -152,28 +167,38 @@ impl<'a> RolloutWork<'a> {
         self.engine.callers.may_continue(stored)?;
         // A rollout has no author if it began in an executor that authenticated nobody.
         let Some(StoredCaller { identity, .. }) = stored else { return Ok(None) };
-        self.engine.callers.require(Some(identity), &[self.target.needs(self.head.info.dry_run)]).await?;
+        self.engine
+            .callers
+            .require(Some(identity), &[self.target.needs(self.head.info.dry_run)])
+            .await?;
         Ok(Some(Arc::new(identity.clone())))
     }
 
-    /// Returns the request id of the task's run. No caller can send this id and join the run, because of the `#`.
+    /// Returns the request id of the task's run. No caller can send this id and join the run,
+    /// because of the `#`.
     pub(super) fn request_id(&self) -> String {
-        format!("{}#{}#{}#{}", self.rollout.key.id, self.settings.name, self.task.cluster, self.task.number)
+        format!(
+            "{}#{}#{}#{}",
+            self.rollout.key.id, self.settings.name, self.task.cluster, self.task.number
+        )
     }
 
     pub(super) fn child(&self, inherited: Vec<Bytes>) -> Child {
         let info = &self.head.info;
-        // A rollout without an author has kept everybody out from its start. The author may get a right only after the dry run, so
-        // the deployment asks again.
-        let reserves =
-            !info.caller.is_empty() && !info.dry_run && matches!(self.purpose, Purpose::DryRun | Purpose::Deploy);
+        // A rollout without an author has kept everybody out from its start. The author may get a
+        // right only after the dry run, so the deployment asks again.
+        let reserves = !info.caller.is_empty()
+            && !info.dry_run
+            && matches!(self.purpose, Purpose::DryRun | Purpose::Deploy);
         let rollout_id = self.rollout.key.id.clone();
         Child { task: self.task, rollout_id, known_runs: self.known_runs(), inherited, reserves }
     }
 
-    /// Returns the runs that the cluster's record may name; `None` before the first dry run has read the record.
+    /// Returns the runs that the cluster's record may name; `None` before the first dry run has
+    /// read the record.
     fn known_runs(&self) -> Option<Vec<String>> {
-        let RolloutClusterEntry { shown, first_dry_run, run_before_rollout, deployed_by, .. } = &self.cluster;
+        let RolloutClusterEntry { shown, first_dry_run, run_before_rollout, deployed_by, .. } =
+            &self.cluster;
         if first_dry_run.is_empty() {
             return None;
         }
@@ -188,7 +213,8 @@ impl<'a> RolloutWork<'a> {
     /// Returns the cluster's plan, with the options for this purpose.
     pub(super) async fn plan(&self, purpose: Purpose) -> Result<Accepted, Error> {
         let part = setup::plan_part(self.target.variant);
-        let Template { header, steps, source } = self.template.get_or_try_init(|| self.rollout.part(&part)).await?;
+        let Template { header, steps, source } =
+            self.template.get_or_try_init(|| self.rollout.part(&part)).await?;
         let access = if self.target.has_access {
             Some(self.rollout.part(&setup::access_part(self.task.cluster as usize)).await?)
         } else {
@@ -197,8 +223,13 @@ impl<'a> RolloutWork<'a> {
         // Without steps, a test runs the hooks that the deployment has recorded.
         let steps = if purpose == Purpose::Test { Bytes::new() } else { steps.clone() };
         let header = self.header(header, purpose);
-        let accepted =
-            intake::stored::of_rollout(self.engine.budget.share(usize::MAX), header, steps, source.clone(), access);
+        let accepted = intake::stored::of_rollout(
+            self.engine.budget.share(usize::MAX),
+            header,
+            steps,
+            source.clone(),
+            access,
+        );
         let mut accepted = accepted.map_err(|error| match error {
             intake::Error::NoRoom(_) => Error::Store(store::Error::Unavailable(error.to_string())),
             _ => Error::Rollout(error.to_string()),
@@ -218,7 +249,8 @@ impl<'a> RolloutWork<'a> {
         Ok(accepted)
     }
 
-    /// Returns the first of what a cluster of this stage has to pass after its deployment; `None` if there is nothing.
+    /// Returns the first of what a cluster of this stage has to pass after its deployment; `None`
+    /// if there is nothing.
     fn verification(&self) -> Option<&'static str> {
         if self.cluster.shown.unchanged {
             None
@@ -248,19 +280,27 @@ impl<'a> RolloutWork<'a> {
         options.set_on_disconnect(v1::OnDisconnect::Continue);
         options.set_on_failure(match purpose {
             Purpose::Prune | Purpose::Test => v1::OnFailure::Stop,
-            Purpose::DryRun | Purpose::Deploy | Purpose::Soak | Purpose::Recheck | Purpose::RollBack => {
-                v1::OnFailure::RollBack
-            }
+            Purpose::DryRun
+            | Purpose::Deploy
+            | Purpose::Soak
+            | Purpose::Recheck
+            | Purpose::RollBack => v1::OnFailure::RollBack,
         });
-        // With room for one revision, the new one would push out the one that a rollback returns to.
+        // With room for one revision, the new one would push out the one that a rollback returns
+        // to.
         if options.history_max == 1 {
             options.history_max = 2;
         }
         match purpose {
             Purpose::DryRun => {}
             Purpose::Prune => options.prune_at_most = self.cluster.removals,
-            // A rollback cannot bring deleted objects back, so nothing is pruned before every stage has passed.
-            Purpose::Deploy | Purpose::Soak | Purpose::Test | Purpose::Recheck | Purpose::RollBack => {
+            // A rollback cannot bring deleted objects back, so nothing is pruned before every stage
+            // has passed.
+            Purpose::Deploy
+            | Purpose::Soak
+            | Purpose::Test
+            | Purpose::Recheck
+            | Purpose::RollBack => {
                 if options.prune() == v1::Prune::Delete {
                     options.set_prune(v1::Prune::Report);
                 }
@@ -269,10 +309,14 @@ impl<'a> RolloutWork<'a> {
         header
     }
 
-    /// Returns what it means for the cluster that its work could not begin, or the error if that is worth another attempt.
+    /// Returns what it means for the cluster that its work could not begin, or the error if that is
+    /// worth another attempt.
     pub(super) fn judge(&self, error: Error) -> Result<TaskOutcome, Error> {
-        let left =
-            if self.purpose == Purpose::RollBack { ClusterChangeState::Changed } else { ClusterChangeState::Untouched };
+        let left = if self.purpose == Purpose::RollBack {
+            ClusterChangeState::Changed
+        } else {
+            ClusterChangeState::Untouched
+        };
         let after = |timeout: Duration, why: String| {
             let has_waited = self.cluster.waited(SystemTime::now()) >= timeout;
             if has_waited { TaskOutcome::Unknown(why, left) } else { TaskOutcome::Waits(why) }
@@ -281,10 +325,13 @@ impl<'a> RolloutWork<'a> {
             Error::Changed(_) => TaskOutcome::Outdated,
             Error::Superseded(why) => TaskOutcome::Superseded(why),
             Error::UnknownOwnRun => TaskOutcome::UnknownOwnRun(error.to_string()),
-            Error::Auth(denied @ auth::Error::Denied { .. }) => TaskOutcome::Denied(denied.refusal().message()),
+            Error::Auth(denied @ auth::Error::Denied { .. }) => {
+                TaskOutcome::Denied(denied.refusal().message())
+            }
             Error::OtherRights(why) => TaskOutcome::Denied(why.into()),
             Error::InRollout { .. } => TaskOutcome::Denied(error.to_string()),
-            // After two terms the Lease of a lost executor would have expired, so a live run holds this one.
+            // After two terms the Lease of a lost executor would have expired, so a live run holds
+            // this one.
             Error::Conflict(_) => after(TIMES.term * 2, error.to_string()),
             Error::Unusable(clusters) => {
                 after(self.retry_timeout(), clusters.into_iter().map(|(_, why)| why).collect())
@@ -293,7 +340,8 @@ impl<'a> RolloutWork<'a> {
             Error::AdaptersNotAllowed(_) | Error::Rollout(_) | Error::Internal => {
                 TaskOutcome::Unknown(error.to_string(), left)
             }
-            // The run of a deployment may have written objects, so its cluster must not be reported as untouched.
+            // The run of a deployment may have written objects, so its cluster must not be reported
+            // as untouched.
             Error::Store(store::Error::Unreadable(why)) if self.purpose == Purpose::Deploy => {
                 TaskOutcome::Unknown(why, ClusterChangeState::Changed)
             }
@@ -308,8 +356,13 @@ impl<'a> RolloutWork<'a> {
         if self.head.is_checking() {
             return Duration::ZERO;
         }
-        let timeout = self.template.get().and_then(|template| template.header.options.as_ref()?.step_timeout);
+        let timeout =
+            self.template.get().and_then(|template| template.header.options.as_ref()?.step_timeout);
         let timeout = timeout.and_then(|timeout| timeout.try_into().ok()).unwrap_or(ON_CLUSTER);
-        if self.purpose == Purpose::RollBack { timeout.min(ROLLBACK_RETRY_TIMEOUT) } else { timeout }
+        if self.purpose == Purpose::RollBack {
+            timeout.min(ROLLBACK_RETRY_TIMEOUT)
+        } else {
+            timeout
+        }
     }
 }

@@ -31,21 +31,23 @@ use crate::{
     },
 };
 
-/// How often the objects are read for the cause of a crash, and the pause after each read. Within a few seconds alone, a slow
-/// cluster would be read only once.
+/// How often the objects are read for the cause of a crash, and the pause after each read. Within a
+/// few seconds alone, a slow cluster would be read only once.
 const DETAILS_READS: usize = 6;
 const DETAILS_PAUSE: Duration = Duration::from_millis(500);
 /// Time by which that may delay the rollback on such a cluster.
 const DETAILS_LIMIT: Duration = Duration::from_secs(20);
 
-/// What a soak needs of the cluster's plan. The plan itself is not kept, since a thousand clusters may soak at once.
+/// What a soak needs of the cluster's plan. The plan itself is not kept, since a thousand clusters
+/// may soak at once.
 pub(super) struct SoakContext<'a> {
     pub(super) work: &'a RolloutWork<'a>,
     pub(super) queries: Queries<'a>,
     caller: Option<Arc<Identity>>,
     deployment: Deployment,
     watch: SoakWatch,
-    /// Whether the plan has objects that stay, so that a look which finds none has not seen the deployment.
+    /// Whether the plan has objects that stay, so that a look which finds none has not seen the
+    /// deployment.
     has_objects: bool,
     source: AccessSource,
     secrets: Arc<OfDesign>,
@@ -70,10 +72,14 @@ impl<'a> SoakContext<'a> {
         };
         let formers = inherited::formers_in(&checkpoints);
         // The status of an object may quote a password that this version has replaced.
-        let secrets = Arc::new(OfDesign::new(plan.secrets()).with_encrypted(plan.sources.secret_values()));
+        let secrets =
+            Arc::new(OfDesign::new(plan.secrets()).with_encrypted(plan.sources.secret_values()));
         for (step, former) in &formers {
             if plan.steps.get(*step).is_some_and(Step::is_secret) {
-                secrets.add_former(&work.target.name, &serde_json::from_slice(former).unwrap_or_default());
+                secrets.add_former(
+                    &work.target.name,
+                    &serde_json::from_slice(former).unwrap_or_default(),
+                );
             }
         }
         let recorded = recorded(&plan);
@@ -86,7 +92,10 @@ impl<'a> SoakContext<'a> {
             has_objects: plan.objects().any(|object| object.head.kind != "Job"),
             source,
             secrets,
-            health_timeout: HealthTimeout { timeout: plan.time_on_cluster(), extension: plan.extension() },
+            health_timeout: HealthTimeout {
+                timeout: plan.time_on_cluster(),
+                extension: plan.extension(),
+            },
             cluster: None,
         })
     }
@@ -108,7 +117,8 @@ impl<'a> SoakContext<'a> {
                 Err(error) => return Ok(Err(error.to_string())),
             },
         };
-        // The queries come first, so that the cluster's record shows afterwards whether their values were those of this version.
+        // The queries come first, so that the cluster's record shows afterwards whether their
+        // values were those of this version.
         let checks = self.queries.evaluate(&cluster, elapsed).await;
         let Ok(look) = timeout(LOOK_LIMIT * 2, self.read(&cluster)).await else {
             return Ok(Err("its API server does not respond".into()));
@@ -120,8 +130,8 @@ impl<'a> SoakContext<'a> {
         Ok(look.map(|seen| SoakObservation { checks, ..seen }))
     }
 
-    /// Reads the objects again until one says what is wrong, a few times. A pod can crash after its workload was read, and the
-    /// workload's controller can be late to notice.
+    /// Reads the objects again until one says what is wrong, a few times. A pod can crash after its
+    /// workload was read, and the workload's controller can be late to notice.
     pub(super) async fn wait_for_details(&mut self) -> Option<String> {
         let cluster = self.cluster.take()?;
         let reading = async {
@@ -147,9 +157,14 @@ impl<'a> SoakContext<'a> {
 
     pub(super) async fn connect(&self) -> Result<Cluster, client::Error> {
         let RolloutWork { engine, target, rollout, .. } = self.work;
-        let connection =
-            preflight::check(engine, (&target.name, &self.source), &rollout.key.id, self.caller.as_deref(), false)
-                .await?;
+        let connection = preflight::check(
+            engine,
+            (&target.name, &self.source),
+            &rollout.key.id,
+            self.caller.as_deref(),
+            false,
+        )
+        .await?;
         Ok(Cluster::new(connection.redacting(self.secrets.clone()), engine.rules.clone()))
     }
 
@@ -157,9 +172,15 @@ impl<'a> SoakContext<'a> {
         let engine = self.work.engine;
         let deployment = &self.deployment;
         let deadline = Instant::now() + LOOK_LIMIT;
-        let status = StatusReader { cluster, budget: &engine.budget, fallback: &deployment.namespaces, deadline };
+        let status = StatusReader {
+            cluster,
+            budget: &engine.budget,
+            fallback: &deployment.namespaces,
+            deadline,
+        };
         let seen = self.watch.look(&status).await;
-        // The record is read after the objects. If it still names a run of the rollout, the objects were of this version.
+        // The record is read after the objects. If it still names a run of the rollout, the objects
+        // were of this version.
         if let Some(locking) = &engine.locking {
             let lookup = match locking.recorded(deployment, cluster).await {
                 Ok(lookup) => lookup,
@@ -167,7 +188,9 @@ impl<'a> SoakContext<'a> {
             };
             match self.work.child(Vec::new()).check_lookup(&cluster.name, lookup) {
                 Ok(_) => {}
-                Err(Error::Unusable(clusters)) => return Ok(Err(clusters.into_iter().map(|(_, why)| why).collect())),
+                Err(Error::Unusable(clusters)) => {
+                    return Ok(Err(clusters.into_iter().map(|(_, why)| why).collect()));
+                }
                 Err(superseded) => return Err(superseded),
             }
         }
@@ -182,21 +205,36 @@ impl<'a> SoakContext<'a> {
 fn recorded(plan: &Plan) -> RecordedDeployment {
     let only_cluster = 0.into();
     // A Job has completed before the soak, so it is no harm if somebody cleans it up.
-    let may_be_gone =
-        |object: RecordedObject| RecordedObject { expires: object.expires || object.kind == "Job", ..object };
-    let objects: Vec<_> = objects::of_plan(plan, only_cluster).into_iter().map(may_be_gone).collect();
-    let mut deployment =
-        Deployment { objects: CompressedObjectList::pack(&objects), ..Deployment::of(plan, only_cluster) };
+    let may_be_gone = |object: RecordedObject| RecordedObject {
+        expires: object.expires || object.kind == "Job",
+        ..object
+    };
+    let objects: Vec<_> =
+        objects::of_plan(plan, only_cluster).into_iter().map(may_be_gone).collect();
+    let mut deployment = Deployment {
+        objects: CompressedObjectList::pack(&objects),
+        ..Deployment::of(plan, only_cluster)
+    };
     // The run has succeeded, so its adapters have acknowledged whatever the cluster cannot show.
-    deployment.acknowledged.note(plan.works().filter_map(|work| ComponentAcknowledgement::of(work, true)));
-    RecordedDeployment { deployment, kinds: plan.kinds_on(only_cluster).collect(), in_progress: false }
+    deployment
+        .acknowledged
+        .note(plan.works().filter_map(|work| ComponentAcknowledgement::of(work, true)));
+    RecordedDeployment {
+        deployment,
+        kinds: plan.kinds_on(only_cluster).collect(),
+        in_progress: false,
+    }
 }
 
-/// Returns a span whose children are not recorded. The requests of a long soak would fill the trace of its stage.
+/// Returns a span whose children are not recorded. The requests of a long soak would fill the trace
+/// of its stage.
 fn unsampled() -> tracing::Span {
     let span = tracing::info_span!("look");
     if let Some(parent) = switchyard_service::telemetry::traceparent_of(&tracing::Span::current()) {
-        switchyard_service::telemetry::set_parent_from_plan(&span, &format!("{}00", &parent[..parent.len() - 2]));
+        switchyard_service::telemetry::set_parent_from_plan(
+            &span,
+            &format!("{}00", &parent[..parent.len() - 2]),
+        );
     }
     span
 }

@@ -1,4 +1,5 @@
-//! Sends the notices in the stored logs to the webhooks, at least once, and in order for each rollout. No rollout waits for that.
+//! Sends the notices in the stored logs to the webhooks, at least once, and in order for each
+//! rollout. No rollout waits for that.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -61,7 +62,8 @@ enum Delivered {
 /// Sends events until the executor drains.
 pub(super) async fn serve(rollouts: Arc<Rollouts>) {
     let stop = rollouts.engine.shutdown.token();
-    let serving = rollouts.senders(&stop).map(async |sender| sender.until_stopped(sender.serve()).await);
+    let serving =
+        rollouts.senders(&stop).map(async |sender| sender.until_stopped(sender.serve()).await);
     join_all(Vec::from_iter(serving)).await;
 }
 
@@ -70,7 +72,8 @@ impl Rollouts {
         self.history.webhooks.iter().map(move |webhook| Sender { rollouts: self, webhook, stop })
     }
 
-    /// Tries once more to send what is due, before a command ends. Returns warnings about the events that were not sent.
+    /// Tries once more to send what is due, before a command ends. Returns warnings about the
+    /// events that were not sent.
     pub(crate) async fn send_events(&self) -> Vec<String> {
         let stop = CancellationToken::new();
         let stopping = stop.clone();
@@ -79,27 +82,35 @@ impl Rollouts {
             stopping.cancel();
         }));
         let sending = self.senders(&stop).map(async |sender| {
-            let failure = sender.until_stopped(sender.send_remaining()).await.unwrap_or(Err(WebhookError::Late)).err()?;
+            let failure = sender
+                .until_stopped(sender.send_remaining())
+                .await
+                .unwrap_or(Err(WebhookError::Late))
+                .err()?;
             Some(format!(
-                "events for webhook {} stay in the store: {failure}. A later command with --webhooks sends them, such as \
-                 `switchyard rollout status`",
+                "events for webhook {} stay in the store: {failure}. A later command with \
+                 --webhooks sends them, such as `switchyard rollout status`",
                 sender.webhook.name
             ))
         });
-        let mut warnings: Vec<_> = join_all(Vec::from_iter(sending)).await.into_iter().flatten().collect();
+        let mut warnings: Vec<_> =
+            join_all(Vec::from_iter(sending)).await.into_iter().flatten().collect();
         let given_up = self.given_up.swap(0, Ordering::Relaxed);
         if given_up > 0 {
             let days = MAX_AGE.as_secs() / (24 * 3600);
             warnings.push(format!(
-                "events that their webhook had not accepted within {days} days were given up: {given_up}"
+                "events that their webhook had not accepted within {days} days were given up: \
+                 {given_up}"
             ));
         }
-        // This only looks for a reason to warn. A store that is down has failed the command already.
+        // This only looks for a reason to warn. A store that is down has failed the command
+        // already.
         warnings.extend(self.left_to_other_commands().await.unwrap_or_default());
         warnings
     }
 
-    /// Returns a warning for each rollout that this command has steered, and that has a webhook which only another command knows.
+    /// Returns a warning for each rollout that this command has steered, and that has a webhook
+    /// which only another command knows.
     async fn left_to_other_commands(&self) -> Result<Vec<String>, store::Error> {
         let store = &self.history.store;
         let steered = self.queues.lock().expect("nothing panics while it holds the lock").clone();
@@ -109,8 +120,8 @@ impl Rollouts {
                 && let Some(key) = store.find_rollout(By::Number(number)).await?
             {
                 warnings.push(format!(
-                    "the rollout has a webhook that this command was not given, whose events stay in the store; \
-                     `switchyard rollout status {:.8} --webhooks FILE` sends them",
+                    "the rollout has a webhook that this command was not given, whose events stay \
+                     in the store; `switchyard rollout status {:.8} --webhooks FILE` sends them",
                     key.id
                 ));
             }
@@ -120,7 +131,8 @@ impl Rollouts {
 }
 
 impl Sender<'_> {
-    /// Returns `None` if the work does not end soon after the stop, as with a store that does not respond.
+    /// Returns `None` if the work does not end soon after the stop, as with a store that does not
+    /// respond.
     async fn until_stopped<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let too_late = async {
             self.stop.cancelled().await;
@@ -146,7 +158,11 @@ impl Sender<'_> {
                     pause = LONGEST_PAUSE.min(pause * 2);
                     let why = failure.to_string();
                     if why != logged {
-                        tracing::warn!(webhook = name, why, "events for a webhook are sent again later");
+                        tracing::warn!(
+                            webhook = name,
+                            why,
+                            "events for a webhook are sent again later"
+                        );
                         logged = why;
                     }
                 }
@@ -170,14 +186,18 @@ impl Sender<'_> {
         Ok(())
     }
 
-    /// Also waits for the deliveries that are claimed. Whoever has the claim may have read the log before its last rows were added.
+    /// Also waits for the deliveries that are claimed. Whoever has the claim may have read the log
+    /// before its last rows were added.
     async fn send_remaining(&self) -> Result<(), WebhookError> {
         for delivery in self.due().await? {
             while self.deliver(&delivery).await? == Delivered::NotClaimed {
                 if self.due().await?.iter().all(|due| due.rollout != delivery.rollout) {
                     break;
                 }
-                self.stop.run_until_cancelled(sleep(WHILE_CLAIMED)).await.ok_or(WebhookError::Late)?;
+                self.stop
+                    .run_until_cancelled(sleep(WHILE_CLAIMED))
+                    .await
+                    .ok_or(WebhookError::Late)?;
             }
         }
         Ok(())
@@ -194,25 +214,36 @@ impl Sender<'_> {
             history.counted(history.store.advance_delivery(delivery, done, None).await)?;
             return Ok(Delivered::All);
         }
-        let Some(mut done) = history.counted(history.store.claim_delivery(delivery, term()).await)? else {
+        let Some(mut done) =
+            history.counted(history.store.claim_delivery(delivery, term()).await)?
+        else {
             return Ok(Delivered::NotClaimed);
         };
         let sent = self.send_claimed(&rollout, delivery, &mut done).await;
-        let claim = if sent.is_ok() { DeliveryClaimUpdate::Released } else { DeliveryClaimUpdate::Failed };
+        let claim =
+            if sent.is_ok() { DeliveryClaimUpdate::Released } else { DeliveryClaimUpdate::Failed };
         history.counted(history.store.advance_delivery(delivery, done, Some(claim)).await)?;
         sent.map(|()| Delivered::All)
     }
 
     /// Sends the notices after the first `done` rows, and raises that number as it goes.
-    async fn send_claimed(&self, rollout: &Rollout, delivery: &Delivery, done: &mut i64) -> Result<(), WebhookError> {
+    async fn send_claimed(
+        &self,
+        rollout: &Rollout,
+        delivery: &Delivery,
+        done: &mut i64,
+    ) -> Result<(), WebhookError> {
         let history = &self.rollouts.history;
         let rows = rollout.rows_after(0).await?;
         let length = rows.len() as i64;
         let mut reader = NoticeReader::default();
         let mut notices: Vec<_> = rows.into_iter().filter_map(|row| reader.take(&row)).collect();
-        notices.retain(|notice| notice.row > *done && self.webhook.wants(notice.event_type, &notice.info));
+        notices.retain(|notice| {
+            notice.row > *done && self.webhook.wants(notice.event_type, &notice.info)
+        });
         for notice in notices {
-            // Neither a long log nor the former request may use up the claim. And after a kill, only this event is repeated.
+            // Neither a long log nor the former request may use up the claim. And after a kill,
+            // only this event is repeated.
             let renewed = Some(DeliveryClaimUpdate::Renewed(term()));
             history.counted(history.store.advance_delivery(delivery, *done, renewed).await)?;
             self.send(rollout, &notice).await?;
@@ -231,7 +262,12 @@ impl Sender<'_> {
         let metrics = &self.rollouts.history.metrics;
         if notice.time.elapsed().is_ok_and(|age| age > MAX_AGE) {
             let message = "an event for a webhook is given up, since it is too old";
-            tracing::warn!({ attributes::ROLLOUT_ID } = info.rollout_id, webhook = name, event_type, "{message}");
+            tracing::warn!(
+                { attributes::ROLLOUT_ID } = info.rollout_id,
+                webhook = name,
+                event_type,
+                "{message}"
+            );
             metrics.event_sent(WebhookOutcome::GivenUp);
             self.rollouts.given_up.fetch_add(1, Ordering::Relaxed);
             return Ok(());
@@ -247,13 +283,18 @@ impl Sender<'_> {
             { attributes::EVENT_TYPE } = event_type,
         );
         telemetry::set_parent_from_plan(&span, traceparent);
-        let body = if *is_text_only { json!({"text": notice.text(flags)}) } else { notice.json(flags) };
+        let body =
+            if *is_text_only { json!({"text": notice.text(flags)}) } else { notice.json(flags) };
         let posting = self.webhook.post(&notice.id, body.to_string()).instrument(span.clone());
         let posted = self.stop.run_until_cancelled(posting).await;
         if let Err(why) = posted.unwrap_or_else(|| Err("there was no response in time".into())) {
             errors::mark(&span, &why);
             metrics.event_sent(WebhookOutcome::Failed);
-            return Err(WebhookError::Receiver { event_type, rollout_id: info.rollout_id.clone(), why });
+            return Err(WebhookError::Receiver {
+                event_type,
+                rollout_id: info.rollout_id.clone(),
+                why,
+            });
         }
         metrics.event_sent(WebhookOutcome::Accepted);
         Ok(())

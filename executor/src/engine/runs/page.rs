@@ -38,18 +38,28 @@ impl<'a> RunPageRequest<'a> {
         Ok(Self { request, before, size })
     }
 
-    /// Returns the first `most` runs that match, with their numbers. `runs` are sorted newest first.
-    pub(crate) fn select(&self, runs: &[Arc<Run>], visible: Option<&Visible>, most: usize) -> Vec<(u64, v1::RunInfo)> {
+    /// Returns the first `most` runs that match, with their numbers. `runs` are sorted newest
+    /// first.
+    pub(crate) fn select(
+        &self,
+        runs: &[Arc<Run>],
+        visible: Option<&Visible>,
+        most: usize,
+    ) -> Vec<(u64, v1::RunInfo)> {
         let older = match self.request.before_run_id.as_str() {
             "" => 0,
-            id => runs.iter().position(|run| run.id == id).map_or(runs.len(), |position| position + 1),
+            id => {
+                runs.iter().position(|run| run.id == id).map_or(runs.len(), |position| position + 1)
+            }
         };
-        let wanted = runs[older..].iter().filter(|run| run.number < self.before && fits(run, self.request));
+        let wanted =
+            runs[older..].iter().filter(|run| run.number < self.before && fits(run, self.request));
         let wanted = wanted.filter(|run| visible.is_none_or(|visible| is_visible(run, visible)));
         wanted.take(most).map(|run| (run.number, run.info())).collect()
     }
 
-    /// Returns the page of the runs that match. If there is a next page, `wanted` has more runs than this one takes.
+    /// Returns the page of the runs that match. If there is a next page, `wanted` has more runs
+    /// than this one takes.
     pub(crate) fn respond(&self, wanted: &[(u64, v1::RunInfo)]) -> v1::ListRunsResponse {
         let taken = &wanted[..wanted.len().min(self.size)];
         let mut response = with_clusters(taken, MAX_LISTED);
@@ -67,24 +77,33 @@ impl<'a> RunPageRequest<'a> {
 }
 
 fn with_clusters(runs: &[(u64, v1::RunInfo)], most: usize) -> v1::ListRunsResponse {
-    let runs = runs.iter().map(|(_, run)| v1::RunInfo { clusters: listed(&run.clusters, most), ..run.clone() });
+    let runs = runs
+        .iter()
+        .map(|(_, run)| v1::RunInfo { clusters: listed(&run.clusters, most), ..run.clone() });
     v1::ListRunsResponse { runs: runs.collect(), next_page_token: String::new() }
 }
 
 fn is_visible(Run { origin, .. }: &Run, visible: &Visible) -> bool {
-    origin.is_of(&visible.caller) || (!origin.contexts.is_empty() && origin.contexts.is_subset(&visible.contexts))
+    origin.is_of(&visible.caller)
+        || (!origin.contexts.is_empty() && origin.contexts.is_subset(&visible.contexts))
 }
 
 fn fits(run: &Run, request: &v1::ListRunsRequest) -> bool {
     let verdict = request.verdict();
-    let v1::ListRunsRequest { design_id, cluster, labels, going_on, name, run_id_prefix, .. } = request;
+    let v1::ListRunsRequest { design_id, cluster, labels, going_on, name, run_id_prefix, .. } =
+        request;
     let info = &run.at_start;
     let ended = *run.ended();
     (design_id.is_empty() || info.design.as_ref().is_some_and(|design| design.id == *design_id))
-        && (name.is_empty() || info.design.as_ref().is_some_and(|design| design.name == *name || design.id == *name))
+        && (name.is_empty()
+            || info
+                .design
+                .as_ref()
+                .is_some_and(|design| design.name == *name || design.id == *name))
         && run.id.starts_with(run_id_prefix)
         && (cluster.is_empty() || info.clusters.contains(cluster))
         && labels.iter().all(|(key, value)| info.labels.get(key) == Some(value))
         && going_on.is_none_or(|going_on| going_on == ended.is_none())
-        && (verdict == v1::Verdict::Unspecified || ended.is_some_and(|ended| ended.verdict == verdict))
+        && (verdict == v1::Verdict::Unspecified
+            || ended.is_some_and(|ended| ended.verdict == verdict))
 }

@@ -1,6 +1,8 @@
-//! Turns credentials into a checked client configuration. All access to clusters goes through this module.
+//! Turns credentials into a checked client configuration. All access to clusters goes through this
+//! module.
 //!
-//! There are no fallbacks: anything broken or missing is an error and never selects another cluster.
+//! There are no fallbacks: anything broken or missing is an error and never selects another
+//! cluster.
 
 mod entries;
 mod error;
@@ -46,7 +48,8 @@ pub(crate) enum AccessSource {
     Kubeconfig(String),
     /// A context of the executor's own kubeconfig, named in the request.
     Context(String),
-    /// The request gives no access. The cluster's name is a context of the executor's own kubeconfig, or `in-cluster`.
+    /// The request gives no access. The cluster's name is a context of the executor's own
+    /// kubeconfig, or `in-cluster`.
     Name,
 }
 
@@ -84,7 +87,8 @@ pub(crate) struct ClusterConfig {
     pub(crate) reach: Reach,
     /// Credentials, to redact them.
     pub(crate) credentials: Secrets,
-    /// Context of the executor's own kubeconfig; `None` for a kubeconfig in a request, where names are arbitrary.
+    /// Context of the executor's own kubeconfig; `None` for a kubeconfig in a request, where names
+    /// are arbitrary.
     pub(crate) known_as: Option<String>,
     /// Who all requests but those for Leases act as; `None` if the credentials act for themselves.
     pub(super) caller: Option<Impersonation>,
@@ -106,11 +110,21 @@ impl ClusterConfig {
         let known_as = None;
         let caller = None;
         let proxy = None;
-        Self { config, plugin, reach: Reach::All, credentials, known_as, caller, proxy, entries, warnings }
+        Self {
+            config,
+            plugin,
+            reach: Reach::All,
+            credentials,
+            known_as,
+            caller,
+            proxy,
+            entries,
+            warnings,
+        }
     }
 
-    /// Makes the executor's own credentials act as `caller`, and refuses them to a run without one. A kubeconfig in a request is
-    /// the caller's own already.
+    /// Makes the executor's own credentials act as `caller`, and refuses them to a run without one.
+    /// A kubeconfig in a request is the caller's own already.
     pub(crate) fn act_as(&mut self, caller: Option<&Identity>) -> Result<(), Error> {
         if self.known_as.is_some() {
             self.caller = Some(Impersonation::of(caller.ok_or(impersonate::Error::NoCaller)?)?);
@@ -121,15 +135,26 @@ impl ClusterConfig {
 
 impl Access {
     /// Reads the executor's own kubeconfig, if it has one.
-    pub(crate) fn new(own: Option<&Path>, deny_request_kubeconfigs: bool, reach: Reach) -> Result<Self, Error> {
+    pub(crate) fn new(
+        own: Option<&Path>,
+        deny_request_kubeconfigs: bool,
+        reach: Reach,
+    ) -> Result<Self, Error> {
         let own = own.map(ExecutorKubeconfig::read).transpose()?.inspect(ExecutorKubeconfig::warn);
         Ok(Self { own, deny_request_kubeconfigs, reach, ..Self::default() })
     }
 
-    /// Reads the kubeconfig of the user who runs this process. As for kubectl, it is empty if none of its files exists.
+    /// Reads the kubeconfig of the user who runs this process. As for kubectl, it is empty if none
+    /// of its files exists.
     pub(crate) fn of_user(own: Option<&Path>, user: plugin::PluginUser) -> Result<Self, Error> {
-        let own = own.filter(|own| own.exists() || std::env::split_paths(own).any(|path| path.exists()));
-        Ok(Self { user, own: own.map(ExecutorKubeconfig::read).transpose()?, reach: Reach::All, ..Self::default() })
+        let own =
+            own.filter(|own| own.exists() || std::env::split_paths(own).any(|path| path.exists()));
+        Ok(Self {
+            user,
+            own: own.map(ExecutorKubeconfig::read).transpose()?,
+            reach: Reach::All,
+            ..Self::default()
+        })
     }
 
     /// Reports whether the kubeconfig is that of the person or job that runs this process.
@@ -148,9 +173,12 @@ impl Access {
         namespace(own.contexts.iter().find(|named| named.name == context)?).map(str::to_owned)
     }
 
-    /// Returns the namespace of a context if its user would expect objects there instead of in `default`. A program that embeds
-    /// the executor chooses the namespace itself.
-    pub(crate) fn ignored_namespace<'a>(&self, cluster_config: &'a ClusterConfig) -> Option<&'a str> {
+    /// Returns the namespace of a context if its user would expect objects there instead of in
+    /// `default`. A program that embeds the executor chooses the namespace itself.
+    pub(crate) fn ignored_namespace<'a>(
+        &self,
+        cluster_config: &'a ClusterConfig,
+    ) -> Option<&'a str> {
         namespace(cluster_config.entries.contexts.first()?)
             .filter(|name| *name != "default" && self.user == plugin::PluginUser::Remote)
     }
@@ -162,7 +190,11 @@ impl Access {
     }
 
     /// Returns the access to the cluster that has this name in the plan.
-    pub(crate) async fn cluster_config(&self, name: &str, source: &AccessSource) -> Result<ClusterConfig, Error> {
+    pub(crate) async fn cluster_config(
+        &self,
+        name: &str,
+        source: &AccessSource,
+    ) -> Result<ClusterConfig, Error> {
         let known_as = match source {
             AccessSource::Kubeconfig(_) => None,
             AccessSource::Context(context) => Some(context.clone()),
@@ -177,9 +209,12 @@ impl Access {
     /// Returns the URL of a cluster's API server. It neither logs in nor sends a request.
     pub(crate) async fn url(&self, name: &str, source: &AccessSource) -> Result<http::Uri, Error> {
         let context = if let AccessSource::Context(context) = source { context } else { name };
-        let own =
-            self.own.as_ref().filter(|_| !matches!(source, AccessSource::Kubeconfig(_)) && self.has_context(context));
-        let Some(own) = own else { return Ok(self.cluster_config(name, source).await?.config.cluster_url) };
+        let own = self.own.as_ref().filter(|_| {
+            !matches!(source, AccessSource::Kubeconfig(_)) && self.has_context(context)
+        });
+        let Some(own) = own else {
+            return Ok(self.cluster_config(name, source).await?.config.cluster_url);
+        };
         self.refresh();
         let (mut entries, _) = minify(&own.last(), Some(context))?;
         entries.auth_infos.iter_mut().for_each(|user| user.auth_info = Some(AuthInfo::default()));
@@ -197,13 +232,19 @@ impl Access {
                     ..ClusterConfig::new(load(entries.clone(), None).await?, None, entries)
                 })
             }
-            AccessSource::Context(context) => self.own(context, || format!("context `{context}` was requested")).await,
-            AccessSource::Name if name == IN_CLUSTER && !self.has_context(name) => Ok(ClusterConfig::new(
-                Config::incluster().map_err(|error| not_in_cluster(&error))?,
-                None,
-                in_cluster()?,
-            )),
-            AccessSource::Name => self.own(name, || format!("no access to `{name}` was sent")).await,
+            AccessSource::Context(context) => {
+                self.own(context, || format!("context `{context}` was requested")).await
+            }
+            AccessSource::Name if name == IN_CLUSTER && !self.has_context(name) => {
+                Ok(ClusterConfig::new(
+                    Config::incluster().map_err(|error| not_in_cluster(&error))?,
+                    None,
+                    in_cluster()?,
+                ))
+            }
+            AccessSource::Name => {
+                self.own(name, || format!("no access to `{name}` was sent")).await
+            }
         }
     }
 
@@ -219,17 +260,21 @@ impl Access {
             AccessSource::Context(context) => ("context", context.as_str()),
             AccessSource::Name => ("name", name),
         };
-        let who = serde_json::json!([caller.map(|caller| &caller.name), cluster_config.caller]).to_string();
+        let who = serde_json::json!([caller.map(|caller| &caller.name), cluster_config.caller])
+            .to_string();
         // A context may lead elsewhere once its file has changed.
-        let parts = [how, what, &who, &cluster_config.config.cluster_url.to_string()].map(Sha256::digest);
+        let parts =
+            [how, what, &who, &cluster_config.config.cluster_url.to_string()].map(Sha256::digest);
         parts.iter().fold(Sha256::new(), |digest, part| digest.chain_update(part)).finalize().into()
     }
 
-    /// Returns the problems of the executor's own contexts that can be found without a request: one message each.
+    /// Returns the problems of the executor's own contexts that can be found without a request: one
+    /// message each.
     pub(crate) fn problems(&self) -> Vec<String> {
         let Some(own) = &self.own.as_ref().map(ExecutorKubeconfig::last) else { return Vec::new() };
         let each = own.contexts.iter().filter_map(|context| {
-            let of_context = |what: &dyn std::fmt::Display| format!("context `{}`: {what}", context.name);
+            let of_context =
+                |what: &dyn std::fmt::Display| format!("context `{}`: {what}", context.name);
             let Selected { cluster, user, .. } = match select(own, Some(&context.name)) {
                 Ok(selected) => selected,
                 Err(error) => return Some(of_context(&error)),
@@ -244,34 +289,45 @@ impl Access {
             ];
             files.into_iter().find_map(|(field, file)| {
                 let error = std::fs::File::open(file.as_ref()?).err()?;
-                Some(of_context(&format_args!("the file of `{field}` cannot be read ({})", error.kind())))
+                Some(of_context(&format_args!(
+                    "the file of `{field}` cannot be read ({})",
+                    error.kind()
+                )))
             })
         });
         each.collect()
     }
 
-    /// Reports whether a context of the executor's own kubeconfig gets its credentials from an exec plugin.
+    /// Reports whether a context of the executor's own kubeconfig gets its credentials from an exec
+    /// plugin.
     pub(crate) fn has_plugin(&self, context: &str) -> bool {
         let own = self.own.as_ref().map(ExecutorKubeconfig::last);
-        let user = own.as_ref().and_then(|own| select(own, Some(context)).ok()?.user.auth_info.as_ref());
+        let user =
+            own.as_ref().and_then(|own| select(own, Some(context)).ok()?.user.auth_info.as_ref());
         user.is_some_and(|user| user.exec.is_some())
     }
 
     fn has_context(&self, name: &str) -> bool {
-        self.own.as_ref().is_some_and(|own| own.last().contexts.iter().any(|context| context.name == name))
+        self.own
+            .as_ref()
+            .is_some_and(|own| own.last().contexts.iter().any(|context| context.name == name))
     }
 
-    /// Returns the sorted names of the contexts in the executor's own kubeconfig, or `in-cluster` if it has none and runs in a pod.
+    /// Returns the sorted names of the contexts in the executor's own kubeconfig, or `in-cluster`
+    /// if it has none and runs in a pod.
     pub(crate) fn contexts(&self) -> Vec<String> {
         let names = self.own_contexts();
         if names.is_empty() && in_cluster().is_ok() { vec![IN_CLUSTER.into()] } else { names }
     }
 
-    /// Returns the clusters on which deployments may be found. A server's pod has the right to read its cluster; that of a CI job,
-    /// which has a kubeconfig for other clusters, rarely has.
+    /// Returns the clusters on which deployments may be found. A server's pod has the right to read
+    /// its cluster; that of a CI job, which has a kubeconfig for other clusters, rarely has.
     pub(crate) fn clusters_to_list(&self) -> Vec<String> {
         let mut names = self.contexts();
-        if !self.is_of_a_user() && !names.iter().any(|name| name == IN_CLUSTER) && in_cluster().is_ok() {
+        if !self.is_of_a_user()
+            && !names.iter().any(|name| name == IN_CLUSTER)
+            && in_cluster().is_ok()
+        {
             names.push(IN_CLUSTER.into());
         }
         names
@@ -291,7 +347,11 @@ impl Access {
         !self.deny_request_kubeconfigs
     }
 
-    async fn own(&self, context: &str, asked: impl FnOnce() -> String) -> Result<ClusterConfig, Error> {
+    async fn own(
+        &self,
+        context: &str,
+        asked: impl FnOnce() -> String,
+    ) -> Result<ClusterConfig, Error> {
         match &self.own.as_ref().map(ExecutorKubeconfig::last) {
             Some(own) if self.has_context(context) => {
                 let (entries, warnings) = minify(own, Some(context))?;
@@ -301,12 +361,16 @@ impl Access {
                     .clusters
                     .iter()
                     .find_map(|entry| entry.cluster.as_ref()?.proxy_url.as_deref());
-                let proxy = Proxy::of(&cluster_config.config.cluster_url, proxy_url).map_err(Error::Unusable)?;
+                let proxy = Proxy::of(&cluster_config.config.cluster_url, proxy_url)
+                    .map_err(Error::Unusable)?;
                 Ok(ClusterConfig { proxy, warnings, ..cluster_config })
             }
             own if self.user != plugin::PluginUser::Remote => {
-                let names: Vec<_> =
-                    own.iter().flat_map(|own| &own.contexts).map(|context| context.name.as_str()).collect();
+                let names: Vec<_> = own
+                    .iter()
+                    .flat_map(|own| &own.contexts)
+                    .map(|context| context.name.as_str())
+                    .collect();
                 let known = if names.is_empty() {
                     "it is empty or has no contexts".into()
                 } else {
@@ -319,15 +383,27 @@ impl Access {
                 known: "a kubeconfig that is empty or has no contexts".into(),
             }),
             Some(own) => {
-                let names: Vec<_> = own.contexts.iter().map(|context| context.name.as_str()).collect();
-                Err(Error::UnknownContext { asked: asked(), known: format!("the contexts {}", names.join(", ")) })
+                let names: Vec<_> =
+                    own.contexts.iter().map(|context| context.name.as_str()).collect();
+                Err(Error::UnknownContext {
+                    asked: asked(),
+                    known: format!("the contexts {}", names.join(", ")),
+                })
             }
-            None => Err(Error::UnknownContext { asked: asked(), known: "no kubeconfig of its own".into() }),
+            None => Err(Error::UnknownContext {
+                asked: asked(),
+                known: "no kubeconfig of its own".into(),
+            }),
         }
     }
 
-    /// Returns the access of a context of the executor's own kubeconfig, with credentials from its exec plugin if it has one.
-    async fn with_plugin(&self, mut own: Kubeconfig, context: &str) -> Result<ClusterConfig, Error> {
+    /// Returns the access of a context of the executor's own kubeconfig, with credentials from its
+    /// exec plugin if it has one.
+    async fn with_plugin(
+        &self,
+        mut own: Kubeconfig,
+        context: &str,
+    ) -> Result<ClusterConfig, Error> {
         let of_user = select(&own, Some(context))?.user.auth_info.clone().unwrap_or_default();
         // Neither kube nor a recipient of the kubeconfig may run the plugin.
         for user in own.auth_infos.iter_mut().filter_map(|named| named.auth_info.as_mut()) {
@@ -335,16 +411,26 @@ impl Access {
         }
         let entries = own.clone();
         // For these, kube would run a program on a thread of the runtime.
-        if let Some(provider) = of_user.auth_provider.as_ref().filter(|provider| provider.name != "oidc") {
+        if let Some(provider) =
+            of_user.auth_provider.as_ref().filter(|provider| provider.name != "oidc")
+        {
             let name = &provider.name;
-            let text = format!("auth-provider `{name}` was removed in Kubernetes 1.26; use its exec plugin");
+            let text = format!(
+                "auth-provider `{name}` was removed in Kubernetes 1.26; use its exec plugin"
+            );
             return Err(Error::Unusable(text));
         }
-        let has_own = of_user.token.is_some() || of_user.token_file.is_some() || of_user.username.is_some();
+        let has_own =
+            of_user.token.is_some() || of_user.token_file.is_some() || of_user.username.is_some();
         let Some(exec) = of_user.exec.filter(|_| !has_own) else {
             return Ok(ClusterConfig::new(load(own, Some(context)).await?, None, entries));
         };
-        let info = select(&own, Some(context))?.cluster.cluster.as_ref().map(ExecAuthCluster::try_from).transpose();
+        let info = select(&own, Some(context))?
+            .cluster
+            .cluster
+            .as_ref()
+            .map(ExecAuthCluster::try_from)
+            .transpose();
         let info = info.map_err(|error| unusable_kubeconfig(&error))?;
         let plugin = self.plugin(context, Plugin::new(exec, info, self.user));
         let credential = plugin.credential().await?;
@@ -357,7 +443,8 @@ impl Access {
         Ok(ClusterConfig::new(config, Some(plugin), entries))
     }
 
-    /// Returns the plugin that the context already has, with its credential, unless the kubeconfig now describes another.
+    /// Returns the plugin that the context already has, with its credential, unless the kubeconfig
+    /// now describes another.
     fn plugin(&self, context: &str, new: Plugin) -> Arc<Plugin> {
         let mut plugins = self.plugins.lock().expect("nothing panics while it holds the lock");
         if plugins.get(context).is_some_and(|known| !known.is_like(&new)) {
@@ -367,18 +454,25 @@ impl Access {
     }
 }
 
-/// Returns a kubeconfig of the cluster that the executor runs in. It refers to the token file, since the token is short-lived.
+/// Returns a kubeconfig of the cluster that the executor runs in. It refers to the token file,
+/// since the token is short-lived.
 fn in_cluster() -> Result<Kubeconfig, Error> {
     /// Directory in a pod with the token and the CA certificate of its service account.
     const FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
     let config = Config::incluster().map_err(|error| not_in_cluster(&error))?;
     let entry = serde_json::json!({
         "current-context": "in-cluster",
-        "contexts": [{"name": "in-cluster", "context": {"cluster": "in-cluster", "user": "in-cluster"}}],
-        "clusters": [{"name": "in-cluster", "cluster": {
-            "server": config.cluster_url.to_string(),
-            "certificate-authority": format!("{FOLDER}/ca.crt"),
-        }}],
+        "contexts": [{
+            "name": "in-cluster",
+            "context": {"cluster": "in-cluster", "user": "in-cluster"},
+        }],
+        "clusters": [{
+            "name": "in-cluster",
+            "cluster": {
+                "server": config.cluster_url.to_string(),
+                "certificate-authority": format!("{FOLDER}/ca.crt"),
+            },
+        }],
         "users": [{"name": "in-cluster", "user": {"tokenFile": format!("{FOLDER}/token")}}],
     });
     serde_json::from_value(entry).map_err(|_| Error::Unusable("it cannot be serialized".into()))

@@ -5,8 +5,8 @@ use tracing::Span;
 
 use crate::telemetry::attributes;
 
-/// Records the audit ID in the span when it is dropped. So a request that is abandoned before its response, and that the
-/// API server may still carry out, can be found in the audit log too.
+/// Records the audit ID in the span when it is dropped. So a request that is abandoned before its
+/// response, and that the API server may still carry out, can be found in the audit log too.
 pub(super) struct AuditId<'a> {
     span: &'a Span,
     /// `None` if there is nothing to record.
@@ -14,7 +14,8 @@ pub(super) struct AuditId<'a> {
 }
 
 impl<'a> AuditId<'a> {
-    /// Puts a new ID into the headers of a request. If the span is disabled, the API server generates the ID.
+    /// Puts a new ID into the headers of a request. If the span is disabled, the API server
+    /// generates the ID.
     pub(super) fn assign(span: &'a Span, headers: &mut HeaderMap) -> Self {
         if span.is_disabled() {
             return Self { span, id: None };

@@ -1,5 +1,5 @@
-//! Circuit breaker for connections: stops dialling a cluster that does not answer, so that its steps fail fast and the
-//! server is not overloaded (case 90).
+//! Circuit breaker for connections: stops dialling a cluster that does not answer, so that its
+//! steps fail fast and the server is not overloaded (case 90).
 
 use std::{
     sync::Mutex,
@@ -27,7 +27,8 @@ struct BreakerState {
     next_try: Option<Instant>,
 }
 
-/// Error while dialling pauses. Its text omits the cause, which is not redacted: see [`BreakerOpenError::why`].
+/// Error while dialling pauses. Its text omits the cause, which is not redacted: see
+/// [`BreakerOpenError::why`].
 #[derive(Debug, thiserror::Error)]
 #[error("no connection, {failures} times in a row")]
 pub(crate) struct BreakerOpenError {
@@ -49,7 +50,8 @@ impl BreakerOpenError {
 }
 
 impl Breaker {
-    /// Checks whether a connection may be tried now. After a pause, one attempt is allowed and starts the next pause.
+    /// Checks whether a connection may be tried now. After a pause, one attempt is allowed and
+    /// starts the next pause.
     pub(crate) fn permit(&self) -> Result<(), BreakerOpenError> {
         self.permit_at(Instant::now())
     }
@@ -60,9 +62,11 @@ impl Breaker {
             return Ok(());
         }
         match state.next_try {
-            Some(next_try) if now < next_try => {
-                Err(BreakerOpenError { obstacle: state.obstacle, why: state.why.clone(), failures: state.failures })
-            }
+            Some(next_try) if now < next_try => Err(BreakerOpenError {
+                obstacle: state.obstacle,
+                why: state.why.clone(),
+                failures: state.failures,
+            }),
             _ => {
                 state.next_try = Some(now + PAUSE);
                 Ok(())

@@ -1,9 +1,10 @@
-//! API discovery: the kinds that a cluster serves and their paths. Reads only the group versions that a plan needs, each once
-//! (D12, cases 20, 29).
+//! API discovery: the kinds that a cluster serves and their paths. Reads only the group versions
+//! that a plan needs, each once (D12, cases 20, 29).
 //!
-//! If a plan needs many group versions, one request reads all of them (aggregated discovery, Kubernetes 1.26). It is not the
-//! first request, because the answer has megabytes in a cluster with hundreds of definitions. Results are cached for later runs
-//! for a while, and read again if they turn out to be wrong.
+//! If a plan needs many group versions, one request reads all of them (aggregated discovery,
+//! Kubernetes 1.26). It is not the first request, because the answer has megabytes in a cluster
+//! with hundreds of definitions. Results are cached for later runs for a while, and read again if
+//! they turn out to be wrong.
 
 pub(crate) mod aggregated;
 mod groups;
@@ -49,10 +50,12 @@ pub(crate) enum Error {
     Failed(String),
 }
 
-/// Result of a search in all versions of a group for a kind that the requested version does not serve.
+/// Result of a search in all versions of a group for a kind that the requested version does not
+/// serve.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Absence {
-    /// No version of the group serves the kind, or there is no such group. So there are no objects of it.
+    /// No version of the group serves the kind, or there is no such group. So there are no objects
+    /// of it.
     Proven,
     /// This version of the group serves the kind and all of its objects.
     Elsewhere(String, Resource),
@@ -61,7 +64,8 @@ pub(crate) enum Absence {
 #[derive(Debug)]
 struct CachedGroupVersion {
     asked: Instant,
-    /// Whether the group version is served. A 404 alone does not prove that it is not: it may come from a proxy.
+    /// Whether the group version is served. A 404 alone does not prove that it is not: it may come
+    /// from a proxy.
     is_served: bool,
     kinds: BTreeMap<String, Resource>,
 }
@@ -72,7 +76,8 @@ type Cell = Arc<OnceCell<Arc<CachedGroupVersion>>>;
 const SINGLE_REQUESTS: usize = 4;
 /// Timeout for reading all group versions at once. After that, they are read one by one (case 20).
 const ALL_AT_ONCE: Duration = Duration::from_secs(5);
-/// Timeout for reading one group version, even if the caller has more time: others wait for the answer too.
+/// Timeout for reading one group version, even if the caller has more time: others wait for the
+/// answer too.
 const ONE: Duration = Duration::from_secs(10);
 /// Time for which the discovery of a cluster is cached for later runs.
 const KEPT_FOR: Duration = Duration::from_secs(300);
@@ -89,7 +94,8 @@ pub(crate) struct Discovery {
     all: OnceCell<()>,
 }
 
-/// Cached discovery of the clusters of earlier runs, by access: a cluster may show different kinds to different users.
+/// Cached discovery of the clusters of earlier runs, by access: a cluster may show different kinds
+/// to different users.
 #[derive(Debug, Default)]
 pub(crate) struct DiscoveryCache {
     clusters: Mutex<BTreeMap<Asker, (Instant, Arc<Discovery>)>>,
@@ -104,7 +110,8 @@ impl DiscoveryCache {
         let mut clusters = self.clusters.lock().expect("nothing panics while it holds the lock");
         clusters.retain(|_, (since, _)| since.elapsed() < KEPT_FOR);
         if clusters.len() >= KEPT
-            && let Some(oldest) = clusters.iter().min_by_key(|(_, (since, _))| *since).map(|(asker, _)| *asker)
+            && let Some(oldest) =
+                clusters.iter().min_by_key(|(_, (since, _))| *since).map(|(asker, _)| *asker)
         {
             clusters.remove(&oldest);
         }
@@ -113,8 +120,8 @@ impl DiscoveryCache {
 }
 
 impl Connection {
-    /// Finds `kind` of `api_version`. If the cached answer lacks the kind and is older than `since`, reads it again: the kind may
-    /// be new (case 25).
+    /// Finds `kind` of `api_version`. If the cached answer lacks the kind and is older than
+    /// `since`, reads it again: the kind may be new (case 25).
     pub(crate) async fn find(
         &self,
         api_version: &str,
@@ -128,18 +135,29 @@ impl Connection {
             known = self.discovery.group_version(self, api_version, deadline).await?;
         }
         known.kinds.get(kind).cloned().ok_or_else(|| {
-            let near = known.kinds.keys().map(|known| (strsim::damerau_levenshtein(known, kind), known)).min();
-            Error::Unknown { near: near.filter(|(distance, _)| *distance <= 3).map(|(_, known)| known.clone()) }
+            let near = known
+                .kinds
+                .keys()
+                .map(|known| (strsim::damerau_levenshtein(known, kind), known))
+                .min();
+            Error::Unknown {
+                near: near.filter(|(distance, _)| *distance <= 3).map(|(_, known)| known.clone()),
+            }
         })
     }
 
-    /// Checks whether any version of its group serves a kind that [`find`](Self::find) did not find. Only the API server's own
-    /// lists are proof that there is none (D18, case 205).
+    /// Checks whether any version of its group serves a kind that [`find`](Self::find) did not
+    /// find. Only the API server's own lists are proof that there is none (D18, case 205).
     ///
     /// # Errors
     ///
     /// Returns a message if it cannot be determined.
-    pub(crate) async fn absence(&self, api_version: &str, kind: &str, deadline: Instant) -> Result<Absence, String> {
+    pub(crate) async fn absence(
+        &self,
+        api_version: &str,
+        kind: &str,
+        deadline: Instant,
+    ) -> Result<Absence, String> {
         for version in groups::versions(self, group(api_version), deadline).await? {
             match self.find(&version, kind, Instant::now(), deadline).await {
                 Ok(resource) => return Ok(Absence::Elsewhere(version, resource)),
@@ -148,15 +166,22 @@ impl Connection {
             }
             let known = self.discovery.group_version(self, &version, deadline).await;
             if !known.is_ok_and(|known| known.is_served) {
-                return Err(format!("it lists {version} among its API groups but answers 404 for it"));
+                return Err(format!(
+                    "it lists {version} among its API groups but answers 404 for it"
+                ));
             }
         }
         Ok(Absence::Proven)
     }
 
-    /// Returns another version of the group that serves the kind; `None` if there is none or it cannot be determined. Reads only
-    /// this group.
-    pub(crate) async fn other_version(&self, api_version: &str, kind: &str, deadline: Instant) -> Option<String> {
+    /// Returns another version of the group that serves the kind; `None` if there is none or it
+    /// cannot be determined. Reads only this group.
+    pub(crate) async fn other_version(
+        &self,
+        api_version: &str,
+        kind: &str,
+        deadline: Instant,
+    ) -> Option<String> {
         let versions = groups::versions_of(self, group(api_version), deadline).await?;
         for version in versions.into_iter().filter(|version| version != api_version) {
             if self.find(&version, kind, Instant::now(), deadline).await.is_ok() {
@@ -188,25 +213,32 @@ impl Discovery {
             None => {
                 if self.asked.fetch_add(1, Ordering::Relaxed) >= SINGLE_REQUESTS {
                     // A failure does not matter: then the group version is read by itself below.
-                    let all = self.all.get_or_init(|| Box::pin(self.ask_for_all(cluster, deadline)));
+                    let all =
+                        self.all.get_or_init(|| Box::pin(self.ask_for_all(cluster, deadline)));
                     timeout_at(deadline, all).await.ok();
                 }
                 self.known().entry(api_version.to_owned()).or_default().clone()
             }
         };
-        // All steps share one request, and a failure is not cached. The future is boxed because most calls need no request. Each
-        // caller waits only until its own deadline (case 251).
+        // All steps share one request, and a failure is not cached. The future is boxed because
+        // most calls need no request. Each caller waits only until its own deadline (case 251).
         if let Some(known) = cell.get() {
             return Ok(known.clone());
         }
         let waited = Instant::now();
-        match timeout_at(deadline, cell.get_or_try_init(|| Box::pin(ask(cluster, api_version, deadline)))).await {
+        match timeout_at(
+            deadline,
+            cell.get_or_try_init(|| Box::pin(ask(cluster, api_version, deadline))),
+        )
+        .await
+        {
             Ok(known) => known.cloned(),
             Err(_) => Err(Error::Failed(format!("no answer within {:.1?}", waited.elapsed()))),
         }
     }
 
-    /// Reads all group versions at once. Those that the API server marks as stale are read one by one when needed.
+    /// Reads all group versions at once. Those that the API server marks as stale are read one by
+    /// one when needed.
     async fn ask_for_all(&self, cluster: &Connection, deadline: Instant) {
         let asked = Instant::now();
         let groups = aggregated::at_once(cluster, deadline.min(asked + ALL_AT_ONCE)).await;
@@ -214,7 +246,8 @@ impl Discovery {
         for version in groups.into_iter().flat_map(aggregated::ApiGroupDiscovery::versions) {
             let cell = known.entry(version.api_version).or_default();
             if !version.is_stale {
-                let kinds = version.kinds.into_iter().map(|kind| (kind.kind, kind.resource)).collect();
+                let kinds =
+                    version.kinds.into_iter().map(|kind| (kind.kind, kind.resource)).collect();
                 // An entry that is already set stays.
                 cell.set(Arc::new(CachedGroupVersion { asked, is_served: true, kinds })).ok();
             }
@@ -230,7 +263,10 @@ impl Discovery {
 
     fn forget_stale(&self, api_version: &str, stale: &Arc<CachedGroupVersion>) {
         let mut known = self.known();
-        if known.get(api_version).is_some_and(|cell| cell.get().is_some_and(|cached| Arc::ptr_eq(cached, stale))) {
+        if known
+            .get(api_version)
+            .is_some_and(|cell| cell.get().is_some_and(|cached| Arc::ptr_eq(cached, stale)))
+        {
             known.insert(api_version.to_owned(), Cell::default());
         }
     }
@@ -242,7 +278,11 @@ impl Discovery {
 
 /// Returns the path of a group version.
 pub(crate) fn root(api_version: &str) -> String {
-    if api_version.contains('/') { format!("/apis/{api_version}") } else { format!("/api/{api_version}") }
+    if api_version.contains('/') {
+        format!("/apis/{api_version}")
+    } else {
+        format!("/api/{api_version}")
+    }
 }
 
 /// Reports whether a text has the form `version` or `group/version` with valid characters.
@@ -257,7 +297,8 @@ fn is_api_version(text: &str) -> bool {
     }
 }
 
-/// Requests a discovery document. `api_version` is empty unless the document is about one group version.
+/// Requests a discovery document. `api_version` is empty unless the document is about one group
+/// version.
 async fn get(
     cluster: &Connection,
     path: &str,
@@ -265,19 +306,31 @@ async fn get(
     api_version: &str,
     deadline: Instant,
 ) -> Result<Reply, String> {
-    let request =
-        accept.into_iter().fold(Request::get(path), |request, media_type| request.header(header::ACCEPT, media_type));
+    let request = accept
+        .into_iter()
+        .fold(Request::get(path), |request, media_type| request.header(header::ACCEPT, media_type));
     let request = request.body(Body::empty()).map_err(|error| error.to_string())?;
-    let target = RequestTarget { method: "GET", resource: "discovery", api_version, ..RequestTarget::default() };
+    let target = RequestTarget {
+        method: "GET",
+        resource: "discovery",
+        api_version,
+        ..RequestTarget::default()
+    };
     cluster.send(request, &target, deadline).await.map_err(|why| why.to_string())
 }
 
-async fn ask(cluster: &Connection, api_version: &str, deadline: Instant) -> Result<Arc<CachedGroupVersion>, Error> {
+async fn ask(
+    cluster: &Connection,
+    api_version: &str,
+    deadline: Instant,
+) -> Result<Arc<CachedGroupVersion>, Error> {
     if !is_api_version(api_version) {
         return Err(Error::NoVersion);
     }
     let asked = Instant::now();
-    let served = plain::kinds(cluster, api_version, deadline.min(asked + ONE)).await.map_err(Error::Failed)?;
+    let served = plain::kinds(cluster, api_version, deadline.min(asked + ONE))
+        .await
+        .map_err(Error::Failed)?;
     let is_served = served.is_some();
     let kinds = served
         .into_iter()

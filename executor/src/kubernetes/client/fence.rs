@@ -1,8 +1,10 @@
-//! Deadline until which a run may write to a cluster: as long as it can prove that it holds its lock there (D24).
+//! Deadline until which a run may write to a cluster: as long as it can prove that it holds its
+//! lock there (D24).
 //!
-//! The lock is a Lease, which others may take over once its term is over. The term lasts at least from the moment when the last
-//! successful renewal was *sent*. After that no write is sent, even if the run has not been stopped yet: a process that was
-//! paused for a minute continues where it was.
+//! The lock is a Lease, which others may take over once its term is over. The term lasts at least
+//! from the moment when the last successful renewal was *sent*. After that no write is sent, even
+//! if the run has not been stopped yet: a process that was paused for a minute continues where it
+//! was.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -11,7 +13,8 @@ use std::{
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// A clock that cannot be set, and continues while the machine is suspended. On macOS the monotonic clock does; on Linux it stops.
+/// A clock that cannot be set, and continues while the machine is suspended. On macOS the monotonic
+/// clock does; on Linux it stops.
 #[cfg(target_os = "linux")]
 const CLOCK: ClockId = ClockId::Boottime;
 #[cfg(not(target_os = "linux"))]
@@ -42,7 +45,8 @@ impl Fence {
         (left > 0).then_some(Duration::from_micros(left))
     }
 
-    /// Keeps the fence open until `until` and reports whether it is open. Once shut it stays shut, since others may have written.
+    /// Keeps the fence open until `until` and reports whether it is open. Once shut it stays shut,
+    /// since others may have written.
     pub(crate) fn extend(&self, until: Duration, now: Duration) -> bool {
         let extend = |known: u64| (known > micros(now)).then_some(known.max(micros(until)));
         self.until.fetch_update(Ordering::AcqRel, Ordering::Acquire, extend).is_ok()
@@ -71,7 +75,8 @@ mod tests {
     }
 
     proptest! {
-        /// In any order of events, the fence is open only until the last deadline that was set in time, and never after it.
+        /// In any order of events, the fence is open only until the last deadline that was set in
+        /// time, and never after it.
         #[test]
         fn fence_that_was_shut_stays_shut(
             events in prop::collection::vec((0_u64..40, prop::option::of(0_u64..40)), 0..20),

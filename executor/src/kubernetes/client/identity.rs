@@ -12,9 +12,9 @@ impl Connection {
         &self.cluster_config
     }
 
-    /// Reports whether `other`, which has the same URL, is the same API server. A gateway such as Teleport selects the cluster
-    /// by the client certificate or the TLS server name. If those differ, the UID of `kube-system` decides; without it they count
-    /// as two clusters.
+    /// Reports whether `other`, which has the same URL, is the same API server. A gateway such as
+    /// Teleport selects the cluster by the client certificate or the TLS server name. If those
+    /// differ, the UID of `kube-system` decides; without it they count as two clusters.
     pub(crate) async fn is_same_as(&self, other: &Self, deadline: Instant) -> bool {
         let route = |connection: &Self| {
             (

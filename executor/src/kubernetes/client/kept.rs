@@ -1,4 +1,5 @@
-//! Connections that many short runs share. A handshake and a check for each would cost more than the runs themselves.
+//! Connections that many short runs share. A handshake and a check for each would cost more than
+//! the runs themselves.
 
 use std::{
     collections::HashMap,
@@ -14,7 +15,8 @@ use super::{
 };
 use crate::mask::OfCluster;
 
-/// The connections to the contexts of the executor's own kubeconfig; `None` until they are to be kept.
+/// The connections to the contexts of the executor's own kubeconfig; `None` until they are to be
+/// kept.
 #[derive(Default)]
 pub(crate) struct KeptConnections(Mutex<Option<ByContext>>);
 
@@ -23,7 +25,8 @@ pub(crate) struct KeptConnections(Mutex<Option<ByContext>>);
 pub(crate) enum ConnectionUse {
     /// The schemas of a cluster are read once for all runs.
     OnlyRead,
-    /// Each run reads the schemas and the resource version, since an earlier one may have changed them.
+    /// Each run reads the schemas and the resource version, since an earlier one may have changed
+    /// them.
     MayWrite,
 }
 
@@ -55,7 +58,13 @@ impl KeptConnections {
         }
         let mut all = self.lock();
         let ByContext { runs, kept } = all.as_mut()?;
-        let new = || Arc::new(SharedConnection { name: name.to_owned(), runs: *runs, first: OnceCell::new() });
+        let new = || {
+            Arc::new(SharedConnection {
+                name: name.to_owned(),
+                runs: *runs,
+                first: OnceCell::new(),
+            })
+        };
         Some(kept.entry(name.to_owned()).or_insert_with(new).clone())
     }
 
@@ -75,8 +84,10 @@ impl SharedConnection {
         let mut connection = self.share(cluster_config, discovery, deadline).await?;
         if self.runs == ConnectionUse::MayWrite {
             connection.schemas = Arc::default();
-            connection.baseline = connection.read_baseline(Deadline::without_pauses(deadline)).await;
-            // The cluster may have gone since the first connection, and a run is then refused before its first write.
+            connection.baseline =
+                connection.read_baseline(Deadline::without_pauses(deadline)).await;
+            // The cluster may have gone since the first connection, and a run is then refused
+            // before its first write.
             if connection.baseline.is_none() {
                 connection.check(deadline).await?;
             }
@@ -84,20 +95,25 @@ impl SharedConnection {
         Ok(connection)
     }
 
-    /// Returns a checked connection whose requests have the headers of `cluster_config`, such as the id of a run.
+    /// Returns a checked connection whose requests have the headers of `cluster_config`, such as
+    /// the id of a run.
     pub(crate) async fn share(
         &self,
         cluster_config: ClusterConfig,
         discovery: Arc<Discovery>,
         deadline: Instant,
     ) -> Result<Connection, Error> {
-        let connect = || Connection::connect(&self.name, cluster_config.clone(), discovery, deadline);
+        let connect =
+            || Connection::connect(&self.name, cluster_config.clone(), discovery, deadline);
         let first = self.first.get_or_try_init(connect).await?;
         let client = first.client.with_config(&cluster_config);
         Ok(Connection {
             client: client.map_err(|error| Error::Credentials(access::unusable(&error)))?,
             plugin: cluster_config.plugin.clone(),
-            secrets: OfCluster { credentials: cluster_config.credentials.clone(), design: Arc::default() },
+            secrets: OfCluster {
+                credentials: cluster_config.credentials.clone(),
+                design: Arc::default(),
+            },
             cluster_config: Arc::new(cluster_config),
             schemas: first.schemas.clone(),
             ..first.for_reads()

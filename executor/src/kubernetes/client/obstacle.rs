@@ -1,5 +1,6 @@
-//! Determines why a request got no answer, from the types in an error's chain of sources. The texts of errors are not used: they
-//! differ between systems and versions, and may quote what a peer sent.
+//! Determines why a request got no answer, from the types in an error's chain of sources. The texts
+//! of errors are not used: they differ between systems and versions, and may quote what a peer
+//! sent.
 
 use std::{error::Error, io, time::Duration};
 
@@ -64,7 +65,8 @@ fn named(error: &(dyn Error + 'static)) -> Option<Obstacle> {
     }
 }
 
-/// Returns [`Obstacle::Certificate`] if TLS failed because of a certificate, be it the server's or ours.
+/// Returns [`Obstacle::Certificate`] if TLS failed because of a certificate, be it the server's or
+/// ours.
 fn of_tls(error: &rustls::Error) -> Option<Obstacle> {
     let is_about_ours = |alert: AlertDescription| {
         matches!(

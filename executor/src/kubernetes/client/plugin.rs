@@ -1,9 +1,10 @@
 //! Exec plugins: programs, named in the executor's own kubeconfig, that issue credentials
 //! (<https://kubernetes.io/docs/reference/access-authn-authz/authentication/#client-go-credential-plugins>).
 //!
-//! kube would run them on a thread of the runtime, without a timeout, once per run and cluster, and would quote their input and
-//! output in errors. Here a plugin is a child process with limits on time and output. Only one runs at a time for each context.
-//! Its credential is cached until it expires or an API server rejects it, and its output never appears in errors.
+//! kube would run them on a thread of the runtime, without a timeout, once per run and cluster, and
+//! would quote their input and output in errors. Here a plugin is a child process with limits on
+//! time and output. Only one runs at a time for each context. Its credential is cached until it
+//! expires or an API server rejects it, and its output never appears in errors.
 
 use std::{
     io,
@@ -31,18 +32,21 @@ use tower::{BoxError, Service};
 
 use crate::mask::Secrets;
 
-/// Timeout for a plugin. Plugins of cloud providers call a metadata service or a login server, which takes seconds.
+/// Timeout for a plugin. Plugins of cloud providers call a metadata service or a login server,
+/// which takes seconds.
 const LONGEST: Duration = Duration::from_secs(30);
 /// The same where a person may have to log in, with a browser and a second factor.
 const LONGEST_LOGIN: Duration = Duration::from_secs(600);
 /// Maximum output that is read, in bytes. A credential with a certificate has some kilobytes.
 const MAX_OUTPUT: u64 = 256 * 1024;
-/// Minimum remaining lifetime of a credential that is still used. The request must arrive before it expires.
+/// Minimum remaining lifetime of a credential that is still used. The request must arrive before it
+/// expires.
 const MARGIN: Duration = Duration::from_secs(10);
 /// The same for a credential that is handed to helm or an adapter, which cannot renew it.
 const LASTING: Duration = Duration::from_secs(300);
 
-/// Locked while a plugin may read the terminal: two that prompt at once would get each other's input.
+/// Locked while a plugin may read the terminal: two that prompt at once would get each other's
+/// input.
 static TERMINAL: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// For whom plugins are run.
@@ -57,10 +61,13 @@ pub(crate) enum PluginUser {
     AtTerminal,
 }
 
-/// Reason why a plugin returned no credential. The text never contains its environment, arguments or output (case 231).
+/// Reason why a plugin returned no credential. The text never contains its environment, arguments
+/// or output (case 231).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
-    #[error("its exec plugin needs a terminal (interactiveMode: Always), and the executor has none")]
+    #[error(
+        "its exec plugin needs a terminal (interactiveMode: Always), and the executor has none"
+    )]
     Interactive,
     #[error("its exec plugin has no command")]
     NoCommand,
@@ -154,11 +161,13 @@ impl PluginCredential {
         }
         let credential = Self {
             token: status.token.filter(|token| !token.is_empty()).map(SecretString::from),
-            certificate: status.client_certificate_data.zip(status.client_key_data.map(SecretString::from)),
+            certificate: status
+                .client_certificate_data
+                .zip(status.client_key_data.map(SecretString::from)),
             expires: status.expiration_timestamp.map(|Time(time)| SystemTime::from(time)),
         };
-        let is_usable =
-            credential.header().is_some() || (credential.token.is_none() && credential.certificate.is_some());
+        let is_usable = credential.header().is_some()
+            || (credential.token.is_none() && credential.certificate.is_some());
         if is_usable { Ok(credential) } else { Err(Error::Empty) }
     }
 }
@@ -168,8 +177,13 @@ fn encoded(text: &str) -> String {
 }
 
 impl Plugin {
-    /// Creates the plugin without running it. `cluster` is passed to it if `exec` sets `provideClusterInfo`.
-    pub(crate) fn new(exec: ExecConfig, cluster: Option<ExecAuthCluster>, user: PluginUser) -> Self {
+    /// Creates the plugin without running it. `cluster` is passed to it if `exec` sets
+    /// `provideClusterInfo`.
+    pub(crate) fn new(
+        exec: ExecConfig,
+        cluster: Option<ExecAuthCluster>,
+        user: PluginUser,
+    ) -> Self {
         Self { exec, cluster, user, line: Default::default(), state: Mutex::default() }
     }
 
@@ -178,14 +192,18 @@ impl Plugin {
         if let Some(credential) = self.fresh() {
             return Ok(credential);
         }
-        // A separate task, so that the plugin finishes even if this caller is cancelled: others may need the credential.
+        // A separate task, so that the plugin finishes even if this caller is cancelled: others may
+        // need the credential.
         let plugin = self.clone();
         let asked = Instant::now();
         tokio::spawn(async move { plugin.renew(asked).await }).await.map_err(|_| Error::Internal)?
     }
 
-    /// Returns a credential for another program. One that expires soon is renewed first, if that is possible.
-    pub(crate) async fn lasting_credential(self: &Arc<Self>) -> Result<Arc<PluginCredential>, Error> {
+    /// Returns a credential for another program. One that expires soon is renewed first, if that is
+    /// possible.
+    pub(crate) async fn lasting_credential(
+        self: &Arc<Self>,
+    ) -> Result<Arc<PluginCredential>, Error> {
         let credential = self.credential().await?;
         if credential.expires.is_none_or(|expires| SystemTime::now() + LASTING < expires) {
             return Ok(credential);
@@ -203,7 +221,9 @@ impl Plugin {
     /// Returns the secrets of the current credential, to redact them.
     pub(crate) fn secrets(&self) -> Secrets {
         let credential = self.state().credential.clone();
-        let key = credential.iter().filter_map(|credential| credential.certificate.as_ref().map(|(_, key)| key));
+        let key = credential
+            .iter()
+            .filter_map(|credential| credential.certificate.as_ref().map(|(_, key)| key));
         let token = credential.iter().filter_map(|credential| credential.token.as_ref());
         Secrets::of_values(token.chain(key).map(|secret| secret.expose_secret()))
     }
@@ -246,19 +266,32 @@ impl Plugin {
     }
 
     async fn run(&self) -> Result<PluginCredential, Error> {
-        let ExecConfig { api_version, command, args, env, interactive_mode, provide_cluster_info, .. } = &self.exec;
+        let ExecConfig {
+            api_version,
+            command,
+            args,
+            env,
+            interactive_mode,
+            provide_cluster_info,
+            ..
+        } = &self.exec;
         let at_terminal = self.user == PluginUser::AtTerminal;
         let interactive = at_terminal && *interactive_mode != Some(ExecInteractiveMode::Never);
         if !interactive && *interactive_mode == Some(ExecInteractiveMode::Always) {
             return Err(Error::Interactive);
         }
-        let command = command.as_deref().filter(|command| !command.is_empty()).ok_or(Error::NoCommand)?;
+        let command =
+            command.as_deref().filter(|command| !command.is_empty()).ok_or(Error::NoCommand)?;
         let mut spec = serde_json::json!({"interactive": interactive});
         if *provide_cluster_info && let Some(cluster) = &self.cluster {
             spec["cluster"] = serde_json::to_value(cluster).map_err(|_| Error::Internal)?;
         }
-        let info = serde_json::json!({"apiVersion": api_version, "kind": "ExecCredential", "spec": spec});
-        let named = env.iter().flatten().filter_map(|entry| Some((entry.get("name")?, entry.get("value")?)));
+        let info =
+            serde_json::json!({"apiVersion": api_version, "kind": "ExecCredential", "spec": spec});
+        let named = env
+            .iter()
+            .flatten()
+            .filter_map(|entry| Some((entry.get("name")?, entry.get("value")?)));
         let mut process = Command::new(command);
         process
             .args(args.iter().flatten())
@@ -269,14 +302,18 @@ impl Plugin {
             // Also one that reads nothing may show a URL and a code to log in with.
             .stderr(if at_terminal { Stdio::inherit() } else { Stdio::null() })
             .kill_on_drop(true);
-        // A separate process group lets us kill its child processes too, but would be stopped when it reads the terminal.
+        // A separate process group lets us kill its child processes too, but would be stopped when
+        // it reads the terminal.
         if !at_terminal {
             process.process_group(0);
         }
         let _terminal = if interactive { Some(TERMINAL.lock().await) } else { None };
         let mut child = process.spawn().map_err(|error| self.not_started(command, error.kind()))?;
         let out = child.stdout.take();
-        let group = child.id().filter(|_| !at_terminal).and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
+        let group = child
+            .id()
+            .filter(|_| !at_terminal)
+            .and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
         let longest = if at_terminal { LONGEST_LOGIN } else { LONGEST };
         let ended = timeout(longest, async { tokio::join!(gather(out), child.wait()) }).await;
         let Ok((out, status)) = ended else {
@@ -296,7 +333,8 @@ impl Plugin {
         }
         let hint = self.exec.install_hint.as_deref().filter(|hint| !hint.trim().is_empty());
         // Hints are paragraphs, and an error is one line.
-        let words: Vec<_> = hint.unwrap_or("install it, or add its folder to PATH").split_whitespace().collect();
+        let words: Vec<_> =
+            hint.unwrap_or("install it, or add its folder to PATH").split_whitespace().collect();
         let hint = words.join(" ");
         if self.user == PluginUser::Remote {
             tracing::warn!(command, hint, "an exec plugin of --kubeconfig was not found");
@@ -332,18 +370,25 @@ pub(super) struct WithToken<S> {
 
 impl<S> Service<Request<Body>> for WithToken<S>
 where
-    S: Service<Request<Body>, Response = Response<Incoming>, Error = BoxError, Future: Send> + Clone + Send + 'static,
+    S: Service<Request<Body>, Response = Response<Incoming>, Error = BoxError, Future: Send>
+        + Clone
+        + Send
+        + 'static,
 {
     type Response = Response<Incoming>;
     type Error = BoxError;
     type Future = futures::future::BoxFuture<'static, Result<Response<Incoming>, BoxError>>;
 
-    fn poll_ready(&mut self, context: &mut std::task::Context<'_>) -> std::task::Poll<Result<(), BoxError>> {
+    fn poll_ready(
+        &mut self,
+        context: &mut std::task::Context<'_>,
+    ) -> std::task::Poll<Result<(), BoxError>> {
         self.inner.poll_ready(context)
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        // `poll_ready` was called on the current service, so this request must use it; the clone is left for the next one.
+        // `poll_ready` was called on the current service, so this request must use it; the clone is
+        // left for the next one.
         let new = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, new);
         let plugin = self.plugin.clone();
@@ -367,8 +412,11 @@ mod tests {
 
     fn plugin(script: &str) -> Arc<Plugin> {
         let exec = serde_json::json!({
-            "apiVersion": "client.authentication.k8s.io/v1", "command": "/bin/sh", "args": ["-c", script],
-            "interactiveMode": "IfAvailable", "env": [{"name": "KEY", "value": "env-canary-7f1"}],
+            "apiVersion": "client.authentication.k8s.io/v1",
+            "command": "/bin/sh",
+            "args": ["-c", script],
+            "interactiveMode": "IfAvailable",
+            "env": [{"name": "KEY", "value": "env-canary-7f1"}],
         });
         Arc::new(Plugin::new(serde_json::from_value(exec).unwrap(), None, PluginUser::Remote))
     }
@@ -392,14 +440,16 @@ mod tests {
     async fn one_run_serves_all_who_ask_until_it_expires_or_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let log = folder.path().join("log");
-        let lasting = counted(&log, r#""token": "abc", "expirationTimestamp": "2999-01-01T00:00:00Z""#);
+        let lasting =
+            counted(&log, r#""token": "abc", "expirationTimestamp": "2999-01-01T00:00:00Z""#);
         let all = futures::future::join_all((0..20).map(|_| lasting.credential())).await;
         assert!(all.iter().all(Result::is_ok));
         assert_eq!(runs(&log), 1);
         lasting.reject(all[0].as_ref().unwrap());
         lasting.credential().await.unwrap();
         assert_eq!(runs(&log), 2);
-        let expired = counted(&log, r#""token": "abc", "expirationTimestamp": "2020-01-01T00:00:00Z""#);
+        let expired =
+            counted(&log, r#""token": "abc", "expirationTimestamp": "2020-01-01T00:00:00Z""#);
         expired.credential().await.unwrap();
         expired.credential().await.unwrap();
         assert_eq!(runs(&log), 4);
@@ -413,7 +463,10 @@ mod tests {
             (canaries.into(), "did not return an ExecCredential"),
             (format!("printf %s '{}'", credential("")), "neither a token"),
             (format!("printf %s '{}'", credential(r#""token": "a\nb""#)), "neither a token"),
-            (format!("printf %s '{}'", credential(r#""token": "a""#).replace("/v1\"", "/v2\"")), "did not return"),
+            (
+                format!("printf %s '{}'", credential(r#""token": "a""#).replace("/v1\"", "/v2\"")),
+                "did not return",
+            ),
         ] {
             let error = plugin(&script).credential().await.map(|_| ()).unwrap_err();
             let text = format!("{error} {error:?}");
@@ -431,9 +484,18 @@ mod tests {
     #[tokio::test]
     async fn plugin_has_no_terminal_and_is_told_so() {
         let checked = plugin(
-            "read line && exit 9; echo \"$KUBERNETES_EXEC_INFO\" | grep -q '\"interactive\":false' || exit 8; exit 7",
+            "read line && exit 9; echo \"$KUBERNETES_EXEC_INFO\" | grep -q \
+             '\"interactive\":false' || exit 8; exit 7",
         );
-        assert!(checked.credential().await.map(|_| ()).unwrap_err().to_string().contains("exit status: 7"));
+        assert!(
+            checked
+                .credential()
+                .await
+                .map(|_| ())
+                .unwrap_err()
+                .to_string()
+                .contains("exit status: 7")
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -445,16 +507,22 @@ mod tests {
     #[tokio::test]
     async fn plugin_at_a_terminal_is_interactive_as_its_mode_says_and_stays_in_our_process_group() {
         use ExecInteractiveMode::{Always, IfAvailable, Never};
-        for (mode, interactive) in [(None, true), (Some(IfAvailable), true), (Some(Always), true), (Some(Never), false)]
+        for (mode, interactive) in
+            [(None, true), (Some(IfAvailable), true), (Some(Always), true), (Some(Never), false)]
         {
-            // A process that leads a group has its own id as the group's, and only then can signal `-$$`.
+            // A process that leads a group has its own id as the group's, and only then can signal
+            // `-$$`.
             let script = format!(
-                "echo \"$KUBERNETES_EXEC_INFO\" | grep -q '\"interactive\":{interactive}' || exit 8; \
-                 kill -0 -$$ 2>/dev/null && exit 9; exit 7"
+                "echo \"$KUBERNETES_EXEC_INFO\" | grep -q '\"interactive\":{interactive}' || exit \
+                 8; kill -0 -$$ 2>/dev/null && exit 9; exit 7"
             );
-            let exec = ExecConfig { interactive_mode: mode.clone(), ..plugin(&script).exec.clone() };
-            let error =
-                Arc::new(Plugin::new(exec, None, PluginUser::AtTerminal)).credential().await.map(|_| ()).unwrap_err();
+            let exec =
+                ExecConfig { interactive_mode: mode.clone(), ..plugin(&script).exec.clone() };
+            let error = Arc::new(Plugin::new(exec, None, PluginUser::AtTerminal))
+                .credential()
+                .await
+                .map(|_| ())
+                .unwrap_err();
             assert!(error.to_string().contains("exit status: 7"), "{mode:?}: {error}");
         }
     }
@@ -463,10 +531,15 @@ mod tests {
     async fn plugins_at_a_terminal_take_turns() {
         let folder = tempfile::tempdir().unwrap();
         let busy = folder.path().join("busy").display().to_string();
-        let script =
-            format!("mkdir {busy} || exit 8; sleep 0.05; rmdir {busy}; echo '{}'", credential(r#""token": "a""#));
+        let script = format!(
+            "mkdir {busy} || exit 8; sleep 0.05; rmdir {busy}; echo '{}'",
+            credential(r#""token": "a""#)
+        );
         let each = (0..4).map(async |_| {
-            Arc::new(Plugin::new(plugin(&script).exec.clone(), None, PluginUser::AtTerminal)).credential().await.err()
+            Arc::new(Plugin::new(plugin(&script).exec.clone(), None, PluginUser::AtTerminal))
+                .credential()
+                .await
+                .err()
         });
         assert_eq!(futures::future::join_all(each).await, [None, None, None, None]);
     }
@@ -477,11 +550,22 @@ mod tests {
             let command = Some("no-such-login".into());
             let install_hint = Some("Install it:\n  brew install it\n".into());
             let exec = ExecConfig { command, install_hint, ..plugin("").exec.clone() };
-            Arc::new(Plugin::new(exec, None, user)).credential().await.map(|_| ()).unwrap_err().to_string()
+            Arc::new(Plugin::new(exec, None, user))
+                .credential()
+                .await
+                .map(|_| ())
+                .unwrap_err()
+                .to_string()
         };
         let named = "its exec plugin `no-such-login` was not found; Install it: brew install it";
-        assert_eq!([error(PluginUser::Local).await, error(PluginUser::AtTerminal).await], [named, named]);
-        assert_eq!(error(PluginUser::Remote).await, "its exec plugin cannot be started (entity not found)");
+        assert_eq!(
+            [error(PluginUser::Local).await, error(PluginUser::AtTerminal).await],
+            [named, named]
+        );
+        assert_eq!(
+            error(PluginUser::Remote).await,
+            "its exec plugin cannot be started (entity not found)"
+        );
     }
 
     #[test]

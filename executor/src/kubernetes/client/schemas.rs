@@ -1,5 +1,5 @@
-//! Hashes of the schema of each group version, from the API server's index of OpenAPI documents (L4). A hash changes whenever
-//! a definition of its group version does.
+//! Hashes of the schema of each group version, from the API server's index of OpenAPI documents
+//! (L4). A hash changes whenever a definition of its group version does.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,8 @@ use tokio::{
 use super::Connection;
 use crate::wire::discovery::{Document, OpenApi};
 
-/// Timeout for reading the index. Without the index, objects are written as if nothing were known about them.
+/// Timeout for reading the index. Without the index, objects are written as if nothing were known
+/// about them.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Hashes by group version. Empty if the API server returned none.
@@ -49,7 +50,8 @@ mod tests {
         let index = br#"{"paths": {
             "api/v1": {"serverRelativeURL": "/openapi/v3/api/v1?hash=AB"}, "apis/apps/v1": {"serverRelativeURL": "/x?hash=CD"},
             "apis/apps": {"serverRelativeURL": "/x"}, "version": {"serverRelativeURL": "/openapi/v3/version?hash=EF"}}}"#;
-        let wanted = [("v1", "AB"), ("apps/v1", "CD")].map(|(version, hash)| (version.to_owned(), hash.to_owned()));
+        let wanted = [("v1", "AB"), ("apps/v1", "CD")]
+            .map(|(version, hash)| (version.to_owned(), hash.to_owned()));
         assert_eq!(read(index), Some(wanted.into()));
         assert_eq!(read(b"<html>"), None);
     }

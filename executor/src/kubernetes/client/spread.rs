@@ -1,7 +1,8 @@
-//! Spreads requests over several HTTP/2 connections to one API server, which are opened as they are needed.
+//! Spreads requests over several HTTP/2 connections to one API server, which are opened as they are
+//! needed.
 //!
-//! An API server answers 100 or 250 requests at a time on one connection; further ones wait. A distant server needs more in
-//! flight than that.
+//! An API server answers 100 or 250 requests at a time on one connection; further ones wait. A
+//! distant server needs more in flight than that.
 
 use std::{
     fmt,
@@ -12,10 +13,12 @@ use std::{
 
 use tower::Service;
 
-/// Number of unanswered requests on a connection before another one is used. A near server never has as many.
+/// Number of unanswered requests on a connection before another one is used. A near server never
+/// has as many.
 pub(super) const STREAMS: usize = 100;
 
-/// A service that sends each request on the first connection with fewer than `most` unanswered ones.
+/// A service that sends each request on the first connection with fewer than `most` unanswered
+/// ones.
 pub(super) struct Spread<S>(Arc<SpreadConnections<S>>);
 
 struct SpreadConnections<S> {
@@ -33,13 +36,18 @@ struct Http2Connection<S> {
 impl<S: Clone> Spread<S> {
     /// Creates the service. `open` creates a connection that is established with its first request.
     pub(super) fn new(most: usize, open: impl Fn() -> S + Send + Sync + 'static) -> Self {
-        Self(Arc::new(SpreadConnections { most, open: Box::new(open), connections: Mutex::default() }))
+        Self(Arc::new(SpreadConnections {
+            most,
+            open: Box::new(open),
+            connections: Mutex::default(),
+        }))
     }
 
     fn choose(&self) -> (S, Arc<()>) {
         let SpreadConnections { most, open, connections } = &*self.0;
         let mut connections = connections.lock().expect("nothing panics while it holds the lock");
-        let has_room = |connection: &&Http2Connection<S>| Arc::strong_count(&connection.pending) <= *most;
+        let has_room =
+            |connection: &&Http2Connection<S>| Arc::strong_count(&connection.pending) <= *most;
         if let Some(Http2Connection { service, pending }) = connections.iter().find(has_room) {
             return (service.clone(), pending.clone());
         }

@@ -1,8 +1,9 @@
 //! HTTP client with kube's configuration and authentication, but its own connection.
 //!
-//! kube's connector uses HTTP/1.1 without `TCP_NODELAY`. Its TLS handshake per connection and stalls of 40 ms cost half of the
-//! throughput. This client uses HTTP/2 on one connection, or on several for a distant server, or HTTP/1.1 if the server does
-//! not support HTTP/2. kube's client also hands each request to a separate task; this one passes it directly to the connection.
+//! kube's connector uses HTTP/1.1 without `TCP_NODELAY`. Its TLS handshake per connection and
+//! stalls of 40 ms cost half of the throughput. This client uses HTTP/2 on one connection, or on
+//! several for a distant server, or HTTP/1.1 if the server does not support HTTP/2. kube's client
+//! also hands each request to a separate task; this one passes it directly to the connection.
 
 use std::{
     panic::AssertUnwindSafe,
@@ -18,7 +19,9 @@ use hyper_rustls::HttpsConnector;
 use hyper_util::{client::legacy::Client as HyperClient, rt::TokioTimer};
 use kube::client::{Body, ConfigExt};
 use switchyard_service::cluster::{Version, connector, proxy::Connector, token};
-use tower::{BoxError, Service, ServiceBuilder, ServiceExt, layer::layer_fn, util::BoxCloneSyncService};
+use tower::{
+    BoxError, Service, ServiceBuilder, ServiceExt, layer::layer_fn, util::BoxCloneSyncService,
+};
 
 use super::{
     access::ClusterConfig,
@@ -60,8 +63,11 @@ impl Client {
         &self,
         request: Request<Body>,
     ) -> impl Future<Output = Result<Response<Incoming>, BoxError>> + use<> {
-        let service =
-            if request.extensions().get::<AsExecutor>().is_some() { &self.as_executor } else { &self.service };
+        let service = if request.extensions().get::<AsExecutor>().is_some() {
+            &self.as_executor
+        } else {
+            &self.service
+        };
         service.clone().oneshot(request)
     }
 
@@ -95,7 +101,8 @@ pub(crate) fn client(
     if version == Version::Http2 {
         hyper
             .http2_only(true)
-            // Responses are larger than requests. With small windows the server would have to wait for us.
+            // Responses are larger than requests. With small windows the server would have to wait
+            // for us.
             .http2_initial_stream_window_size(1 << 20)
             .http2_initial_connection_window_size(1 << 24)
             .http2_keep_alive_interval(Duration::from_secs(20))
@@ -116,11 +123,17 @@ fn on_connections(
     let authenticated = ServiceBuilder::new()
         .map_request(move |request: Request<Body>| bearer.add_to(request))
         .option_layer(other)
-        .option_layer(plugin.clone().map(|plugin| layer_fn(move |inner| WithToken { inner, plugin: plugin.clone() })))
+        .option_layer(
+            plugin
+                .clone()
+                .map(|plugin| layer_fn(move |inner| WithToken { inner, plugin: plugin.clone() })),
+        )
         .map_err(BoxError::from)
         .service(connections.clone());
     let layered = |config: &kube::Config| {
-        let layers = ServiceBuilder::new().layer(config.base_uri_layer()).layer(config.extra_headers_layer()?);
+        let layers = ServiceBuilder::new()
+            .layer(config.base_uri_layer())
+            .layer(config.extra_headers_layer()?);
         Ok::<Layered, kube::Error>(BoxCloneSyncService::new(layers.service(authenticated.clone())))
     };
     let as_executor = layered(config)?;
@@ -135,9 +148,9 @@ fn on_connections(
     Ok(Client { service, as_executor, connections, version })
 }
 
-/// Executor that runs all futures of a client's connections in one task. For an HTTP/2 connection hyper spawns one future that
-/// accepts requests, one that reads and writes, and two per request. As separate tasks they would wake each other's threads
-/// several times per request.
+/// Executor that runs all futures of a client's connections in one task. For an HTTP/2 connection
+/// hyper spawns one future that accepts requests, one that reads and writes, and two per request.
+/// As separate tasks they would wake each other's threads several times per request.
 #[derive(Clone, Debug)]
 struct OneTask(Spawner<()>);
 
@@ -158,7 +171,8 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for OneTask {
     }
 }
 
-/// Connector with a circuit breaker (case 90): does not dial while the breaker is open, and reports each result to it.
+/// Connector with a circuit breaker (case 90): does not dial while the breaker is open, and reports
+/// each result to it.
 #[derive(Clone)]
 struct Dial {
     https: HttpsConnector<Connector>,
@@ -198,14 +212,17 @@ impl Service<Uri> for Dial {
     }
 }
 
-/// Returns the text of the innermost cause. If the breaker is open, returns why the last connection failed.
+/// Returns the text of the innermost cause. If the breaker is open, returns why the last connection
+/// failed.
 pub(crate) fn innermost(error: &(dyn std::error::Error + 'static)) -> Unmasked {
-    let open = sources::sources(error).last().and_then(|error| error.downcast_ref::<BreakerOpenError>());
+    let open =
+        sources::sources(error).last().and_then(|error| error.downcast_ref::<BreakerOpenError>());
     open.map_or_else(|| sources::innermost(error), BreakerOpenError::why)
 }
 
-/// Reports whether the server cannot have processed the request: there was no connection, or the server has stated that it did
-/// not process it (RFC 9113 sections 6.8 and 8.7), as it does when it shuts down or rebalances clients.
+/// Reports whether the server cannot have processed the request: there was no connection, or the
+/// server has stated that it did not process it (RFC 9113 sections 6.8 and 8.7), as it does when it
+/// shuts down or rebalances clients.
 pub(crate) fn was_not_sent(error: &(dyn std::error::Error + 'static)) -> bool {
     for error in sources::sources(error) {
         // Without credentials no request is sent.

@@ -54,7 +54,10 @@ enum RenewalError {
 
 impl Held {
     /// Returns the Lease if it was acquired, or may have been although the answer was lost.
-    pub(super) fn of(Acquired { cluster, claim, until, taken, .. }: &Acquired, is_second: bool) -> Option<Self> {
+    pub(super) fn of(
+        Acquired { cluster, claim, until, taken, .. }: &Acquired,
+        is_second: bool,
+    ) -> Option<Self> {
         let state = match taken {
             Ok(taken) => LeaseState::Ours(taken.clone()),
             Err(lease::Error::Failed(_)) if cluster.given_up().is_none() => LeaseState::Unknown,
@@ -63,7 +66,14 @@ impl Held {
         let cluster = cluster.clone();
         let claim = claim.clone();
         let fence = Arc::new(Fence::open_until(*until));
-        Some(Self { cluster, claim, fence, lease: Mutex::new(state), is_second, deployments: OnceLock::new() })
+        Some(Self {
+            cluster,
+            claim,
+            fence,
+            lease: Mutex::new(state),
+            is_second,
+            deployments: OnceLock::new(),
+        })
     }
 
     /// Reports whether the Lease may be another run's by now.
@@ -71,8 +81,8 @@ impl Held {
         self.fence.left(fence::now()).is_none()
     }
 
-    /// Renews the Lease, and returns once the run has to stop, with the reason. A second Lease may go with its namespace, so it stops
-    /// the run only if another run has it.
+    /// Renews the Lease, and returns once the run has to stop, with the reason. A second Lease may
+    /// go with its namespace, so it stops the run only if another run has it.
     pub(super) async fn keep(&self) -> String {
         let why = self.keep_while_proven().await;
         if self.is_second && !matches!(*self.lease.lock().await, LeaseState::Over) {
@@ -81,20 +91,32 @@ impl Held {
         why
     }
 
-    /// Renews the Lease for as long as it is proven to be ours. Returns the reason why it no longer is.
+    /// Renews the Lease for as long as it is proven to be ours. Returns the reason why it no longer
+    /// is.
     async fn keep_while_proven(&self) -> String {
         let mut trouble = String::new();
         let mut pause = None;
         loop {
             let Some(left) = self.fence.left(fence::now()) else { return self.stale(&trouble) };
             // Counted from the last proven renewal, however late this future is polled again.
-            sleep(pause.take().unwrap_or(left.saturating_sub(TIMES.held_for - TIMES.renewal)).min(left)).await;
+            sleep(
+                pause
+                    .take()
+                    .unwrap_or(left.saturating_sub(TIMES.held_for - TIMES.renewal))
+                    .min(left),
+            )
+            .await;
             let Some(left) = self.fence.left(fence::now()) else { return self.stale(&trouble) };
-            // A busy API server takes its time. What remains is enough for another attempt, if the answer was lost.
+            // A busy API server takes its time. What remains is enough for another attempt, if the
+            // answer was lost.
             match self.renew(left * 2 / 3).await {
                 Ok(()) => trouble.clear(),
                 Err(RenewalError::NotNow(why)) => {
-                    tracing::warn!(cluster = self.cluster.name, why, "cannot renew the run's Lease");
+                    tracing::warn!(
+                        cluster = self.cluster.name,
+                        why,
+                        "cannot renew the run's Lease"
+                    );
                     trouble = why;
                     pause = Some(RENEWAL_AGAIN);
                 }
@@ -111,7 +133,8 @@ impl Held {
         let seconds = TIMES.held_for.as_secs();
         let why = if trouble.is_empty() { String::new() } else { format!(" ({trouble})") };
         format!(
-            "its Lease on cluster {cluster} was not renewed for {seconds} s{why}, so another run may have taken over there"
+            "its Lease on cluster {cluster} was not renewed for {seconds} s{why}, so another run \
+             may have taken over there"
         )
     }
 
@@ -130,11 +153,16 @@ impl Held {
             }
             Err(lease::Error::Held { holder, .. }) => {
                 *state = LeaseState::Over;
-                Err(RenewalError::Lost(format!("run {} has taken over cluster {}", run_of(&holder), cluster.name)))
+                Err(RenewalError::Lost(format!(
+                    "run {} has taken over cluster {}",
+                    run_of(&holder),
+                    cluster.name
+                )))
             }
             // The run has deleted the namespace that the Lease was in.
             Err(lease::Error::Gone)
-                if claim.is_beside() && claim.record.as_ref().is_some_and(|record| record.run.undeploys()) =>
+                if claim.is_beside()
+                    && claim.record.as_ref().is_some_and(|record| record.run.undeploys()) =>
             {
                 fence.extend(sent + TIMES.held_for, fence::now());
                 Ok(())
@@ -146,11 +174,15 @@ impl Held {
                     "its Lease on cluster {name} is gone, so another run may have been there since"
                 )))
             }
-            Err(lease::Error::Failed(why) | lease::Error::Denied(why)) => Err(RenewalError::NotNow(why)),
+            Err(lease::Error::Failed(why) | lease::Error::Denied(why)) => {
+                Err(RenewalError::NotNow(why))
+            }
             Err(lease::Error::Forbidden) => {
                 Err(RenewalError::NotNow("the credentials no longer permit writing it".into()))
             }
-            Err(lease::Error::NoNamespace) => Err(RenewalError::NotNow("its namespace is gone".into())),
+            Err(lease::Error::NoNamespace) => {
+                Err(RenewalError::NotNow("its namespace is gone".into()))
+            }
             Err(lease::Error::Barred(webhook)) => {
                 Err(RenewalError::NotNow(format!("the API server cannot call webhook {webhook}")))
             }
@@ -161,7 +193,10 @@ impl Held {
         let Self { cluster, fence, lease: state, .. } = self;
         let mut claim = self.claim.clone();
         let deployments = self.deployments.get();
-        claim.record.iter_mut().for_each(|record| record.deployments = deployments.map(|all| deployment::text(all)));
+        claim
+            .record
+            .iter_mut()
+            .for_each(|record| record.deployments = deployments.map(|all| deployment::text(all)));
         let end = match (end, deployments.map(Vec::is_empty)) {
             // Another copy stays, or what hides this one.
             (ReleaseReason::AllGone, Some(false)) => ReleaseReason::Ended(Verdict::Succeeded),
@@ -172,7 +207,9 @@ impl Held {
         // Waits for a renewal in flight.
         let released = match tokio::time::timeout_at(deadline.at(), state.lock()).await {
             Ok(mut state) => match std::mem::replace(&mut *state, LeaseState::Over) {
-                LeaseState::Ours(taken) => claim.release(cluster, Some(taken), end, &mut deadline).await,
+                LeaseState::Ours(taken) => {
+                    claim.release(cluster, Some(taken), end, &mut deadline).await
+                }
                 LeaseState::Unknown => claim.release(cluster, None, end, &mut deadline).await,
                 LeaseState::Over => Ok(()),
             },
@@ -181,6 +218,10 @@ impl Held {
         let Err(error) = released else { return };
         let why = format!("{error:?}");
         claim.left_behind.add(&claim.holder);
-        tracing::warn!(cluster = cluster.name, why, "cannot release the run's Lease; it expires by itself");
+        tracing::warn!(
+            cluster = cluster.name,
+            why,
+            "cannot release the run's Lease; it expires by itself"
+        );
     }
 }

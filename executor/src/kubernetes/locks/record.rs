@@ -1,4 +1,5 @@
-//! The record of a design's deployments on one cluster while a run holds the lock: what its Leases said, and what each will say.
+//! The record of a design's deployments on one cluster while a run holds the lock: what its Leases
+//! said, and what each will say.
 
 use std::sync::{Arc, OnceLock};
 
@@ -25,7 +26,8 @@ pub(crate) struct ClusterDeploymentRecord {
     pub(crate) cluster: Arc<Cluster>,
     /// What was recorded of the run's deployment.
     pub(crate) former: Option<Deployment>,
-    /// The same without the revisions whose Secrets are gone, once they were looked for; `None` inside if none is.
+    /// The same without the revisions whose Secrets are gone, once they were looked for; `None`
+    /// inside if none is.
     without_lost: OnceCell<Option<Deployment>>,
     /// The other copies of the design.
     pub(crate) others: Vec<Deployment>,
@@ -42,10 +44,13 @@ pub(crate) struct ClusterDeploymentRecord {
 /// Notes that a run has only the Lease beside its objects.
 pub(super) fn limit_scope(cluster: &Cluster, lease: Option<&HeldLease>, run: &Deployment) {
     let all = lease.map(|lease| lease.deployments_before(&run.design, "")).unwrap_or_default();
-    cluster.scope.get_or_init(|| all.into_iter().flat_map(|deployment| deployment.namespaces).collect());
+    cluster
+        .scope
+        .get_or_init(|| all.into_iter().flat_map(|deployment| deployment.namespaces).collect());
 }
 
-/// Tells the actions of a run what these Leases record of its deployment. Returns that, and the other copies of the design.
+/// Tells the actions of a run what these Leases record of its deployment. Returns that, and the
+/// other copies of the design.
 pub(super) fn read<'a>(
     cluster: &Cluster,
     leases: impl Iterator<Item = &'a HeldLease>,
@@ -57,8 +62,12 @@ pub(super) fn read<'a>(
         if others.is_empty() { others = more } else { deployment::merge(&mut others, more) }
     }
     let former = deployment::position(&others, run).map(|ix| others.remove(ix));
-    let copies = others.iter().filter(|other| !other.is_removed && other.state != DeploymentState::Undeployed);
-    cluster.copies.get_or_init(|| copies.flat_map(|copy| copy.default_namespaces.clone()).collect());
+    let copies = others
+        .iter()
+        .filter(|other| !other.is_removed && other.state != DeploymentState::Undeployed);
+    cluster
+        .copies
+        .get_or_init(|| copies.flat_map(|copy| copy.default_namespaces.clone()).collect());
     if let Some(Deployment { namespaces, acknowledged, fleet_name, partial, .. }) = &former {
         let has_copies = others.iter().any(|other| !other.is_removed);
         cluster.record.get_or_init(|| DeploymentRecord {
@@ -72,7 +81,8 @@ pub(super) fn read<'a>(
     (former, others)
 }
 
-/// Has the run mask the values that were encrypted for earlier revisions. Its objects and their logs may still have them.
+/// Has the run mask the values that were encrypted for earlier revisions. Its objects and their
+/// logs may still have them.
 pub(super) async fn mask_former_values(cluster: &Cluster, former: Option<&Deployment>) {
     const TIMEOUT: Duration = Duration::from_secs(10);
     let Some(former) = former else { return };
@@ -83,20 +93,23 @@ pub(super) async fn mask_former_values(cluster: &Cluster, former: Option<&Deploy
 }
 
 impl ClusterDeploymentRecord {
-    /// Returns `None` if the run has no Lease, and will not create one. `passed` is the Lease that another team holds.
+    /// Returns `None` if the run has no Lease, and will not create one. `passed` is the Lease that
+    /// another team holds.
     pub(super) fn of(
         lock: &Acquired,
         second: Option<&Acquired>,
         passed: Option<&HeldLease>,
         run: &Deployment,
     ) -> Option<Self> {
-        let is_late =
-            |acquired: &Acquired| acquired.claim.is_beside() && acquired.taken == Err(lease::Error::NoNamespace);
+        let is_late = |acquired: &Acquired| {
+            acquired.claim.is_beside() && acquired.taken == Err(lease::Error::NoNamespace)
+        };
         if lock.taken.is_err() && !is_late(lock) {
             return None;
         }
         let leases = [lock].into_iter().chain(second);
-        let taken = passed.into_iter().chain(leases.clone().filter_map(|lease| lease.taken.as_ref().ok()));
+        let taken =
+            passed.into_iter().chain(leases.clone().filter_map(|lease| lease.taken.as_ref().ok()));
         let (former, others) = read(&lock.cluster, taken, run);
         Some(Self {
             cluster: lock.cluster.clone(),
@@ -110,8 +123,8 @@ impl ClusterDeploymentRecord {
         })
     }
 
-    /// Looks for the Secrets of the recorded revisions, and returns the record without those that are gone. Otherwise an unchanged
-    /// plan would count as stored for ever.
+    /// Looks for the Secrets of the recorded revisions, and returns the record without those that
+    /// are gone. Otherwise an unchanged plan would count as stored for ever.
     pub(crate) async fn checked_former(&self, deadline: Instant) -> Option<&Deployment> {
         let former = self.former.as_ref()?;
         let revisions = RevisionStore { cluster: &self.cluster, design: &former.design, deadline };
@@ -124,43 +137,63 @@ impl ClusterDeploymentRecord {
         self.without_lost.get().and_then(Option::as_ref).or(self.former.as_ref())
     }
 
-    /// Returns the deployments that a Lease of the run is to record; `None` until the run has ended.
+    /// Returns the deployments that a Lease of the run is to record; `None` until the run has
+    /// ended.
     pub(super) fn for_lease(&self, claim: &LeaseClaim) -> Option<Vec<Deployment>> {
         let has_lock_namespace = !self.claim.is_beside();
         let own = match self.after.get()?.clone() {
             Some(own) => Some(Deployment { is_shared: own.is_shared || has_lock_namespace, ..own }),
-            None => {
-                self.former.as_ref().filter(|former| former.is_shared && !has_lock_namespace).map(Deployment::removed)
-            }
+            None => self
+                .former
+                .as_ref()
+                .filter(|former| former.is_shared && !has_lock_namespace)
+                .map(Deployment::removed),
         };
-        let others =
-            self.others.iter().filter(|deployment| !claim.is_beside() || deployment.namespace == claim.namespace);
+        let others = self
+            .others
+            .iter()
+            .filter(|deployment| !claim.is_beside() || deployment.namespace == claim.namespace);
         Some(others.cloned().chain(own).collect())
     }
 
-    /// Lets the Lease beside the objects follow them: into a namespace that the run has created, and out of one that they have left.
+    /// Lets the Lease beside the objects follow them: into a namespace that the run has created,
+    /// and out of one that they have left.
     pub(super) async fn finish(&self, end: ReleaseReason, mut deadline: Deadline) {
-        let (ReleaseReason::Ended(verdict), Some(Some(own))) = (end, self.after.get()) else { return };
+        let (ReleaseReason::Ended(verdict), Some(Some(own))) = (end, self.after.get()) else {
+            return;
+        };
         if self.cluster.given_up().is_some() {
             return;
         }
         let mut result = Ok(());
         if let Some(late) = &self.late {
-            result = self.ended(late.clone(), verdict).create_released(&self.cluster, &mut deadline).await;
+            result = self
+                .ended(late.clone(), verdict)
+                .create_released(&self.cluster, &mut deadline)
+                .await;
         }
         let is_left = |former: &&Deployment| {
-            let is_used = self.others.iter().chain([own]).any(|other| other.namespace == former.namespace);
+            let is_used =
+                self.others.iter().chain([own]).any(|other| other.namespace == former.namespace);
             !former.namespace.is_empty() && !is_used && !self.namespaces.contains(&former.namespace)
         };
         if let Some(former) = self.former.as_ref().filter(is_left) {
             let claim = self.claim.beside(&former.namespace);
             result = match claim.take(&self.cluster, &mut deadline).await {
-                Ok(taken) => claim.release(&self.cluster, Some(taken), ReleaseReason::AllGone, &mut deadline).await,
+                Ok(taken) => {
+                    claim
+                        .release(&self.cluster, Some(taken), ReleaseReason::AllGone, &mut deadline)
+                        .await
+                }
                 Err(error) => Err(error),
             };
         }
         if let Some(error) = result.err().filter(|error| *error != lease::Error::NoNamespace) {
-            tracing::warn!(cluster = self.cluster.name, ?error, "cannot move the Lease beside the design's objects");
+            tracing::warn!(
+                cluster = self.cluster.name,
+                ?error,
+                "cannot move the Lease beside the design's objects"
+            );
         }
     }
 

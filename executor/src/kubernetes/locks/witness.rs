@@ -1,5 +1,5 @@
-//! What the Leases of a cluster say of other runs: whether a run that has lost its owner is still open, and whether another run works
-//! on a different copy of the design. Pure.
+//! What the Leases of a cluster say of other runs: whether a run that has lost its owner is still
+//! open, and whether another run works on a different copy of the design. Pure.
 
 use switchyard_proto::v1::DeploymentState;
 
@@ -19,31 +19,41 @@ pub(crate) enum Closed {
     Deleted,
 }
 
-/// Returns why `run` is not open any more. `shared` is the Lease in the lock namespace and `beside` the one beside the objects, as
-/// far as the new owner has got them. If the run `creates_namespaces`, its earlier owners may have had none beside the objects.
+/// Returns why `run` is not open any more. `shared` is the Lease in the lock namespace and `beside`
+/// the one beside the objects, as far as the new owner has got them. If the run
+/// `creates_namespaces`, its earlier owners may have had none beside the objects.
 pub(super) fn closed(
     run: &Deployment,
     shared: Option<&HeldLease>,
     beside: Option<&HeldLease>,
     creates_namespaces: bool,
 ) -> Option<Closed> {
-    let [last, last_beside] = [shared, beside].map(|lease| lease.and_then(|taken| taken.before.as_deref()));
+    let [last, last_beside] =
+        [shared, beside].map(|lease| lease.and_then(|taken| taken.before.as_deref()));
     let is_own = |last_run: &&LastRun| last_run.run == run.run;
-    if let Some(own) = [last, last_beside].into_iter().flatten().filter(is_own).find(|last_run| last_run.has_ended()) {
+    if let Some(own) = [last, last_beside]
+        .into_iter()
+        .flatten()
+        .filter(is_own)
+        .find(|last_run| last_run.has_ended())
+    {
         return Some(Closed::Ended { verdict: own.verdict.clone(), at: own.end.clone() });
     }
     if let Some(other) = last_beside.filter(|last_run| !is_own(last_run)) {
         return Some(Closed::Overtaken(other.run.clone()));
     }
     let Some(shared) = shared else {
-        return (beside.is_some() && last_beside.is_none() && !creates_namespaces).then_some(Closed::Deleted);
+        return (beside.is_some() && last_beside.is_none() && !creates_namespaces)
+            .then_some(Closed::Deleted);
     };
     let is_open = last.as_ref().is_some_and(is_own)
-        || (!run.caller.is_empty() && has_only_other_copies(run, shared, beside.filter(|_| last_beside.is_some())));
+        || (!run.caller.is_empty()
+            && has_only_other_copies(run, shared, beside.filter(|_| last_beside.is_some())));
     (!is_open).then(|| last.map_or(Closed::Deleted, |other| Closed::Overtaken(other.run.clone())))
 }
 
-/// Reports whether the runs that have had the shared Lease since `run` began were all of other copies. `beside` shows the run as open.
+/// Reports whether the runs that have had the shared Lease since `run` began were all of other
+/// copies. `beside` shows the run as open.
 fn has_only_other_copies(run: &Deployment, shared: &HeldLease, beside: Option<&HeldLease>) -> bool {
     // An earlier release does not say on which copy it has worked.
     if shared.before.as_ref().is_some_and(|last| !last.is_recorded && last.deployment.is_none()) {
@@ -56,19 +66,27 @@ fn has_only_other_copies(run: &Deployment, shared: &HeldLease, beside: Option<&H
     match (own(shared), beside) {
         (Some(own), _) if own.run == run.run => own.state == DeploymentState::Unknown,
         (in_shared, Some(beside)) => {
-            in_shared.map(|deployment| deployment.serial) <= own(beside).map(|deployment| deployment.serial)
+            in_shared.map(|deployment| deployment.serial)
+                <= own(beside).map(|deployment| deployment.serial)
         }
         (_, None) => false,
     }
 }
 
-/// Reports whether the last run of a Lease is in progress, and is known to have nothing to do with the namespace of `run`.
+/// Reports whether the last run of a Lease is in progress, and is known to have nothing to do with
+/// the namespace of `run`.
 pub(super) fn is_elsewhere(lease: &HeldLease, run: &Deployment) -> bool {
-    let Some(other) = lease.before.as_ref().and_then(|last| last.deployment.as_ref()) else { return false };
-    let recorded = deployment::position(&lease.deployments, other).map(|position| &lease.deployments[position]);
+    let Some(other) = lease.before.as_ref().and_then(|last| last.deployment.as_ref()) else {
+        return false;
+    };
+    let recorded = deployment::position(&lease.deployments, other)
+        .map(|position| &lease.deployments[position]);
     [other].into_iter().chain(recorded).all(|deployment| {
         !deployment.namespaces.contains(&run.namespace)
-            && !deployment.default_namespaces.iter().any(|namespace| namespace == run.default_namespace())
+            && !deployment
+                .default_namespaces
+                .iter()
+                .any(|namespace| namespace == run.default_namespace())
     })
 }
 
@@ -103,12 +121,24 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(Config { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() })]
+        #![
+            proptest_config(
+                Config {
+                    rng_seed: RngSeed::Fixed(1),
+                    failure_persistence: None,
+                    ..Config::default()
+                }
+            )
+        ]
 
-        /// Each later run is its namespace, and whether it takes the shared Lease and the one beside its objects.
+        /// Each later run is its namespace, and whether it takes the shared Lease and the one
+        /// beside its objects.
         #[test]
         fn a_run_is_open_until_another_has_worked_on_its_copy(
-            later in prop::collection::vec(("[abc]", prop::sample::select(vec![(true, true), (true, false), (false, true)])), 0..4),
+            later in prop::collection::vec(
+                ("[abc]", prop::sample::select(vec![(true, true), (true, false), (false, true)])),
+                0..4,
+            ),
             caller in "(team)?",
         ) {
             let own = run("own", "a", &caller);
@@ -120,8 +150,13 @@ mod tests {
                 takes_shared.then(|| take(&mut shared, &other));
                 (*takes_beside && namespace == "a").then(|| take(&mut beside, &other));
             }
-            let is_overtaken = later.iter().any(|(namespace, (shared, _))| namespace == "a" || (caller.is_empty() && *shared));
-            prop_assert_eq!(closed(&own, Some(&shared), Some(&beside), false).is_some(), is_overtaken);
+            let is_overtaken = later.iter().any(
+                |(namespace, (shared, _))| namespace == "a" || (caller.is_empty() && *shared)
+            );
+            prop_assert_eq!(
+                closed(&own, Some(&shared), Some(&beside), false).is_some(),
+                is_overtaken,
+            );
         }
     }
 
@@ -132,11 +167,18 @@ mod tests {
         let new = HeldLease::default();
         take(&mut open, &own);
         let mut ended = open.clone();
-        ended.before = open.before.as_ref().map(|last_run| Box::new(last_run.ended(Verdict::Cancelled)));
+        ended.before =
+            open.before.as_ref().map(|last_run| Box::new(last_run.ended(Verdict::Cancelled)));
         for (shared, beside) in [(&open, &ended), (&ended, &open)] {
-            assert!(matches!(closed(&own, Some(shared), Some(beside), false), Some(Closed::Ended { .. })));
+            assert!(matches!(
+                closed(&own, Some(shared), Some(beside), false),
+                Some(Closed::Ended { .. })
+            ));
         }
         assert_eq!(closed(&own, Some(&new), Some(&new), true), Some(Closed::Deleted));
-        assert_eq!([false, true].map(|creates| closed(&own, None, Some(&new), creates)), [Some(Closed::Deleted), None]);
+        assert_eq!(
+            [false, true].map(|creates| closed(&own, None, Some(&new), creates)),
+            [Some(Closed::Deleted), None]
+        );
     }
 }

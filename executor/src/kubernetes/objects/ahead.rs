@@ -1,7 +1,8 @@
 //! A list of a design's CRDs that is requested while its plan is still arriving, or being made.
 //!
-//! An API server takes longer for megabytes of schemas than for all other lists of a run together. The list begins before the run has
-//! its lock, so it counts only if the Lease shows that no other run came in between.
+//! An API server takes longer for megabytes of schemas than for all other lists of a run together.
+//! The list begins before the run has its lock, so it counts only if the Lease shows that no other
+//! run came in between.
 
 use std::sync::{Mutex, OnceLock};
 
@@ -45,7 +46,11 @@ pub(crate) async fn list(
         label: (DESIGN_LABEL, design_id),
         api_version: API_VERSION,
         kind: KIND,
-        resource: Resource { plural: "customresourcedefinitions".into(), namespaced: false, has_status: true },
+        resource: Resource {
+            plural: "customresourcedefinitions".into(),
+            namespaced: false,
+            has_status: true,
+        },
         namespaces: &[].into(),
         metadata_only: false,
     };
@@ -67,12 +72,24 @@ impl PrefetchedCrds {
     }
 
     /// Waits for the list of a design's objects of this kind, if there is one that counts.
-    pub(crate) async fn take(&self, design_id: &str, kind: &Kind, deadline: Instant) -> Option<CrdList> {
+    pub(crate) async fn take(
+        &self,
+        design_id: &str,
+        kind: &Kind,
+        deadline: Instant,
+    ) -> Option<CrdList> {
         if (kind.api_version.as_str(), kind.kind.as_str()) != (API_VERSION, KIND) {
             return None;
         }
         let list = self.list.lock().expect("nothing panics while it holds the lock").take()?;
-        let list = timeout_at(deadline, list).await.ok()?.ok()?.filter(|crds| crds.design_id == design_id)?;
-        self.locked_after.get().is_none_or(|before| before.as_ref() == Some(&list.after)).then_some(list)
+        let list = timeout_at(deadline, list)
+            .await
+            .ok()?
+            .ok()?
+            .filter(|crds| crds.design_id == design_id)?;
+        self.locked_after
+            .get()
+            .is_none_or(|before| before.as_ref() == Some(&list.after))
+            .then_some(list)
     }
 }

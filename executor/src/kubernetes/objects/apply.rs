@@ -1,4 +1,5 @@
-//! Server-side apply of one object to one cluster: one PATCH, whose response proves the result (S18, D12).
+//! Server-side apply of one object to one cluster: one PATCH, whose response proves the result
+//! (S18, D12).
 
 mod around;
 
@@ -34,7 +35,8 @@ pub(crate) struct Patch<'a> {
     pub(crate) resource: &'a Resource,
     /// The object as JSON, sent unchanged. The namespace is in the path.
     pub(crate) manifest: Bytes,
-    /// Resource version before the request, if known. If it stays the same, nothing was written (L4).
+    /// Resource version before the request, if known. If it stays the same, nothing was written
+    /// (L4).
     pub(crate) known_version: Option<&'a str>,
     /// Field manager of the design (S18, L1).
     pub(crate) manager: &'a str,
@@ -42,7 +44,8 @@ pub(crate) struct Patch<'a> {
     pub(crate) force: bool,
     /// Number of the attempt, from 1.
     pub(crate) attempt: u32,
-    /// Start of the first attempt, if the answer to an earlier attempt was lost and it may have been carried out.
+    /// Start of the first attempt, if the answer to an earlier attempt was lost and it may have
+    /// been carried out.
     pub(crate) lost_since: Option<Instant>,
 }
 
@@ -59,7 +62,8 @@ pub(crate) struct AppliedObject {
     pub(crate) has_other_designs: bool,
     /// Whether a manager that is no design has fields in it, other than through a subresource.
     pub(crate) has_other_managers: bool,
-    /// Whether records were written, even if the object counts as unchanged: the design's annotations, or managed fields.
+    /// Whether records were written, even if the object counts as unchanged: the design's
+    /// annotations, or managed fields.
     pub(crate) only_records: bool,
     /// The whole object as JSON, as returned by the write; empty if there was none.
     pub(crate) body: Bytes,
@@ -95,7 +99,11 @@ pub(crate) struct PatchOutcome<T> {
 }
 
 /// Applies the object.
-pub(crate) async fn apply(cluster: &Cluster, what: &Patch<'_>, deadline: Instant) -> PatchOutcome<AppliedObject> {
+pub(crate) async fn apply(
+    cluster: &Cluster,
+    what: &Patch<'_>,
+    deadline: Instant,
+) -> PatchOutcome<AppliedObject> {
     let sent = Instant::now();
     let reply = match send(cluster, what, Storing::Yes, deadline).await {
         Ok(reply) => reply,
@@ -103,14 +111,18 @@ pub(crate) async fn apply(cluster: &Cluster, what: &Patch<'_>, deadline: Instant
     };
     // A write by an earlier attempt whose answer was lost counts as a write by this step.
     let took = what.lost_since.unwrap_or(sent).elapsed();
-    let response_info = ResponseSummary { created: reply.status == StatusCode::CREATED, date: reply.date(), took };
+    let response_info =
+        ResponseSummary { created: reply.status == StatusCode::CREATED, date: reply.date(), took };
     let warnings = masked_warnings(cluster, &reply, what);
     let result = serde_json::from_slice(&reply.body)
         .map_err(|_| classify::unexpected_response(&what.subject, "it is not an object"))
         .and_then(|object| proof(cluster, what, object, &response_info))
         .map(|applied| AppliedObject { body: reply.body.clone(), ..applied });
     let result = match result {
-        Ok(applied) if applied.unsure && Box::pin(was_the_same(cluster, what, &applied, deadline)).await => {
+        Ok(applied)
+            if applied.unsure
+                && Box::pin(was_the_same(cluster, what, &applied, deadline)).await =>
+        {
             Ok(AppliedObject { change: Change::Unchanged, ..applied })
         }
         result => result,
@@ -119,12 +131,16 @@ pub(crate) async fn apply(cluster: &Cluster, what: &Patch<'_>, deadline: Instant
 }
 
 /// Fails if the API server would refuse to apply the object. Nothing is stored.
-pub(crate) async fn try_out(cluster: &Cluster, what: &Patch<'_>, deadline: Instant) -> Result<(), Verdict> {
+pub(crate) async fn try_out(
+    cluster: &Cluster,
+    what: &Patch<'_>,
+    deadline: Instant,
+) -> Result<(), Verdict> {
     send(cluster, what, Storing::No, deadline).await.map(drop)
 }
 
-/// Sets the managed fields of an object and changes nothing else. Reports whether that succeeded; it does not if the object has
-/// another resource version by now.
+/// Sets the managed fields of an object and changes nothing else. Reports whether that succeeded;
+/// it does not if the object has another resource version by now.
 pub(crate) async fn set_owners(
     cluster: &Cluster,
     what: &Patch<'_>,
@@ -135,8 +151,8 @@ pub(crate) async fn set_owners(
     edit(cluster, what, vec![managed_fields::patch(owners)], resource_version, deadline).await
 }
 
-/// Sends the operations of a JSON patch. Reports whether that succeeded; it does not if the object has another resource version by
-/// now.
+/// Sends the operations of a JSON patch. Reports whether that succeeded; it does not if the object
+/// has another resource version by now.
 pub(crate) async fn edit(
     cluster: &Cluster,
     what: &Patch<'_>,
@@ -144,18 +160,25 @@ pub(crate) async fn edit(
     resource_version: &str,
     deadline: Instant,
 ) -> bool {
-    operations
-        .push(serde_json::json!({"op": "replace", "path": "/metadata/resourceVersion", "value": resource_version}));
+    operations.push(serde_json::json!({
+        "op": "replace",
+        "path": "/metadata/resourceVersion",
+        "value": resource_version,
+    }));
     let patch = Value::from(operations);
-    let path = format!("{}?fieldManager={}", object::path(&what.subject, what.resource), what.manager);
+    let path =
+        format!("{}?fieldManager={}", object::path(&what.subject, what.resource), what.manager);
     let request = Request::patch(path).header(header::CONTENT_TYPE, "application/json-patch+json");
-    let Ok(request) = request.body(Body::from(Bytes::from(patch.to_string()))) else { return false };
+    let Ok(request) = request.body(Body::from(Bytes::from(patch.to_string()))) else {
+        return false;
+    };
     let target = object::target("PATCH", &what.subject, what.resource, what.attempt);
     cluster.send(request, &target, deadline).await.is_ok_and(|reply| reply.status == StatusCode::OK)
 }
 
-/// Applies the object in a dry run (S22): the API server processes the request but does not store the result. `before` is the object
-/// as it is, if that is known; otherwise it is read if it exists.
+/// Applies the object in a dry run (S22): the API server processes the request but does not store
+/// the result. `before` is the object as it is, if that is known; otherwise it is read if it
+/// exists.
 pub(crate) async fn dry_run(
     cluster: &Cluster,
     what: &Patch<'_>,
@@ -170,10 +193,12 @@ pub(crate) async fn dry_run(
     };
     let after = serde_json::from_slice::<Value>(&reply.body);
     let before = match &after {
-        Ok(after) if reply.status != StatusCode::CREATED => match basis(cluster, what, before, after, deadline).await {
-            Ok(before) => before,
-            Err(verdict) => return failed(verdict),
-        },
+        Ok(after) if reply.status != StatusCode::CREATED => {
+            match basis(cluster, what, before, after, deadline).await {
+                Ok(before) => before,
+                Err(verdict) => return failed(verdict),
+            }
+        }
         Ok(_) | Err(_) => None,
     };
     let result = match after {
@@ -194,7 +219,11 @@ pub(crate) async fn dry_run(
             };
             let namespace = after["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
             let of_before = |key: &str| {
-                before.as_ref().and_then(|object| object["metadata"][key].as_str()).unwrap_or_default().to_owned()
+                before
+                    .as_ref()
+                    .and_then(|object| object["metadata"][key].as_str())
+                    .unwrap_or_default()
+                    .to_owned()
             };
             let applied = AppliedObject {
                 change,
@@ -203,7 +232,9 @@ pub(crate) async fn dry_run(
                 resource_version: of_before("resourceVersion"),
                 ..AppliedObject::default()
             };
-            let adopts = before.as_ref().is_some_and(|live| live["metadata"]["labels"][object::DESIGN_LABEL].is_null());
+            let adopts = before
+                .as_ref()
+                .is_some_and(|live| live["metadata"]["labels"][object::DESIGN_LABEL].is_null());
             Ok(DryRunApplied { applied, diff, diff_left_out, before, after: Some(after), adopts })
         }
         _ => Err(classify::unexpected_response(&what.subject, "it is not the object")),
@@ -211,8 +242,9 @@ pub(crate) async fn dry_run(
     PatchOutcome { result, warnings: masked_warnings(cluster, &reply, what) }
 }
 
-/// Returns the object that a dry run was applied to. Its result has the resource version of that object. Any other state may differ
-/// by what a controller has written in between, which is no change by the design.
+/// Returns the object that a dry run was applied to. Its result has the resource version of that
+/// object. Any other state may differ by what a controller has written in between, which is no
+/// change by the design.
 async fn basis(
     cluster: &Cluster,
     what: &Patch<'_>,
@@ -226,16 +258,27 @@ async fn basis(
     if known.as_ref().is_some_and(is_basis) {
         return Ok(known);
     }
-    let read = match object::read::<Value>(cluster, subject, resource, "application/json", deadline).await {
+    let read = match object::read::<Value>(cluster, subject, resource, "application/json", deadline)
+        .await
+    {
         Ok(ReadResult::There(object)) => object,
         Ok(ReadResult::NotThere) => return Ok(None),
         Err(verdict) => return known.map(Some).ok_or(verdict),
     };
-    let Some(revision) = version.as_str().and_then(|version| version.parse().ok()).filter(|_| !is_basis(&read)) else {
+    let Some(revision) =
+        version.as_str().and_then(|version| version.parse().ok()).filter(|_| !is_basis(&read))
+    else {
         return Ok(Some(read));
     };
-    let items =
-        Box::pin(at_revision::<Value>(cluster, subject, resource, revision, "application/json", deadline)).await;
+    let items = Box::pin(at_revision::<Value>(
+        cluster,
+        subject,
+        resource,
+        revision,
+        "application/json",
+        deadline,
+    ))
+    .await;
     Ok(Some(items.into_iter().flatten().find(is_basis).map_or(read, |mut object| {
         // Items of a list do not always name their kind.
         object["apiVersion"] = after["apiVersion"].clone();
@@ -245,19 +288,27 @@ async fn basis(
 }
 
 /// Sends the PATCH. Any response but 200 and 201 is classified as a failure.
-async fn send(cluster: &Cluster, what: &Patch<'_>, storing: Storing, deadline: Instant) -> Result<Reply, Verdict> {
+async fn send(
+    cluster: &Cluster,
+    what: &Patch<'_>,
+    storing: Storing,
+    deadline: Instant,
+) -> Result<Reply, Verdict> {
     let subject = &what.subject;
     let request = patch(what, storing).map_err(|error| classify::no_path(&error))?;
     let target = object::target("PATCH", subject, what.resource, what.attempt);
     let reply = cluster.send_once(request, &target, deadline).await;
-    let reply =
-        reply.map_err(|why| classify::classify_no_response(subject, storing.effect(RequestEffect::Writes), &why))?;
+    let reply = reply.map_err(|why| {
+        classify::classify_no_response(subject, storing.effect(RequestEffect::Writes), &why)
+    })?;
     match reply.status {
         StatusCode::OK | StatusCode::CREATED => Ok(reply),
         status if status.is_success() => Err(classify::unproven(subject, status)),
-        _ => {
-            Err(classify::classify_response(subject, &reply.error_response(), &cluster.secrets_around(&what.manifest)))
-        }
+        _ => Err(classify::classify_response(
+            subject,
+            &reply.error_response(),
+            &cluster.secrets_around(&what.manifest),
+        )),
     }
 }
 
@@ -324,10 +375,12 @@ fn proof(
     } else {
         let ours = entries.iter().find(|entry| entry.is_applied_by(what.manager));
         let entry_time = ours.map(|entry| &*entry.time);
-        // Writes by others in the same second or later, such as of the status, also change the resource version (case 315).
-        let mut of_others = entries.iter().filter(|entry| !ours.is_some_and(|ours| std::ptr::eq(*entry, ours)));
-        unsure =
-            what.lost_since.is_none() && entry_time.is_some_and(|ours| of_others.any(|entry| *entry.time >= *ours));
+        // Writes by others in the same second or later, such as of the status, also change the
+        // resource version (case 315).
+        let mut of_others =
+            entries.iter().filter(|entry| !ours.is_some_and(|ours| std::ptr::eq(*entry, ours)));
+        unsure = what.lost_since.is_none()
+            && entry_time.is_some_and(|ours| of_others.any(|entry| *entry.time >= *ours));
         let is_known = what.known_version == Some(&*metadata.resource_version);
         let wrote = !is_known
             && (ours.is_none()
@@ -335,15 +388,22 @@ fn proof(
                     && cluster.is_since_baseline(&metadata.resource_version).unwrap_or(true));
         match wrote {
             // If a lost attempt created the object, the object is as old as our entry.
-            true if what.lost_since.is_some() && entry_time == Some(&*metadata.creation_timestamp) => Change::Created,
+            true if what.lost_since.is_some()
+                && entry_time == Some(&*metadata.creation_timestamp) =>
+            {
+                Change::Created
+            }
             true => Change::Configured,
             false => Change::Unchanged,
         }
     };
-    let mut not_ours = entries.iter().filter(|entry| !(*entry.manager == *what.manager && entry.is_apply()));
+    let mut not_ours =
+        entries.iter().filter(|entry| !(*entry.manager == *what.manager && entry.is_apply()));
     Ok(AppliedObject {
         has_other_designs: not_ours.any(|entry| is_of_a_design(&entry.manager)),
-        has_other_managers: entries.iter().any(|entry| entry.is_of_object() && !is_of_a_design(&entry.manager)),
+        has_other_managers: entries
+            .iter()
+            .any(|entry| entry.is_of_object() && !is_of_a_design(&entry.manager)),
         change,
         namespace: metadata.namespace,
         uid: metadata.uid,
@@ -354,16 +414,23 @@ fn proof(
     })
 }
 
-/// Reports whether the fields in the design had the same values before the last write. If so, somebody else made that write,
-/// such as a controller (case 315).
-async fn was_the_same(cluster: &Cluster, what: &Patch<'_>, applied: &AppliedObject, deadline: Instant) -> bool {
+/// Reports whether the fields in the design had the same values before the last write. If so,
+/// somebody else made that write, such as a controller (case 315).
+async fn was_the_same(
+    cluster: &Cluster,
+    what: &Patch<'_>,
+    applied: &AppliedObject,
+    deadline: Instant,
+) -> bool {
     let Some(before) = whole_before(cluster, what, applied, deadline).await else { return false };
-    let [Ok(declared), Ok(after)] = [&what.manifest, &applied.body].map(|json| serde_json::from_slice::<Value>(json))
+    let [Ok(declared), Ok(after)] =
+        [&what.manifest, &applied.body].map(|json| serde_json::from_slice::<Value>(json))
     else {
         return false;
     };
-    let [then, now] =
-        [&before, &after].map(|object| managed_fields::applied_by(object, what.manager).map(ManagedFieldsEntry::tree));
+    let [then, now] = [&before, &after].map(|object| {
+        managed_fields::applied_by(object, what.manager).map(ManagedFieldsEntry::tree)
+    });
     then.is_some() && then == now && is_same_where_declared(&declared, &before, &after)
 }
 
@@ -390,7 +457,8 @@ fn is_same(declared: &Value, before: &Value, after: &Value) -> bool {
     }
 }
 
-/// Returns the metadata of the object right before the write that `applied` describes; `None` if it cannot be determined.
+/// Returns the metadata of the object right before the write that `applied` describes; `None` if it
+/// cannot be determined.
 pub(crate) async fn before(
     cluster: &Cluster,
     subject: &Subject<'_>,
@@ -398,7 +466,14 @@ pub(crate) async fn before(
     applied: &AppliedObject,
     deadline: Instant,
 ) -> Option<Metadata> {
-    let items = revision_before::<object::Bare>(cluster, subject, resource, applied, listing::METADATA_LIST, deadline);
+    let items = revision_before::<object::Bare>(
+        cluster,
+        subject,
+        resource,
+        applied,
+        listing::METADATA_LIST,
+        deadline,
+    );
     items.await?.into_iter().map(|item| item.metadata).find(|metadata| metadata.uid == applied.uid)
 }
 
@@ -411,20 +486,29 @@ async fn revision_before<T: serde::de::DeserializeOwned>(
     accept: &'static str,
     deadline: Instant,
 ) -> Option<Vec<T>> {
-    // Resource versions are revisions of the whole store (https://kubernetes.io/docs/reference/using-api/api-concepts/,
-    // "Resource versions"), so the one before shows the object without this write.
+    // Resource versions are revisions of the whole store
+    // (https://kubernetes.io/docs/reference/using-api/api-concepts/, "Resource versions"), so the
+    // one before shows the object without this write.
     let revision = applied.resource_version.parse::<u64>().ok()?.checked_sub(1)?;
     at_revision(cluster, subject, resource, revision, accept, deadline).await
 }
 
-/// Returns the object right before the write that `applied` describes; `None` if it cannot be determined.
+/// Returns the object right before the write that `applied` describes; `None` if it cannot be
+/// determined.
 pub(crate) async fn whole_before(
     cluster: &Cluster,
     what: &Patch<'_>,
     applied: &AppliedObject,
     deadline: Instant,
 ) -> Option<Value> {
-    let items = revision_before::<Value>(cluster, &what.subject, what.resource, applied, "application/json", deadline);
+    let items = revision_before::<Value>(
+        cluster,
+        &what.subject,
+        what.resource,
+        applied,
+        "application/json",
+        deadline,
+    );
     items.await?.into_iter().find(|item| item["metadata"]["uid"] == applied.uid.as_str())
 }
 
@@ -442,15 +526,19 @@ async fn at_revision<T: serde::de::DeserializeOwned>(
     path.extend(utf8_percent_encode(subject.name, NON_ALPHANUMERIC));
     path.push_str(&format!("&resourceVersion={revision}&resourceVersionMatch=Exact"));
     let request = Request::get(&path).header(header::ACCEPT, accept).body(Body::empty()).ok()?;
-    let reply = cluster.send(request, &object::target("LIST", subject, resource, 1), deadline).await.ok()?;
+    let reply = cluster
+        .send(request, &object::target("LIST", subject, resource, 1), deadline)
+        .await
+        .ok()?;
     if reply.status != StatusCode::OK {
         return None;
     }
     serde_json::from_slice::<List<T>>(&reply.body).ok().map(|list| list.items)
 }
 
-/// Reports whether this request may have written the field manager's entry. Both times are the server's, in whole seconds, and
-/// the entry was written at some time between the request and the response.
+/// Reports whether this request may have written the field manager's entry. Both times are the
+/// server's, in whole seconds, and the entry was written at some time between the request and the
+/// response.
 fn may_be_of_this_request(entry: Option<&str>, response_info: &ResponseSummary) -> bool {
     let entry = entry.and_then(|time| humantime::parse_rfc3339(time).ok());
     let (Some(entry), Some(date)) = (entry, response_info.date) else { return true };
@@ -464,7 +552,11 @@ mod tests {
     use super::*;
 
     fn response_info(date: &str) -> ResponseSummary {
-        ResponseSummary { created: false, date: httpdate::parse_http_date(date).ok(), took: Duration::from_millis(5) }
+        ResponseSummary {
+            created: false,
+            date: httpdate::parse_http_date(date).ok(),
+            took: Duration::from_millis(5),
+        }
     }
 
     #[test]
@@ -478,27 +570,41 @@ mod tests {
     /// Case 315.
     #[test]
     fn what_others_wrote_is_no_change_of_what_is_declared() {
-        let declared =
-            json!({"kind": "A", "metadata": {"name": "a", "labels": {"x": "1"}}, "spec": {"replicas": 1, "list": [1]}});
-        let before = json!({"metadata": {"name": "a", "labels": {"x": "1"}}, "spec": {"replicas": 1, "list": [1]}});
+        let declared = json!({
+            "kind": "A",
+            "metadata": {"name": "a", "labels": {"x": "1"}},
+            "spec": {"replicas": 1, "list": [1]},
+        });
+        let before = json!({
+            "metadata": {"name": "a", "labels": {"x": "1"}},
+            "spec": {"replicas": 1, "list": [1]},
+        });
         let same = |change: fn(&mut Value)| {
             let mut after = before.clone();
             change(&mut after);
             is_same_where_declared(&declared, &before, &after)
         };
         assert!(same(|object| object["status"] = json!({"ready": true})));
-        assert!(same(|object| object["metadata"]["annotations"] = json!({"deployment.kubernetes.io/revision": "1"})));
+        assert!(same(|object| object["metadata"]["annotations"] =
+            json!({"deployment.kubernetes.io/revision": "1"})));
         assert!(same(|object| object["spec"]["other"] = json!(1)));
         assert!(!same(|object| object["spec"]["replicas"] = json!(2)));
         assert!(!same(|object| object["spec"]["list"] = json!([1, 2])));
         assert!(!same(|object| object["metadata"]["labels"] = json!({"x": "2"})));
         let secret = json!({"stringData": {"a": "b"}});
-        assert!(!is_same_where_declared(&secret, &json!({"data": {"a": "MQ=="}}), &json!({"data": {"a": "Yg=="}})));
+        assert!(!is_same_where_declared(
+            &secret,
+            &json!({"data": {"a": "MQ=="}}),
+            &json!({"data": {"a": "Yg=="}})
+        ));
     }
 
     #[test]
     fn slow_response_widens_what_may_be_of_this_request() {
-        let slow = ResponseSummary { took: Duration::from_secs(10), ..response_info("Sun, 29 Nov 2026 10:00:15 GMT") };
+        let slow = ResponseSummary {
+            took: Duration::from_secs(10),
+            ..response_info("Sun, 29 Nov 2026 10:00:15 GMT")
+        };
         assert!(may_be_of_this_request(Some("2026-11-29T10:00:05Z"), &slow));
     }
 }

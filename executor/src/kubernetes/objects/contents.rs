@@ -1,7 +1,8 @@
-//! Finds the objects outside the design that would be deleted together with a definition or a namespace (D19, cases 70, 71,
-//! 201–207).
+//! Finds the objects outside the design that would be deleted together with a definition or a
+//! namespace (D19, cases 70, 71, 201–207).
 //!
-//! If they cannot be determined, the result is an error, and the caller must not delete the definition or namespace.
+//! If they cannot be determined, the result is an error, and the caller must not delete the
+//! definition or namespace.
 
 mod default_objects;
 mod weigh;
@@ -36,7 +37,8 @@ const AT_ONCE: usize = 8;
 
 /// Time to wait for the garbage collector to remove objects whose owner is gone.
 const COLLECTION: Duration = Duration::from_secs(10);
-/// Maximum number of failed attempts in a row. Between discovery and list a kind may be removed, or a server may restart.
+/// Maximum number of failed attempts in a row. Between discovery and list a kind may be removed, or
+/// a server may restart.
 const FAILED_LOOKS: u32 = 4;
 /// Pauses between attempts.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(2));
@@ -45,7 +47,8 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from
 #[derive(Clone, Copy)]
 pub(crate) struct ContentDeletionRules<'a> {
     pub(crate) judge: &'a (dyn Fn(Live<'_>) -> ContentClass + Sync),
-    /// Whether foreign objects may. Then it does not matter if the credentials or the cluster do not let some be listed.
+    /// Whether foreign objects may. Then it does not matter if the credentials or the cluster do
+    /// not let some be listed.
     pub(crate) deletes_foreign: bool,
     /// Reports whether the caller is deleting the CRD with this name, or has done so.
     pub(crate) deletes_crd: &'a (dyn Fn(&str) -> bool + Sync),
@@ -59,7 +62,8 @@ pub(crate) struct Foreign {
     pub(crate) names: Vec<String>,
     /// Whether there are more objects than were counted.
     more: bool,
-    /// Whether the owners of all these objects are gone, so that the garbage collector is about to remove them.
+    /// Whether the owners of all these objects are gone, so that the garbage collector is about to
+    /// remove them.
     orphaned: bool,
     /// The objects that count and are not foreign.
     others: Vec<(ContentClass, String)>,
@@ -71,7 +75,9 @@ impl ContentDeletionRules<'_> {
         listed: Result<ListResult<ContainedObject>, ListError>,
     ) -> Result<ListResult<ContainedObject>, String> {
         match listed {
-            Err(ListError::Forbidden(_)) if self.deletes_foreign => Ok(ListResult { items: Vec::new(), more: false }),
+            Err(ListError::Forbidden(_)) if self.deletes_foreign => {
+                Ok(ListResult { items: Vec::new(), more: false })
+            }
             listed => Ok(listed?),
         }
     }
@@ -95,9 +101,17 @@ impl Foreign {
 
     /// Names the first objects with this meaning; `None` if there are none.
     pub(crate) fn named(&self, content: ContentClass) -> Option<String> {
-        let all: Vec<_> =
-            self.others.iter().filter(|(its, _)| *its == content).map(|(_, name)| name.as_str()).collect();
-        let more = if all.len() > NAMED { format!(" and {} more", all.len() - NAMED) } else { String::new() };
+        let all: Vec<_> = self
+            .others
+            .iter()
+            .filter(|(its, _)| *its == content)
+            .map(|(_, name)| name.as_str())
+            .collect();
+        let more = if all.len() > NAMED {
+            format!(" and {} more", all.len() - NAMED)
+        } else {
+            String::new()
+        };
         (!all.is_empty()).then(|| all[..all.len().min(NAMED)].join(", ") + &more)
     }
 
@@ -106,11 +120,13 @@ impl Foreign {
         let count = self.count_text();
         let names = self.names.join(", ");
         let foreign = format!(
-            "{count} outside the design, which would go with it: {names}; remove them, or undeploy the whole design and set \
-             delete_foreign"
+            "{count} outside the design, which would go with it: {names}; remove them, or \
+             undeploy the whole design and set delete_foreign"
         );
         Contents {
-            kept: self.named(ContentClass::Kept).map(|names| format!("objects that are kept: {names}")),
+            kept: self
+                .named(ContentClass::Kept)
+                .map(|names| format!("objects that are kept: {names}")),
             foreign: (self.count > 0).then_some(foreign),
             remaining: self
                 .named(ContentClass::Remaining)
@@ -142,8 +158,9 @@ impl Foreign {
 
 /// Returns the objects in a namespace that do not belong to the caller.
 ///
-/// Objects that exist in every namespace (`everywhere`) do not count, nor do objects with an owner in the namespace: the owner
-/// itself is checked. Objects whose owner is outside the namespace count.
+/// Objects that exist in every namespace (`everywhere`) do not count, nor do objects with an owner
+/// in the namespace: the owner itself is checked. Objects whose owner is outside the namespace
+/// count.
 ///
 /// # Errors
 ///
@@ -155,12 +172,13 @@ pub(crate) async fn of_namespace(
     default_objects: &DefaultObjects,
     deadline: Instant,
 ) -> Result<Foreign, String> {
-    settled(|| look_into_namespace(cluster, namespace, own, default_objects, deadline), deadline).await
+    settled(|| look_into_namespace(cluster, namespace, own, default_objects, deadline), deadline)
+        .await
 }
 
-/// Returns the objects of the kinds of these definitions, in all namespaces, that do not belong to the caller. Objects with an
-/// owner count too, since the owner may belong to anybody. `names` are the names of the definitions, such as
-/// `widgets.example.com`; missing definitions are ignored.
+/// Returns the objects of the kinds of these definitions, in all namespaces, that do not belong to
+/// the caller. Objects with an owner count too, since the owner may belong to anybody. `names` are
+/// the names of the definitions, such as `widgets.example.com`; missing definitions are ignored.
 ///
 /// # Errors
 ///
@@ -174,8 +192,12 @@ pub(crate) async fn of_crds(
     settled(|| look_into_crds(cluster, names, own, deadline), deadline).await
 }
 
-/// Lists the objects again after a failure, and as long as the garbage collector is about to remove all that were found.
-async fn settled<F: Future<Output = Result<Foreign, String>>>(look: impl Fn() -> F, deadline: Instant) -> F::Output {
+/// Lists the objects again after a failure, and as long as the garbage collector is about to remove
+/// all that were found.
+async fn settled<F: Future<Output = Result<Foreign, String>>>(
+    look: impl Fn() -> F,
+    deadline: Instant,
+) -> F::Output {
     let collected = deadline.min(Instant::now() + COLLECTION);
     let mut backoff = BACKOFF;
     let mut failed = 0;
@@ -183,7 +205,8 @@ async fn settled<F: Future<Output = Result<Foreign, String>>>(look: impl Fn() ->
     let mut earlier_failure = None;
     loop {
         let mut seen = look().await;
-        // A look that the deadline has cut short says only that, and would hide why the one before it failed.
+        // A look that the deadline has cut short says only that, and would hide why the one before
+        // it failed.
         if let Err(why) = &mut seen
             && let Some(earlier) = earlier_failure
             && Instant::now() >= deadline
@@ -198,7 +221,8 @@ async fn settled<F: Future<Output = Result<Foreign, String>>>(look: impl Fn() ->
             Err(_) => failed < FAILED_LOOKS && next < deadline,
         };
         if !may_change {
-            // If there is no time left for another look, what an earlier one found is still the reason.
+            // If there is no time left for another look, what an earlier one found is still the
+            // reason.
             return seen.or_else(|why| uncollected.filter(|_| failed < FAILED_LOOKS).ok_or(why));
         }
         uncollected = seen.ok().or(uncollected);
@@ -215,16 +239,22 @@ async fn look_into_namespace(
     deadline: Instant,
 ) -> Result<Foreign, String> {
     let (mut kinds, unknown) = listing::all_kinds(cluster, deadline).await;
-    if let Some(why) = unknown.into_iter().next().filter(|_| !own.deletes_foreign || kinds.is_empty()) {
+    if let Some(why) =
+        unknown.into_iter().next().filter(|_| !own.deletes_foreign || kinds.is_empty())
+    {
         return Err(why);
     }
     kinds.retain(|kind| kind.resource.namespaced);
     let lists = stream::iter(kinds.clone()).map(|kind| async move {
         let judge = |metadata| weigh::in_namespace(&kind, metadata, own, default_objects);
-        let listed = listing::list(cluster, &kind, namespace, deadline, judge, weigh::some_is_foreign).await;
+        let listed =
+            listing::list(cluster, &kind, namespace, deadline, judge, weigh::some_is_foreign).await;
         // The kind may have gone since discovery, and its objects with it.
         let crd = format!("{}.{}", kind.resource.plural, kind.group());
-        if listed.is_err() && (own.deletes_crd)(&crd) && matches!(fetch_crd(cluster, &crd, deadline).await, Ok(None)) {
+        if listed.is_err()
+            && (own.deletes_crd)(&crd)
+            && matches!(fetch_crd(cluster, &crd, deadline).await, Ok(None))
+        {
             return Ok(ListResult { items: Vec::new(), more: false });
         }
         own.tolerate(listed)
@@ -240,7 +270,8 @@ async fn look_into_crds(
     deadline: Instant,
 ) -> Result<Foreign, String> {
     let names: Vec<_> = names.iter().map(|name| (*name).to_owned()).collect();
-    let each = stream::iter(names).map(|name| async move { of_crd(cluster, &name, own, deadline).await });
+    let each =
+        stream::iter(names).map(|name| async move { of_crd(cluster, &name, own, deadline).await });
     let each: Vec<_> = each.buffered(AT_ONCE).try_collect().await?;
     let mut all = Foreign::default();
     each.into_iter().for_each(|foreign| all.merge(foreign));
@@ -248,9 +279,13 @@ async fn look_into_crds(
 }
 
 impl StoredCrd {
-    /// Reports whether the kind was ever served. `Established` never becomes false again, so without it there are no objects.
+    /// Reports whether the kind was ever served. `Established` never becomes false again, so
+    /// without it there are no objects.
     fn was_ever_served(&self) -> bool {
-        self.status.conditions.iter().any(|condition| condition.kind == "Established" && condition.status == "True")
+        self.status
+            .conditions
+            .iter()
+            .any(|condition| condition.kind == "Established" && condition.status == "True")
     }
 
     /// Returns the kind in a served version, preferably the stored one, which needs no conversion.
@@ -261,7 +296,11 @@ impl StoredCrd {
         Some(Kind {
             api_version: format!("{group}/{}", version.name),
             kind: names.kind,
-            resource: Resource { plural: names.plural, namespaced: scope == "Namespaced", has_status: false },
+            resource: Resource {
+                plural: names.plural,
+                namespaced: scope == "Namespaced",
+                has_status: false,
+            },
         })
     }
 }
@@ -272,7 +311,9 @@ async fn of_crd(
     own: &ContentDeletionRules<'_>,
     deadline: Instant,
 ) -> Result<Foreign, String> {
-    let Some(crd) = fetch_crd(cluster, name, deadline).await? else { return Ok(Foreign::default()) };
+    let Some(crd) = fetch_crd(cluster, name, deadline).await? else {
+        return Ok(Foreign::default());
+    };
     if !crd.was_ever_served() {
         return Ok(Foreign::default());
     }
@@ -280,31 +321,54 @@ async fn of_crd(
         if own.deletes_foreign {
             return Ok(Foreign::default());
         }
-        return Err(format!("definition {name} serves no version, so its objects cannot be listed"));
+        return Err(format!(
+            "definition {name} serves no version, so its objects cannot be listed"
+        ));
     };
     let judge = |metadata| weigh::of_kind(&kind, metadata, own);
-    let listed = own.tolerate(listing::list(cluster, &kind, "", deadline, judge, weigh::some_is_foreign).await)?;
+    let listed = own.tolerate(
+        listing::list(cluster, &kind, "", deadline, judge, weigh::some_is_foreign).await,
+    )?;
     let mut foreign = Foreign { more: listed.more, ..Foreign::default() };
-    let (held, free): (Vec<_>, Vec<_>) =
-        listed.items.into_iter().partition(|item| matches!(item.ownership, ContentOwnership::Held(_)));
+    let (held, free): (Vec<_>, Vec<_>) = listed
+        .items
+        .into_iter()
+        .partition(|item| matches!(item.ownership, ContentOwnership::Held(_)));
     free.iter().for_each(|item| foreign.note(item));
-    foreign.orphaned = foreign.count == 0 && !held.is_empty() && all_orphaned(cluster, &held, deadline).await;
+    foreign.orphaned =
+        foreign.count == 0 && !held.is_empty() && all_orphaned(cluster, &held, deadline).await;
     held.into_iter().for_each(|item| foreign.add(item.label));
     Ok(foreign)
 }
 
-async fn fetch_crd(cluster: &Cluster, name: &str, deadline: Instant) -> Result<Option<StoredCrd>, String> {
-    let subject = Subject::new(&cluster.name, "apiextensions.k8s.io/v1", "CustomResourceDefinition", "", name);
-    let resource = Resource { plural: "customresourcedefinitions".into(), namespaced: false, has_status: true };
+async fn fetch_crd(
+    cluster: &Cluster,
+    name: &str,
+    deadline: Instant,
+) -> Result<Option<StoredCrd>, String> {
+    let subject = Subject::new(
+        &cluster.name,
+        "apiextensions.k8s.io/v1",
+        "CustomResourceDefinition",
+        "",
+        name,
+    );
+    let resource = Resource {
+        plural: "customresourcedefinitions".into(),
+        namespaced: false,
+        has_status: true,
+    };
     match object::read(cluster, &subject, &resource, "application/json", deadline).await {
         Ok(ReadResult::There(crd)) => Ok(Some(crd)),
         Ok(ReadResult::NotThere) => Ok(None),
-        Err(verdict) => Err(format!("definition {name} cannot be read: {}", verdict.failure().message)),
+        Err(verdict) => {
+            Err(format!("definition {name} cannot be read: {}", verdict.failure().message))
+        }
     }
 }
 
-/// Reports whether the owners of these objects are gone. Checks only the first few: one existing owner is enough to know that
-/// not all objects are about to be collected.
+/// Reports whether the owners of these objects are gone. Checks only the first few: one existing
+/// owner is enough to know that not all objects are about to be collected.
 async fn all_orphaned(cluster: &Cluster, held: &[ContainedObject], deadline: Instant) -> bool {
     for item in held.iter().take(NAMED) {
         for holder in item.holders() {
@@ -327,20 +391,33 @@ mod tests {
 
     use super::*;
 
-    /// Returns the number of objects that are found if they are never collected, and the looks for which `fails` is true fail.
+    /// Returns the number of objects that are found if they are never collected, and the looks for
+    /// which `fails` is true fail.
     async fn found(seconds: u64, fails: impl Fn(u32) -> bool) -> Result<usize, String> {
         let looks = Cell::new(0);
         let look = || {
             let orphan = Foreign { count: 1, orphaned: true, ..Foreign::default() };
-            std::future::ready(if fails(looks.replace(looks.get() + 1)) { Err("404".into()) } else { Ok(orphan) })
+            std::future::ready(if fails(looks.replace(looks.get() + 1)) {
+                Err("404".into())
+            } else {
+                Ok(orphan)
+            })
         };
-        settled(look, Instant::now() + Duration::from_secs(seconds)).await.map(|foreign| foreign.count)
+        settled(look, Instant::now() + Duration::from_secs(seconds))
+            .await
+            .map(|foreign| foreign.count)
     }
 
     #[tokio::test(start_paused = true)]
     async fn passing_failure_does_not_hide_the_objects_that_are_waited_for() {
-        for (seconds, failing) in [3, 60].into_iter().flat_map(|seconds| (0..10).map(move |look| (seconds, look))) {
-            assert_eq!(found(seconds, |look| look == failing).await, Ok(1), "look {failing} within {seconds} s");
+        for (seconds, failing) in
+            [3, 60].into_iter().flat_map(|seconds| (0..10).map(move |look| (seconds, look)))
+        {
+            assert_eq!(
+                found(seconds, |look| look == failing).await,
+                Ok(1),
+                "look {failing} within {seconds} s"
+            );
         }
         assert_eq!(found(60, |look| look % 2 == 0).await, Ok(1));
         assert_eq!(found(60, |look| look > 0).await, Err("404".into()));
@@ -349,9 +426,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn look_that_the_deadline_cuts_short_does_not_hide_the_reason() {
-        for (hanging, reason) in
-            [(0, "no answer"), (1, "refusal 0"), (2, "refusal 1"), (3, "refusal 2"), (4, "refusal 3")]
-        {
+        for (hanging, reason) in [
+            (0, "no answer"),
+            (1, "refusal 0"),
+            (2, "refusal 1"),
+            (3, "refusal 2"),
+            (4, "refusal 3"),
+        ] {
             let deadline = Instant::now() + Duration::from_secs(5);
             let looks = Cell::new(0);
             let look = || async {

@@ -1,7 +1,8 @@
-//! Waits until a CustomResourceDefinition is served (D16), since its objects cannot be written before.
+//! Waits until a CustomResourceDefinition is served (D16), since its objects cannot be written
+//! before.
 //!
-//! The condition `Established` is not enough: the API server sets it before its discovery lists the kind, and other replicas
-//! lag (case 23). So discovery is checked too.
+//! The condition `Established` is not enough: the API server sets it before its discovery lists the
+//! kind, and other replicas lag (case 23). So discovery is checked too.
 
 use http::{Request, StatusCode};
 use kube::client::Body;
@@ -25,21 +26,26 @@ use crate::{
 
 /// Pauses between reads. Most definitions are served within 100 ms.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
-/// Size in bytes from which discovery is polled before a definition is read. Reading half a megabyte costs an API server 100 ms of
-/// CPU time, which it needs to establish the definition.
+/// Size in bytes from which discovery is polled before a definition is read. Reading half a
+/// megabyte costs an API server 100 ms of CPU time, which it needs to establish the definition.
 const LARGE: usize = 32 * 1024;
-/// Pause between these polls, and their time limit: only a read shows that a definition is rejected.
+/// Pause between these polls, and their time limit: only a read shows that a definition is
+/// rejected.
 const DISCOVERY_PAUSE: Duration = Duration::from_millis(40);
 const DISCOVERY_LIMIT: Duration = Duration::from_secs(10);
 
 impl Definition {
-    /// Returns the reasons that the API server gives, such as a `caBundle` that has not been filled in yet (case 284).
+    /// Returns the reasons that the API server gives, such as a `caBundle` that has not been filled
+    /// in yet (case 284).
     fn why_not_established(&self, render: impl Fn(&Unmasked) -> String) -> String {
         let reasons = self.condition("Established", "False").into_iter();
         let reasons = reasons.chain(self.condition("NonStructuralSchema", "True"));
         let reasons = reasons.filter(|condition| !condition.message.is(""));
-        let reasons: Vec<_> =
-            reasons.map(|condition| format!("{}: {}", render(&condition.reason), render(&condition.message))).collect();
+        let reasons: Vec<_> = reasons
+            .map(|condition| {
+                format!("{}: {}", render(&condition.reason), render(&condition.message))
+            })
+            .collect();
         match reasons.is_empty() {
             true => "it is not established".into(),
             false => format!("it is not established ({})", reasons.join("; ")),
@@ -47,12 +53,15 @@ impl Definition {
     }
 
     fn condition(&self, kind: &str, status: &str) -> Option<&Condition> {
-        self.status.conditions.iter().find(|condition| condition.kind == kind && condition.status == status)
+        self.status
+            .conditions
+            .iter()
+            .find(|condition| condition.kind == kind && condition.status == status)
     }
 }
 
-/// Waits until the cluster serves the kind of the definition `name`, which was written from `manifest`, or reports that it never
-/// will. If `stop` is cancelled, the result is unknown.
+/// Waits until the cluster serves the kind of the definition `name`, which was written from
+/// `manifest`, or reports that it never will. If `stop` is cancelled, the result is unknown.
 pub(crate) async fn served(
     cluster: &Cluster,
     api_version: &str,
@@ -65,8 +74,10 @@ pub(crate) async fn served(
     match stop.run_until_cancelled(wait).await {
         Some(served) => served.map_err(Verdict::Refused),
         None => {
-            let text =
-                format!("{name} was stored on cluster {}; the run was stopped before it was served", cluster.name);
+            let text = format!(
+                "{name} was stored on cluster {}; the run was stopped before it was served",
+                cluster.name
+            );
             Err(Verdict::Unknown(Failure::new(Reason::Cancelled, text)))
         }
     }
@@ -77,14 +88,17 @@ pub(crate) async fn is_served(cluster: &Cluster, listed: &Definition, deadline: 
     matches!(look(cluster, listed, deadline).await, Ok(None))
 }
 
-/// Waits until discovery has the kind of a definition, but leaves at least half of the time for reading it.
+/// Waits until discovery has the kind of a definition, but leaves at least half of the time for
+/// reading it.
 async fn until_discovered(cluster: &Cluster, manifest: &[u8], deadline: Instant) {
     let Ok(Definition { spec, .. }) = serde_json::from_slice(manifest) else { return };
     let Some(version) = spec.versions.iter().find(|version| version.served) else { return };
     let api_version = format!("{}/{}", spec.group, version.name);
     let now = Instant::now();
     let end = now + (deadline.saturating_duration_since(now) / 2).min(DISCOVERY_LIMIT);
-    while Instant::now() < end && cluster.find(&api_version, &spec.names.kind, Instant::now(), end).await.is_err() {
+    while Instant::now() < end
+        && cluster.find(&api_version, &spec.names.kind, Instant::now(), end).await.is_err()
+    {
         sleep(DISCOVERY_PAUSE).await;
     }
 }
@@ -106,7 +120,8 @@ async fn until_served(
         ..RequestTarget::default()
     };
     let began = Instant::now();
-    // The cached discovery of the group may be from before the write. The name of a definition is `plural.group`.
+    // The cached discovery of the group may be from before the write. The name of a definition is
+    // `plural.group`.
     if let Some((_, group)) = name.split_once('.') {
         cluster.forget_group(group);
     }
@@ -117,15 +132,21 @@ async fn until_served(
     let mut not_yet = String::new();
     loop {
         let request = Request::get(&path).body(Body::empty());
-        let request = request.map_err(|error| Failure::new(Reason::ManifestInvalid, error.to_string()))?;
+        let request =
+            request.map_err(|error| Failure::new(Reason::ManifestInvalid, error.to_string()))?;
         not_yet = match cluster.send(request, &target, deadline).await {
             // The reason seen before the deadline is more useful than the timeout.
             Err(NoResponse::Silent(_)) if !not_yet.is_empty() => not_yet,
             Err(why) => why.to_string(),
-            Ok(reply) if reply.status != StatusCode::OK => format!("the API server answered {}", reply.status),
+            Ok(reply) if reply.status != StatusCode::OK => {
+                format!("the API server answered {}", reply.status)
+            }
             Ok(reply) => {
                 let crd: Definition = serde_json::from_slice(&reply.body).map_err(|_| {
-                    Failure::new(Reason::UnexpectedAnswer, "the answer is not a CustomResourceDefinition")
+                    Failure::new(
+                        Reason::UnexpectedAnswer,
+                        "the answer is not a CustomResourceDefinition",
+                    )
                 })?;
                 match look(cluster, &crd, deadline).await? {
                     None => return Ok(()),
@@ -150,10 +171,16 @@ async fn until_served(
 }
 
 /// Returns the reason why the definition is not served yet; `None` if it is served.
-async fn look(cluster: &Cluster, crd: &Definition, deadline: Instant) -> Result<Option<String>, Failure> {
+async fn look(
+    cluster: &Cluster,
+    crd: &Definition,
+    deadline: Instant,
+) -> Result<Option<String>, Failure> {
     let name = &cluster.name;
     if crd.metadata.deletion_timestamp.is_some() {
-        let text = format!("the definition is being deleted on cluster {name}; deploy again when it is gone");
+        let text = format!(
+            "the definition is being deleted on cluster {name}; deploy again when it is gone"
+        );
         return Err(Failure::new(Reason::BeingDeleted, text));
     }
     if let Some(condition) = crd.condition("NamesAccepted", "False") {
@@ -172,7 +199,10 @@ async fn look(cluster: &Cluster, crd: &Definition, deadline: Instant) -> Result<
         // Discovery cached before now may be older than the definition.
         let now = Instant::now();
         if cluster.find(&api_version, &names.kind, now, deadline).await.is_err() {
-            return Ok(Some(format!("discovery does not list {} in {api_version} yet", names.kind)));
+            return Ok(Some(format!(
+                "discovery does not list {} in {api_version} yet",
+                names.kind
+            )));
         }
     }
     Ok(None)
@@ -188,7 +218,8 @@ mod tests {
         let text = r#"{"status":{"conditions":[{"type":"Established","status":"False","reason":"InvalidCABundle",
             "message":"The conversion webhook's caBundle is invalid"}]}}"#;
         let crd: Definition = serde_json::from_str(text).unwrap();
-        let wanted = "it is not established (InvalidCABundle: The conversion webhook's caBundle is invalid)";
+        let wanted =
+            "it is not established (InvalidCABundle: The conversion webhook's caBundle is invalid)";
         let render = |text: &Unmasked| Secrets::default().render(text);
         assert_eq!(crd.why_not_established(render), wanted);
         assert_eq!(Definition::default().why_not_established(render), "it is not established");
@@ -196,8 +227,7 @@ mod tests {
 
     #[test]
     fn crd_of_the_first_moment_is_readable() {
-        let text =
-            r#"{"metadata":{},"spec":{"group":"a","names":{"kind":"B"},"versions":null},"status":{"conditions":null}}"#;
+        let text = r#"{"metadata":{},"spec":{"group":"a","names":{"kind":"B"},"versions":null},"status":{"conditions":null}}"#;
         let crd: Definition = serde_json::from_str(text).unwrap();
         assert!(crd.condition("Established", "True").is_none());
         assert!(crd.spec.versions.is_empty());

@@ -1,8 +1,9 @@
-//! Watches for the end of objects whose deletion takes time, because of finalizers or a grace period (D18). There is one watch per
-//! kind and namespace, shared by all waits of the run.
+//! Watches for the end of objects whose deletion takes time, because of finalizers or a grace
+//! period (D18). There is one watch per kind and namespace, shared by all waits of the run.
 //!
-//! The watch has no label selector: with one, an object that only loses the label is reported as deleted. It starts at the
-//! resource version at which the first object was marked for deletion, so it does not send the objects that exist.
+//! The watch has no label selector: with one, an object that only loses the label is reported as
+//! deleted. It starts at the resource version at which the first object was marked for deletion, so
+//! it does not send the objects that exist.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -16,9 +17,13 @@ use super::{
     Cluster,
     watch::{self, ObjectEvent, WatchStart},
 };
-use crate::{kubernetes::client::discovery::Resource, policy::responses::classify::Subject, wire::IdentityItem};
+use crate::{
+    kubernetes::client::discovery::Resource, policy::responses::classify::Subject,
+    wire::IdentityItem,
+};
 
-/// Maximum number of watches per cluster. An API server accepts a hundred concurrent requests per connection.
+/// Maximum number of watches per cluster. An API server accepts a hundred concurrent requests per
+/// connection.
 const MOST: usize = 50;
 
 /// The watches of one cluster.
@@ -50,14 +55,15 @@ struct ObservedDeletions {
 pub(super) struct DeletionWait {
     /// Resolves when the object is gone. The result is an error if the watch ends first.
     pub(super) ended: oneshot::Receiver<()>,
-    /// Whether the object may have ended before the watch began. If so, the caller has to read it once: the watch shows
-    /// everything that happens after that.
+    /// Whether the object may have ended before the watch began. If so, the caller has to read it
+    /// once: the watch shows everything that happens after that.
     pub(super) may_be_missed: bool,
 }
 
 impl DeletionWatches {
-    /// Returns a wait for the end of the object with this UID, which still existed at resource version `version`. `None` if
-    /// there is no watch, so that the caller has to read the object until it is gone.
+    /// Returns a wait for the end of the object with this UID, which still existed at resource
+    /// version `version`. `None` if there is no watch, so that the caller has to read the object
+    /// until it is gone.
     pub(super) fn end_of(
         &self,
         cluster: &Cluster,
@@ -72,21 +78,33 @@ impl DeletionWatches {
         if watches.len() >= MOST && !watches.contains_key(&key) {
             return None;
         }
-        let watch = watches.entry(key).or_insert_with(|| DeletionWatch::open(cluster, subject, resource, version));
+        let watch = watches
+            .entry(key)
+            .or_insert_with(|| DeletionWatch::open(cluster, subject, resource, version));
         lock(&watch.seen).end_of(uid, version)
     }
 }
 
 impl DeletionWatch {
     fn open(cluster: &Cluster, subject: &Subject<'_>, resource: &Resource, since: u64) -> Self {
-        let seen = Arc::new(Mutex::new(ObservedDeletions { since, ..ObservedDeletions::default() }));
+        let seen =
+            Arc::new(Mutex::new(ObservedDeletions { since, ..ObservedDeletions::default() }));
         let shared = seen.clone();
         let on_event = move |event: ObjectEvent<IdentityItem>| match event {
             ObjectEvent::Changed(_) => {}
             ObjectEvent::Deleted(IdentityItem { metadata }) => lock(&shared).delete(metadata.uid),
             ObjectEvent::Ended => lock(&shared).end(),
         };
-        Self { seen, _task: watch::spawn(cluster, subject, resource, WatchStart::After(since.to_string()), on_event) }
+        Self {
+            seen,
+            _task: watch::spawn(
+                cluster,
+                subject,
+                resource,
+                WatchStart::After(since.to_string()),
+                on_event,
+            ),
+        }
     }
 }
 
@@ -102,7 +120,8 @@ impl ObservedDeletions {
             return Some(DeletionWait { ended, may_be_missed: false });
         }
         self.waits.insert(uid.to_owned(), sender);
-        // Answers to concurrent requests may arrive in another order than the API server carried them out.
+        // Answers to concurrent requests may arrive in another order than the API server carried
+        // them out.
         Some(DeletionWait { ended, may_be_missed: version < self.since })
     }
 
@@ -143,7 +162,10 @@ mod tests {
     #[test]
     fn deletion_that_may_have_been_missed_is_marked() {
         let mut seen = ObservedDeletions { since: 10, ..ObservedDeletions::default() };
-        assert!(seen.end_of("a", 9).unwrap().may_be_missed, "it may have ended before the watch began");
+        assert!(
+            seen.end_of("a", 9).unwrap().may_be_missed,
+            "it may have ended before the watch began"
+        );
         let mut waits = seen.end_of("b", 10).unwrap();
         assert!(!waits.may_be_missed);
         seen.end();

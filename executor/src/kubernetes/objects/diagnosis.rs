@@ -1,4 +1,5 @@
-//! Finds out from pods and events why a workload is not ready. Without the right to list them, it finds less or nothing.
+//! Finds out from pods and events why a workload is not ready. Without the right to list them, it
+//! finds less or nothing.
 
 use bytes::Bytes;
 use http::{Request, StatusCode};
@@ -26,7 +27,8 @@ const MOST: usize = 250;
 /// What the pods of a workload show.
 #[derive(Clone, Default)]
 pub(crate) struct Diagnosis {
-    /// Why the workload is not ready. It has no value of a Secret that the pod uses, and is still to be masked for others.
+    /// Why the workload is not ready. It has no value of a Secret that the pod uses, and is still
+    /// to be masked for others.
     pub(crate) cause: Option<String>,
     /// Whether nothing has gone wrong, and more time may be all that is needed.
     pub(crate) is_on_its_way: bool,
@@ -42,7 +44,8 @@ pub(crate) struct Blamed {
     pub(super) container: String,
 }
 
-/// Returns the diagnosis of a workload or Pod; `None` for other objects, and if the pods cannot be read.
+/// Returns the diagnosis of a workload or Pod; `None` for other objects, and if the pods cannot be
+/// read.
 pub(crate) async fn of(cluster: &Cluster, workload: &Value) -> Option<Diagnosis> {
     let reads = Reads::new(cluster, workload);
     let mut found = vec![];
@@ -53,13 +56,17 @@ pub(crate) async fn of(cluster: &Cluster, workload: &Value) -> Option<Diagnosis>
         let selector = ["labelSelector", &pods::selector(workload)?];
         found = reads.list(["v1", "Pod", "pods"], selector).await.ok()?;
         if !found.is_empty() && pods::needs_replica_sets(workload) {
-            replica_sets = reads.list(["apps/v1", "ReplicaSet", "replicasets"], selector).await.unwrap_or_default();
+            replica_sets = reads
+                .list(["apps/v1", "ReplicaSet", "replicasets"], selector)
+                .await
+                .unwrap_or_default();
         }
     }
     let pods = WorkloadPods::new(workload, &found, &replica_sets);
     let mut diagnosis = match pods.culprit() {
         Some(culprit) => reads.diagnose(culprit, Container::to_blame(culprit.pod)).await,
-        // All its pods are ready. Its controller may not have seen that yet, or may wait for `minReadySeconds` after a crash.
+        // All its pods are ready. Its controller may not have seen that yet, or may wait for
+        // `minReadySeconds` after a crash.
         None => match restarts::least_stable(&pods, None, cluster.now()) {
             Some(unstable) => reads.diagnose_restart(&unstable).await,
             None => Diagnosis::default(),
@@ -71,19 +78,25 @@ pub(crate) async fn of(cluster: &Cluster, workload: &Value) -> Option<Diagnosis>
     Some(diagnosis)
 }
 
-/// Returns the diagnosis of a workload or Pod that is ready, if a container of its present version is not stable.
+/// Returns the diagnosis of a workload or Pod that is ready, if a container of its present version
+/// is not stable.
 pub(crate) async fn of_restarts(
     cluster: &Cluster,
     workload: &Value,
     waited: Option<Waited>,
 ) -> Option<(Stability, Diagnosis)> {
     // The restarts of a Job are retries, and it is ready only once they are over.
-    if workload["kind"] == "Job" || !(pods::is_pod(workload) || pods::selector(workload).is_some()) {
+    if workload["kind"] == "Job" || !(pods::is_pod(workload) || pods::selector(workload).is_some())
+    {
         return None;
     }
     let reads = Reads::new(cluster, workload);
     let of_namespace = cluster.pods(reads.namespace, reads.deadline).await.ok()?;
-    let pods = WorkloadPods::new(workload, of_namespace.iter().filter_map(|pod| pod.restarted.as_ref()), &[]);
+    let pods = WorkloadPods::new(
+        workload,
+        of_namespace.iter().filter_map(|pod| pod.restarted.as_ref()),
+        &[],
+    );
     let unstable = restarts::least_stable(&pods, waited, cluster.now())?;
     Some((unstable.stability, reads.diagnose_restart(&unstable).await))
 }
@@ -91,7 +104,10 @@ pub(crate) async fn of_restarts(
 /// Returns the events of a namespace that tell of an evicted pod; none if they cannot be read.
 pub(crate) async fn evictions(cluster: &Cluster, namespace: &str, deadline: Instant) -> Vec<Value> {
     let reads = Reads { cluster, workload: &Value::Null, namespace, deadline };
-    reads.list(["v1", "Event", "events"], ["fieldSelector", "reason=Evicted"]).await.unwrap_or_default()
+    reads
+        .list(["v1", "Event", "events"], ["fieldSelector", "reason=Evicted"])
+        .await
+        .unwrap_or_default()
 }
 
 /// Why something that only helps to explain could not be read.
@@ -136,7 +152,12 @@ impl<'a> Reads<'a> {
     /// Returns the pods of the workload as they are now, the oldest first.
     pub(super) async fn own_pods(&self) -> Result<Vec<Value>, Unread> {
         let metadata = &self.workload["metadata"];
-        let by_name = || ("fieldSelector", format!("metadata.name={}", metadata["name"].as_str().unwrap_or_default()));
+        let by_name = || {
+            (
+                "fieldSelector",
+                format!("metadata.name={}", metadata["name"].as_str().unwrap_or_default()),
+            )
+        };
         let (parameter, selector) =
             pods::selector(self.workload).map_or_else(by_name, |labels| ("labelSelector", labels));
         let mut found = self.list(["v1", "Pod", "pods"], [parameter, &selector]).await?;
@@ -148,49 +169,71 @@ impl<'a> Reads<'a> {
     async fn diagnose(&self, culprit: Culprit<'_>, container: Option<Container<'_>>) -> Diagnosis {
         let Culprit { pod, role } = culprit;
         let events = self.events(pod, "").await;
-        let state = self.text_of(&PodProblem::of(culprit, container, &events), pod, container).await;
+        let state =
+            self.text_of(&PodProblem::of(culprit, container, &events), pod, container).await;
         let name = pod["metadata"]["name"].as_str().unwrap_or_default();
         let cause = match role {
             PodRole::Stuck => Some(format!(
-                "pod {name} is on a revision that is no longer wanted, and a StatefulSet does not replace a pod that is not \
-                 ready; delete the pod (kubectl delete pod -n {} {name}){}",
+                "pod {name} is on a revision that is no longer wanted, and a StatefulSet does not \
+                 replace a pod that is not ready; delete the pod (kubectl delete pod -n {} \
+                 {name}){}",
                 self.namespace,
                 state.map(|state| format!("; its state: {state}")).unwrap_or_default()
             )),
             PodRole::Late | PodRole::ShuttingDown if pods::is_pod(self.workload) => state,
-            PodRole::Late | PodRole::ShuttingDown => state.map(|state| format!("pod {name}: {state}")),
+            PodRole::Late | PodRole::ShuttingDown => {
+                state.map(|state| format!("pod {name}: {state}"))
+            }
         };
         let blamed = if role == PodRole::ShuttingDown { None } else { container };
         Diagnosis {
             cause,
             is_on_its_way: cause::is_on_its_way(culprit, &events, self.cluster.now()),
             is_stuck: role == PodRole::Stuck,
-            blamed: blamed
-                .map(|container| Box::new(Blamed { pod: pod.clone(), container: container.name().to_owned() })),
+            blamed: blamed.map(|container| {
+                Box::new(Blamed { pod: pod.clone(), container: container.name().to_owned() })
+            }),
         }
     }
 
     async fn diagnose_restart(&self, unstable: &Unstable<'_>) -> Diagnosis {
-        let diagnosis =
-            self.diagnose(Culprit { pod: unstable.pod, role: PodRole::Late }, Some(unstable.container)).await;
+        let diagnosis = self
+            .diagnose(Culprit { pod: unstable.pod, role: PodRole::Late }, Some(unstable.container))
+            .await;
         Diagnosis { is_on_its_way: unstable.is_on_its_way(), ..diagnosis }
     }
 
-    async fn text_of(&self, cause: &PodProblem, pod: &Value, container: Option<Container<'_>>) -> Option<String> {
+    async fn text_of(
+        &self,
+        cause: &PodProblem,
+        pod: &Value,
+        container: Option<Container<'_>>,
+    ) -> Option<String> {
         if !cause.has_output() {
             return cause.text(None);
         }
-        match pod_secrets::of(self.cluster, pod, container.and_then(Container::output_since), self.deadline).await {
+        match pod_secrets::of(
+            self.cluster,
+            pod,
+            container.and_then(Container::output_since),
+            self.deadline,
+        )
+        .await
+        {
             Ok(secrets) => cause.text(Some(&secrets)),
-            Err(why) => {
-                Some(format!("{}; what the container has written is not shown, since {why}", cause.text(None)?))
-            }
+            Err(why) => Some(format!(
+                "{}; what the container has written is not shown, since {why}",
+                cause.text(None)?
+            )),
         }
     }
 
     /// Returns the events of an object that match `more`, which continues a field selector.
     async fn events(&self, object: &Value, more: &str) -> Vec<Value> {
-        let selector = format!("involvedObject.uid={}{more}", object["metadata"]["uid"].as_str().unwrap_or_default());
+        let selector = format!(
+            "involvedObject.uid={}{more}",
+            object["metadata"]["uid"].as_str().unwrap_or_default()
+        );
         self.list(["v1", "Event", "events"], ["fieldSelector", &selector]).await.unwrap_or_default()
     }
 
@@ -205,10 +248,20 @@ impl<'a> Reads<'a> {
         let collection = object::collection(api_version, &resource, namespace);
         let selector = utf8_percent_encode(selector, NON_ALPHANUMERIC);
         let path = format!("{collection}?limit={MOST}&{parameter}={selector}");
-        let target =
-            RequestTarget { method: "GET", resource: plural, api_version, kind, namespace, name: "", attempt: 1 };
+        let target = RequestTarget {
+            method: "GET",
+            resource: plural,
+            api_version,
+            kind,
+            namespace,
+            name: "",
+            attempt: 1,
+        };
         let body = get(cluster, &path, &target, deadline).await?;
         let mut list: Value = serde_json::from_slice(&body).map_err(|_| Unread::Failed)?;
-        list.get_mut("items").and_then(Value::as_array_mut).map(std::mem::take).ok_or(Unread::Failed)
+        list.get_mut("items")
+            .and_then(Value::as_array_mut)
+            .map(std::mem::take)
+            .ok_or(Unread::Failed)
     }
 }

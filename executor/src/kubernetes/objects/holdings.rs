@@ -32,8 +32,8 @@ pub(crate) struct KindListing<T> {
     pub(crate) of_all_namespaces: bool,
 }
 
-/// Lists all objects of a kind that carry the design's label. Calls `keep` with each object as JSON and returns what it keeps.
-/// While a page is in memory, its bytes count against `room`.
+/// Lists all objects of a kind that carry the design's label. Calls `keep` with each object as JSON
+/// and returns what it keeps. While a page is in memory, its bytes count against `room`.
 ///
 /// # Errors
 ///
@@ -46,7 +46,11 @@ pub(crate) async fn objects<T>(
     mut keep: impl FnMut(&str) -> Option<T>,
 ) -> Result<KindListing<T>, ListError> {
     let ObjectQuery { label, api_version, kind, resource, namespaces, metadata_only } = wanted;
-    let kind = Kind { api_version: (*api_version).into(), kind: (*kind).into(), resource: resource.clone() };
+    let kind = Kind {
+        api_version: (*api_version).into(),
+        kind: (*kind).into(),
+        resource: resource.clone(),
+    };
     let selector = ListSelector::Label(*label);
     let accept = if *metadata_only { METADATA_LIST } else { "application/json" };
     let mut list = async |namespace: &str| {

@@ -1,11 +1,13 @@
-//! A lock on a cluster, as a Lease with one holder at a time (D24). It keeps two runs of one design off the same cluster, even if
-//! they belong to different executors. The Lease of a design stays between runs, without a holder, and records what the design has
-//! in the cluster (L2).
+//! A lock on a cluster, as a Lease with one holder at a time (D24). It keeps two runs of one design
+//! off the same cluster, even if they belong to different executors. The Lease of a design stays
+//! between runs, without a holder, and records what the design has in the cluster (L2).
 //!
-//! The Lease is acquired with a patch that first tests its holder, so the API server itself refuses a second one. A renewal tests
-//! the Lease's UID, so that it does not renew one that was deleted and created again. Expiry is determined by the API server's
-//! clock alone: from the time of the holder's last write, which has its own field manager, and the `Date` of the response. Clocks
-//! of different machines are never compared. The holder itself relies on a shorter time: see [`HELD_FOR`].
+//! The Lease is acquired with a patch that first tests its holder, so the API server itself refuses
+//! a second one. A renewal tests the Lease's UID, so that it does not renew one that was deleted
+//! and created again. Expiry is determined by the API server's clock alone: from the time of the
+//! holder's last write, which has its own field manager, and the `Date` of the response. Clocks of
+//! different machines are never compared. The holder itself relies on a shorter time: see
+//! [`HELD_FOR`].
 
 pub(crate) mod list;
 pub(crate) mod record;
@@ -44,17 +46,19 @@ const OF_DESIGN: [&str; 2] = ["one run of design ", " at a time"];
 pub(super) const MANAGED_BY: (&str, &str) = ("app.kubernetes.io/managed-by", "switchyard");
 /// Time after which a Lease expires without a renewal. Long enough for an API server to restart.
 pub(crate) const TERM: Duration = Duration::from_secs(30);
-/// Time for which the holder relies on the Lease after it has sent a renewal. Shorter than the term, to allow for clock skew
-/// between the API servers of a cluster and for writes in flight.
+/// Time for which the holder relies on the Lease after it has sent a renewal. Shorter than the
+/// term, to allow for clock skew between the API servers of a cluster and for writes in flight.
 pub(crate) const HELD_FOR: Duration = Duration::from_secs(25);
 const _: () = assert!(HELD_FOR.as_secs() < TERM.as_secs());
 /// Pause between renewals.
 pub(crate) const RENEWAL: Duration = Duration::from_secs(10);
 /// Pause before a failed renewal is retried.
 pub(crate) const RENEWAL_AGAIN: Duration = Duration::from_secs(2);
-/// Time limit for reading, changing or releasing a Lease. A cluster that has just been checked answers sooner.
+/// Time limit for reading, changing or releasing a Lease. A cluster that has just been checked
+/// answers sooner.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Time limit for locking a cluster. That takes several requests in turn, and the run is refused if they are late.
+/// Time limit for locking a cluster. That takes several requests in turn, and the run is refused if
+/// they are late.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(15);
 const _: () = assert!(LOCK_TIMEOUT.as_secs() < HELD_FOR.as_secs());
 /// Maximum number of attempts if others change the Lease at the same time, or the API server fails.
@@ -67,7 +71,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub(crate) enum Error {
     /// Another holder has the Lease. If that one no longer runs, the Lease expires after `free_in`.
     Held { holder: String, free_in: Duration },
-    /// The Lease was ours and has been deleted, and perhaps created again. Others may have held it in between.
+    /// The Lease was ours and has been deleted, and perhaps created again. Others may have held it
+    /// in between.
     Gone,
     /// The credentials have no right to Leases there.
     Forbidden,
@@ -75,7 +80,8 @@ pub(crate) enum Error {
     NoNamespace,
     /// The API server cannot call this admission webhook for Leases (case 286).
     Barred(String),
-    /// A quota, a policy or the state of its namespace keeps everybody from writing it, for this reason.
+    /// A quota, a policy or the state of its namespace keeps everybody from writing it, for this
+    /// reason.
     Denied(String),
     /// Any other failure, with its reason.
     Failed(String),
@@ -123,7 +129,8 @@ pub(crate) enum ReleaseReason {
     AllGone,
 }
 
-/// Holders that have ended in this executor but could not release their Leases. These Leases may be taken over at once.
+/// Holders that have ended in this executor but could not release their Leases. These Leases may be
+/// taken over at once.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeftBehind(Arc<Mutex<BTreeMap<String, Instant>>>);
 
@@ -179,13 +186,19 @@ impl LeaseClaim {
     }
 
     /// Acquires the Lease, and creates it if it does not exist.
-    pub(crate) async fn take(&self, cluster: &Cluster, deadline: &mut Deadline) -> Result<HeldLease, Error> {
+    pub(crate) async fn take(
+        &self,
+        cluster: &Cluster,
+        deadline: &mut Deadline,
+    ) -> Result<HeldLease, Error> {
         let mut seen = None;
         for attempt in 1..=TRIES {
             let reply = match self.seize(cluster, seen.as_ref(), deadline).await {
                 Ok(reply) if !reply.status.is_server_error() => reply,
                 // If the request was carried out after all, the next attempt finds its result.
-                response if attempt == TRIES || Instant::now() + PAUSE * attempt >= deadline.at() => {
+                response
+                    if attempt == TRIES || Instant::now() + PAUSE * attempt >= deadline.at() =>
+                {
                     return Err(refusal(&response?));
                 }
                 _ => {
@@ -201,8 +214,12 @@ impl LeaseClaim {
             seen = match self.holder_now(cluster, deadline).await.map_err(unseen)? {
                 None => None,
                 // An earlier attempt succeeded, but its answer was lost.
-                Some((lease, _)) if lease.spec.holder_identity == self.holder => return Ok(lease.into()),
-                Some((lease, Some(left))) if !self.left_behind.holds(&lease.spec.holder_identity) => {
+                Some((lease, _)) if lease.spec.holder_identity == self.holder => {
+                    return Ok(lease.into());
+                }
+                Some((lease, Some(left)))
+                    if !self.left_behind.holds(&lease.spec.holder_identity) =>
+                {
                     return Err(Error::Held { holder: lease.spec.holder_identity, free_in: left });
                 }
                 Some((lease, _)) => Some(lease),
@@ -211,8 +228,14 @@ impl LeaseClaim {
         Err(Error::Failed("its Lease changes hands too quickly".into()))
     }
 
-    /// Acquires the Lease if it has no holder or, with `seen`, if it has not changed since. Creates it if it does not exist.
-    async fn seize(&self, cluster: &Cluster, seen: Option<&Lease>, deadline: &mut Deadline) -> Result<Reply, Error> {
+    /// Acquires the Lease if it has no holder or, with `seen`, if it has not changed since. Creates
+    /// it if it does not exist.
+    async fn seize(
+        &self,
+        cluster: &Cluster,
+        seen: Option<&Lease>,
+        deadline: &mut Deadline,
+    ) -> Result<Reply, Error> {
         let mut changes = vec![match seen {
             None => json!({"op": "test", "path": "/spec/holderIdentity", "value": ""}),
             Some(seen) => {
@@ -227,7 +250,11 @@ impl LeaseClaim {
             }
             // So that the response contains the previous run.
             if annotations.is_none_or(|annotations| annotations.contains_key(LAST_RUN)) {
-                changes.push(json!({"op": "copy", "from": annotation(LAST_RUN), "path": annotation(RUN_BEFORE)}));
+                changes.push(json!({
+                    "op": "copy",
+                    "from": annotation(LAST_RUN),
+                    "path": annotation(RUN_BEFORE),
+                }));
             }
             changes.push(set(LAST_RUN, &record.run));
         }
@@ -239,7 +266,12 @@ impl LeaseClaim {
         self.create(cluster, self.spec(), deadline).await
     }
 
-    async fn create(&self, cluster: &Cluster, spec: Value, deadline: &mut Deadline) -> Result<Reply, Error> {
+    async fn create(
+        &self,
+        cluster: &Cluster,
+        spec: Value,
+        deadline: &mut Deadline,
+    ) -> Result<Reply, Error> {
         let mut labels = json!({ MANAGED_BY.0: MANAGED_BY.1 });
         let mut annotations = json!({ PURPOSE: self.purpose });
         if let Some(LeaseRecord { run, kinds, hooks, is_beside, deployments }) = &self.record {
@@ -252,14 +284,23 @@ impl LeaseClaim {
                 labels[BESIDE_OBJECTS] = "true".into();
             }
         }
-        let metadata =
-            json!({"name": self.name, "namespace": self.namespace, "labels": labels, "annotations": annotations});
-        let lease = json!({"apiVersion": API_VERSION, "kind": "Lease", "metadata": metadata, "spec": spec});
+        let metadata = json!({
+            "name": self.name,
+            "namespace": self.namespace,
+            "labels": labels,
+            "annotations": annotations,
+        });
+        let lease =
+            json!({"apiVersion": API_VERSION, "kind": "Lease", "metadata": metadata, "spec": spec});
         self.send(cluster, Method::POST, lease.to_string(), deadline).await
     }
 
     /// Creates the Lease without a holder, as a run that has ended would have left it.
-    pub(crate) async fn create_released(&self, cluster: &Cluster, deadline: &mut Deadline) -> Result<(), Error> {
+    pub(crate) async fn create_released(
+        &self,
+        cluster: &Cluster,
+        deadline: &mut Deadline,
+    ) -> Result<(), Error> {
         let reply = self.create(cluster, json!({"holderIdentity": ""}), deadline).await?;
         if reply.status.is_success() { Ok(()) } else { Err(refusal(&reply)) }
     }
@@ -272,7 +313,8 @@ impl LeaseClaim {
         })
     }
 
-    /// Adds the kinds of this run to the Lease, before the first object of a new kind is created (L2).
+    /// Adds the kinds of this run to the Lease, before the first object of a new kind is created
+    /// (L2).
     pub(crate) async fn note_kinds(
         &self,
         cluster: &Cluster,
@@ -304,11 +346,19 @@ impl LeaseClaim {
     }
 
     /// Returns what the Lease records, without acquiring it; `None` if there is no Lease.
-    pub(crate) async fn read(&self, cluster: &Cluster, deadline: &mut Deadline) -> Result<Option<HeldLease>, Error> {
-        Ok(self.holder_now(cluster, deadline).await?.map(|(lease, _)| HeldLease::with_run_in(LAST_RUN, lease)))
+    pub(crate) async fn read(
+        &self,
+        cluster: &Cluster,
+        deadline: &mut Deadline,
+    ) -> Result<Option<HeldLease>, Error> {
+        Ok(self
+            .holder_now(cluster, deadline)
+            .await?
+            .map(|(lease, _)| HeldLease::with_run_in(LAST_RUN, lease)))
     }
 
-    /// Changes the recorded deployments without acquiring the Lease. `change` reports whether there is something to write.
+    /// Changes the recorded deployments without acquiring the Lease. `change` reports whether there
+    /// is something to write.
     pub(crate) async fn amend(
         &self,
         cluster: &Cluster,
@@ -321,22 +371,33 @@ impl LeaseClaim {
                 return Ok(());
             }
             let changes = [
-                json!({"op": "test", "path": "/metadata/resourceVersion", "value": lease.resource_version}),
+                json!({
+                    "op": "test",
+                    "path": "/metadata/resourceVersion",
+                    "value": lease.resource_version,
+                }),
                 set(DEPLOYMENTS, &deployment::text(&lease.deployments)),
             ];
             let reply = self.patch(cluster, &changes, deadline).await?;
             match reply.status {
                 StatusCode::OK => return Ok(()),
                 StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY => {}
-                status if status.is_server_error() && attempt < TRIES => sleep(PAUSE * attempt).await,
+                status if status.is_server_error() && attempt < TRIES => {
+                    sleep(PAUSE * attempt).await
+                }
                 _ => return Err(refusal(&reply)),
             }
         }
         Err(Error::Failed("its Lease is being written by others".into()))
     }
 
-    /// Returns the last run other than the holder's own; `None` if that cannot be read, or another run has the Lease.
-    pub(crate) async fn last_run(&self, cluster: &Cluster, deadline: &mut Deadline) -> Option<LastRun> {
+    /// Returns the last run other than the holder's own; `None` if that cannot be read, or another
+    /// run has the Lease.
+    pub(crate) async fn last_run(
+        &self,
+        cluster: &Cluster,
+        deadline: &mut Deadline,
+    ) -> Option<LastRun> {
         let (Lease { metadata, spec }, _) = self.holder_now(cluster, deadline).await.ok()??;
         let key = match spec.holder_identity.as_str() {
             "" => LAST_RUN,
@@ -350,7 +411,8 @@ impl LeaseClaim {
     ///
     /// # Errors
     ///
-    /// Returns [`Error::Held`] if it has another holder, and [`Error::Gone`] if it is not the Lease that was acquired.
+    /// Returns [`Error::Held`] if it has another holder, and [`Error::Gone`] if it is not the Lease
+    /// that was acquired.
     pub(crate) async fn renew(
         &self,
         cluster: &Cluster,
@@ -373,7 +435,10 @@ impl LeaseClaim {
                 match self.holder_now(cluster, deadline).await? {
                     None => Err(Error::Gone),
                     Some((lease, left)) if lease.spec.holder_identity != self.holder => {
-                        Err(Error::Held { holder: lease.spec.holder_identity, free_in: left.unwrap_or_default() })
+                        Err(Error::Held {
+                            holder: lease.spec.holder_identity,
+                            free_in: left.unwrap_or_default(),
+                        })
                     }
                     Some((lease, _)) if lease.metadata.uid != taken.uid => Err(Error::Gone),
                     Some(_) => Err(Error::Failed("its Lease is being written by others".into())),
@@ -383,8 +448,8 @@ impl LeaseClaim {
         }
     }
 
-    /// Releases the Lease if it is still ours. If that fails, the Lease expires after its term. `taken` is its last known state;
-    /// without it, the Lease is read first.
+    /// Releases the Lease if it is still ours. If that fails, the Lease expires after its term.
+    /// `taken` is its last known state; without it, the Lease is read first.
     pub(crate) async fn release(
         &self,
         cluster: &Cluster,
@@ -403,17 +468,22 @@ impl LeaseClaim {
                 },
             };
             let reply = match (&self.record, end) {
-                (None, _) | (_, ReleaseReason::AllGone) => self.remove(cluster, &taken, deadline).await?,
+                (None, _) | (_, ReleaseReason::AllGone) => {
+                    self.remove(cluster, &taken, deadline).await?
+                }
                 // This run created the Lease.
                 (_, ReleaseReason::NotBegun) if taken.before.is_none() => {
                     self.remove(cluster, &taken, deadline).await?
                 }
-                (Some(record), end) => self.patch(cluster, &self.release_patch(record, end), deadline).await?,
+                (Some(record), end) => {
+                    self.patch(cluster, &self.release_patch(record, end), deadline).await?
+                }
             };
             match reply.status {
                 status if status.is_success() => return Ok(()),
                 StatusCode::NOT_FOUND => return Ok(()),
-                // A renewal whose answer was lost, or somebody else, has changed the Lease: read it again.
+                // A renewal whose answer was lost, or somebody else, has changed the Lease: read it
+                // again.
                 StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY => {}
                 status
                     if status.is_server_error()
@@ -433,7 +503,11 @@ impl LeaseClaim {
         let mut changes = vec![self.is_ours()];
         match end {
             ReleaseReason::NotBegun => {
-                changes.push(json!({"op": "move", "from": annotation(RUN_BEFORE), "path": annotation(LAST_RUN)}));
+                changes.push(json!({
+                    "op": "move",
+                    "from": annotation(RUN_BEFORE),
+                    "path": annotation(LAST_RUN),
+                }));
             }
             ReleaseReason::Ended(verdict) => {
                 changes.push(set(LAST_RUN, &record.run.ended(verdict)));
@@ -445,7 +519,12 @@ impl LeaseClaim {
         changes
     }
 
-    async fn remove(&self, cluster: &Cluster, taken: &HeldLease, deadline: &mut Deadline) -> Result<Reply, Error> {
+    async fn remove(
+        &self,
+        cluster: &Cluster,
+        taken: &HeldLease,
+        deadline: &mut Deadline,
+    ) -> Result<Reply, Error> {
         let options = json!({
             "apiVersion": "v1",
             "kind": "DeleteOptions",
@@ -459,7 +538,12 @@ impl LeaseClaim {
     }
 
     /// Applies a JSON patch (RFC 6902), which is atomic.
-    async fn patch(&self, cluster: &Cluster, changes: &[Value], deadline: &mut Deadline) -> Result<Reply, Error> {
+    async fn patch(
+        &self,
+        cluster: &Cluster,
+        changes: &[Value],
+        deadline: &mut Deadline,
+    ) -> Result<Reply, Error> {
         self.send(cluster, Method::PATCH, json!(changes).to_string(), deadline).await
     }
 
@@ -475,8 +559,8 @@ impl LeaseClaim {
             StatusCode::NOT_FOUND => return Ok(None),
             _ => return Err(refusal(&reply)),
         }
-        let lease: Lease =
-            serde_json::from_slice(&reply.body).map_err(|_| Error::Failed("the answer is not a Lease".into()))?;
+        let lease: Lease = serde_json::from_slice(&reply.body)
+            .map_err(|_| Error::Failed("the answer is not a Lease".into()))?;
         let left = left(&lease, reply.date());
         Ok(Some((lease, left)))
     }
@@ -522,7 +606,10 @@ impl LeaseClaim {
             .body(Body::from(body.into_bytes()))
             .map_err(|error| Error::Failed(error.to_string()))?;
         let target = object::target(method_name, &subject, &resource, 1);
-        cluster.send_for_lock(request, &target, deadline).await.map_err(|why| Error::Failed(why.to_string()))
+        cluster
+            .send_for_lock(request, &target, deadline)
+            .await
+            .map_err(|why| Error::Failed(why.to_string()))
     }
 }
 
@@ -549,19 +636,23 @@ fn now() -> String {
     humantime::format_rfc3339_micros(SystemTime::now()).to_string()
 }
 
-/// Returns how long the holder still has the Lease by the server's clock; `None` if it has expired or has no holder. If its age is
-/// unknown, the whole term is left.
+/// Returns how long the holder still has the Lease by the server's clock; `None` if it has expired
+/// or has no holder. If its age is unknown, the whole term is left.
 fn left(lease: &Lease, date: Option<SystemTime>) -> Option<Duration> {
     if lease.spec.holder_identity.is_empty() {
         return None;
     }
     let term = Duration::from_secs(lease.spec.lease_duration_seconds.max(1));
-    let written =
-        lease.metadata.managed_fields.iter().filter(|entry| entry.manager.ends_with(&lease.spec.holder_identity));
+    let written = lease
+        .metadata
+        .managed_fields
+        .iter()
+        .filter(|entry| entry.manager.ends_with(&lease.spec.holder_identity));
     let written = written.filter_map(|entry| humantime::parse_rfc3339(&entry.time).ok()).max();
     let (Some(written), Some(date)) = (written, date) else { return Some(term) };
     // Both times are in whole seconds, so the age may be one second too high.
-    let age = date.duration_since(written).unwrap_or_default().saturating_sub(Duration::from_secs(1));
+    let age =
+        date.duration_since(written).unwrap_or_default().saturating_sub(Duration::from_secs(1));
     term.checked_sub(age).filter(|left| !left.is_zero())
 }
 
@@ -579,41 +670,59 @@ impl HeldLease {
         let before = annotations.get(key).and_then(|run| LastRun::parse(run)).map(Box::new);
         let is_complete = annotations.get(KINDS_COMPLETE).map(|text| text == "true");
         let hooks = annotations.get(HOOKS).cloned();
-        let deployments = annotations.get(DEPLOYMENTS).map(|text| deployment::parse(text)).unwrap_or_default();
-        Self { uid, resource_version, inventory: KindInventory { kinds, is_complete, hooks }, before, deployments }
+        let deployments =
+            annotations.get(DEPLOYMENTS).map(|text| deployment::parse(text)).unwrap_or_default();
+        Self {
+            uid,
+            resource_version,
+            inventory: KindInventory { kinds, is_complete, hooks },
+            before,
+            deployments,
+        }
     }
 
-    /// Returns the deployments of the design, with what the previous run has done to them unless it is the one with the id `run`.
+    /// Returns the deployments of the design, with what the previous run has done to them unless it
+    /// is the one with the id `run`.
     pub(crate) fn deployments_before(&self, design: &str, run: &str) -> Vec<Deployment> {
         let mut all = self.deployments.clone();
-        self.before.iter().filter(|before| before.run != run).for_each(|before| before.add_to(&mut all, design));
+        self.before
+            .iter()
+            .filter(|before| before.run != run)
+            .for_each(|before| before.add_to(&mut all, design));
         all.retain(|deployment| deployment.design == design);
         all
     }
 }
 
-/// Classifies a response that is no success. Only missing rights are [`Error::Forbidden`]: then the run continues without a lock,
-/// since no run could take one. After any other failure it must not.
+/// Classifies a response that is no success. Only missing rights are [`Error::Forbidden`]: then the
+/// run continues without a lock, since no run could take one. After any other failure it must not.
 fn refusal(reply: &Reply) -> Error {
     let text = String::from_utf8_lossy(&reply.body);
     match reply.status {
         StatusCode::FORBIDDEN if text.contains("NamespaceTerminating") => {
             Error::Denied("its namespace is being terminated".into())
         }
-        StatusCode::FORBIDDEN if text.contains("denied the request") || text.contains("ValidatingAdmissionPolicy") => {
+        StatusCode::FORBIDDEN
+            if text.contains("denied the request")
+                || text.contains("ValidatingAdmissionPolicy") =>
+        {
             Error::Denied("an admission webhook or policy denies it".into())
         }
         StatusCode::FORBIDDEN if let Some(quota) = quota(&reply.body) => Error::Denied(format!(
-            "the ResourceQuota {quota} in its namespace does not admit it; raise that quota, or choose another namespace with \
-             --lock-namespace"
+            "the ResourceQuota {quota} in its namespace does not admit it; raise that quota, or \
+             choose another namespace with --lock-namespace"
         )),
         // An authorizer names the user whom it denies something, and an admission plugin does not.
-        StatusCode::FORBIDDEN if text.contains("is forbidden: ") && !text.contains("is forbidden: User ") => {
+        StatusCode::FORBIDDEN
+            if text.contains("is forbidden: ") && !text.contains("is forbidden: User ") =>
+        {
             Error::Denied("an admission plugin of the API server denies it".into())
         }
         StatusCode::FORBIDDEN => Error::Forbidden,
         StatusCode::NOT_FOUND => Error::NoNamespace,
-        StatusCode::INTERNAL_SERVER_ERROR if let Some(webhook) = webhook(&reply.body) => Error::Barred(webhook),
+        StatusCode::INTERNAL_SERVER_ERROR if let Some(webhook) = webhook(&reply.body) => {
+            Error::Barred(webhook)
+        }
         status => Error::Failed(format!("it answered {status}")),
     }
 }
@@ -622,7 +731,12 @@ fn refusal(reply: &Reply) -> Error {
 fn quota(body: &[u8]) -> Option<String> {
     let status: serde_json::Value = serde_json::from_slice(body).ok()?;
     let (_, rest) = status["message"].as_str()?.split_once(" quota: ")?;
-    Some(rest.chars().take_while(|c| c.is_ascii_alphanumeric() || "-.".contains(*c)).take(253).collect())
+    Some(
+        rest.chars()
+            .take_while(|c| c.is_ascii_alphanumeric() || "-.".contains(*c))
+            .take(253)
+            .collect(),
+    )
 }
 
 /// Returns the name of the webhook that could not be called.
@@ -632,13 +746,13 @@ fn webhook(body: &[u8]) -> Option<String> {
     rest.split_once('"').map(|(name, _)| name.to_owned())
 }
 
-/// Converts an error of reading a Lease that could not be acquired. Missing rights do not mean that there is no lock: another run
-/// may hold it.
+/// Converts an error of reading a Lease that could not be acquired. Missing rights do not mean that
+/// there is no lock: another run may hold it.
 fn unseen(error: Error) -> Error {
     match error {
-        Error::Forbidden => {
-            Error::Failed("another run may hold it, and the credentials may not read the holder".into())
-        }
+        Error::Forbidden => Error::Failed(
+            "another run may hold it, and the credentials may not read the holder".into(),
+        ),
         other => other,
     }
 }
@@ -688,7 +802,11 @@ mod tests {
 
     fn refused(code: u16, body: &str) -> Error {
         let status = StatusCode::from_u16(code).unwrap();
-        refusal(&Reply { status, headers: http::HeaderMap::new(), body: bytes::Bytes::from(body.to_owned()) })
+        refusal(&Reply {
+            status,
+            headers: http::HeaderMap::new(),
+            body: bytes::Bytes::from(body.to_owned()),
+        })
     }
 
     /// Case 261: a run must not continue without a lock that others could take.
@@ -700,15 +818,20 @@ mod tests {
             (401, "Unauthorized"),
             (403, r#"{"details": {"causes": [{"reason": "NamespaceTerminating"}]}}"#),
             (403, r#"admission webhook "a.b" denied the request"#),
-            (403, r#"{"message": "leases.coordination.k8s.io \"a\" is forbidden: exceeded quota: few, requested: 1"}"#),
+            (
+                403,
+                r#"{"message": "leases.coordination.k8s.io \"a\" is forbidden: exceeded quota: few, requested: 1"}"#,
+            ),
             (403, r#"leases.coordination.k8s.io "a" is forbidden: some plugin says no"#),
             (429, ""),
             (503, ""),
         ] {
-            assert!(matches!(refused(code, body), Error::Failed(_) | Error::Denied(_)), "{code} {body}");
+            assert!(
+                matches!(refused(code, body), Error::Failed(_) | Error::Denied(_)),
+                "{code} {body}"
+            );
         }
-        let away =
-            r#"{"message": "Internal error occurred: failed calling webhook \"a.b\": failed to call webhook: EOF"}"#;
+        let away = r#"{"message": "Internal error occurred: failed calling webhook \"a.b\": failed to call webhook: EOF"}"#;
         assert_eq!(refused(500, away), Error::Barred("a.b".into()));
         assert!(matches!(unseen(Error::Forbidden), Error::Failed(_)));
     }

@@ -1,7 +1,8 @@
 //! Complete lists: all pages of a kind, and all namespaced kinds (cases 201, 202, 204, 206).
 //!
-//! All checks for foreign objects in a cluster use this module. A list is complete or an error: a response that may not come from
-//! the API server, such as a proxy's 404 or an empty page that is not a list, never counts as "no objects".
+//! All checks for foreign objects in a cluster use this module. A list is complete or an error: a
+//! response that may not come from the API server, such as a proxy's 404 or an empty page that is
+//! not a list, never counts as "no objects".
 
 use std::collections::HashSet;
 
@@ -23,17 +24,20 @@ use crate::{
     wire::{List, Metadata},
 };
 
-/// `Accept` header for lists of metadata alone. Aggregated API servers that do not support it return whole objects.
+/// `Accept` header for lists of metadata alone. Aggregated API servers that do not support it
+/// return whole objects.
 pub(super) const METADATA_LIST: &str =
     "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
 /// Number of objects per page.
 const PAGE: usize = 500;
-/// Maximum number of restarts of a list whose continue token has expired (410). A token is valid for about five minutes.
+/// Maximum number of restarts of a list whose continue token has expired (410). A token is valid
+/// for about five minutes.
 const RESTARTS: usize = 3;
 
-/// Groups that serve only metrics of other objects. Their kinds cannot be deleted, so it does not matter if a metrics server is
-/// down.
-const MEASUREMENTS: [&str; 3] = ["metrics.k8s.io", "custom.metrics.k8s.io", "external.metrics.k8s.io"];
+/// Groups that serve only metrics of other objects. Their kinds cannot be deleted, so it does not
+/// matter if a metrics server is down.
+const MEASUREMENTS: [&str; 3] =
+    ["metrics.k8s.io", "custom.metrics.k8s.io", "external.metrics.k8s.io"];
 
 /// A kind, with the version in which it is listed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +66,8 @@ pub(super) struct ListResult<T> {
 pub(super) struct Ask<'a> {
     pub(super) accept: &'static str,
     pub(super) selector: ListSelector<'a>,
-    /// Whether the caller needs all pages. Each is then requested while the one before is still arriving.
+    /// Whether the caller needs all pages. Each is then requested while the one before is still
+    /// arriving.
     pub(super) whole: bool,
 }
 
@@ -100,8 +105,8 @@ impl From<ListError> for String {
     }
 }
 
-/// Lists the objects of a kind, in all namespaces if `namespace` is empty. Stops early if `enough` returns true after a page.
-/// `keep` converts the metadata of each object to an item.
+/// Lists the objects of a kind, in all namespaces if `namespace` is empty. Stops early if `enough`
+/// returns true after a page. `keep` converts the metadata of each object to an item.
 ///
 /// # Errors
 ///
@@ -131,19 +136,21 @@ pub(super) async fn list<T>(
     Ok(listed)
 }
 
-/// Returns the names of all objects of a kind in a namespace, if they can be listed and fit on one page.
+/// Returns the names of all objects of a kind in a namespace, if they can be listed and fit on one
+/// page.
 pub(crate) async fn names(
     cluster: &Cluster,
     kind: &Kind,
     namespace: &str,
     deadline: Instant,
 ) -> Option<HashSet<String>> {
-    let listed = list(cluster, kind, namespace, deadline, |metadata| metadata.name, |_| true).await.ok()?;
+    let listed =
+        list(cluster, kind, namespace, deadline, |metadata| metadata.name, |_| true).await.ok()?;
     (!listed.more).then(|| listed.items.into_iter().collect())
 }
 
-/// Calls `visit` with each whole object of a kind, in all namespaces if `namespace` is empty. It sees an object again if the list has
-/// to be restarted.
+/// Calls `visit` with each whole object of a kind, in all namespaces if `namespace` is empty. It
+/// sees an object again if the list has to be restarted.
 pub(crate) async fn each(
     cluster: &Cluster,
     kind: &Kind,
@@ -156,7 +163,9 @@ pub(crate) async fn each(
         let Piece::Page(reply) = piece else { return Ok(None) };
         let page: List<&RawValue> = page(kind, reply)?;
         for item in &page.items {
-            let unreadable = |_| ListError::Failed(format!("one of the {} cannot be parsed", kind.resource.plural));
+            let unreadable = |_| {
+                ListError::Failed(format!("one of the {} cannot be parsed", kind.resource.plural))
+            };
             visit(&serde_json::from_str(item.get()).map_err(unreadable)?);
         }
         Ok(page.next())
@@ -164,8 +173,9 @@ pub(crate) async fn each(
     .await
 }
 
-/// Lists the objects of a kind page by page, in all namespaces if `namespace` is empty. `take` returns the continue token of the
-/// next page, or `None` to stop. The request sets no `resourceVersion`, so that the answer does not come from an outdated cache.
+/// Lists the objects of a kind page by page, in all namespaces if `namespace` is empty. `take`
+/// returns the continue token of the next page, or `None` to stop. The request sets no
+/// `resourceVersion`, so that the answer does not come from an outdated cache.
 ///
 /// # Errors
 ///
@@ -187,16 +197,22 @@ pub(super) async fn pages(
         namespace,
         ..RequestTarget::default()
     };
-    // Returns the answer, and the continue token of the page after it as soon as the beginning has arrived.
+    // Returns the answer, and the continue token of the page after it as soon as the beginning has
+    // arrived.
     let request = |token: &str| {
         let (tell, next) = oneshot::channel();
-        let request = Request::get(page_path(&path, ask.selector, token)).header(header::ACCEPT, ask.accept);
+        let request =
+            Request::get(page_path(&path, ask.selector, token)).header(header::ACCEPT, ask.accept);
         let reply = async {
-            let request = request.body(Body::empty()).map_err(|error| ListError::Failed(error.to_string()))?;
+            let request = request
+                .body(Body::empty())
+                .map_err(|error| ListError::Failed(error.to_string()))?;
             // Telling fails only if nobody asks for the next page yet.
             let begun = |beginning: &[u8]| drop(next_of(beginning).map(|next| tell.send(next)));
             let reply = cluster.exchange(request, &target, deadline, begun).await;
-            reply.map_err(|why| ListError::Failed(format!("listing {} failed: {why}", kind.resource.plural)))
+            reply.map_err(|why| {
+                ListError::Failed(format!("listing {} failed: {why}", kind.resource.plural))
+            })
         };
         (reply, next)
     };
@@ -220,27 +236,31 @@ pub(super) async fn pages(
                 continue;
             }
         };
-        let following = if reply.status == StatusCode::GONE && !token.is_empty() && restarts < RESTARTS {
-            restarts += 1;
-            requested.clear();
-            take(Piece::Restart)?;
-            String::new()
-        } else {
-            match take(Piece::Page(&reply))? {
-                None => return Ok(()),
-                Some(following) if following == token => {
-                    return Err(ListError::Failed(format!("the list of {} repeats a page", kind.resource.plural)));
+        let following =
+            if reply.status == StatusCode::GONE && !token.is_empty() && restarts < RESTARTS {
+                restarts += 1;
+                requested.clear();
+                take(Piece::Restart)?;
+                String::new()
+            } else {
+                match take(Piece::Page(&reply))? {
+                    None => return Ok(()),
+                    Some(following) if following == token => {
+                        return Err(ListError::Failed(format!(
+                            "the list of {} repeats a page",
+                            kind.resource.plural
+                        )));
+                    }
+                    Some(following) => following,
                 }
-                Some(following) => following,
-            }
-        };
+            };
         due = requested.is_empty().then(|| following.clone());
         token = following;
     }
 }
 
-/// Returns the continue token in the beginning of a page, if it is there: API servers write the metadata of a list before its
-/// items.
+/// Returns the continue token in the beginning of a page, if it is there: API servers write the
+/// metadata of a list before its items.
 fn next_of(beginning: &[u8]) -> Option<String> {
     const ITEMS: &[u8] = br#""items":"#;
     let end = beginning.windows(ITEMS.len()).position(|window| window == ITEMS)?;
@@ -253,8 +273,12 @@ fn page_path(path: &str, selector: ListSelector<'_>, token: &str) -> String {
     let mut path = format!("{path}?limit={PAGE}");
     match selector {
         ListSelector::All => {}
-        ListSelector::Label((key, value)) => path += &format!("&labelSelector={}%3D{}", encoded(key), encoded(value)),
-        ListSelector::Name(name) => path += &format!("&fieldSelector=metadata.name%3D{}", encoded(name)),
+        ListSelector::Label((key, value)) => {
+            path += &format!("&labelSelector={}%3D{}", encoded(key), encoded(value))
+        }
+        ListSelector::Name(name) => {
+            path += &format!("&fieldSelector=metadata.name%3D{}", encoded(name))
+        }
     }
     if !token.is_empty() {
         path += &format!("&continue={}", encoded(token));
@@ -263,7 +287,10 @@ fn page_path(path: &str, selector: ListSelector<'_>, token: &str) -> String {
 }
 
 /// Parses a page.
-pub(super) fn page<'a, T: Deserialize<'a>>(kind: &Kind, reply: &'a Reply) -> Result<List<T>, ListError> {
+pub(super) fn page<'a, T: Deserialize<'a>>(
+    kind: &Kind,
+    reply: &'a Reply,
+) -> Result<List<T>, ListError> {
     let plural = &kind.resource.plural;
     if reply.status != StatusCode::OK {
         let why = format!("listing {plural} of {} failed with {}", kind.api_version, reply.status);
@@ -272,21 +299,25 @@ pub(super) fn page<'a, T: Deserialize<'a>>(kind: &Kind, reply: &'a Reply) -> Res
             _ => ListError::Failed(why),
         });
     }
-    let page = serde_json::from_slice::<List<T>>(&reply.body).ok().filter(|page| page.kind.ends_with("List"));
+    let page = serde_json::from_slice::<List<T>>(&reply.body)
+        .ok()
+        .filter(|page| page.kind.ends_with("List"));
     page.ok_or_else(|| {
         let why = format!("listing {plural} of {} did not return a list", kind.api_version);
         ListError::Failed(why)
     })
 }
 
-/// Returns all kinds that can be listed and deleted, each in the first version of its group that serves it, and a message for each
-/// part of the API whose kinds are unknown.
+/// Returns all kinds that can be listed and deleted, each in the first version of its group that
+/// serves it, and a message for each part of the API whose kinds are unknown.
 pub(crate) async fn all_kinds(cluster: &Cluster, deadline: Instant) -> (Vec<Kind>, Vec<String>) {
     let mut found = Vec::new();
     let mut unknown = Vec::new();
     for path in [aggregated::CORE, aggregated::NAMED] {
-        let groups =
-            aggregated::read(cluster, path, deadline).await.map_err(|why| unknown.push(why)).unwrap_or_default();
+        let groups = aggregated::read(cluster, path, deadline)
+            .await
+            .map_err(|why| unknown.push(why))
+            .unwrap_or_default();
         for group in groups.into_iter().filter(|group| !MEASUREMENTS.contains(&group.name())) {
             found.extend(contents_of(group).map_err(|why| unknown.push(why)).unwrap_or_default());
         }
@@ -301,7 +332,9 @@ fn contents_of(group: aggregated::ApiGroupDiscovery) -> Result<Vec<Kind>, String
         if version.is_stale {
             return Err(format!("the server of {api_version} does not answer"));
         }
-        for aggregated::DiscoveredKind { kind, resource, can_be_listed, can_be_deleted } in version.kinds {
+        for aggregated::DiscoveredKind { kind, resource, can_be_listed, can_be_deleted } in
+            version.kinds
+        {
             let is_known = found.iter().any(|known| known.resource.plural == resource.plural);
             if can_be_listed && can_be_deleted && !is_known {
                 found.push(Kind { api_version: api_version.clone(), kind, resource });
@@ -341,11 +374,17 @@ mod tests {
     use super::*;
 
     fn group(versions: &Value) -> aggregated::ApiGroupDiscovery {
-        serde_json::from_value(json!({"metadata": {"name": "a.example"}, "versions": versions})).unwrap()
+        serde_json::from_value(json!({"metadata": {"name": "a.example"}, "versions": versions}))
+            .unwrap()
     }
 
     fn served(plural: &str, scope: &str, verbs: &[&str]) -> Value {
-        json!({"resource": plural, "responseKind": {"kind": plural}, "scope": scope, "verbs": verbs})
+        json!({
+            "resource": plural,
+            "responseKind": {"kind": plural},
+            "scope": scope,
+            "verbs": verbs,
+        })
     }
 
     const ALL: &[&str] = &["delete", "get", "list"];
@@ -354,10 +393,16 @@ mod tests {
     fn each_kind_is_listed_in_the_first_version_that_serves_it() {
         let group = group(&json!([
             {"version": "v1", "resources": [served("both", "Namespaced", ALL)]},
-            {"version": "v1beta1", "resources": [served("both", "Namespaced", ALL), served("late", "Namespaced", ALL)]},
+            {
+                "version": "v1beta1",
+                "resources": [served("both", "Namespaced", ALL), served("late", "Namespaced", ALL)],
+            },
         ]));
-        let found: Vec<_> =
-            contents_of(group).unwrap().into_iter().map(|kind| (kind.api_version, kind.resource.plural)).collect();
+        let found: Vec<_> = contents_of(group)
+            .unwrap()
+            .into_iter()
+            .map(|kind| (kind.api_version, kind.resource.plural))
+            .collect();
         let wanted = [("a.example/v1", "both"), ("a.example/v1beta1", "late")];
         assert_eq!(found, wanted.map(|(version, plural)| (version.to_owned(), plural.to_owned())));
     }
@@ -370,7 +415,8 @@ mod tests {
             served("wide", "Cluster", ALL),
             served("things", "Namespaced", ALL),
         ]}]));
-        let found: Vec<_> = contents_of(group).unwrap().into_iter().map(|kind| kind.resource.plural).collect();
+        let found: Vec<_> =
+            contents_of(group).unwrap().into_iter().map(|kind| kind.resource.plural).collect();
         assert_eq!(found, ["wide", "things"]);
     }
 
@@ -408,11 +454,21 @@ mod tests {
         };
         let read = |status: u16, body: &str| {
             let status = StatusCode::from_u16(status).unwrap();
-            let reply = Reply { status, headers: HeaderMap::new(), body: Bytes::from(body.to_owned()) };
+            let reply =
+                Reply { status, headers: HeaderMap::new(), body: Bytes::from(body.to_owned()) };
             page::<object::Bare>(&kind, &reply).map(|page| page.items.len()).map_err(String::from)
         };
-        assert_eq!(read(200, r#"{"kind":"PartialObjectMetadataList","metadata":{},"items":null}"#), Ok(0));
-        assert_eq!(read(200, r#"{"kind":"ConfigMapList","metadata":{},"items":[{"metadata":{"name":"a"}}]}"#), Ok(1));
+        assert_eq!(
+            read(200, r#"{"kind":"PartialObjectMetadataList","metadata":{},"items":null}"#),
+            Ok(0)
+        );
+        assert_eq!(
+            read(
+                200,
+                r#"{"kind":"ConfigMapList","metadata":{},"items":[{"metadata":{"name":"a"}}]}"#
+            ),
+            Ok(1)
+        );
         for (status, body) in [
             (200, "{}"),
             (200, "<html>welcome</html>"),

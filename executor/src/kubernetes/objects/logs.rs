@@ -1,4 +1,5 @@
-//! The end of the log of the container that has made a hook fail, or keeps a workload from being ready.
+//! The end of the log of the container that has made a hook fail, or keeps a workload from being
+//! ready.
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
@@ -27,23 +28,30 @@ const MOST_READ: usize = 512 * 1024;
 const MOST_SHOWN: usize = 3 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns the last lines of a container's log, without `secrets` and the values of the Secrets that its pod uses, or why they are
-/// withheld. `None` if there are none, or they may not be read.
-pub(crate) async fn end(cluster: &Cluster, blamed: &Blamed, secrets: impl FnOnce() -> Secrets) -> Option<FailureCause> {
+/// Returns the last lines of a container's log, without `secrets` and the values of the Secrets
+/// that its pod uses, or why they are withheld. `None` if there are none, or they may not be read.
+pub(crate) async fn end(
+    cluster: &Cluster,
+    blamed: &Blamed,
+    secrets: impl FnOnce() -> Secrets,
+) -> Option<FailureCause> {
     let deadline = Instant::now() + TIMEOUT;
     let pod = &blamed.pod;
-    let container =
-        Container::all(pod).find(|container| container.name() == blamed.container && container.has_run())?;
+    let container = Container::all(pod)
+        .find(|container| container.name() == blamed.container && container.has_run())?;
     let is_previous = container.has_failed_before();
     let tail_of = |is_previous| last_lines(cluster, pod, container.name(), is_previous, deadline);
-    let is_of_next_run = |tail: &LogTail| !is_previous && tail.began.is_some_and(|began| container.had_ended_at(began));
+    let is_of_next_run = |tail: &LogTail| {
+        !is_previous && tail.began.is_some_and(|began| container.had_ended_at(began))
+    };
     // The container may have restarted, or have ended again, since its status was read.
     let LogTail { text, .. } = match tail_of(is_previous).await {
         None => tail_of(!is_previous).await?,
         Some(tail) if is_of_next_run(&tail) => tail_of(true).await.unwrap_or(tail),
         Some(tail) => tail,
     };
-    let field = format!("pod {}, container {}", pod["metadata"]["name"].as_str()?, container.name());
+    let field =
+        format!("pod {}, container {}", pod["metadata"]["name"].as_str()?, container.name());
     Some(match pod_secrets::of(cluster, pod, container.output_since(), deadline).await {
         Ok(of_pod) => {
             let message = log::end(&log::lines(&text, &of_pod.and(secrets())), MOST_SHOWN);
@@ -63,7 +71,9 @@ async fn last_lines(
 ) -> Option<LogTail> {
     let mut lines = LINES;
     loop {
-        let query = format!("timestamps=true&tailLines={lines}&limitBytes={MOST_READ}&previous={is_previous}");
+        let query = format!(
+            "timestamps=true&tailLines={lines}&limitBytes={MOST_READ}&previous={is_previous}"
+        );
         let text = read(cluster, pod, container, &query, deadline).await.ok()?;
         // The limit cuts off the end, which is what tells most.
         if text.len() < MOST_READ || lines == 1 {
@@ -80,11 +90,15 @@ pub(super) async fn read(
     query: &str,
     deadline: Instant,
 ) -> Result<String, Unread> {
-    let [namespace, name] = ["namespace", "name"].map(|field| pod["metadata"][field].as_str().unwrap_or_default());
+    let [namespace, name] =
+        ["namespace", "name"].map(|field| pod["metadata"][field].as_str().unwrap_or_default());
     let subject = Subject::new(&cluster.name, "v1", "Pod", namespace, name);
     let resource = Resource { plural: "pods".into(), namespaced: true, has_status: false };
     let container = utf8_percent_encode(container, NON_ALPHANUMERIC);
     let path = format!("{}/log?container={container}&{query}", object::path(&subject, &resource));
-    let body = get(cluster, &path, &object::target("GET", &subject, &resource, 1), deadline).await?;
-    Some(String::from_utf8_lossy(&body).into_owned()).filter(|text| !log::is_error(text)).ok_or(Unread::Failed)
+    let body =
+        get(cluster, &path, &object::target("GET", &subject, &resource, 1), deadline).await?;
+    Some(String::from_utf8_lossy(&body).into_owned())
+        .filter(|text| !log::is_error(text))
+        .ok_or(Unread::Failed)
 }

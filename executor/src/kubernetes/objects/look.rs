@@ -50,7 +50,9 @@ impl Cluster {
         let resource = found.map_err(|error| match error {
             discovery::Error::Unknown { .. } => Unseen::NotServed,
             discovery::Error::NoVersion => Unseen::Unreadable(classify::no_version(subject)),
-            discovery::Error::Failed(why) => Unseen::Unreadable(classify::discovery_failed(subject, &why)),
+            discovery::Error::Failed(why) => {
+                Unseen::Unreadable(classify::discovery_failed(subject, &why))
+            }
         })?;
         Ok(ObjectLocation::new(subject, subject.api_version, resource))
     }
@@ -64,17 +66,21 @@ impl Cluster {
     ) -> Result<ReadResult<T>, Unseen> {
         let place = self.locate(subject, deadline).await?;
         match object::read(self, &place.subject, &place.resource, accept, deadline).await {
-            // The cached discovery may be older than the deletion of the definition. It has been dropped, so this reads it again.
+            // The cached discovery may be older than the deletion of the definition. It has been
+            // dropped, so this reads it again.
             Err(Verdict::Again { failure, .. }) if failure.reason == Reason::KindUnknown => {
                 let ObjectLocation { subject, resource } = self.locate(subject, deadline).await?;
-                object::read(self, &subject, &resource, accept, deadline).await.map_err(Unseen::Unreadable)
+                object::read(self, &subject, &resource, accept, deadline)
+                    .await
+                    .map_err(Unseen::Unreadable)
             }
             read => read.map_err(Unseen::Unreadable),
         }
     }
 
-    /// Reads an object in any version that is served, since all versions have the same objects. Returns `None` if the cluster
-    /// proves that it serves no version, so that there is no object (D18).
+    /// Reads an object in any version that is served, since all versions have the same objects.
+    /// Returns `None` if the cluster proves that it serves no version, so that there is no object
+    /// (D18).
     pub(crate) async fn look_in_any_version<T: DeserializeOwned>(
         &self,
         subject: &Subject<'_>,
@@ -89,7 +95,8 @@ impl Cluster {
         match self.absence(subject.api_version, subject.kind, deadline).await {
             Ok(Absence::Proven) => Ok(None),
             Ok(Absence::Elsewhere(api_version, resource)) => {
-                let ObjectLocation { subject, resource } = ObjectLocation::new(subject, &api_version, resource);
+                let ObjectLocation { subject, resource } =
+                    ObjectLocation::new(subject, &api_version, resource);
                 object::read(self, &subject, &resource, accept, deadline).await.map(Some)
             }
             Err(why) => Err(classify::discovery_failed(subject, &why)),

@@ -1,5 +1,5 @@
-//! Checks with a read whether a write was carried out, if its answer was lost and the retry was refused (D8, case 264). The
-//! refusal does not show whether the earlier attempt succeeded.
+//! Checks with a read whether a write was carried out, if its answer was lost and the retry was
+//! refused (D8, case 264). The refusal does not show whether the earlier attempt succeeded.
 
 use std::time::SystemTime;
 
@@ -18,7 +18,8 @@ use crate::{
     wire::{ManagedFields, Metadata},
 };
 
-/// Timeout for the read. It does not depend on the step's deadline, which may be close after the refusal.
+/// Timeout for the read. It does not depend on the step's deadline, which may be close after the
+/// refusal.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Result of the check.
@@ -35,7 +36,8 @@ pub(crate) enum LookBack {
 /// Checks whether an apply of `what` that was sent at `what.lost_since` or later was carried out.
 pub(crate) async fn applied(cluster: &Cluster, what: &Patch<'_>) -> LookBack {
     let subject = &what.subject;
-    let (Some(reply), Some(since)) = (get(cluster, subject, what.resource).await, what.lost_since) else {
+    let (Some(reply), Some(since)) = (get(cluster, subject, what.resource).await, what.lost_since)
+    else {
         return LookBack::Unknown;
     };
     if object::is_not_found(&reply, subject) {
@@ -49,7 +51,10 @@ pub(crate) async fn applied(cluster: &Cluster, what: &Patch<'_>) -> LookBack {
     let elapsed = since.elapsed().as_secs();
     let since_the_run_began = cluster.is_since_baseline(&metadata.resource_version);
     // If another manager wrote last, the resource version does not date our write.
-    let is_newest = metadata.managed_fields.iter().all(|entry| std::ptr::eq(entry, ours) || entry.time < ours.time);
+    let is_newest = metadata
+        .managed_fields
+        .iter()
+        .all(|entry| std::ptr::eq(entry, ours) || entry.time < ours.time);
     if age > elapsed + 1 || since_the_run_began == Some(false) {
         LookBack::NotDone
     } else if age < elapsed || (since_the_run_began == Some(true) && is_newest) {
@@ -66,7 +71,8 @@ pub(crate) async fn applied(cluster: &Cluster, what: &Patch<'_>) -> LookBack {
     }
 }
 
-/// When a manager last changed an object, compared with some moment. `is_new` states whether it created the object then.
+/// When a manager last changed an object, compared with some moment. `is_new` states whether it
+/// created the object then.
 pub(crate) enum Dated {
     Before,
     /// Too close to tell, since an API server records whole seconds.
@@ -79,7 +85,8 @@ pub(crate) enum Dated {
     Unknown,
 }
 
-/// Checks whether `manager` has changed an object within the last `period`, by the API server's clock.
+/// Checks whether `manager` has changed an object within the last `period`, by the API server's
+/// clock.
 pub(crate) async fn dated(
     cluster: &Cluster,
     subject: &Subject<'_>,
@@ -88,12 +95,16 @@ pub(crate) async fn dated(
     period: Duration,
 ) -> Dated {
     let asked = Instant::now();
-    let Some((metadata, date)) = get(cluster, subject, resource).await.as_ref().and_then(with_date) else {
+    let Some((metadata, date)) = get(cluster, subject, resource).await.as_ref().and_then(with_date)
+    else {
         return Dated::Unknown;
     };
     let Some(ours) = entry_of(&metadata, manager) else { return Dated::Before };
-    let age = |time: &str| Some(date.duration_since(humantime::parse_rfc3339(time).ok()?).unwrap_or_default());
-    let (Some(written), Some(created)) = (age(&ours.time), age(&metadata.creation_timestamp)) else {
+    let age = |time: &str| {
+        Some(date.duration_since(humantime::parse_rfc3339(time).ok()?).unwrap_or_default())
+    };
+    let (Some(written), Some(created)) = (age(&ours.time), age(&metadata.creation_timestamp))
+    else {
         return Dated::Unknown;
     };
     let second = Duration::from_secs(1);
@@ -107,7 +118,8 @@ pub(crate) async fn dated(
 }
 
 async fn get(cluster: &Cluster, subject: &Subject<'_>, resource: &Resource) -> Option<Reply> {
-    let request = Request::get(object::path(subject, resource)).header(header::ACCEPT, object::METADATA_ONLY);
+    let request =
+        Request::get(object::path(subject, resource)).header(header::ACCEPT, object::METADATA_ONLY);
     let request = request.body(Body::empty()).ok()?;
     let target = object::target("GET", subject, resource, 1);
     cluster.send(request, &target, Instant::now() + READ_TIMEOUT).await.ok()
@@ -115,7 +127,9 @@ async fn get(cluster: &Cluster, subject: &Subject<'_>, resource: &Resource) -> O
 
 /// Returns the metadata in a response, and the time of the response.
 fn with_date(reply: &Reply) -> Option<(Metadata, SystemTime)> {
-    let object = serde_json::from_slice::<object::Bare>(&reply.body).ok().filter(|_| reply.status == StatusCode::OK)?;
+    let object = serde_json::from_slice::<object::Bare>(&reply.body)
+        .ok()
+        .filter(|_| reply.status == StatusCode::OK)?;
     Some((object.metadata, reply.date()?))
 }
 
@@ -124,13 +138,23 @@ fn entry_of<'a>(metadata: &'a Metadata, manager: &str) -> Option<&'a ManagedFiel
 }
 
 /// Checks whether a deletion was carried out.
-pub(crate) async fn removed(cluster: &Cluster, subject: &Subject<'_>, resource: &Resource) -> LookBack {
+pub(crate) async fn removed(
+    cluster: &Cluster,
+    subject: &Subject<'_>,
+    resource: &Resource,
+) -> LookBack {
     let deadline = Instant::now() + READ_TIMEOUT;
-    match object::read::<object::Bare>(cluster, subject, resource, object::METADATA_ONLY, deadline).await {
+    match object::read::<object::Bare>(cluster, subject, resource, object::METADATA_ONLY, deadline)
+        .await
+    {
         Ok(ReadResult::NotThere) => {
             LookBack::Done(AppliedObject { change: Change::Removed, ..AppliedObject::default() })
         }
-        Ok(ReadResult::There(object::Bare { metadata })) if metadata.deletion_timestamp.is_none() => LookBack::NotDone,
+        Ok(ReadResult::There(object::Bare { metadata }))
+            if metadata.deletion_timestamp.is_none() =>
+        {
+            LookBack::NotDone
+        }
         Ok(ReadResult::There(_)) | Err(_) => LookBack::Unknown,
     }
 }

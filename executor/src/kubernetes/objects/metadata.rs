@@ -1,7 +1,8 @@
 //! Changes the records in an object's metadata: its owner, its users and its field managers.
 //!
-//! These are merge patches, which touch no field that they do not name. Each is conditional on the resource version that it was
-//! computed from, because other designs change the same records under other Leases.
+//! These are merge patches, which touch no field that they do not name. Each is conditional on the
+//! resource version that it was computed from, because other designs change the same records under
+//! other Leases.
 
 use http::{Request, StatusCode, header};
 use kube::client::Body;
@@ -28,7 +29,8 @@ use crate::{
     wire::Metadata,
 };
 
-/// Number of times that the managed fields are computed again, if controllers write the object in between.
+/// Number of times that the managed fields are computed again, if controllers write the object in
+/// between.
 const TRIES: u32 = 10;
 
 /// An object whose records are changed.
@@ -43,17 +45,33 @@ pub(crate) struct MetadataPatcher<'a> {
 impl MetadataPatcher<'_> {
     /// Reads the object; `None` if it does not exist.
     pub(crate) async fn read(&self) -> Result<Option<Value>, Verdict> {
-        Ok(match object::read(self.cluster, self.subject, self.resource, "application/json", self.deadline).await? {
-            ReadResult::There(object) => Some(object),
-            ReadResult::NotThere => None,
-        })
+        Ok(
+            match object::read(
+                self.cluster,
+                self.subject,
+                self.resource,
+                "application/json",
+                self.deadline,
+            )
+            .await?
+            {
+                ReadResult::There(object) => Some(object),
+                ReadResult::NotThere => None,
+            },
+        )
     }
 
     /// Sets or removes the record that the instance uses the object, as it was read.
-    pub(crate) async fn set_user(&self, read: &Metadata, user: Option<&SharingDesign>) -> Result<(), Verdict> {
+    pub(crate) async fn set_user(
+        &self,
+        read: &Metadata,
+        user: Option<&SharingDesign>,
+    ) -> Result<(), Verdict> {
         let key = user_key(&self.instance.id);
-        let changes =
-            json!({"labels": {&key: user.map(|_| "true")}, "annotations": {&key: user.map(SharingDesign::text)}});
+        let changes = json!({
+            "labels": {&key: user.map(|_| "true")},
+            "annotations": {&key: user.map(SharingDesign::text)},
+        });
         self.change(&self.instance.manager, read, changes).await.map(drop)
     }
 
@@ -63,13 +81,24 @@ impl MetadataPatcher<'_> {
             Exit::User(user) => return self.set_user(read, user.as_ref()).await,
             Exit::RemoveFields => return self.remove_fields(read).await,
             Exit::Disown => return self.disown(read).await,
-            Exit::Owner(tracking) => (self.instance.manager.clone(), json!({"annotations": {TRACKING: tracking}})),
+            Exit::Owner(tracking) => {
+                (self.instance.manager.clone(), json!({"annotations": {TRACKING: tracking}}))
+            }
             Exit::PassTo(SharingDesign { tracking, component, depends_on }) => {
                 let key = user_key(&tracking.id);
                 let depends_on = Some(depends_on).filter(|ids| !ids.is_empty());
-                let annotations = json!({&key: null, APPLIED: null, TRACKING: tracking, COMPONENT_ID: component, DEPENDS_ON: depends_on});
+                let annotations = json!({
+                    &key: null,
+                    APPLIED: null,
+                    TRACKING: tracking,
+                    COMPONENT_ID: component,
+                    DEPENDS_ON: depends_on,
+                });
                 let labels = json!({&key: null, DESIGN_LABEL: tracking.id});
-                (ownership::manager(&tracking.id), json!({"labels": labels, "annotations": annotations}))
+                (
+                    ownership::manager(&tracking.id),
+                    json!({"labels": labels, "annotations": annotations}),
+                )
             }
         };
         let object = self.change(&manager, read, changes).await?;
@@ -81,13 +110,18 @@ impl MetadataPatcher<'_> {
     async fn remove_fields(&self, read: &Metadata) -> Result<(), Verdict> {
         let Self { cluster, subject, resource, instance, deadline } = *self;
         let manager = &instance.manager;
-        if let Some(object) = self.read().await?.filter(|object| managers::needs_migration(object, instance)) {
+        if let Some(object) =
+            self.read().await?.filter(|object| managers::needs_migration(object, instance))
+        {
             self.migrate(object, manager).await?;
         }
-        // Applying nothing removes the fields that no other manager owns. With the uid it cannot create the object.
+        // Applying nothing removes the fields that no other manager owns. With the uid it cannot
+        // create the object.
         let metadata = json!({"name": subject.name, "uid": read.uid});
         let manifest =
-            json!({"apiVersion": subject.api_version, "kind": subject.kind, "metadata": metadata}).to_string().into();
+            json!({"apiVersion": subject.api_version, "kind": subject.kind, "metadata": metadata})
+                .to_string()
+                .into();
         let subject = subject.clone();
         let patch = Patch {
             subject,
@@ -103,22 +137,30 @@ impl MetadataPatcher<'_> {
         let rest = Metadata::of(&serde_json::from_slice(&body).unwrap_or_default());
         // What an adapter or a merge patch wrote is no part of the apply.
         if instance.owner_of_planned(&rest) == Owner::Ours {
-            let annotations: Value = OWNERSHIP_ANNOTATIONS.into_iter().map(|key| (key, Value::Null)).collect();
-            self.change(manager, &rest, json!({"labels": {DESIGN_LABEL: null}, "annotations": annotations})).await?;
+            let annotations: Value =
+                OWNERSHIP_ANNOTATIONS.into_iter().map(|key| (key, Value::Null)).collect();
+            self.change(
+                manager,
+                &rest,
+                json!({"labels": {DESIGN_LABEL: null}, "annotations": annotations}),
+            )
+            .await?;
         } else if rest.annotations.contains_key(&user_key(&instance.id)) {
             self.set_user(&rest, None).await?;
         }
         Ok(())
     }
 
-    /// Removes the design's marks and its field manager. As long as that owned a field, other tools would conflict with it,
-    /// and could not remove the field.
+    /// Removes the design's marks and its field manager. As long as that owned a field, other tools
+    /// would conflict with it, and could not remove the field.
     async fn disown(&self, read: &Metadata) -> Result<(), Verdict> {
-        let annotations: Value = OWNERSHIP_ANNOTATIONS.into_iter().map(|key| (key, Value::Null)).collect();
+        let annotations: Value =
+            OWNERSHIP_ANNOTATIONS.into_iter().map(|key| (key, Value::Null)).collect();
         for _ in 0..TRIES {
             let Some(object) = self.read().await? else { return Ok(()) };
             let now = Metadata::of(&object);
-            // Controllers write the object at any time. Only a change of what was judged needs a new decision.
+            // Controllers write the object at any time. Only a change of what was judged needs a
+            // new decision.
             if (&now.uid, &now.labels, now.annotations.get(TRACKING))
                 != (&read.uid, &read.labels, read.annotations.get(TRACKING))
             {
@@ -138,13 +180,16 @@ impl MetadataPatcher<'_> {
         Err(classify::changed_meanwhile(self.subject))
     }
 
-    /// Moves the fields of former managers to `manager`, whose design owns the object. No value changes, so no pod restarts.
+    /// Moves the fields of former managers to `manager`, whose design owns the object. No value
+    /// changes, so no pod restarts.
     pub(crate) async fn migrate(&self, mut object: Value, manager: &str) -> Result<(), Verdict> {
         let owner = |object: &Value| object["metadata"]["labels"][DESIGN_LABEL].clone();
         for _ in 0..TRIES {
             let Some(entries) = managers::merged(&object, manager) else { return Ok(()) };
-            let changes =
-                json!({managed_fields::KEY: entries, "resourceVersion": object["metadata"]["resourceVersion"]});
+            let changes = json!({
+                managed_fields::KEY: entries,
+                "resourceVersion": object["metadata"]["resourceVersion"],
+            });
             if self.patch(manager, changes).await?.is_some() {
                 return Ok(());
             }
@@ -156,7 +201,12 @@ impl MetadataPatcher<'_> {
         Err(classify::changed_meanwhile(self.subject))
     }
 
-    async fn change(&self, manager: &str, read: &Metadata, mut changes: Value) -> Result<Value, Verdict> {
+    async fn change(
+        &self,
+        manager: &str,
+        read: &Metadata,
+        mut changes: Value,
+    ) -> Result<Value, Verdict> {
         changes["resourceVersion"] = read.resource_version.as_str().into();
         self.patch(manager, changes).await?.ok_or_else(|| classify::changed_meanwhile(self.subject))
     }
@@ -164,10 +214,11 @@ impl MetadataPatcher<'_> {
     /// Sends a JSON merge patch (RFC 7386).
     pub(super) async fn merge(&self, manager: &str, patch: &Value) -> Result<Reply, Verdict> {
         let Self { cluster, subject, resource, deadline, .. } = *self;
-        let request = Request::patch(format!("{}?fieldManager={manager}", object::path(subject, resource)))
-            .header(header::CONTENT_TYPE, "application/merge-patch+json")
-            .body(Body::from(patch.to_string().into_bytes()))
-            .map_err(|error| classify::no_path(&error))?;
+        let request =
+            Request::patch(format!("{}?fieldManager={manager}", object::path(subject, resource)))
+                .header(header::CONTENT_TYPE, "application/merge-patch+json")
+                .body(Body::from(patch.to_string().into_bytes()))
+                .map_err(|error| classify::no_path(&error))?;
         let target = object::target("PATCH", subject, resource, 1);
         cluster
             .send(request, &target, deadline)

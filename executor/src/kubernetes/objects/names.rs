@@ -1,4 +1,5 @@
-//! The names of other deployments, for messages. Objects have only the id of their design, so the name is read from its Lease.
+//! The names of other deployments, for messages. Objects have only the id of their design, so the
+//! name is read from its Lease.
 
 use std::{
     collections::HashMap,
@@ -22,24 +23,38 @@ pub(crate) struct DesignNameCache {
 }
 
 impl Cluster {
-    /// Names the deployment of a design that has an object in `namespace`, or only the design if no Lease tells.
+    /// Names the deployment of a design that has an object in `namespace`, or only the design if no
+    /// Lease tells.
     pub(crate) async fn describe(&self, design: &str, namespace: &str) -> String {
         let DesignNameCache { claim, by_design } = &self.names;
-        let once =
-            by_design.lock().expect("nothing panics while it holds the lock").entry(design.into()).or_default().clone();
+        let once = by_design
+            .lock()
+            .expect("nothing panics while it holds the lock")
+            .entry(design.into())
+            .or_default()
+            .clone();
         let read = async || {
             let claim = LeaseClaim { name: lease::name_of(design), ..claim.get()?.clone() };
-            for claim in [claim.clone(), claim.beside(namespace)].iter().filter(|claim| !claim.namespace.is_empty()) {
-                let Ok(Some(lease)) = claim.read(self, &mut lease::deadline()).await else { continue };
-                if let Some(deployment) =
-                    lease.deployments_before(design, "").pop().filter(|deployment| !deployment.name.is_empty())
+            for claim in [claim.clone(), claim.beside(namespace)]
+                .iter()
+                .filter(|claim| !claim.namespace.is_empty())
+            {
+                let Ok(Some(lease)) = claim.read(self, &mut lease::deadline()).await else {
+                    continue;
+                };
+                if let Some(deployment) = lease
+                    .deployments_before(design, "")
+                    .pop()
+                    .filter(|deployment| !deployment.name.is_empty())
                 {
                     return Some(capped(&describe(&deployment.name, &deployment.instance, design)));
                 }
             }
             None
         };
-        let named = once.get_or_init(|| Box::pin(async { read().await.unwrap_or_else(|| describe("", "", design)) }));
+        let named = once.get_or_init(|| {
+            Box::pin(async { read().await.unwrap_or_else(|| describe("", "", design)) })
+        });
         named.await.clone()
     }
 }

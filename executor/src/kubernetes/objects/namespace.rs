@@ -11,12 +11,14 @@ use super::{
 };
 use crate::{kubernetes::client::discovery::Resource, policy::responses::classify::Subject};
 
-/// Reports whether to try to create the namespace. Not if it exists, or if it cannot be read and the credentials may create none:
-/// the API server would refuse that even if it exists.
+/// Reports whether to try to create the namespace. Not if it exists, or if it cannot be read and
+/// the credentials may create none: the API server would refuse that even if it exists.
 pub(crate) async fn is_to_be_created(cluster: &Cluster, name: &str, deadline: Instant) -> bool {
     let subject = Subject::new(&cluster.name, "v1", "Namespace", "", name);
     let resource = Resource { plural: "namespaces".into(), namespaced: false, has_status: false };
-    match object::read::<IgnoredAny>(cluster, &subject, &resource, object::METADATA_ONLY, deadline).await {
+    match object::read::<IgnoredAny>(cluster, &subject, &resource, object::METADATA_ONLY, deadline)
+        .await
+    {
         Ok(ReadResult::There(_)) => false,
         Ok(ReadResult::NotThere) => true,
         Err(_) => may_create(cluster, deadline).await.unwrap_or(true),

@@ -20,9 +20,10 @@ pub(crate) use crate::wire::Bare;
 /// Characters to escape in a path segment: all but RFC 3986 `unreserved`.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// `Accept` header for the metadata alone, so that no secret is transferred where only marks are read. Aggregated API servers
-/// that do not support it return the whole object.
-pub(crate) const METADATA_ONLY: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
+/// `Accept` header for the metadata alone, so that no secret is transferred where only marks are
+/// read. Aggregated API servers that do not support it return the whole object.
+pub(crate) const METADATA_ONLY: &str =
+    "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
 
 /// Initial capacity of a path with its query, in bytes. Most paths need no second allocation.
 const PATH: usize = 224;
@@ -54,18 +55,20 @@ pub(crate) use crate::policy::proof::DESIGN_LABEL;
 pub(crate) enum ReadResult<T> {
     /// The object exists.
     There(T),
-    /// The API server itself has answered that the object does not exist. Nothing else counts as proof (case 74).
+    /// The API server itself has answered that the object does not exist. Nothing else counts as
+    /// proof (case 74).
     NotThere,
 }
 
-/// Reports whether the response is the API server's 404 for this object. A 404 from a proxy, for a path that is not served, or
-/// about a namespace of the same name does not count.
+/// Reports whether the response is the API server's 404 for this object. A 404 from a proxy, for a
+/// path that is not served, or about a namespace of the same name does not count.
 pub(crate) fn is_not_found(reply: &Reply, subject: &Subject<'_>) -> bool {
     if reply.status != StatusCode::NOT_FOUND {
         return false;
     }
     ApiStatus::not_found(&reply.body).is_some_and(|details| {
-        details.name == subject.name && (details.kind != "namespaces" || subject.kind == "Namespace")
+        details.name == subject.name
+            && (details.kind != "namespaces" || subject.kind == "Namespace")
     })
 }
 
@@ -77,15 +80,23 @@ pub(crate) async fn read<T: serde::de::DeserializeOwned>(
     accept: &'static str,
     deadline: Instant,
 ) -> Result<ReadResult<T>, Verdict> {
-    let request = Request::get(path(subject, resource)).header(header::ACCEPT, accept).body(Body::empty());
+    let request =
+        Request::get(path(subject, resource)).header(header::ACCEPT, accept).body(Body::empty());
     let request = request.map_err(|error| classify::no_path(&error))?;
     let target = target("GET", subject, resource, 1);
-    let reply = cluster.send(request, &target, deadline).await.map_err(|why| classify::unread(subject, &why))?;
+    let reply = cluster
+        .send(request, &target, deadline)
+        .await
+        .map_err(|why| classify::unread(subject, &why))?;
     if is_not_found(&reply, subject) {
         return Ok(ReadResult::NotThere);
     }
     if reply.status != StatusCode::OK {
-        return Err(classify::classify_response(subject, &reply.error_response(), &cluster.secrets_around(b"")));
+        return Err(classify::classify_response(
+            subject,
+            &reply.error_response(),
+            &cluster.secrets_around(b""),
+        ));
     }
     serde_json::from_slice(&reply.body)
         .map(ReadResult::There)
@@ -132,21 +143,30 @@ mod tests {
     #[test]
     fn names_are_escaped_in_the_path() {
         let subject = subject("x/../y?z");
-        let resource = Resource { plural: "configmaps".into(), namespaced: true, has_status: false };
+        let resource =
+            Resource { plural: "configmaps".into(), namespaced: true, has_status: false };
         assert_eq!(path(&subject, &resource), "/api/v1/namespaces/a%20b/configmaps/x%2F..%2Fy%3Fz");
     }
 
     #[test]
     fn only_the_api_servers_own_word_means_that_an_object_is_not_there() {
-        let reply =
-            |status, body: &str| Reply { status, headers: HeaderMap::new(), body: Bytes::from(body.to_owned()) };
-        let word = r#"{"kind":"Status","reason":"NotFound","details":{"name":"a","kind":"configmaps"}}"#;
+        let reply = |status, body: &str| Reply {
+            status,
+            headers: HeaderMap::new(),
+            body: Bytes::from(body.to_owned()),
+        };
+        let word =
+            r#"{"kind":"Status","reason":"NotFound","details":{"name":"a","kind":"configmaps"}}"#;
         assert!(is_not_found(&reply(StatusCode::NOT_FOUND, word), &subject("a")));
         assert!(!is_not_found(&reply(StatusCode::NOT_FOUND, word), &subject("b")));
-        assert!(!is_not_found(&reply(StatusCode::NOT_FOUND, "<html>not found</html>"), &subject("a")));
+        assert!(!is_not_found(
+            &reply(StatusCode::NOT_FOUND, "<html>not found</html>"),
+            &subject("a")
+        ));
         assert!(!is_not_found(&reply(StatusCode::NOT_FOUND, ""), &subject("a")));
         assert!(!is_not_found(&reply(StatusCode::OK, word), &subject("a")));
-        let namespace = r#"{"kind":"Status","reason":"NotFound","details":{"name":"a","kind":"namespaces"}}"#;
+        let namespace =
+            r#"{"kind":"Status","reason":"NotFound","details":{"name":"a","kind":"namespaces"}}"#;
         assert!(!is_not_found(&reply(StatusCode::NOT_FOUND, namespace), &subject("a")));
     }
 }

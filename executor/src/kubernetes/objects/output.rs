@@ -1,7 +1,7 @@
 //! Reads what the containers of a Job or Pod write, a part at a time.
 //!
-//! It asks again and again for the lines after the last one that it has. Unlike a stream, that needs no connection for each
-//! container, and nothing is lost or repeated if a request fails.
+//! It asks again and again for the lines after the last one that it has. Unlike a stream, that
+//! needs no connection for each container, and nothing is lost or repeated if a request fails.
 
 use std::collections::HashMap;
 
@@ -23,7 +23,8 @@ use crate::{
     },
 };
 
-/// Size of one response, in bytes. It has timestamps, and lines that are known or will be shortened.
+/// Size of one response, in bytes. It has timestamps, and lines that are known or will be
+/// shortened.
 const MOST_READ: usize = 2 * MOST_OF_OBJECT;
 
 /// Reads the output of one Job or Pod.
@@ -63,7 +64,8 @@ impl<'a> OutputReader<'a> {
         Self { cluster, workload, logs: HashMap::new() }
     }
 
-    /// Passes what is new to `show`, without `secrets` and the values of the Secrets that the pod uses.
+    /// Passes what is new to `show`, without `secrets` and the values of the Secrets that the pod
+    /// uses.
     ///
     /// # Errors
     ///
@@ -80,7 +82,10 @@ impl<'a> OutputReader<'a> {
             let text = |field: &str| pod["metadata"][field].as_str().unwrap_or_default().to_owned();
             for container in Container::all(pod).filter(|container| container.has_run()) {
                 let log = self.logs.entry((text("uid"), container.name().to_owned())).or_default();
-                let Some(next) = log.next(cluster, (pod, container), turn, deadline, secrets).await else { continue };
+                let Some(next) = log.next(cluster, (pod, container), turn, deadline, secrets).await
+                else {
+                    continue;
+                };
                 show(ContainerOutput {
                     namespace: text("namespace"),
                     pod: text("name"),
@@ -94,7 +99,8 @@ impl<'a> OutputReader<'a> {
 }
 
 impl LogCursor {
-    /// Returns new lines, a note on why there will be no more, or both. Cancel-safe: the position moves only at the end.
+    /// Returns new lines, a note on why there will be no more, or both. Cancel-safe: the position
+    /// moves only at the end.
     async fn next(
         &mut self,
         cluster: &Cluster,
@@ -104,7 +110,9 @@ impl LogCursor {
         secrets: &(dyn Fn() -> Secrets + Sync),
     ) -> Option<ContainerOutput> {
         let has_restarted = container.restarts() > self.restarts;
-        if self.state == ContainerLogState::Closed || (self.state == ContainerLogState::Read && !has_restarted) {
+        if self.state == ContainerLogState::Closed
+            || (self.state == ContainerLogState::Read && !has_restarted)
+        {
             return None;
         }
         let mut position = self.position;
@@ -113,32 +121,41 @@ impl LogCursor {
         // After a restart, the rest of the previous log comes first.
         let logs_to_read: &[bool] = if has_restarted { &[true, false] } else { &[false] };
         for &is_previous in logs_to_read {
-            let query = format!("timestamps=true&limitBytes={MOST_READ}&previous={is_previous}{}", position.query());
+            let query = format!(
+                "timestamps=true&limitBytes={MOST_READ}&previous={is_previous}{}",
+                position.query()
+            );
             match logs::read(cluster, pod, container.name(), &query, deadline).await {
                 Ok(log) => {
                     is_cut |= log.len() >= MOST_READ;
                     text += &position.advance(&log);
                 }
-                Err(Unread::Forbidden) => return Some(self.close("the credentials may not read pods/log")),
+                Err(Unread::Forbidden) => {
+                    return Some(self.close("the credentials may not read pods/log"));
+                }
                 Err(Unread::Failed) if is_previous => {}
                 Err(Unread::Failed) => {
-                    return (turn == ReadRound::Last).then(|| self.close("its log could not be read"));
+                    return (turn == ReadRound::Last)
+                        .then(|| self.close("its log could not be read"));
                 }
             }
         }
         let mut output = ContainerOutput::default();
         if !text.is_empty() {
             // Read each time, since a mounted Secret may change while the container runs.
-            let secrets = match pod_secrets::of(cluster, pod, container.output_since(), deadline).await {
-                Ok(of_pod) => of_pod.and(secrets()),
-                Err(why) => return Some(self.close(&why)),
-            };
-            // Masking a flood of lines here would delay the renewal of the run's Leases, and so cost it its locks.
+            let secrets =
+                match pod_secrets::of(cluster, pod, container.output_since(), deadline).await {
+                    Ok(of_pod) => of_pod.and(secrets()),
+                    Err(why) => return Some(self.close(&why)),
+                };
+            // Masking a flood of lines here would delay the renewal of the run's Leases, and so
+            // cost it its locks.
             output.lines = spawn_blocking(move || log::lines(&text, &secrets)).await.ok()?;
         }
         self.position = position;
         self.restarts = container.restarts();
-        self.state = if container.is_running() { ContainerLogState::Open } else { ContainerLogState::Read };
+        self.state =
+            if container.is_running() { ContainerLogState::Open } else { ContainerLogState::Read };
         if is_cut {
             output.not_shown = self.close("it is too long").not_shown;
         }

@@ -1,4 +1,5 @@
-//! Follows the owner references of objects, such as from a pod to its ReplicaSet and on to its Deployment.
+//! Follows the owner references of objects, such as from a pod to its ReplicaSet and on to its
+//! Deployment.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -21,7 +22,8 @@ use crate::{
 /// Maximum number of owners that are followed from one object.
 const MOST: usize = 32;
 
-/// Judges an owner. It breaks with `None` if neither this owner nor its own owners are what is searched for.
+/// Judges an owner. It breaks with `None` if neither this owner nor its own owners are what is
+/// searched for.
 pub(crate) type OwnerVisitor<'a, T> = &'a (dyn Fn(Live<'_>) -> ControlFlow<Option<T>> + Sync);
 
 /// Reads owners on one cluster, each once.
@@ -37,13 +39,17 @@ impl<'a> OwnerReader<'a> {
         Self { cluster, deadline, read: HashMap::new() }
     }
 
-    /// Returns the first finding of `judge` among the owners of an object. It sees each owner as far as the reference shows it and,
-    /// if that is not enough, as it is read.
+    /// Returns the first finding of `judge` among the owners of an object. It sees each owner as
+    /// far as the reference shows it and, if that is not enough, as it is read.
     ///
     /// # Errors
     ///
     /// Returns a message if an owner cannot be read.
-    pub(crate) async fn find<T>(&mut self, object: &Metadata, judge: OwnerVisitor<'_, T>) -> Result<Option<T>, String> {
+    pub(crate) async fn find<T>(
+        &mut self,
+        object: &Metadata,
+        judge: OwnerVisitor<'_, T>,
+    ) -> Result<Option<T>, String> {
         let mut pending = object.owner_references.clone();
         let mut seen = HashSet::new();
         while let Some(owner) = pending.pop() {
@@ -59,7 +65,8 @@ impl<'a> OwnerReader<'a> {
             if judged.is_continue() {
                 let Some(metadata) = self.read(&owner, &object.namespace).await? else { continue };
                 judged = judge(Live { api_version, kind, plural: "", metadata: &metadata });
-                pending.extend(metadata.owner_references.into_iter().filter(|_| judged.is_continue()));
+                pending
+                    .extend(metadata.owner_references.into_iter().filter(|_| judged.is_continue()));
             }
             if let ControlFlow::Break(Some(found)) = judged {
                 return Ok(Some(found));
@@ -68,9 +75,16 @@ impl<'a> OwnerReader<'a> {
         Ok(None)
     }
 
-    async fn read(&mut self, owner: &OwnerReference, namespace: &str) -> Result<Option<Metadata>, String> {
+    async fn read(
+        &mut self,
+        owner: &OwnerReference,
+        namespace: &str,
+    ) -> Result<Option<Metadata>, String> {
         if !self.read.contains_key(&owner.uid) {
-            self.read.insert(owner.uid.clone(), read(self.cluster, owner, namespace, self.deadline).await);
+            self.read.insert(
+                owner.uid.clone(),
+                read(self.cluster, owner, namespace, self.deadline).await,
+            );
         }
         self.read[&owner.uid].clone()
     }
@@ -84,8 +98,13 @@ pub(super) async fn read(
     deadline: Instant,
 ) -> Result<Option<Metadata>, String> {
     let resource = resource_of(cluster, api_version, kind, deadline).await?;
-    let subject =
-        Subject::new(&cluster.name, api_version, kind, if resource.namespaced { namespace } else { "" }, name);
+    let subject = Subject::new(
+        &cluster.name,
+        api_version,
+        kind,
+        if resource.namespaced { namespace } else { "" },
+        name,
+    );
     match object::read::<Bare>(cluster, &subject, &resource, METADATA_ONLY, deadline).await {
         Ok(ReadResult::There(Bare { metadata })) if metadata.uid == *uid => Ok(Some(metadata)),
         Ok(_) => Ok(None),
@@ -108,17 +127,20 @@ pub(crate) async fn resource_of(
     })
 }
 
-/// Returns the claims that the garbage collector would delete with an object, as `namespace/name`. Those of its pods are scratch
-/// space that goes with each pod anyway, and do not count. If there are none, and the owner of some claim cannot be read, that counts
-/// like a list that is forbidden.
+/// Returns the claims that the garbage collector would delete with an object, as `namespace/name`.
+/// Those of its pods are scratch space that goes with each pod anyway, and do not count. If there
+/// are none, and the owner of some claim cannot be read, that counts like a list that is forbidden.
 pub(crate) async fn claims_of(
     cluster: &Cluster,
     object: &Metadata,
     deadline: Instant,
 ) -> Result<Vec<String>, ListError> {
-    let resource = Resource { plural: "persistentvolumeclaims".into(), namespaced: true, has_status: true };
+    let resource =
+        Resource { plural: "persistentvolumeclaims".into(), namespaced: true, has_status: true };
     let kind = Kind { api_version: "v1".into(), kind: "PersistentVolumeClaim".into(), resource };
-    let claims = listing::list(cluster, &kind, &object.namespace, deadline, |claim| claim, |_| false).await?;
+    let claims =
+        listing::list(cluster, &kind, &object.namespace, deadline, |claim| claim, |_| false)
+            .await?;
     let judge = |owner: Live<'_>| match owner.metadata.uid == object.uid {
         false if owner.kind != "Pod" => ControlFlow::Continue(()),
         is_it => ControlFlow::Break(is_it.then_some(())),
@@ -128,7 +150,9 @@ pub(crate) async fn claims_of(
     let mut unread = None;
     for claim in claims.items {
         match owners.find(&claim, &judge).await {
-            Ok(found) => owned.extend(found.map(|()| format!("{}/{}", claim.namespace, claim.name))),
+            Ok(found) => {
+                owned.extend(found.map(|()| format!("{}/{}", claim.namespace, claim.name)))
+            }
             Err(why) => unread = Some(why),
         }
     }

@@ -19,8 +19,9 @@ use crate::{
     },
 };
 
-/// Returns the values of all Secrets that a pod uses, as they have been `since` a container of it started, beside all that is masked
-/// in any text about the pod. The error says why some are not known, so that nothing may be shown of what the container has written.
+/// Returns the values of all Secrets that a pod uses, as they have been `since` a container of it
+/// started, beside all that is masked in any text about the pod. The error says why some are not
+/// known, so that nothing may be shown of what the container has written.
 pub(super) async fn of(
     cluster: &Cluster,
     pod: &Value,
@@ -37,18 +38,24 @@ pub(super) async fn of(
     for reference in used.iter().filter(|reference| reference.kind == Kind::Secret) {
         let name = reference.name;
         let subject = Subject::new(&cluster.name, "v1", "Secret", namespace, name);
-        let unmaskable = |why: &str| Err(format!("it may hold a value of the Secret {name}, which {why}"));
-        let present = match object::read::<Value>(cluster, &subject, &resource, "application/json", deadline).await {
-            Ok(ReadResult::There(secret)) => secret,
-            Ok(ReadResult::NotThere) if reference.is_optional => continue,
-            Ok(ReadResult::NotThere) => return unmaskable("no longer exists"),
-            Err(verdict) if verdict.failure().reason == Reason::Forbidden => {
-                return unmaskable("the credentials may not read");
-            }
-            Err(_) => return unmaskable("could not be read"),
-        };
-        let versions: Vec<_> = cluster.former_secret(namespace, name).into_iter().chain([present]).collect();
-        if since.is_some_and(|since| versions.iter().all(|version| written(version) > Some(since))) {
+        let unmaskable =
+            |why: &str| Err(format!("it may hold a value of the Secret {name}, which {why}"));
+        let present =
+            match object::read::<Value>(cluster, &subject, &resource, "application/json", deadline)
+                .await
+            {
+                Ok(ReadResult::There(secret)) => secret,
+                Ok(ReadResult::NotThere) if reference.is_optional => continue,
+                Ok(ReadResult::NotThere) => return unmaskable("no longer exists"),
+                Err(verdict) if verdict.failure().reason == Reason::Forbidden => {
+                    return unmaskable("the credentials may not read");
+                }
+                Err(_) => return unmaskable("could not be read"),
+            };
+        let versions: Vec<_> =
+            cluster.former_secret(namespace, name).into_iter().chain([present]).collect();
+        if since.is_some_and(|since| versions.iter().all(|version| written(version) > Some(since)))
+        {
             return unmaskable("has changed since the container started");
         }
         secrets = versions.iter().map(Secrets::of_value).fold(secrets, Secrets::and);
@@ -58,7 +65,8 @@ pub(super) async fn of(
 
 /// Returns when the values of a Secret may last have been written.
 fn written(secret: &Value) -> Option<SystemTime> {
-    let of_values = managed_fields::entries(secret).filter(|entry| entry.has(&["data"]) || entry.has(&["stringData"]));
+    let of_values = managed_fields::entries(secret)
+        .filter(|entry| entry.has(&["data"]) || entry.has(&["stringData"]));
     let created = secret["metadata"]["creationTimestamp"].as_str().unwrap_or_default();
     humantime::parse_rfc3339(of_values.map(|entry| entry.time).fold(created, Ord::max)).ok()
 }

@@ -1,4 +1,5 @@
-//! The pods of a namespace that have not ended, and what they use. Pods that were evicted for their own limits are listed too.
+//! The pods of a namespace that have not ended, and what they use. Pods that were evicted for their
+//! own limits are listed too.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -66,13 +67,20 @@ impl Cluster {
             let health = PodHealth::of(pod);
             let metadata = || Metadata { annotations: Default::default(), ..Metadata::of(pod) };
             if !pod_health::has_ended(pod) {
-                let restarts = Container::all(pod).map(Container::restarts).fold(0, u64::saturating_add);
+                let restarts =
+                    Container::all(pod).map(Container::restarts).fold(0, u64::saturating_add);
                 let restarts = if health.is_some() { restarts } else { 0 };
                 let restarted = (restarts > 0).then(|| pod.clone());
                 let uses = Relations::of("v1", "Pod", namespace, pod).uses;
                 pods.push(ListedPod { metadata: metadata(), uses, restarts, restarted, health });
             } else if health.is_some() {
-                pods.push(ListedPod { metadata: metadata(), uses: Vec::new(), restarts: 0, restarted: None, health });
+                pods.push(ListedPod {
+                    metadata: metadata(),
+                    uses: Vec::new(),
+                    restarts: 0,
+                    restarted: None,
+                    health,
+                });
             }
         };
         listing::each(self, &kind, namespace, deadline, keep).await?;

@@ -1,6 +1,8 @@
-//! Waits until an object that was written is ready (D16): with a watch, a deadline and cancellation.
+//! Waits until an object that was written is ready (D16): with a watch, a deadline and
+//! cancellation.
 //!
-//! The result is reported next to the outcome. [`crate::policy::readiness`] judges what the wait sees.
+//! The result is reported next to the outcome. [`crate::policy::readiness`] judges what the wait
+//! sees.
 
 mod awaited;
 mod context;
@@ -41,7 +43,10 @@ pub(crate) async fn until_ready(
         ReadinessJudge::new(&cluster.rules, subject.api_version, subject.kind, resource.has_status)
     };
     let hints = match judge.wants_hints() {
-        true => stop.run_until_cancelled(Box::pin(context::hints(cluster, subject, resource, deadline))).await,
+        true => {
+            stop.run_until_cancelled(Box::pin(context::hints(cluster, subject, resource, deadline)))
+                .await
+        }
         false => None,
     };
     let judge = match &hints {
@@ -52,13 +57,15 @@ pub(crate) async fn until_ready(
         return ReadinessReport::READY;
     }
     let mut since = SinceWrite::new(&judge, &what.written);
-    let state = what.written.object.as_ref().map_or(ReadinessState::Silent, |object| since.state(object));
+    let state =
+        what.written.object.as_ref().map_or(ReadinessState::Silent, |object| since.state(object));
     // Most objects are ready once they are stored and need no watch.
     if state == ReadinessState::Ready {
         return ReadinessReport::READY;
     }
     let is_bound_later =
-        Box::pin(context::is_bound_later(cluster, subject, what.written.object.as_ref(), deadline)).await;
+        Box::pin(context::is_bound_later(cluster, subject, what.written.object.as_ref(), deadline))
+            .await;
     if is_bound_later == Some(true) {
         return ReadinessReport::bound_later();
     }
@@ -66,7 +73,8 @@ pub(crate) async fn until_ready(
     Box::pin(wait.run(is_bound_later.is_none())).await
 }
 
-/// Returns the readiness of an object by its status, without a wait. `when` is for the note, such as "now".
+/// Returns the readiness of an object by its status, without a wait. `when` is for the note, such
+/// as "now".
 pub(crate) async fn of_status(
     cluster: &Cluster,
     (subject, resource): (&Subject<'_>, &Resource),
@@ -74,9 +82,12 @@ pub(crate) async fn of_status(
     when: &str,
     deadline: Instant,
 ) -> ReadinessReport {
-    let judge = ReadinessJudge::new(&cluster.rules, subject.api_version, subject.kind, resource.has_status);
+    let judge =
+        ReadinessJudge::new(&cluster.rules, subject.api_version, subject.kind, resource.has_status);
     let state = match judge.wants_hints() {
-        true => judge.with(&*context::hints(cluster, subject, resource, deadline).await).state(object),
+        true => {
+            judge.with(&*context::hints(cluster, subject, resource, deadline).await).state(object)
+        }
         false => judge.state(object),
     };
     if matches!(state, ReadinessState::Ready | ReadinessState::Partial) {
@@ -85,10 +96,16 @@ pub(crate) async fn of_status(
     if context::is_bound_later(cluster, subject, Some(object), deadline).await == Some(true) {
         return ReadinessReport::bound_later();
     }
-    ReadinessReport::of(Goal::Ready, &state, when, diagnosis::of(cluster, object).await.unwrap_or_default())
+    ReadinessReport::of(
+        Goal::Ready,
+        &state,
+        when,
+        diagnosis::of(cluster, object).await.unwrap_or_default(),
+    )
 }
 
-/// Returns the report on a workload whose status is good, if a container of it may be in a crash loop.
+/// Returns the report on a workload whose status is good, if a container of it may be in a crash
+/// loop.
 pub(crate) async fn of_restarts(
     cluster: &Cluster,
     workload: &Value,
@@ -98,25 +115,44 @@ pub(crate) async fn of_restarts(
     let (stability, diagnosis) = diagnosis::of_restarts(cluster, workload, waited).await?;
     let why = match stability {
         Stability::Crashed => "a container has ended after it had become ready",
-        Stability::OnTrial | Stability::Stable => "a container has not run for long since its restart",
+        Stability::OnTrial | Stability::Stable => {
+            "a container has not run for long since its restart"
+        }
     };
-    Some((stability, ReadinessReport::of(Goal::Ready, &ReadinessState::Progressing(why.into()), when, diagnosis)))
+    Some((
+        stability,
+        ReadinessReport::of(Goal::Ready, &ReadinessState::Progressing(why.into()), when, diagnosis),
+    ))
 }
 
 /// Reports whether the objects of a kind are ready once they are stored, whatever they hold.
 pub(crate) fn is_configuration(cluster: &Cluster, kind: &Kind) -> bool {
-    ReadinessJudge::new(&cluster.rules, &kind.api_version, &kind.kind, kind.resource.has_status).is_configuration()
+    ReadinessJudge::new(&cluster.rules, &kind.api_version, &kind.kind, kind.resource.has_status)
+        .is_configuration()
 }
 
 /// Reports whether an object of a kind that was ready can cease to be.
-pub(crate) fn may_lose_readiness(cluster: &Cluster, subject: &Subject<'_>, resource: &Resource) -> bool {
+pub(crate) fn may_lose_readiness(
+    cluster: &Cluster,
+    subject: &Subject<'_>,
+    resource: &Resource,
+) -> bool {
     let Subject { api_version, kind, .. } = *subject;
-    ReadinessJudge::new(&cluster.rules, api_version, kind, resource.has_status).may_lose_readiness(api_version, kind)
+    ReadinessJudge::new(&cluster.rules, api_version, kind, resource.has_status)
+        .may_lose_readiness(api_version, kind)
 }
 
-/// Reports whether an object that is left as it is says that it will not become ready, and no other change may repair it.
-pub(crate) fn has_stalled(cluster: &Cluster, object: &Value, others_change: impl FnOnce() -> bool) -> bool {
-    let [api_version, kind] = ["apiVersion", "kind"].map(|field| object[field].as_str().unwrap_or_default());
-    matches!(ReadinessJudge::new(&cluster.rules, api_version, kind, true).state(object), ReadinessState::Stalled(_))
-        && !(time_to_recover(object).is_some() && others_change())
+/// Reports whether an object that is left as it is says that it will not become ready, and no other
+/// change may repair it.
+pub(crate) fn has_stalled(
+    cluster: &Cluster,
+    object: &Value,
+    others_change: impl FnOnce() -> bool,
+) -> bool {
+    let [api_version, kind] =
+        ["apiVersion", "kind"].map(|field| object[field].as_str().unwrap_or_default());
+    matches!(
+        ReadinessJudge::new(&cluster.rules, api_version, kind, true).state(object),
+        ReadinessState::Stalled(_)
+    ) && !(time_to_recover(object).is_some() && others_change())
 }

@@ -1,9 +1,10 @@
 //! Removes one object from one cluster and waits for proof that it is gone (D18, D19).
 //!
-//! The object is judged first, as a list or a read shows it. The DELETE is conditional on the UID and the resource version of the
-//! object that was checked, so nothing else is deleted. Most answers to a DELETE prove that the object is gone. Otherwise the end
-//! of the deletion is watched, and the wait ends only when the API server itself reports that the object does not exist, or returns
-//! one with another UID. Finalizers are never changed.
+//! The object is judged first, as a list or a read shows it. The DELETE is conditional on the UID
+//! and the resource version of the object that was checked, so nothing else is deleted. Most
+//! answers to a DELETE prove that the object is gone. Otherwise the end of the deletion is watched,
+//! and the wait ends only when the API server itself reports that the object does not exist, or
+//! returns one with another UID. Finalizers are never changed.
 
 mod response;
 
@@ -53,7 +54,8 @@ pub(crate) struct Removal<'a> {
     pub(crate) judge: DeletionJudge<'a>,
     /// The object in the design, as JSON. Its secrets are redacted.
     pub(crate) manifest: &'a [u8],
-    /// Objects that controllers create in every namespace. They do not keep a namespace from being deleted.
+    /// Objects that controllers create in every namespace. They do not keep a namespace from being
+    /// deleted.
     pub(crate) default_objects: &'a DefaultObjects,
     /// Number of the attempt, from 1.
     pub(crate) attempt: u32,
@@ -92,12 +94,18 @@ impl Removed {
 
 impl Removal<'_> {
     fn live<'a>(&'a self, metadata: &'a Metadata) -> Live<'a> {
-        Live { api_version: self.subject.api_version, kind: self.subject.kind, plural: &self.resource.plural, metadata }
+        Live {
+            api_version: self.subject.api_version,
+            kind: self.subject.kind,
+            plural: &self.resource.plural,
+            metadata,
+        }
     }
 }
 
-/// Removes the object, without reading it first if it has been `listed`. `accepted` is called once the API server has accepted the
-/// DELETE and only the wait is left. `answer_deadline` applies to the requests before that, `deadline` to the wait.
+/// Removes the object, without reading it first if it has been `listed`. `accepted` is called once
+/// the API server has accepted the DELETE and only the wait is left. `answer_deadline` applies to
+/// the requests before that, `deadline` to the wait.
 pub(crate) async fn remove(
     cluster: &Cluster,
     what: &Removal<'_>,
@@ -107,7 +115,8 @@ pub(crate) async fn remove(
     accepted: impl FnOnce(),
 ) -> RemovalOutcome {
     let mut log = RemovalProgress::default();
-    let result = attempt(cluster, what, listed, response_deadline, deadline, accepted, &mut log).await;
+    let result =
+        attempt(cluster, what, listed, response_deadline, deadline, accepted, &mut log).await;
     log.outcome(what, result)
 }
 
@@ -133,14 +142,18 @@ pub(crate) async fn permitted(
 }
 
 /// Removes the object in a dry run (S22).
-pub(crate) async fn dry_run(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> RemovalOutcome {
+pub(crate) async fn dry_run(
+    cluster: &Cluster,
+    what: &Removal<'_>,
+    deadline: Instant,
+) -> RemovalOutcome {
     let mut log = RemovalProgress::default();
     let result = try_dry_run(cluster, what, deadline, &mut log).await;
     log.outcome(what, result)
 }
 
-/// Does everything but the DELETE, for an object that an adapter removes. The inner error is the result if there is nothing for
-/// the adapter to do.
+/// Does everything but the DELETE, for an object that an adapter removes. The inner error is the
+/// result if there is nothing for the adapter to do.
 pub(crate) async fn examine(
     cluster: &Cluster,
     what: &Removal<'_>,
@@ -164,7 +177,10 @@ async fn try_dry_run(
     let finalizers = log.judged.finalizers.join(", ");
     if let Some(since) = &log.judged.deletion_timestamp {
         let waits = if finalizers.is_empty() { "" } else { " and waits for its finalizers " };
-        let text = format!("{} has been terminating since {since}{waits}{finalizers}", classify::name(&what.subject));
+        let text = format!(
+            "{} has been terminating since {since}{waits}{finalizers}",
+            classify::name(&what.subject)
+        );
         return Err(Verdict::Refused(Failure::new(Reason::FinalizersPending, text)));
     }
     match delete(cluster, what, &permit, Storing::No, deadline, log).await? {
@@ -187,9 +203,14 @@ struct RemovalProgress {
 
 impl RemovalProgress {
     fn outcome(mut self, what: &Removal<'_>, result: Result<Removed, Verdict>) -> RemovalOutcome {
-        if result.as_ref().is_ok_and(|removed| removed.change == Change::Removed) && !self.judged.uid.is_empty() {
+        if result.as_ref().is_ok_and(|removed| removed.change == Change::Removed)
+            && !self.judged.uid.is_empty()
+        {
             what.judge.removed(what.live(&self.judged));
-            self.warnings.extend(self.left_overs.map(|names| format!("left-overs of the design go with it: {names}")));
+            self.warnings.extend(
+                self.left_overs
+                    .map(|names| format!("left-overs of the design go with it: {names}")),
+            );
         }
         RemovalOutcome { result, warnings: self.warnings, sent: self.sent }
     }
@@ -206,10 +227,12 @@ async fn attempt(
 ) -> Result<Removed, Verdict> {
     let subject = &what.subject;
     let deleted = loop {
-        let permit = match permit(cluster, what, listed.take(), Storing::Yes, response_deadline, log).await? {
-            Ok(permit) => permit,
-            Err(settled) => return Ok(settled),
-        };
+        let permit =
+            match permit(cluster, what, listed.take(), Storing::Yes, response_deadline, log).await?
+            {
+                Ok(permit) => permit,
+                Err(settled) => return Ok(settled),
+            };
         match delete(cluster, what, &permit, Storing::Yes, response_deadline, log).await? {
             Some(deleted) => break deleted,
             None if log.sent < TRIES => {}
@@ -239,17 +262,25 @@ async fn conclude(
         Deleted::Accepted { version } => version,
     };
     accepted();
-    match what.stop.run_until_cancelled(until_gone(cluster, what, &removed.uid, version, deadline)).await {
+    match what
+        .stop
+        .run_until_cancelled(until_gone(cluster, what, &removed.uid, version, deadline))
+        .await
+    {
         Some(gone) => log.warnings.extend(gone?.map(|other| recreated(&other))),
         None => {
-            let text = format!("{} was deleted; the run was stopped before it was gone", classify::name(subject));
+            let text = format!(
+                "{} was deleted; the run was stopped before it was gone",
+                classify::name(subject)
+            );
             return Err(Verdict::Unknown(Failure::new(Reason::Cancelled, text)));
         }
     }
     Ok(removed)
 }
 
-/// Has the object judged, and leaves it if others use it. The inner error is the result if there is nothing to delete.
+/// Has the object judged, and leaves it if others use it. The inner error is the result if there is
+/// nothing to delete.
 async fn permit(
     cluster: &Cluster,
     what: &Removal<'_>,
@@ -259,7 +290,8 @@ async fn permit(
     log: &mut RemovalProgress,
 ) -> Result<Result<Permit, Removed>, Verdict> {
     let Removal { subject, resource, judge, first_seen, .. } = what;
-    // The DELETE is conditional, so a list is recent enough for it. Every other decision needs a read.
+    // The DELETE is conditional, so a list is recent enough for it. Every other decision needs a
+    // read.
     if let Some(listed) = listed
         && let DeletionDecision::Delete(permit) = judge.decide(what.live(listed), None)
     {
@@ -298,7 +330,13 @@ async fn permit(
             }
             DeletionDecision::Leave(exit, kept) if storing == Storing::Yes => {
                 log.sent += 1;
-                let records = MetadataPatcher { cluster, subject, resource, instance: judge.instance(), deadline };
+                let records = MetadataPatcher {
+                    cluster,
+                    subject,
+                    resource,
+                    instance: judge.instance(),
+                    deadline,
+                };
                 Box::pin(records.leave(&metadata, &exit)).await?;
                 break kept;
             }
@@ -314,7 +352,11 @@ fn recreated(uid: &str) -> String {
 }
 
 /// Lists the objects that would be deleted with a Namespace or CRD.
-async fn list_contents(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> Result<Foreign, Verdict> {
+async fn list_contents(
+    cluster: &Cluster,
+    what: &Removal<'_>,
+    deadline: Instant,
+) -> Result<Foreign, Verdict> {
     let subject = &what.subject;
     let deletes_foreign = what.judge.deletes_foreign();
     let deletes_crd = &|name: &str| what.judge.state.deletes_crd(what.judge.at, name);
@@ -325,7 +367,10 @@ async fn list_contents(cluster: &Cluster, what: &Removal<'_>, deadline: Instant)
     };
     let listing = async {
         match kind::is_namespace(subject.api_version, subject.kind) {
-            true => contents::of_namespace(cluster, subject.name, &own, what.default_objects, deadline).await,
+            true => {
+                contents::of_namespace(cluster, subject.name, &own, what.default_objects, deadline)
+                    .await
+            }
             false => contents::of_crds(cluster, &[subject.name], &own, deadline).await,
         }
     };
@@ -336,8 +381,8 @@ async fn list_contents(cluster: &Cluster, what: &Removal<'_>, deadline: Instant)
     found.map_err(|why| classify::contents_unknown(subject, &why))
 }
 
-/// Returns the `Accept` header for reads of an object that is being deleted. The status of a namespace holds the reasons why it
-/// still exists; for other kinds the metadata is enough.
+/// Returns the `Accept` header for reads of an object that is being deleted. The status of a
+/// namespace holds the reasons why it still exists; for other kinds the metadata is enough.
 pub(crate) fn accept(subject: &Subject<'_>) -> &'static str {
     if subject.kind == "Namespace" { "application/json" } else { METADATA_ONLY }
 }
@@ -346,13 +391,15 @@ pub(crate) fn accept(subject: &Subject<'_>) -> &'static str {
 enum Deleted {
     /// The object is gone, as the answer proves.
     Gone,
-    /// The DELETE was accepted. `version` is a resource version at which the object still existed afterwards, if one is known.
+    /// The DELETE was accepted. `version` is a resource version at which the object still existed
+    /// afterwards, if one is known.
     Accepted { version: Option<String> },
     /// The object is gone, and a new one with this UID has its name.
     Recreated(String),
 }
 
-/// Deletes the object in the state in which it was judged. Returns `None` if it has changed, so that it has to be judged again.
+/// Deletes the object in the state in which it was judged. Returns `None` if it has changed, so
+/// that it has to be judged again.
 async fn delete(
     cluster: &Cluster,
     what: &Removal<'_>,
@@ -369,7 +416,8 @@ async fn delete(
         // Only for readers of access logs: see below.
         path.push_str("?dryRun=All");
     }
-    // Without a propagation policy, Jobs would leave their pods behind (case 69). Without the UID, a new object could be deleted.
+    // Without a propagation policy, Jobs would leave their pods behind (case 69). Without the UID,
+    // a new object could be deleted.
     let mut options = serde_json::json!({
         "apiVersion": "v1",
         "kind": "DeleteOptions",
@@ -393,8 +441,9 @@ async fn delete(
     let target = object::target("DELETE", subject, what.resource, what.attempt);
     log.sent += 1;
     let reply = cluster.send_once(request, &target, deadline).await;
-    let reply =
-        reply.map_err(|why| classify::classify_no_response(subject, storing.effect(RequestEffect::Deletes), &why))?;
+    let reply = reply.map_err(|why| {
+        classify::classify_no_response(subject, storing.effect(RequestEffect::Deletes), &why)
+    })?;
     let warnings = warnings(&reply.headers);
     if reply.status == StatusCode::CONFLICT && version.is_some() {
         return Ok(None);
@@ -425,7 +474,9 @@ async fn delete(
     // There may be a new object with this name, or the deletion may already be under way.
     match object::read::<Bare>(cluster, subject, what.resource, METADATA_ONLY, deadline).await? {
         ReadResult::NotThere => Ok(Some(Deleted::Gone)),
-        ReadResult::There(Bare { metadata }) if metadata.uid != uid => Ok(Some(Deleted::Recreated(metadata.uid))),
+        ReadResult::There(Bare { metadata }) if metadata.uid != uid => {
+            Ok(Some(Deleted::Recreated(metadata.uid)))
+        }
         ReadResult::There(Bare { metadata }) if metadata.deletion_timestamp.is_some() => {
             Ok(Some(Deleted::Accepted { version: Some(metadata.resource_version) }))
         }
@@ -433,20 +484,28 @@ async fn delete(
     }
 }
 
-/// Returns the secrets to redact: those of the object in the design, and those of the object in the cluster. The latter may be
-/// from an earlier version of the design, and webhooks see them (case 232).
+/// Returns the secrets to redact: those of the object in the design, and those of the object in the
+/// cluster. The latter may be from an earlier version of the design, and webhooks see them (case
+/// 232).
 async fn secrets(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> Secrets {
     let of_design = cluster.secrets_around(what.manifest);
-    let live =
-        object::read::<serde_json::Value>(cluster, &what.subject, what.resource, "application/json", deadline).await;
+    let live = object::read::<serde_json::Value>(
+        cluster,
+        &what.subject,
+        what.resource,
+        "application/json",
+        deadline,
+    )
+    .await;
     match live {
         Ok(ReadResult::There(live)) => of_design.and(Secrets::of_value(&live)),
         Ok(ReadResult::NotThere) | Err(_) => of_design,
     }
 }
 
-/// Waits until a watch shows that the object was deleted, or the API server answers that it does not exist. If there is a new one
-/// with its name, returns the UID of that. `version` is a resource version at which the object still existed, if one is known.
+/// Waits until a watch shows that the object was deleted, or the API server answers that it does
+/// not exist. If there is a new one with its name, returns the UID of that. `version` is a resource
+/// version at which the object still existed, if one is known.
 async fn until_gone(
     cluster: &Cluster,
     what: &Removal<'_>,
@@ -456,25 +515,32 @@ async fn until_gone(
 ) -> Result<Option<String>, Verdict> {
     let subject = &what.subject;
     let began = Instant::now();
-    let watch = |version: &str| cluster.deletions.end_of(cluster, subject, what.resource, uid, version);
+    let watch =
+        |version: &str| cluster.deletions.end_of(cluster, subject, what.resource, uid, version);
     let mut end = version.and_then(|version| watch(&version));
     // Leaves time to read why the object still exists.
-    let last_check = deadline - BACKOFF.longest().min(deadline.saturating_duration_since(began) / 4);
+    let last_check =
+        deadline - BACKOFF.longest().min(deadline.saturating_duration_since(began) / 4);
     let mut backoff = BACKOFF;
     loop {
         if let Some(wait) = &mut end
             && !std::mem::take(&mut wait.may_be_missed)
         {
-            match timeout_at(last_check.min(Instant::now() + BETWEEN_CHECKS), &mut wait.ended).await {
+            match timeout_at(last_check.min(Instant::now() + BETWEEN_CHECKS), &mut wait.ended).await
+            {
                 Ok(Ok(())) => return Ok(None),
                 Ok(Err(_)) => end = None,
                 Err(_) => {}
             }
         }
-        let look = object::read::<Object>(cluster, subject, what.resource, accept(subject), deadline).await;
+        let look =
+            object::read::<Object>(cluster, subject, what.resource, accept(subject), deadline)
+                .await;
         let why = match look {
             Ok(ReadResult::NotThere) => return Ok(None),
-            Ok(ReadResult::There(object)) if object.metadata.uid != uid => return Ok(Some(object.metadata.uid)),
+            Ok(ReadResult::There(object)) if object.metadata.uid != uid => {
+                return Ok(Some(object.metadata.uid));
+            }
             Ok(ReadResult::There(object)) => {
                 end = end.or_else(|| watch(&object.metadata.resource_version));
                 Ok(lingering(cluster, &object))
@@ -487,22 +553,31 @@ async fn until_gone(
                     Err(why) => Err(format!("{}; {why}", failure.message)),
                 }
             }
-            Err(Verdict::Again { failure, .. } | Verdict::Refused(failure) | Verdict::Unknown(failure)) => {
-                Err(failure.message)
-            }
+            Err(
+                Verdict::Again { failure, .. }
+                | Verdict::Refused(failure)
+                | Verdict::Unknown(failure),
+            ) => Err(failure.message),
         };
         let now = Instant::now();
-        let is_last = if end.is_some() { now >= last_check } else { now + backoff.pause() >= deadline };
+        let is_last =
+            if end.is_some() { now >= last_check } else { now + backoff.pause() >= deadline };
         if is_last {
             let after = began.elapsed();
             return Err(match why {
                 Ok(lingering) => Verdict::Refused(Failure::new(
                     Reason::FinalizersPending,
-                    format!("{} was deleted but still exists after {after:.1?}: {lingering}", classify::name(subject)),
+                    format!(
+                        "{} was deleted but still exists after {after:.1?}: {lingering}",
+                        classify::name(subject)
+                    ),
                 )),
                 Err(why) => Verdict::Unknown(Failure::new(
                     Reason::AnswerLost,
-                    format!("{} was deleted, but it is not known whether it is gone: {why}", classify::name(subject)),
+                    format!(
+                        "{} was deleted, but it is not known whether it is gone: {why}",
+                        classify::name(subject)
+                    ),
                 )),
             });
         }
@@ -521,7 +596,10 @@ pub(crate) fn lingering(cluster: &Cluster, object: &Object) -> String {
         parts.push(format!("it waits for its finalizers {}", metadata.finalizers.join(", ")));
     }
     let conditions = object.status.conditions.iter().filter(|condition| condition.status == "True");
-    parts.extend(conditions.map(|condition| format!("{}: {}", condition.kind, cluster.render(&condition.message))));
+    parts
+        .extend(conditions.map(|condition| {
+            format!("{}: {}", condition.kind, cluster.render(&condition.message))
+        }));
     if let Some(since) = &metadata.deletion_timestamp {
         parts.push(format!("being deleted since {since}"));
     }

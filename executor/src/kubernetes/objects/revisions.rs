@@ -1,4 +1,5 @@
-//! The Secrets that hold a design's revisions. They are named after the digest of their content, so they never change.
+//! The Secrets that hold a design's revisions. They are named after the digest of their content, so
+//! they never change.
 
 use std::{collections::BTreeSet, io::Read as _};
 
@@ -34,7 +35,8 @@ use crate::{
     wire::{Bare, Metadata},
 };
 
-/// Annotation with the namespace of the deployment's objects, which tells the copies of a design apart.
+/// Annotation with the namespace of the deployment's objects, which tells the copies of a design
+/// apart.
 const HOME: &str = "switchyard.dev/deployed-to";
 /// Bytes of the steps in one Secret, which holds 1 MiB.
 const PART: usize = 900 * 1024;
@@ -89,7 +91,9 @@ impl RevisionStore<'_> {
         home: &str,
     ) -> Result<(), Failure> {
         let namespace = place.namespace;
-        for (ix, (name, steps)) in self.names(place).iter().zip(content.steps.chunks(PART)).enumerate() {
+        for (ix, (name, steps)) in
+            self.names(place).iter().zip(content.steps.chunks(PART)).enumerate()
+        {
             let mut secret = json!({
                 "apiVersion": "v1",
                 "kind": "Secret",
@@ -106,19 +110,34 @@ impl RevisionStore<'_> {
                 secret["data"]["header"] = STANDARD.encode(&content.header).into();
             }
             let request = Request::post(object::collection("v1", &secrets(), namespace));
-            self.send(request, ("POST", StatusCode::CONFLICT), &self.subject(namespace, name), &secret).await?;
+            self.send(
+                request,
+                ("POST", StatusCode::CONFLICT),
+                &self.subject(namespace, name),
+                &secret,
+            )
+            .await?;
         }
         Ok(())
     }
 
     /// Returns `None` if one of its Secrets is gone or damaged.
-    pub(crate) async fn read(&self, place: RevisionLocation<'_>) -> Result<Option<RevisionContent>, Failure> {
+    pub(crate) async fn read(
+        &self,
+        place: RevisionLocation<'_>,
+    ) -> Result<Option<RevisionContent>, Failure> {
         let mut header = None;
         let mut steps = Vec::new();
         for name in self.names(place) {
             let subject = self.subject(place.namespace, &name);
-            let read =
-                object::read::<Value>(self.cluster, &subject, &secrets(), "application/json", self.deadline).await;
+            let read = object::read::<Value>(
+                self.cluster,
+                &subject,
+                &secrets(),
+                "application/json",
+                self.deadline,
+            )
+            .await;
             let ReadResult::There(secret) = read.map_err(failure)? else { return Ok(None) };
             let data = |key: &str| STANDARD.decode(secret["data"][key].as_str()?).ok();
             let Some(part) = data("steps") else { return Ok(None) };
@@ -129,10 +148,17 @@ impl RevisionStore<'_> {
     }
 
     /// Returns `None` if one of its Secrets is gone, or is not the one that the record names.
-    pub(crate) async fn read_source(&self, source: &StoredRevisionSource) -> Result<Option<v1::PlanSource>, Failure> {
+    pub(crate) async fn read_source(
+        &self,
+        source: &StoredRevisionSource,
+    ) -> Result<Option<v1::PlanSource>, Failure> {
         let decode = |content: RevisionContent| {
             let mut encoded = Vec::new();
-            zstd::Decoder::new(&*content.steps).ok()?.take(LARGEST_SOURCE).read_to_end(&mut encoded).ok()?;
+            zstd::Decoder::new(&*content.steps)
+                .ok()?
+                .take(LARGEST_SOURCE)
+                .read_to_end(&mut encoded)
+                .ok()?;
             if StoredRevisionSource::digest_of(&encoded) == source.digest {
                 v1::PlanSource::decode(&*encoded).ok()
             } else {
@@ -142,8 +168,9 @@ impl RevisionStore<'_> {
         Ok(self.read(source.place()).await?.and_then(decode))
     }
 
-    /// Returns the record without what the cluster has lost of its revisions; `None` if nothing is known to be lost. The older
-    /// revisions are looked for only if something of the applied or the newest one is.
+    /// Returns the record without what the cluster has lost of its revisions; `None` if nothing is
+    /// known to be lost. The older revisions are looked for only if something of the applied or the
+    /// newest one is.
     pub(crate) async fn without_lost(&self, record: &Deployment) -> Option<Deployment> {
         let in_use = record.applied().into_iter().chain(record.revisions.last());
         if self.lost(in_use).await.is_empty() {
@@ -153,13 +180,23 @@ impl RevisionStore<'_> {
         Some(record.without_lost(|place| lost.iter().any(|known| known.is_same(place))))
     }
 
-    async fn lost<'r>(&self, revisions: impl Iterator<Item = &'r Revision>) -> Vec<RevisionLocation<'r>> {
+    async fn lost<'r>(
+        &self,
+        revisions: impl Iterator<Item = &'r Revision>,
+    ) -> Vec<RevisionLocation<'r>> {
         let mut reads = Vec::new();
         for place in BTreeSet::from_iter(revisions.flat_map(Revision::places)) {
             reads.push(async move {
                 let name = self.names(place).pop()?;
                 let subject = self.subject(place.namespace, &name);
-                let read = object::read::<Bare>(self.cluster, &subject, &secrets(), METADATA_ONLY, self.deadline).await;
+                let read = object::read::<Bare>(
+                    self.cluster,
+                    &subject,
+                    &secrets(),
+                    METADATA_ONLY,
+                    self.deadline,
+                )
+                .await;
                 matches!(read, Ok(ReadResult::NotThere)).then_some(place)
             });
         }
@@ -170,13 +207,15 @@ impl RevisionStore<'_> {
         self.delete_named(place.namespace, self.names(place)).await
     }
 
-    /// Deletes all revisions of the design in a namespace, also those that no record names since a run or a Lease was lost.
+    /// Deletes all revisions of the design in a namespace, also those that no record names since a
+    /// run or a Lease was lost.
     pub(crate) async fn delete_all(&self, namespace: &str) -> Result<(), Failure> {
         let secrets = self.list(namespace).await.map_err(unlisted)?;
         self.delete_named(namespace, secrets.into_iter().map(|secret| secret.name).collect()).await
     }
 
-    /// Deletes the revisions of one deployment that are not among the `named` ones. Its last run has not recorded its end.
+    /// Deletes the revisions of one deployment that are not among the `named` ones. Its last run
+    /// has not recorded its end.
     pub(crate) async fn delete_unrecorded(
         &self,
         namespace: &str,
@@ -191,7 +230,8 @@ impl RevisionStore<'_> {
         let named: Vec<_> = named.iter().flat_map(|place| self.names(*place)).collect();
         let is_its_own = |secret: &Metadata| match secret.annotations.get(HOME) {
             Some(home) => *home == of.namespace,
-            // An earlier release has stored it, and one from before that run may be that of another copy.
+            // An earlier release has stored it, and one from before that run may be that of another
+            // copy.
             None => secret.creation_timestamp >= of.time,
         };
         secrets.retain(|secret| is_its_own(secret) && !named.contains(&secret.name));
@@ -200,8 +240,14 @@ impl RevisionStore<'_> {
 
     async fn list(&self, namespace: &str) -> Result<Vec<Metadata>, ListError> {
         let kind = Kind { api_version: "v1".into(), kind: "Secret".into(), resource: secrets() };
-        let mut found =
-            listing::labelled(self.cluster, &kind, namespace, (REVISION_OF, self.design), self.deadline).await?;
+        let mut found = listing::labelled(
+            self.cluster,
+            &kind,
+            namespace,
+            (REVISION_OF, self.design),
+            self.deadline,
+        )
+        .await?;
         found.retain(|secret| secret.name.starts_with(&lease::name_of(self.design)));
         Ok(found)
     }
@@ -223,13 +269,20 @@ impl RevisionStore<'_> {
         subject: &Subject<'_>,
         body: &Value,
     ) -> Result<(), Failure> {
-        let request = request.header(header::CONTENT_TYPE, "application/json").header(header::ACCEPT, METADATA_ONLY);
+        let request = request
+            .header(header::CONTENT_TYPE, "application/json")
+            .header(header::ACCEPT, METADATA_ONLY);
         let request = request.body(Body::from(body.to_string().into_bytes()));
         let request = request.map_err(|error| failure(classify::no_path(&error)))?;
         let resource = secrets();
-        let reply = self.cluster.send(request, &object::target(method, subject, &resource, 1), self.deadline).await;
-        let effect = if method == "DELETE" { RequestEffect::Deletes } else { RequestEffect::Writes };
-        let reply = reply.map_err(|why| failure(classify::classify_no_response(subject, effect, &why)))?;
+        let reply = self
+            .cluster
+            .send(request, &object::target(method, subject, &resource, 1), self.deadline)
+            .await;
+        let effect =
+            if method == "DELETE" { RequestEffect::Deletes } else { RequestEffect::Writes };
+        let reply =
+            reply.map_err(|why| failure(classify::classify_no_response(subject, effect, &why)))?;
         if reply.status.is_success() || reply.status == as_good {
             return Ok(());
         }
@@ -239,8 +292,13 @@ impl RevisionStore<'_> {
     }
 }
 
-/// Returns the values that were encrypted for any revision of a deployment, as far as they can be read.
-pub(crate) async fn secret_values(cluster: &Cluster, deployment: &Deployment, deadline: Instant) -> Vec<String> {
+/// Returns the values that were encrypted for any revision of a deployment, as far as they can be
+/// read.
+pub(crate) async fn secret_values(
+    cluster: &Cluster,
+    deployment: &Deployment,
+    deadline: Instant,
+) -> Vec<String> {
     let revisions = RevisionStore { cluster, design: &deployment.design, deadline };
     let mut reads = Vec::new();
     for source in deployment.revisions.iter().filter_map(|revision| revision.source.as_ref()) {
@@ -248,7 +306,13 @@ pub(crate) async fn secret_values(cluster: &Cluster, deployment: &Deployment, de
             reads.push(revisions.read_source(source));
         }
     }
-    join_all(reads).await.into_iter().flatten().flatten().flat_map(|source| source.secret_values).collect()
+    join_all(reads)
+        .await
+        .into_iter()
+        .flatten()
+        .flatten()
+        .flat_map(|source| source.secret_values)
+        .collect()
 }
 
 fn unlisted(why: ListError) -> Failure {

@@ -10,7 +10,11 @@ use super::Cluster;
 use crate::kubernetes::client::RequestTarget;
 
 /// Returns whether the credentials may make such a request; `None` if there is no answer.
-pub(crate) async fn allow(cluster: &Cluster, request: ResourceAttributes, deadline: Instant) -> Option<bool> {
+pub(crate) async fn allow(
+    cluster: &Cluster,
+    request: ResourceAttributes,
+    deadline: Instant,
+) -> Option<bool> {
     let review = json!({
         "apiVersion": "authorization.k8s.io/v1",
         "kind": "SelfSubjectAccessReview",
@@ -20,7 +24,11 @@ pub(crate) async fn allow(cluster: &Cluster, request: ResourceAttributes, deadli
         .header(header::CONTENT_TYPE, "application/json")
         .body(Body::from(review.to_string().into_bytes()))
         .ok()?;
-    let target = RequestTarget { method: "POST", resource: "selfsubjectaccessreviews", ..RequestTarget::default() };
+    let target = RequestTarget {
+        method: "POST",
+        resource: "selfsubjectaccessreviews",
+        ..RequestTarget::default()
+    };
     let reply = cluster.send(request, &target, deadline).await.ok()?;
     serde_json::from_slice::<Value>(&reply.body).ok()?["status"]["allowed"].as_bool()
 }

@@ -1,5 +1,5 @@
-//! The latest state of the objects of a design. There is one watch per kind and namespace, shared by all waits, or one per kind
-//! over all namespaces if there are many.
+//! The latest state of the objects of a design. There is one watch per kind and namespace, shared
+//! by all waits, or one per kind over all namespaces if there are many.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +14,9 @@ use super::{
     Cluster,
     watch::{self, ObjectEvent, WatchSelector, WatchStart},
 };
-use crate::{in_use::InUse, kubernetes::client::discovery::Resource, policy::responses::classify::Subject};
+use crate::{
+    in_use::InUse, kubernetes::client::discovery::Resource, policy::responses::classify::Subject,
+};
 
 /// Number of watches of a kind in single namespaces before the kind is watched over all namespaces.
 const NAMESPACES: usize = 10;
@@ -74,15 +76,17 @@ pub(super) struct Looks {
 }
 
 impl Looks {
-    /// Reports whether the watch covers all namespaces. If it is refused, a new subscription may succeed with a watch of one
-    /// namespace.
+    /// Reports whether the watch covers all namespaces. If it is refused, a new subscription may
+    /// succeed with a watch of one namespace.
     pub(super) fn is_wide(&self) -> bool {
         self.is_wide
     }
 
     /// Waits for the next state of the object. The first call returns the current one.
     pub(super) async fn next(&mut self) -> WatchedObjectState {
-        if !std::mem::take(&mut self.fresh) && !matches!(*self.seen.borrow(), WatchedObjectState::Refused) {
+        if !std::mem::take(&mut self.fresh)
+            && !matches!(*self.seen.borrow(), WatchedObjectState::Refused)
+        {
             // This cannot fail: the sender lives as long as the watch, which `self` holds.
             self.seen.changed().await.ok();
         }
@@ -111,14 +115,20 @@ impl Watches {
                 return ObjectWatch::none();
             }
             let refused = is_wide.then(|| (self.narrow.clone(), kind));
-            ObjectWatch::open(cluster, &Subject { namespace: watched, ..subject.clone() }, resource, selector, refused)
+            ObjectWatch::open(
+                cluster,
+                &Subject { namespace: watched, ..subject.clone() },
+                resource,
+                selector,
+                refused,
+            )
         });
         let seen = lock(&watch.objects).entry((namespace, subject.name)).subscribe();
         Looks { seen, fresh: true, is_wide, _watch: watch }
     }
 
-    /// Reports whether one watch over all namespaces should replace further ones: there are many, and it is not known to be
-    /// forbidden.
+    /// Reports whether one watch over all namespaces should replace further ones: there are many,
+    /// and it is not known to be forbidden.
     fn has_many(&self, kind: &WatchedKind) -> bool {
         self.open.count(|(its, namespace)| its == kind && !namespace.is_empty()) >= NAMESPACES
             && !self.narrow.lock().expect("nothing panics while it holds the lock").contains(kind)
@@ -129,12 +139,16 @@ impl ObjectWatch {
     /// Returns a watch that is refused, so callers read their objects instead.
     fn none() -> Self {
         Self {
-            objects: Arc::new(Mutex::new(WatchedObjects { refused: true, ..WatchedObjects::default() })),
+            objects: Arc::new(Mutex::new(WatchedObjects {
+                refused: true,
+                ..WatchedObjects::default()
+            })),
             _task: None,
         }
     }
 
-    /// Watches the kind in the subject's namespace, or in all if that is empty. If it is refused, records the kind in `refused`.
+    /// Watches the kind in the subject's namespace, or in all if that is empty. If it is refused,
+    /// records the kind in `refused`.
     fn open(
         cluster: &Cluster,
         subject: &Subject<'_>,
@@ -155,12 +169,24 @@ impl ObjectWatch {
             }
             ObjectEvent::Ended => {
                 if let Some((narrow, kind)) = &refused {
-                    narrow.lock().expect("nothing panics while it holds the lock").insert(kind.clone());
+                    narrow
+                        .lock()
+                        .expect("nothing panics while it holds the lock")
+                        .insert(kind.clone());
                 }
                 lock(&seen).refuse();
             }
         };
-        Self { objects, _task: Some(watch::spawn(cluster, subject, resource, WatchStart::Current(selector), on_event)) }
+        Self {
+            objects,
+            _task: Some(watch::spawn(
+                cluster,
+                subject,
+                resource,
+                WatchStart::Current(selector),
+                on_event,
+            )),
+        }
     }
 }
 
@@ -181,8 +207,11 @@ impl WatchedObjects {
     }
 
     fn entry(&mut self, (namespace, name): (&str, &str)) -> &Sender<WatchedObjectState> {
-        let first = if self.refused { WatchedObjectState::Refused } else { WatchedObjectState::Nothing };
-        self.seen.entry((namespace.to_owned(), name.to_owned())).or_insert_with(|| Sender::new(first))
+        let first =
+            if self.refused { WatchedObjectState::Refused } else { WatchedObjectState::Nothing };
+        self.seen
+            .entry((namespace.to_owned(), name.to_owned()))
+            .or_insert_with(|| Sender::new(first))
     }
 }
 

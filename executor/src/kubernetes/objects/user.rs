@@ -9,7 +9,8 @@ use tokio::time::{Duration, Instant};
 use super::Cluster;
 use crate::{kubernetes::client::RequestTarget, plan::removal::KubernetesUser};
 
-/// The response only decides an order and names a caller, so a cluster that is down must not hold up the others for long.
+/// The response only decides an order and names a caller, so a cluster that is down must not hold
+/// up the others for long.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Cluster {
@@ -18,18 +19,29 @@ impl Cluster {
         self.user.get()?.as_ref()
     }
 
-    /// Returns the run's user; `None` if the API server does not respond, or is older than Kubernetes 1.28.
+    /// Returns the run's user; `None` if the API server does not respond, or is older than
+    /// Kubernetes 1.28.
     pub(crate) async fn user(&self) -> Option<&KubernetesUser> {
         let ask = async || {
             let api_version = "authentication.k8s.io/v1";
             let kind = "SelfSubjectReview";
             let resource = "selfsubjectreviews";
-            let body = Body::from(json!({"apiVersion": api_version, "kind": kind}).to_string().into_bytes());
+            let body = Body::from(
+                json!({"apiVersion": api_version, "kind": kind}).to_string().into_bytes(),
+            );
             let request = Request::post(format!("/apis/{api_version}/{resource}"));
-            let request = request.header(header::CONTENT_TYPE, "application/json").body(body).ok()?;
-            let target = RequestTarget { method: "POST", resource, api_version, kind, ..RequestTarget::default() };
+            let request =
+                request.header(header::CONTENT_TYPE, "application/json").body(body).ok()?;
+            let target = RequestTarget {
+                method: "POST",
+                resource,
+                api_version,
+                kind,
+                ..RequestTarget::default()
+            };
             let reply = self.send(request, &target, Instant::now() + TIMEOUT).await.ok()?;
-            let review: Value = serde_json::from_slice(&reply.body).ok().filter(|_| reply.status.is_success())?;
+            let review: Value =
+                serde_json::from_slice(&reply.body).ok().filter(|_| reply.status.is_success())?;
             KubernetesUser::deserialize(&review["status"]["userInfo"]).ok()
         };
         self.user.get_or_init(ask).await.as_ref()

@@ -1,7 +1,7 @@
 //! The watch loop: opens a watch, passes its events on, and opens it again after an interruption.
 //!
-//! Watches have their own connection: an API server accepts a hundred concurrent requests per connection, and long-running
-//! watches would hold up writes.
+//! Watches have their own connection: an API server accepts a hundred concurrent requests per
+//! connection, and long-running watches would hold up writes.
 
 use futures::TryStreamExt;
 use http::{HeaderMap, HeaderValue, Request, header};
@@ -21,20 +21,23 @@ use crate::{
     wire::IdentityItem,
 };
 
-/// Minimum time between two openings of a watch, so that a server that closes each one is not overloaded.
+/// Minimum time between two openings of a watch, so that a server that closes each one is not
+/// overloaded.
 const BETWEEN_OPENINGS: Duration = Duration::from_secs(1);
 /// Time limit for opening a watch, with the pauses that a server may ask for.
 const LONGEST_OPENING: Duration = Duration::from_secs(80);
-/// Time without an event after which a watch of the current objects is opened again. A dead connection cannot be distinguished
-/// from a quiet cluster.
+/// Time without an event after which a watch of the current objects is opened again. A dead
+/// connection cannot be distinguished from a quiet cluster.
 const LONGEST_SILENCE: Duration = Duration::from_secs(10);
 
 /// Where a watch begins, and begins again after an interruption.
 pub(super) enum WatchStart {
-    /// With the current objects that are selected. This needs no separate list and no resource version that could have expired
-    /// (Kubernetes API concepts, "Get state and start at most recent").
+    /// With the current objects that are selected. This needs no separate list and no resource
+    /// version that could have expired (Kubernetes API concepts, "Get state and start at most
+    /// recent").
     Current(WatchSelector),
-    /// After a resource version, with all objects of the kind. No event is missed: if one may have been, the watch ends.
+    /// After a resource version, with all objects of the kind. No event is missed: if one may have
+    /// been, the watch ends.
     After(String),
 }
 
@@ -86,7 +89,11 @@ impl WatchStart {
         let escaped = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
         let start = match self {
             Self::Current(WatchSelector::Design(id)) => {
-                format!("labelSelector={}%3D{}", escaped(object::DESIGN_LABEL), escaped(id.as_str()))
+                format!(
+                    "labelSelector={}%3D{}",
+                    escaped(object::DESIGN_LABEL),
+                    escaped(id.as_str())
+                )
             }
             Self::Current(WatchSelector::Name(name)) => {
                 format!("fieldSelector=metadata.name%3D{}", escaped(name.as_str()))
@@ -120,7 +127,8 @@ impl WatchStart {
     }
 }
 
-/// Watches the subject's kind in its namespace, or in all if that is empty, until the returned task is dropped.
+/// Watches the subject's kind in its namespace, or in all if that is empty, until the returned task
+/// is dropped.
 pub(super) fn spawn<T: WatchedObject>(
     cluster: &Cluster,
     subject: &Subject<'_>,
@@ -130,7 +138,8 @@ pub(super) fn spawn<T: WatchedObject>(
 ) -> AbortOnDropHandle<()> {
     let path = object::collection(subject.api_version, resource, subject.namespace);
     let target = RequestTarget { name: "", ..object::target("WATCH", subject, resource, 1) };
-    let span = cluster.span(&target, &format!("{path}?{}", start.query()).parse().unwrap_or_default());
+    let span =
+        cluster.span(&target, &format!("{path}?{}", start.query()).parse().unwrap_or_default());
     let mut headers = HeaderMap::new();
     headers.insert(header::ACCEPT, HeaderValue::from_static(T::ACCEPT));
     telemetry::inject(&span, &mut headers);
@@ -154,7 +163,9 @@ async fn follow<T: WatchedObject>(
             Ok(Ok(events)) => {
                 let mut events = std::pin::pin!(events);
                 // On an error, a timeout or the end of the stream, the watch is opened again.
-                while let Ok(Ok(Some(event))) = timeout(start.longest_silence(), events.try_next()).await {
+                while let Ok(Ok(Some(event))) =
+                    timeout(start.longest_silence(), events.try_next()).await
+                {
                     match event {
                         WatchEvent::Added(object) | WatchEvent::Modified(object) => {
                             start.advance_to(object.resource_version());
@@ -164,7 +175,9 @@ async fn follow<T: WatchedObject>(
                             start.advance_to(object.resource_version());
                             on_event(ObjectEvent::Deleted(object));
                         }
-                        WatchEvent::Bookmark(bookmark) => start.advance_to(&bookmark.metadata.resource_version),
+                        WatchEvent::Bookmark(bookmark) => {
+                            start.advance_to(&bookmark.metadata.resource_version)
+                        }
                         // The version has expired, or the server has lost events.
                         WatchEvent::Error(_) if matches!(start, WatchStart::After(_)) => {
                             return on_event(ObjectEvent::Ended);
@@ -200,27 +213,42 @@ mod tests {
     }
 
     fn stream(events: &[(&str, Value)]) -> (u16, String) {
-        (200, events.iter().map(|(kind, object)| json!({"type": kind, "object": object}).to_string() + "\n").collect())
+        (
+            200,
+            events
+                .iter()
+                .map(|(kind, object)| json!({"type": kind, "object": object}).to_string() + "\n")
+                .collect(),
+        )
     }
 
     fn status(code: u16) -> Value {
         json!({"kind": "Status", "status": "Failure", "code": code})
     }
 
-    /// Follows a watch whose openings get `responses`. Returns the last parameter of each opening, and the events.
-    async fn followed(start: WatchStart, responses: Vec<(u16, String)>) -> (Vec<String>, Vec<ObjectEvent<Value>>) {
+    /// Follows a watch whose openings get `responses`. Returns the last parameter of each opening,
+    /// and the events.
+    async fn followed(
+        start: WatchStart,
+        responses: Vec<(u16, String)>,
+    ) -> (Vec<String>, Vec<ObjectEvent<Value>>) {
         let asked = Arc::new(Mutex::new(Vec::new()));
         let mut events = Vec::new();
         let noted = asked.clone();
         let mut responses = responses.into_iter();
         let server = tower::service_fn(move |request: Request<Body>| {
-            noted.lock().unwrap().push(request.uri().query().unwrap().rsplit('&').next().unwrap().to_owned());
+            noted
+                .lock()
+                .unwrap()
+                .push(request.uri().query().unwrap().rsplit('&').next().unwrap().to_owned());
             let (code, body) = responses.next().expect("the watch has ended");
-            let response = http::Response::builder().status(code).body(Body::from(body.into_bytes())).unwrap();
+            let response =
+                http::Response::builder().status(code).body(Body::from(body.into_bytes())).unwrap();
             std::future::ready(Ok::<_, Infallible>(response))
         });
         let client = kube::Client::new(server, "default");
-        follow(client, "/api/v1/pods".into(), HeaderMap::new(), start, |event| events.push(event)).await;
+        follow(client, "/api/v1/pods".into(), HeaderMap::new(), start, |event| events.push(event))
+            .await;
         let asked = asked.lock().unwrap().clone();
         (asked, events)
     }
@@ -235,7 +263,10 @@ mod tests {
         ];
         let (asked, events) = followed(WatchStart::After("1".into()), responses).await;
         assert_eq!(asked, [1, 3, 3, 7].map(|version| format!("resourceVersion={version}")));
-        assert_eq!(events, [ObjectEvent::Changed(at("2")), ObjectEvent::Deleted(at("3")), ObjectEvent::Ended]);
+        assert_eq!(
+            events,
+            [ObjectEvent::Changed(at("2")), ObjectEvent::Deleted(at("3")), ObjectEvent::Ended]
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -246,8 +277,12 @@ mod tests {
             stream(&[("ADDED", at("3"))]),
             (403, status(403).to_string()),
         ];
-        let (asked, events) = followed(WatchStart::Current(WatchSelector::Design("a&b".into())), responses).await;
+        let (asked, events) =
+            followed(WatchStart::Current(WatchSelector::Design("a&b".into())), responses).await;
         assert_eq!(asked, ["labelSelector=design%2Emeshery%2Eio%2Fid%3Da%26b"; 4]);
-        assert_eq!(events, [ObjectEvent::Changed(at("2")), ObjectEvent::Changed(at("3")), ObjectEvent::Ended]);
+        assert_eq!(
+            events,
+            [ObjectEvent::Changed(at("2")), ObjectEvent::Changed(at("3")), ObjectEvent::Ended]
+        );
     }
 }

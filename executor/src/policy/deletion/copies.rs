@@ -1,7 +1,8 @@
 //! Tells a second copy of a design from the same deployment, made with another default namespace.
 //!
-//! The default namespace is all that tells two copies without instance names apart. But it comes from each person's kubeconfig,
-//! and means nothing to a design whose objects all name their namespace.
+//! The default namespace is all that tells two copies without instance names apart. But it comes
+//! from each person's kubeconfig, and means nothing to a design whose objects all name their
+//! namespace.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -15,26 +16,41 @@ pub(crate) struct ExistingObject<'a> {
     pub(crate) is_elsewhere: bool,
 }
 
-/// Returns the other default namespaces that stand for this same deployment. `own` is that of the run, and `planned` are the
-/// namespaces of the plan's objects. When in doubt, it is a second copy.
-pub(super) fn same_deployments(own: &str, planned: &HashSet<&str>, found: &[ExistingObject<'_>]) -> BTreeSet<String> {
-    // Objects outside the run's default namespace may be what two copies share, so they prove something only if there are no others.
-    let witnesses =
-        found.iter().filter(|object| object.is_planned && (object.namespace == own || !planned.contains(own)));
+/// Returns the other default namespaces that stand for this same deployment. `own` is that of the
+/// run, and `planned` are the namespaces of the plan's objects. When in doubt, it is a second copy.
+pub(super) fn same_deployments(
+    own: &str,
+    planned: &HashSet<&str>,
+    found: &[ExistingObject<'_>],
+) -> BTreeSet<String> {
+    // Objects outside the run's default namespace may be what two copies share, so they prove
+    // something only if there are no others.
+    let witnesses = found
+        .iter()
+        .filter(|object| object.is_planned && (object.namespace == own || !planned.contains(own)));
     let candidates: BTreeSet<_> =
         witnesses.flat_map(|witness| &witness.defaults).filter(|other| *other != own).collect();
-    let shows_a_copy = |other: &String, object: &ExistingObject<'_>| match object.defaults.contains(other) {
-        true => object.is_elsewhere || (object.namespace == other && !planned.contains(object.namespace)),
-        false => object.namespace == own,
-    };
-    candidates.into_iter().filter(|other| !found.iter().any(|object| shows_a_copy(other, object))).cloned().collect()
+    let shows_a_copy =
+        |other: &String, object: &ExistingObject<'_>| match object.defaults.contains(other) {
+            true => {
+                object.is_elsewhere
+                    || (object.namespace == other && !planned.contains(object.namespace))
+            }
+            false => object.namespace == own,
+        };
+    candidates
+        .into_iter()
+        .filter(|other| !found.iter().any(|object| shows_a_copy(other, object)))
+        .cloned()
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Each object is its namespace, its default namespaces, and `planned`, `dropped` or `elsewhere`. The run's default is `prod`.
+    /// Each object is its namespace, its default namespaces, and `planned`, `dropped` or
+    /// `elsewhere`. The run's default is `prod`.
     fn same(planned: &[&str], found: &[(&str, &str, &str)]) -> Vec<String> {
         let found = found.iter().map(|&(namespace, defaults, role)| ExistingObject {
             namespace,
@@ -42,25 +58,39 @@ mod tests {
             is_planned: role == "planned",
             is_elsewhere: role == "elsewhere",
         });
-        same_deployments("prod", &planned.iter().copied().collect(), &found.collect::<Vec<_>>()).into_iter().collect()
+        same_deployments("prod", &planned.iter().copied().collect(), &found.collect::<Vec<_>>())
+            .into_iter()
+            .collect()
     }
 
     #[test]
     fn default_namespace_means_nothing_if_all_objects_name_theirs() {
-        assert_eq!(same(&["shop"], &[("shop", "shop", "planned"), ("shop", "shop", "dropped")]), ["shop"]);
-        assert_eq!(same(&["prod"], &[("prod", "ada,prod", "planned"), ("prod", "ada", "dropped")]), ["ada"]);
+        assert_eq!(
+            same(&["shop"], &[("shop", "shop", "planned"), ("shop", "shop", "dropped")]),
+            ["shop"]
+        );
+        assert_eq!(
+            same(&["prod"], &[("prod", "ada,prod", "planned"), ("prod", "ada", "dropped")]),
+            ["ada"]
+        );
     }
 
     #[test]
     fn any_sign_of_a_second_copy_keeps_the_two_apart() {
         let shared = ("monitoring", "prod,test", "planned");
         for (planned, found) in [
-            (&["prod", "monitoring"][..], &[shared, ("prod", "prod", "planned"), ("test", "test", "elsewhere")][..]),
+            (
+                &["prod", "monitoring"][..],
+                &[shared, ("prod", "prod", "planned"), ("test", "test", "elsewhere")][..],
+            ),
             // The run's own copy is gone already, or has never been there.
             (&["prod", "monitoring"], &[shared]),
             // The plan has dropped all that goes into the default namespace.
             (&["monitoring"], &[shared, ("test", "test", "dropped")]),
-            (&["monitoring", "test"], &[shared, ("prod", "prod", "dropped"), ("test", "test", "dropped")]),
+            (
+                &["monitoring", "test"],
+                &[shared, ("prod", "prod", "dropped"), ("test", "test", "dropped")],
+            ),
             (&["monitoring", "test"], &[shared, ("test", "test", "elsewhere")]),
             (&[], &[("shop", "shop", "dropped")]),
         ] {

@@ -1,6 +1,8 @@
-//! Decides what becomes of the object that has the name of a hook, before the hook runs and after it.
+//! Decides what becomes of the object that has the name of a hook, before the hook runs and after
+//! it.
 //!
-//! Helm deletes whatever has the name. Here, nothing is deleted that holds data, is asked to be kept, or belongs to others.
+//! Helm deletes whatever has the name. Here, nothing is deleted that holds data, is asked to be
+//! kept, or belongs to others.
 
 use switchyard_proto::{
     derived,
@@ -98,7 +100,9 @@ pub(crate) fn treatment(facts: HookDeletionFacts, present: Option<Present>) -> H
     match (whose, facts.kind) {
         (HookObjectOwner::ThisRun, _) => HookTreatment::Await,
         _ if is_held => HookTreatment::Leave("its object is paused or create-only"),
-        (HookObjectOwner::Others, _) if facts.stands_in => HookTreatment::Leave("an object of others has its name"),
+        (HookObjectOwner::Others, _) if facts.stands_in => {
+            HookTreatment::Leave("an object of others has its name")
+        }
         (HookObjectOwner::Others, HookKind::Data) => HookTreatment::Leave("it exists already"),
         (HookObjectOwner::Others, _) if !facts.takes_over => HookTreatment::Refuse,
         (HookObjectOwner::Ordinary, _) if facts.spares_ordinary => {
@@ -108,14 +112,17 @@ pub(crate) fn treatment(facts: HookDeletionFacts, present: Option<Present>) -> H
         (_, HookKind::Secret) if facts.is_repeated => {
             HookTreatment::Leave("the objects of the unfinished install may use it")
         }
-        (_, HookKind::Secret | HookKind::Other) if facts.deletes_before && !facts.is_kept && !facts.stands_in => {
+        (_, HookKind::Secret | HookKind::Other)
+            if facts.deletes_before && !facts.is_kept && !facts.stands_in =>
+        {
             HookTreatment::Replace
         }
         _ => HookTreatment::Apply,
     }
 }
 
-/// Reports whether the hook's delete policy applies once it has run. `is_new` states whether the run has created the object.
+/// Reports whether the hook's delete policy applies once it has run. `is_new` states whether the
+/// run has created the object.
 pub(crate) fn may_delete_after(facts: HookDeletionFacts, is_new: bool, is_crd: bool) -> bool {
     match facts.kind {
         HookKind::Task => true,
@@ -126,7 +133,8 @@ pub(crate) fn may_delete_after(facts: HookDeletionFacts, is_new: bool, is_crd: b
 }
 
 impl Permit {
-    /// Returns the permit for the object of a hook that this module lets go, or for the record of the hooks.
+    /// Returns the permit for the object of a hook that this module lets go, or for the record of
+    /// the hooks.
     pub(crate) fn of_hook(uid: &str) -> Self {
         Self { uid: uid.to_owned(), resource_version: None }
     }
@@ -137,7 +145,8 @@ impl Live<'_> {
         self.metadata.annotations.get(key).map(String::as_str)
     }
 
-    /// Reports whether the object was deployed from the manifest of a hook: as one or, by an earlier release, as an ordinary object.
+    /// Reports whether the object was deployed from the manifest of a hook: as one or, by an
+    /// earlier release, as an ordinary object.
     pub(crate) fn is_hook(&self) -> bool {
         let is_of_manifest = |id: &str| {
             let metadata = self.metadata;
@@ -155,20 +164,22 @@ impl Live<'_> {
         owner(self.metadata, &instance.id) == Owner::Ours && self.is_hook()
     }
 
-    /// Reports whether the object is a record that may go with its namespace. The Lease of another design only describes objects,
-    /// which keep the namespace themselves if there are any.
+    /// Reports whether the object is a record that may go with its namespace. The Lease of another
+    /// design only describes objects, which keep the namespace themselves if there are any.
     pub(crate) fn is_record_of(&self, instance: &Instance) -> bool {
         let labels = &self.metadata.labels;
         [RECORD_OF, REVISION_OF].iter().any(|label| labels.get(*label) == Some(&instance.id))
             || (self.kind == "Lease" && labels.contains_key(BESIDE_OBJECTS))
     }
 
-    /// Reports whether the object has the design's label from a run, and not from a controller that copies labels.
+    /// Reports whether the object has the design's label from a run, and not from a controller that
+    /// copies labels.
     pub(crate) fn is_labelled_by(&self, instance: &Instance) -> bool {
         let metadata = self.metadata;
         let is_derived = !metadata.owner_references.is_empty()
             || (self.kind == "Endpoints" && !metadata.annotations.contains_key(COMPONENT_ID));
-        owner(metadata, &instance.id) == Owner::Ours && (instance.has_applied(metadata) || !is_derived)
+        owner(metadata, &instance.id) == Owner::Ours
+            && (instance.has_applied(metadata) || !is_derived)
     }
 
     /// Reports whether the object has a keep annotation of any tool.
@@ -176,13 +187,16 @@ impl Live<'_> {
         self.keep(DeletionTrigger { is_dropped: true, undeploys: true }).is_some()
     }
 
-    /// Returns whose the object is, to the hook that has its name. `run` is the value of [`RUN`] for that hook.
+    /// Returns whose the object is, to the hook that has its name. `run` is the value of [`RUN`]
+    /// for that hook.
     pub(crate) fn whose(&self, instance: &Instance, run: &str) -> HookObjectOwner {
         match owner(self.metadata, &instance.id) {
             Owner::Ours if self.annotation(RUN) == Some(run) => HookObjectOwner::ThisRun,
             Owner::Ours | Owner::Nobody if self.is_hook() => HookObjectOwner::Hook,
             Owner::Ours => HookObjectOwner::Ordinary,
-            Owner::Nobody if helm::Release::of(self.metadata).is_some_and(|release| release.is(instance)) => {
+            Owner::Nobody
+                if helm::Release::of(self.metadata).is_some_and(|release| release.is(instance)) =>
+            {
                 HookObjectOwner::Ordinary
             }
             Owner::Nobody | Owner::Design(_) => HookObjectOwner::Others,
@@ -197,22 +211,60 @@ mod tests {
     use super::*;
 
     proptest! {
-        #![proptest_config(ProptestConfig { cases: 4096, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+        #![
+            proptest_config(
+                ProptestConfig {
+                    cases: 4096,
+                    rng_seed: RngSeed::Fixed(1),
+                    failure_persistence: None,
+                    ..ProptestConfig::default()
+                }
+            )
+        ]
 
         #[test]
         fn hook_loses_nothing_and_its_job_always_runs_anew(
             kind in select(vec![HookKind::Task, HookKind::Data, HookKind::Secret, HookKind::Other]),
-            whose in select(vec![HookObjectOwner::ThisRun, HookObjectOwner::Hook, HookObjectOwner::Ordinary, HookObjectOwner::Others]),
-            [deletes_before, is_kept, stands_in, spares_ordinary, is_repeated, takes_over, is_held] in any::<[bool; 7]>(),
+            whose in select(
+                vec![
+                    HookObjectOwner::ThisRun,
+                    HookObjectOwner::Hook,
+                    HookObjectOwner::Ordinary,
+                    HookObjectOwner::Others,
+                ]
+            ),
+            [
+                deletes_before,
+                is_kept,
+                stands_in,
+                spares_ordinary,
+                is_repeated,
+                takes_over,
+                is_held,
+            ] in any::<[bool; 7]>(),
         ) {
-            let facts = HookDeletionFacts { kind, deletes_before, is_kept, stands_in, spares_ordinary, is_repeated, takes_over };
+            let facts = HookDeletionFacts {
+                kind,
+                deletes_before,
+                is_kept,
+                stands_in,
+                spares_ordinary,
+                is_repeated,
+                takes_over,
+            };
             let treated = treatment(facts, Some(Present { whose, is_held }));
             if matches!(treated, HookTreatment::Apply | HookTreatment::Replace) {
-                prop_assert!(!is_held && whose != HookObjectOwner::ThisRun && (whose != HookObjectOwner::Others || takes_over));
+                prop_assert!(
+                    !is_held && whose != HookObjectOwner::ThisRun && (
+                        whose != HookObjectOwner::Others || takes_over
+                    )
+                );
                 prop_assert!(!(kind == HookKind::Secret && is_repeated));
                 prop_assert!(!(whose == HookObjectOwner::Ordinary && spares_ordinary));
             }
-            if kind != HookKind::Task && (treated == HookTreatment::Replace || may_delete_after(facts, false, false)) {
+            if kind != HookKind::Task && (
+                treated == HookTreatment::Replace || may_delete_after(facts, false, false)
+            ) {
                 prop_assert!(kind != HookKind::Data && !is_kept && !stands_in);
             }
             if kind == HookKind::Task && whose == HookObjectOwner::Hook && !is_held {

@@ -1,12 +1,13 @@
-//! Collects the facts about one object from the plan and the state of the run, and records what became of the object.
+//! Collects the facts about one object from the plan and the state of the run, and records what
+//! became of the object.
 
 use serde::Deserialize;
 use serde_json::Value;
 use switchyard_proto::v1::{Existing, KeepReason};
 
 use super::{
-    Contents, DeletionDecision, DeletionFacts, DependentObject, Exit, KeepDecision, Live, PlanRelation, Plausible,
-    Stay, decide,
+    Contents, DeletionDecision, DeletionFacts, DependentObject, Exit, KeepDecision, Live,
+    PlanRelation, Plausible, Stay, decide,
     keep::{self, DeletionTrigger},
     state::{ClusterDeletionState, DeletionKey, DeletionState, to_delete_later},
 };
@@ -77,7 +78,9 @@ impl DeletionJudge<'_> {
         let metadata = object.metadata;
         let role = match self.step.map(|step| &plan.steps[step]) {
             Some(step) => PlanRelation::Planned {
-                keep: step.object_on(self.at).and_then(|planned| declared_keep(planned, self.trigger())),
+                keep: step
+                    .object_on(self.at)
+                    .and_then(|planned| declared_keep(planned, self.trigger())),
                 by_adapter: step.first().adapter().is_some(),
                 shares: plan.options.existing == Existing::Share,
             },
@@ -93,13 +96,19 @@ impl DeletionJudge<'_> {
                 hold: state.hold.as_ref(),
             },
         };
-        // A rollback deletes only what the run has created, and a recreation only what it creates again.
+        // A rollback deletes only what the run has created, and a recreation only what it creates
+        // again.
         let is_deployed = self.step.is_some() && !plan.undeploys();
-        let tracked = state.tracked_deployment.as_deref().filter(|_| !metadata.annotations.contains_key(TRACKING));
+        let tracked = state
+            .tracked_deployment
+            .as_deref()
+            .filter(|_| !metadata.annotations.contains_key(TRACKING));
         let unrecorded_user = state.untracked_deployment.as_deref().or(tracked);
-        let unrecorded_user = unrecorded_user.filter(|_| !is_deployed && metadata.namespace.is_empty());
+        let unrecorded_user =
+            unrecorded_user.filter(|_| !is_deployed && metadata.namespace.is_empty());
         let by_pods = object.name().and_then(|name| state.by_pods.get(&name)).cloned();
-        let need = self.need(&clusters, object).into_iter().chain(by_pods).max_by_key(|need| need.stay);
+        let need =
+            self.need(&clusters, object).into_iter().chain(by_pods).max_by_key(|need| need.stay);
         let is_create_only = || {
             let planned = self.step.and_then(|step| plan.steps[step].object_on(self.at));
             planned.is_some_and(|planned| Policy::of(&planned.manifest).is_create_only)
@@ -109,28 +118,46 @@ impl DeletionJudge<'_> {
         let keeps_objects = plan.options.keep_objects;
         match decide(
             object,
-            &DeletionFacts { instance, same, trigger, keeps_objects, role, unrecorded_user, need, contents },
+            &DeletionFacts {
+                instance,
+                same,
+                trigger,
+                keeps_objects,
+                role,
+                unrecorded_user,
+                need,
+                contents,
+            },
         ) {
             // A deployment accepts such an object without adopting it.
-            DeletionDecision::Keep(kept) if kept.reason == KeepReason::NotOurs && is_create_only() => {
+            DeletionDecision::Keep(kept)
+                if kept.reason == KeepReason::NotOurs && is_create_only() =>
+            {
                 DeletionDecision::Keep(KeepDecision { failure: None, ..kept })
             }
             decision => decision,
         }
     }
 
-    fn need(&self, clusters: &Clusters<ClusterDeletionState>, object: Live<'_>) -> Option<DependentObject> {
+    fn need(
+        &self,
+        clusters: &Clusters<ClusterDeletionState>,
+        object: Live<'_>,
+    ) -> Option<DependentObject> {
         let steps = &self.state.plan.steps;
-        let is_own_right = self.state.own_rights.get().is_some_and(|own| own.include(object.to_remove()));
+        let is_own_right =
+            self.state.own_rights.get().is_some_and(|own| own.include(object.to_remove()));
         let roles = [
             (may_serve_an_operator(object.api_version, object.kind), DeletionKey::Operators),
             (is_own_right, DeletionKey::OwnRights),
         ];
         let roles = roles.into_iter().filter_map(|(has, key)| has.then_some(key));
         if self.step.is_some() && !self.state.plan.undeploys() {
-            // The order of a rollback keeps what an object uses that was not reverted, and a recreated object is back at once.
-            let needs =
-                roles.filter(|_| self.state.is_rolling_back()).filter_map(|key| clusters[self.at].needs.get(&key));
+            // The order of a rollback keeps what an object uses that was not reverted, and a
+            // recreated object is back at once.
+            let needs = roles
+                .filter(|_| self.state.is_rolling_back())
+                .filter_map(|key| clusters[self.at].needs.get(&key));
             return needs.max_by_key(|need| need.stay).cloned();
         }
         if let Some(by) = self.step.and_then(|step| self.state.withheld_by(clusters, step)) {
@@ -141,7 +168,8 @@ impl DeletionJudge<'_> {
         }
         let (component, _) = object.component(&self.instance().id);
         let dropped = self.step.is_none().then(|| DeletionKey::DroppedComponent(component.clone()));
-        let keys = object.keys().chain(dropped).chain(roles).chain([DeletionKey::Component(component)]);
+        let keys =
+            object.keys().chain(dropped).chain(roles).chain([DeletionKey::Component(component)]);
         let here = keys.filter_map(|key| clusters[self.at].needs.get(&key));
         let of_dependents = self.step.iter().flat_map(|&step| {
             steps[step].depends_on.iter().flat_map(move |&dependent| {
@@ -157,10 +185,12 @@ impl DeletionJudge<'_> {
         let plan = &self.state.plan;
         let is_here = plan.steps[dependent].variant_on(self.at).is_some();
         let placed = if is_here { &[] } else { plan.steps[dependent].clusters() };
-        // A dependent that is placed on other clusters needs the object from there. But where clusters have designs of their own,
-        // it uses the object on its own cluster if there is one. Otherwise one kept object would stop the undeploy on all clusters.
-        let elsewhere =
-            placed.iter().filter(move |&&at| !plan.clusters_differ || plan.steps[step].variant_on(at).is_none());
+        // A dependent that is placed on other clusters needs the object from there. But where
+        // clusters have designs of their own, it uses the object on its own cluster if there is
+        // one. Otherwise one kept object would stop the undeploy on all clusters.
+        let elsewhere = placed
+            .iter()
+            .filter(move |&&at| !plan.clusters_differ || plan.steps[step].variant_on(at).is_none());
         is_here.then_some(self.at).into_iter().chain(elsewhere.copied())
     }
 
@@ -183,10 +213,9 @@ impl DeletionJudge<'_> {
                 _ => ContentClass::Kept,
             };
         }
-        let had_its_turn = self
-            .step
-            .zip(step)
-            .is_some_and(|(own, its)| self.state.plan.steps[own].before().any(|earlier_step| earlier_step == its));
+        let had_its_turn = self.step.zip(step).is_some_and(|(own, its)| {
+            self.state.plan.steps[own].before().any(|earlier_step| earlier_step == its)
+        });
         let foreign = match deletes_foreign {
             false => ContentClass::Foreign,
             true if self.is_asked_to_keep(object) => ContentClass::Kept,
@@ -204,9 +233,13 @@ impl DeletionJudge<'_> {
             DeletionDecision::Leave(Exit::User(None), _) => foreign,
             DeletionDecision::Leave(..) => ContentClass::Kept,
             DeletionDecision::Keep(KeepDecision { reason, failure, .. }) => match reason {
-                KeepReason::NotOurs | KeepReason::Copy | KeepReason::PossibleCopy | KeepReason::Shared => foreign,
+                KeepReason::NotOurs
+                | KeepReason::Copy
+                | KeepReason::PossibleCopy
+                | KeepReason::Shared => foreign,
                 _ if failure.is_some()
-                    || step.is_some_and(|step| self.state.lock()[self.at].failed.contains(&step)) =>
+                    || step
+                        .is_some_and(|step| self.state.lock()[self.at].failed.contains(&step)) =>
                 {
                     ContentClass::Remaining
                 }
@@ -221,9 +254,12 @@ impl DeletionJudge<'_> {
         self.state.note_gone(self.at, object.keys());
     }
 
-    /// Records what an object needs that a decision keeps. Objects that were not the instance's need nothing of it.
+    /// Records what an object needs that a decision keeps. Objects that were not the instance's
+    /// need nothing of it.
     pub(crate) fn record(&self, object: Live<'_>, decision: &DeletionDecision) {
-        let is_withheld = || self.step.is_some_and(|step| self.state.withheld_by(&self.state.lock(), step).is_some());
+        let is_withheld = || {
+            self.step.is_some_and(|step| self.state.withheld_by(&self.state.lock(), step).is_some())
+        };
         match decision {
             DeletionDecision::Delete(_) if kind::is_crd(object.api_version, object.kind) => {
                 self.state.lock()[self.at].going.insert(object.metadata.name.clone());
@@ -237,10 +273,14 @@ impl DeletionJudge<'_> {
             DeletionDecision::Keep(KeepDecision { reason: KeepReason::HelmRelease, .. }) => {
                 self.stays(object, Stay::Kept, "which a Helm release has too")
             }
-            DeletionDecision::Keep(KeepDecision { reason: KeepReason::Paused, .. }) => self.paused(object),
-            DeletionDecision::Keep(KeepDecision { reason: KeepReason::StillNeeded, failure: None, .. })
-                if !is_withheld() =>
-            {
+            DeletionDecision::Keep(KeepDecision { reason: KeepReason::Paused, .. }) => {
+                self.paused(object)
+            }
+            DeletionDecision::Keep(KeepDecision {
+                reason: KeepReason::StillNeeded,
+                failure: None,
+                ..
+            }) if !is_withheld() => {
                 self.stays(object, Stay::Kept, "which is kept");
             }
             _ => {}
@@ -254,11 +294,17 @@ impl DeletionJudge<'_> {
 
     /// Records that a left-over should be gone and is not.
     pub(crate) fn not_removed(&self, object: Live<'_>) {
-        self.need_for(object, to_delete_later(object.api_version).collect(), Stay::Failed, "which is not gone");
+        self.need_for(
+            object,
+            to_delete_later(object.api_version).collect(),
+            Stay::Failed,
+            "which is not gone",
+        );
     }
 
-    /// Records that a left-over stays because an undeploy does not prune. If the plan `has_its_crd`, it may have its operator too.
-    /// Keeping all workloads for that is far from what was asked, so it counts as a failure.
+    /// Records that a left-over stays because an undeploy does not prune. If the plan
+    /// `has_its_crd`, it may have its operator too. Keeping all workloads for that is far from what
+    /// was asked, so it counts as a failure.
     pub(crate) fn not_pruned(&self, object: Live<'_>, has_its_crd: bool) {
         let why = "which an earlier version left; set `prune` to PRUNE_DELETE to remove both";
         if has_its_crd && !object.metadata.finalizers.is_empty() {
@@ -275,14 +321,26 @@ impl DeletionJudge<'_> {
     fn need_for(&self, object: Live<'_>, mut keys: Vec<DeletionKey>, stay: Stay, why: &str) {
         let uid = &object.metadata.uid;
         keys.extend(object.owners().chain(object.containers()));
-        keys.extend(may_have_pods(object.api_version, object.kind).then(|| DeletionKey::PodsOf(uid.clone())));
+        keys.extend(
+            may_have_pods(object.api_version, object.kind)
+                .then(|| DeletionKey::PodsOf(uid.clone())),
+        );
         let listed = self.state.lock()[self.at].uses.get(uid).cloned();
-        let planned = || Some(self.state.plan.relations(self.state.plan.steps[self.step?].object_on(self.at)?).uses);
+        let planned = || {
+            Some(
+                self.state
+                    .plan
+                    .relations(self.state.plan.steps[self.step?].object_on(self.at)?)
+                    .uses,
+            )
+        };
         keys.extend(listed.or_else(planned).into_iter().flatten().map(DeletionKey::Named));
         let depends_on = object.component(&self.instance().id).1.into_iter();
         match self.step {
             // The plan knows better than the annotation which of its steps the object depends on.
-            Some(step) => keys.extend(depends_on.map(DeletionKey::DroppedComponent).chain([DeletionKey::After(step)])),
+            Some(step) => keys.extend(
+                depends_on.map(DeletionKey::DroppedComponent).chain([DeletionKey::After(step)]),
+            ),
             None => keys.extend(depends_on.map(DeletionKey::Component)),
         }
         let need = DependentObject { by: format!("{}, {why}", object.label()), stay };
@@ -291,9 +349,11 @@ impl DeletionJudge<'_> {
     }
 }
 
-/// Reports whether a planned object is a CRD that no run deletes, as are those in the `crds` folder of a chart.
+/// Reports whether a planned object is a CRD that no run deletes, as are those in the `crds` folder
+/// of a chart.
 pub(crate) fn is_kept_crd(object: &plan::DirectObject) -> bool {
-    object.head.is_crd() && declared_keep(object, DeletionTrigger { undeploys: true, is_dropped: false }).is_some()
+    object.head.is_crd()
+        && declared_keep(object, DeletionTrigger { undeploys: true, is_dropped: false }).is_some()
 }
 
 fn declared_keep(object: &plan::DirectObject, trigger: DeletionTrigger) -> Option<String> {
@@ -305,8 +365,13 @@ fn declared_keep(object: &plan::DirectObject, trigger: DeletionTrigger) -> Optio
         return Some(format!("{}: paused", fields::APPLY));
     }
     let Manifest { metadata } = serde_json::from_slice(&object.manifest).ok()?;
-    let entries = ["annotations", "labels"].into_iter().filter_map(|map| metadata[map].as_object()).flatten();
-    // No API server sees the manifest of an undeploy, so a value may be an unquoted `true` or `false`.
+    let entries =
+        ["annotations", "labels"].into_iter().filter_map(|map| metadata[map].as_object()).flatten();
+    // No API server sees the manifest of an undeploy, so a value may be an unquoted `true` or
+    // `false`.
     let unquoted = |value: &Value| if *value == false { "false" } else { "true" };
-    keep::requested(entries.map(|(key, value)| (key.as_str(), value.as_str().unwrap_or(unquoted(value)))), trigger)
+    keep::requested(
+        entries.map(|(key, value)| (key.as_str(), value.as_str().unwrap_or(unquoted(value)))),
+        trigger,
+    )
 }

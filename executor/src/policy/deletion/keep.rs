@@ -1,4 +1,5 @@
-//! Annotations and labels that ask to keep an object, each with the meaning that its own tool documents.
+//! Annotations and labels that ask to keep an object, each with the meaning that its own tool
+//! documents.
 
 /// Keys and values that keep an object whatever would delete it.
 const ALWAYS: [(&str, &str); 5] = [
@@ -32,9 +33,13 @@ pub(crate) fn requested<'a>(
             OURS => return (!is(value, "false")).then(|| OURS.to_owned()),
             ARGO_CD => {
                 // Nobody can confirm here, so an object that needs a confirmation stays.
-                let of_prune = ["Prune=false", "Prune=confirm"].into_iter().filter(|_| trigger.is_dropped);
-                let of_undeploy = ["Delete=false", "Delete=confirm"].into_iter().filter(|_| trigger.undeploys);
-                of_prune.chain(of_undeploy).find(|wanted| value.split(',').any(|option| is(option, wanted)))?
+                let of_prune =
+                    ["Prune=false", "Prune=confirm"].into_iter().filter(|_| trigger.is_dropped);
+                let of_undeploy =
+                    ["Delete=false", "Delete=confirm"].into_iter().filter(|_| trigger.undeploys);
+                of_prune
+                    .chain(of_undeploy)
+                    .find(|wanted| value.split(',').any(|option| is(option, wanted)))?
             }
             _ => ALWAYS.iter().find(|(known, wanted)| *known == key && is(value, wanted))?.1,
         };

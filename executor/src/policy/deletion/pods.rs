@@ -22,14 +22,18 @@ pub(crate) struct Staying {
 }
 
 impl DeletionJudge<'_> {
-    /// Judges a pod or one of its owners. Breaks with `None` if it is going, and continues if that is up to its own owners.
+    /// Judges a pod or one of its owners. Breaks with `None` if it is going, and continues if that
+    /// is up to its own owners.
     pub(crate) fn staying(&self, object: Live<'_>) -> ControlFlow<Option<Staying>> {
         let DeletionState { plan, instance, .. } = self.state;
         let step = self.state.step_of(self.at, object);
         let uid = || object.metadata.uid.clone();
         let state = &self.state.lock()[self.at];
-        let is_left_out = plan.partial && step.is_none() && owner(object.metadata, &instance.id) == Owner::Ours;
-        if state.gone.contains(&DeletionKey::Uid(uid())) || (object.is_terminating() && object.kind != "Pod") {
+        let is_left_out =
+            plan.partial && step.is_none() && owner(object.metadata, &instance.id) == Owner::Ours;
+        if state.gone.contains(&DeletionKey::Uid(uid()))
+            || (object.is_terminating() && object.kind != "Pod")
+        {
             ControlFlow::Break(None)
         } else if state.needs.contains_key(&DeletionKey::PodsOf(uid()))
             || (is_left_out && instance.has_applied(object.metadata))
@@ -44,9 +48,11 @@ impl DeletionJudge<'_> {
 }
 
 impl DeletionState {
-    /// Reports whether an object that stays on a cluster can have pods, so that it is worth listing them.
+    /// Reports whether an object that stays on a cluster can have pods, so that it is worth listing
+    /// them.
     pub(crate) fn may_have_staying_pods(&self, at: ClusterIx) -> bool {
-        let deploys_some = || self.plan.kinds_on(at).any(|(api_version, kind)| may_have_pods(api_version, kind));
+        let deploys_some =
+            || self.plan.kinds_on(at).any(|(api_version, kind)| may_have_pods(api_version, kind));
         self.plan.partial
             || self.lock()[at].keeps_pods
             || (!self.plan.undeploys() && *self.lock()[at].deploys_pods.get_or_init(deploys_some))
@@ -54,7 +60,8 @@ impl DeletionState {
 
     /// Records that a pod, such as `shop/web-1`, uses an object.
     pub(crate) fn used_by_pod(&self, at: ClusterIx, name: Name, pod: &str) {
-        let by = format!("pod {pod}, which has not ended; it can be deleted once no such pod is left");
+        let by =
+            format!("pod {pod}, which has not ended; it can be deleted once no such pod is left");
         self.lock()[at].by_pods.insert(name, DependentObject { by, stay: Stay::Kept });
     }
 
@@ -64,15 +71,19 @@ impl DeletionState {
         self.lock()[at].by_pods.insert(name, DependentObject { by, stay: Stay::Failed });
     }
 
-    /// Records that the credentials may not list pods. Unless the run has waited for a rollout, the pods that the plan's objects
-    /// had before the run are taken to be there still.
+    /// Records that the credentials may not list pods. Unless the run has waited for a rollout, the
+    /// pods that the plan's objects had before the run are taken to be there still.
     pub(crate) fn pods_forbidden(&self, at: ClusterIx, name: Name) {
         let state = &mut self.lock()[at];
-        if let Some(user) =
-            state.used_before.get(&name).filter(|_| !self.plan.options.require_ready && !self.is_rolling_back())
+        if let Some(user) = state
+            .used_before
+            .get(&name)
+            .filter(|_| !self.plan.options.require_ready && !self.is_rolling_back())
         {
-            let by =
-                format!("the former pods of {user}, which the credentials may not list; the next prune deletes it");
+            let by = format!(
+                "the former pods of {user}, which the credentials may not list; the next prune \
+                 deletes it"
+            );
             state.by_pods.insert(name, DependentObject { by, stay: Stay::Kept });
         }
     }

@@ -1,4 +1,5 @@
-//! Records the facts that a later list would not show, and restores them for the run's next owner. The numbers are stored.
+//! Records the facts that a later list would not show, and restores them for the run's next owner.
+//! The numbers are stored.
 
 use switchyard_proto::{references::Kind, v1::KeepReason};
 
@@ -22,7 +23,8 @@ use crate::{
 const STAYS: [Stay; 5] = [Stay::Passed, Stay::Failed, Stay::Kept, Stay::Planned, Stay::Withheld];
 
 impl DeletionState {
-    /// Restores what earlier owners have found, removed and kept, and records from now on what this one does.
+    /// Restores what earlier owners have found, removed and kept, and records from now on what this
+    /// one does.
     pub(crate) fn resume(&self, earlier: &ResumeState, recorder: Recorder) {
         for (at, fact) in &earlier.facts {
             let state = &mut self.lock()[*at];
@@ -42,7 +44,9 @@ impl DeletionState {
         }
         for unit in &earlier.units {
             let (step, Target::Cluster(at)) = unit.at else { continue };
-            if let Some(object) = unit.own().object.as_ref().filter(|_| self.plan.prunes() && !self.plan.undeploys()) {
+            if let Some(object) =
+                unit.own().object.as_ref().filter(|_| self.plan.prunes() && !self.plan.undeploys())
+            {
                 self.applied(at, &object.uid);
             }
             if self.plan.dry_run && !self.plan.compares {
@@ -72,7 +76,11 @@ impl DeletionState {
     }
 
     pub(super) fn note_hold(&self, at: ClusterIx, why: &KeepDecision) {
-        self.note(at, || Fact { hold: Some(why.reason.into()), why: why.message.clone(), ..Fact::default() });
+        self.note(at, || Fact {
+            hold: Some(why.reason.into()),
+            why: why.message.clone(),
+            ..Fact::default()
+        });
     }
 
     fn note(&self, at: ClusterIx, fact: impl FnOnce() -> Fact) {
@@ -88,11 +96,15 @@ impl DeletionKey {
             Self::Uid(uid) => (1, uid, None),
             Self::Namespace(name) => (2, name, None),
             Self::Crd(name) => (3, name, None),
-            Self::Named(Name { kind: Kind::PersistentVolumeClaim, namespace, name }) => (4, name, Some(namespace)),
+            Self::Named(Name { kind: Kind::PersistentVolumeClaim, namespace, name }) => {
+                (4, name, Some(namespace))
+            }
             Self::Component(id) => (5, id, None),
             Self::DroppedComponent(id) => (6, id, None),
             Self::After(step) => (7, step.0.to_string(), None),
-            Self::Named(Name { kind, namespace, name }) => (8, format!("{}/{name}", kind.name()), Some(namespace)),
+            Self::Named(Name { kind, namespace, name }) => {
+                (8, format!("{}/{name}", kind.name()), Some(namespace))
+            }
             Self::PodsOf(uid) => (9, uid, None),
             Self::Operators => (10, String::new(), None),
             Self::OwnRights => (11, String::new(), None),
@@ -110,9 +122,9 @@ impl DeletionKey {
             5 => Self::Component(name),
             6 => Self::DroppedComponent(name),
             7 => Self::After(StepIx(name.parse().ok()?)),
-            8 => name
-                .split_once('/')
-                .and_then(|(kind, name)| Some(Self::Named(Name::new(Kind::named(kind)?, &key.namespace, name))))?,
+            8 => name.split_once('/').and_then(|(kind, name)| {
+                Some(Self::Named(Name::new(Kind::named(kind)?, &key.namespace, name)))
+            })?,
             9 => Self::PodsOf(name),
             10 => Self::Operators,
             11 => Self::OwnRights,

@@ -1,4 +1,5 @@
-//! What a run has found, removed and kept so far. A dry run records what it would have done, and so decides on the same facts.
+//! What a run has found, removed and kept so far. A dry run records what it would have done, and so
+//! decides on the same facts.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -46,7 +47,8 @@ pub(super) struct ClusterDeletionState {
     pub(super) needs: HashMap<DeletionKey, DependentObject>,
     /// What each listed object uses that may be deleted, by its uid.
     pub(super) uses: HashMap<String, Vec<Name>>,
-    /// What pods use. Unlike `needs`, this is looked up when it is asked for, and again by the run's next owner.
+    /// What pods use. Unlike `needs`, this is looked up when it is asked for, and again by the
+    /// run's next owner.
     pub(super) by_pods: HashMap<Name, DependentObject>,
     /// What the plan's objects used before the run, each with one of its users.
     pub(super) used_before: HashMap<Name, String>,
@@ -68,7 +70,8 @@ pub(super) struct ClusterDeletionState {
     pub(super) origins: BTreeSet<String>,
     /// Namespaces outside the plan that have untracked copies of its objects.
     pub(super) copies: BTreeSet<String>,
-    /// Default namespace of another deployment of the design whose objects have no tracking annotation.
+    /// Default namespace of another deployment of the design whose objects have no tracking
+    /// annotation.
     pub(super) untracked_deployment: Option<String>,
     /// The same for one whose objects have it.
     pub(super) tracked_deployment: Option<String>,
@@ -97,7 +100,8 @@ pub(super) enum DeletionKey {
 
 impl DeletionState {
     pub(crate) fn new(plan: Arc<Plan>) -> Self {
-        let clusters = Mutex::new(plan.clusters.iter().map(|_| ClusterDeletionState::default()).collect());
+        let clusters =
+            Mutex::new(plan.clusters.iter().map(|_| ClusterDeletionState::default()).collect());
         Self {
             instance: Instance::of(&plan),
             plan,
@@ -122,10 +126,17 @@ impl DeletionState {
         self.clusters.lock().expect("nothing panics while it holds the lock")
     }
 
-    /// Records what the lists have shown: the origins of the plan's objects, and the objects that the plan does not have.
-    pub(crate) fn listed<'a>(&self, at: ClusterIx, origins: BTreeSet<String>, dropped: impl Iterator<Item = Live<'a>>) {
+    /// Records what the lists have shown: the origins of the plan's objects, and the objects that
+    /// the plan does not have.
+    pub(crate) fn listed<'a>(
+        &self,
+        at: ClusterIx,
+        origins: BTreeSet<String>,
+        dropped: impl Iterator<Item = Live<'a>>,
+    ) {
         let Self { plan, instance, .. } = self;
-        let used: HashSet<_> = plan.objects_of(at).map(|object| plan.namespace_of(object)).collect();
+        let used: HashSet<_> =
+            plan.objects_of(at).map(|object| plan.namespace_of(object)).collect();
         let state = &mut self.lock()[at];
         state.origins.extend(origins);
         for object in dropped {
@@ -151,9 +162,16 @@ impl DeletionState {
         }
     }
 
-    /// Records which other default namespaces stand for the run's own deployment. `planned` are the namespaces of the plan's objects.
-    pub(crate) fn compare_copies(&self, at: ClusterIx, planned: &HashSet<&str>, found: &[ExistingObject<'_>]) {
-        self.lock()[at].same = copies::same_deployments(&self.instance.default_namespace, planned, found);
+    /// Records which other default namespaces stand for the run's own deployment. `planned` are the
+    /// namespaces of the plan's objects.
+    pub(crate) fn compare_copies(
+        &self,
+        at: ClusterIx,
+        planned: &HashSet<&str>,
+        found: &[ExistingObject<'_>],
+    ) {
+        self.lock()[at].same =
+            copies::same_deployments(&self.instance.default_namespace, planned, found);
     }
 
     /// Records what a listed object uses, for the case that it stays.
@@ -163,25 +181,37 @@ impl DeletionState {
         }
     }
 
-    /// Records what an object of a deployment used when it was listed. If it `is_held`, the run does not write it, so it goes on to.
-    /// A claim keeps the volume that it was bound to in any case.
-    pub(crate) fn used_before(&self, at: ClusterIx, object: Live<'_>, uses: Vec<Name>, is_held: bool) {
+    /// Records what an object of a deployment used when it was listed. If it `is_held`, the run
+    /// does not write it, so it goes on to. A claim keeps the volume that it was bound to in any
+    /// case.
+    pub(crate) fn used_before(
+        &self,
+        at: ClusterIx,
+        object: Live<'_>,
+        uses: Vec<Name>,
+        is_held: bool,
+    ) {
         let state = &mut self.lock()[at];
         let label = object.label();
         if is_held || object.kind == "PersistentVolumeClaim" {
             let pods = may_have_pods(object.api_version, object.kind)
                 .then(|| DeletionKey::PodsOf(object.metadata.uid.clone()));
-            let need = DependentObject { by: format!("{label}, which stays as it is"), stay: Stay::Planned };
+            let need = DependentObject {
+                by: format!("{label}, which stays as it is"),
+                stay: Stay::Planned,
+            };
             state.need(uses.into_iter().map(DeletionKey::Named).chain(pods), &need);
         } else {
             state.used_before.extend(uses.into_iter().map(|name| (name, label.clone())));
         }
     }
 
-    /// Records that the object of a step is still there although an undeploy or a rollback was to delete it. `kept` is why, if the
-    /// decision said so. What is not the design's needs nothing of it.
+    /// Records that the object of a step is still there although an undeploy or a rollback was to
+    /// delete it. `kept` is why, if the decision said so. What is not the design's needs nothing of
+    /// it.
     pub(crate) fn not_removed(&self, at: ClusterIx, step: StepIx, kept: Option<&KeepDecision>) {
-        let is_foreign = kept.is_some_and(|kept| matches!(kept.reason, KeepReason::NotOurs | KeepReason::Copy));
+        let is_foreign =
+            kept.is_some_and(|kept| matches!(kept.reason, KeepReason::NotOurs | KeepReason::Copy));
         if is_foreign {
             return;
         }
@@ -200,15 +230,26 @@ impl DeletionState {
         state.going.contains(name) || state.gone.contains(&DeletionKey::Crd(name.to_owned()))
     }
 
-    /// Records what an object that the plan deploys needs. `namespace` is empty if its kind is cluster-scoped.
-    pub(crate) fn deploys(&self, at: ClusterIx, object: &plan::DirectObject, plural: &str, namespace: &str) {
-        let by = format!("{}, which the plan deploys", label(plural, namespace, &object.head.metadata.name));
+    /// Records what an object that the plan deploys needs. `namespace` is empty if its kind is
+    /// cluster-scoped.
+    pub(crate) fn deploys(
+        &self,
+        at: ClusterIx,
+        object: &plan::DirectObject,
+        plural: &str,
+        namespace: &str,
+    ) {
+        let by = format!(
+            "{}, which the plan deploys",
+            label(plural, namespace, &object.head.metadata.name)
+        );
         let uses = self.plan.relations(object).uses.into_iter().map(DeletionKey::Named);
         let keys = containers(&object.head.api_version, plural, namespace).into_iter().chain(uses);
         self.lock()[at].need(keys, &DependentObject { by, stay: Stay::Planned });
     }
 
-    /// Records the owners of an object that the plan deploys. The garbage collector would delete it with them.
+    /// Records the owners of an object that the plan deploys. The garbage collector would delete it
+    /// with them.
     pub(crate) fn deploys_owned(&self, at: ClusterIx, object: Live<'_>) {
         let need = DependentObject {
             by: format!("{}, which it owns and the plan deploys", object.label()),
@@ -242,7 +283,11 @@ impl DeletionState {
         self.lock().iter().any(|state| !state.failed.is_empty())
     }
 
-    pub(super) fn withheld_by(&self, clusters: &Clusters<ClusterDeletionState>, step: StepIx) -> Option<StepIx> {
+    pub(super) fn withheld_by(
+        &self,
+        clusters: &Clusters<ClusterDeletionState>,
+        step: StepIx,
+    ) -> Option<StepIx> {
         let mut before = self.plan.steps[step].depends_on.iter().copied();
         before.find(|before| clusters.iter().any(|state| state.failed.contains(before)))
     }
@@ -271,7 +316,8 @@ impl DeletionState {
         object.containers().iter().any(|key| state.gone.contains(key))
     }
 
-    /// Returns the steps of a cluster's design that have an object of this kind, and `key` as their id or as the name of the object.
+    /// Returns the steps of a cluster's design that have an object of this kind, and `key` as their
+    /// id or as the name of the object.
     fn steps<'a>(
         &'a self,
         at: ClusterIx,
@@ -281,19 +327,17 @@ impl DeletionState {
         let steps = self.steps.get_or_init(|| {
             let mut steps = HashMap::<String, Vec<StepIx>>::new();
             for (ix, step) in self.plan.steps.iter_enumerated() {
-                for key in
-                    BTreeSet::from_iter(step.objects().flat_map(|planned| [&planned.head.metadata.name, &step.id]))
-                {
+                for key in BTreeSet::from_iter(
+                    step.objects().flat_map(|planned| [&planned.head.metadata.name, &step.id]),
+                ) {
                     steps.entry(key.clone()).or_default().push(ix);
                 }
             }
             steps
         });
-        let found = steps
-            .get(key)
-            .into_iter()
-            .flatten()
-            .filter_map(move |&ix| Some((ix, self.plan.work_for(&self.plan.steps[ix], at)?.object()?)));
+        let found = steps.get(key).into_iter().flatten().filter_map(move |&ix| {
+            Some((ix, self.plan.work_for(&self.plan.steps[ix], at)?.object()?))
+        });
         found.filter(move |(_, planned)| {
             planned.head.kind == object.kind && planned.head.group() == group(object.api_version)
         })
@@ -307,23 +351,34 @@ impl DeletionState {
             planned.head.metadata.name == *name
                 && (namespace.is_empty() || self.plan.namespace_of(planned) == namespace)
         };
-        let mut steps = self.steps(at, object, name).filter(|(_, planned)| is_same(planned)).map(|(ix, _)| ix);
+        let mut steps =
+            self.steps(at, object, name).filter(|(_, planned)| is_same(planned)).map(|(ix, _)| ix);
         steps.find(|&ix| self.plan.steps[ix].variant_on(at).is_some())
     }
 
-    /// Returns another namespace in which the plan has the object's component. Ids that are derived from positions change with
-    /// the design, so the object's name counts too.
-    pub(crate) fn planned_elsewhere<'a>(&'a self, at: ClusterIx, object: Live<'a>) -> Option<&'a str> {
+    /// Returns another namespace in which the plan has the object's component. Ids that are derived
+    /// from positions change with the design, so the object's name counts too.
+    pub(crate) fn planned_elsewhere<'a>(
+        &'a self,
+        at: ClusterIx,
+        object: Live<'a>,
+    ) -> Option<&'a str> {
         let metadata = object.metadata;
         let keys = metadata.annotations.get(COMPONENT_ID).into_iter().chain([&metadata.name]);
-        let mut namespaces =
-            keys.flat_map(|key| self.steps(at, object, key)).map(|(_, planned)| self.plan.namespace_of(planned));
-        namespaces.find(|namespace| !metadata.namespace.is_empty() && *namespace != metadata.namespace)
+        let mut namespaces = keys
+            .flat_map(|key| self.steps(at, object, key))
+            .map(|(_, planned)| self.plan.namespace_of(planned));
+        namespaces
+            .find(|namespace| !metadata.namespace.is_empty() && *namespace != metadata.namespace)
     }
 }
 
 impl ClusterDeletionState {
-    pub(super) fn need(&mut self, keys: impl IntoIterator<Item = DeletionKey>, need: &DependentObject) {
+    pub(super) fn need(
+        &mut self,
+        keys: impl IntoIterator<Item = DeletionKey>,
+        need: &DependentObject,
+    ) {
         for key in keys {
             self.keeps_pods |= matches!(key, DeletionKey::PodsOf(_));
             if self.needs.get(&key).is_none_or(|known| known.stay < need.stay) {
@@ -336,7 +391,12 @@ impl ClusterDeletionState {
 impl<'a> Live<'a> {
     pub(crate) fn to_remove(self) -> removal::RemovalTarget<'a> {
         let Self { api_version, kind, metadata, .. } = self;
-        removal::RemovalTarget { api_version, kind, namespace: &metadata.namespace, name: &metadata.name }
+        removal::RemovalTarget {
+            api_version,
+            kind,
+            namespace: &metadata.namespace,
+            name: &metadata.name,
+        }
     }
 
     /// Returns the name for messages, such as `configmaps shop/settings`.
@@ -353,7 +413,9 @@ impl<'a> Live<'a> {
     pub(super) fn keys(&self) -> impl Iterator<Item = DeletionKey> {
         let name = || self.metadata.name.clone();
         let by_name = match (self.api_version, self.kind) {
-            (version, kind) if kind::is_namespace(version, kind) => Some(DeletionKey::Namespace(name())),
+            (version, kind) if kind::is_namespace(version, kind) => {
+                Some(DeletionKey::Namespace(name()))
+            }
             (version, kind) if kind::is_crd(version, kind) => Some(DeletionKey::Crd(name())),
             _ => self.name().map(DeletionKey::Named),
         };
@@ -370,15 +432,25 @@ impl<'a> Live<'a> {
 }
 
 fn label(plural: &str, namespace: &str, name: &str) -> String {
-    if namespace.is_empty() { format!("{plural} {name}") } else { format!("{plural} {namespace}/{name}") }
+    if namespace.is_empty() {
+        format!("{plural} {name}")
+    } else {
+        format!("{plural} {namespace}/{name}")
+    }
 }
 
 /// Returns the Namespace and the CRD of an object, which need not exist.
 fn containers(api_version: &str, plural: &str, namespace: &str) -> [DeletionKey; 2] {
-    [DeletionKey::Namespace(namespace.to_owned()), DeletionKey::Crd(format!("{plural}.{}", group(api_version)))]
+    [
+        DeletionKey::Namespace(namespace.to_owned()),
+        DeletionKey::Crd(format!("{plural}.{}", group(api_version))),
+    ]
 }
 
 /// Returns what a later run needs in order to delete an object of this API version.
 pub(super) fn to_delete_later(api_version: &str) -> impl Iterator<Item = DeletionKey> + use<> {
-    is_custom(api_version).then_some(DeletionKey::Operators).into_iter().chain([DeletionKey::OwnRights])
+    is_custom(api_version)
+        .then_some(DeletionKey::Operators)
+        .into_iter()
+        .chain([DeletionKey::OwnRights])
 }

@@ -43,7 +43,11 @@ const KEEP_CONDITIONS: [(KeepCondition, KeepReason); 17] = [
     (KeepCondition::OtherOrigin, KeepReason::ImplausiblePlan),
 ];
 
-fn decided(kind: &str, conditions: &[KeepCondition], contents: Option<&Contents>) -> DeletionDecision {
+fn decided(
+    kind: &str,
+    conditions: &[KeepCondition],
+    contents: Option<&Contents>,
+) -> DeletionDecision {
     decided_with(kind, conditions, contents, false)
 }
 
@@ -54,7 +58,8 @@ fn decided_with(
     keeps_objects: bool,
 ) -> DeletionDecision {
     let has = |condition| conditions.contains(&condition);
-    let either = |condition, yes: &'static str, no: &'static str| if has(condition) { yes } else { no };
+    let either =
+        |condition, yes: &'static str, no: &'static str| if has(condition) { yes } else { no };
     let instance = Instance {
         id: "a".into(),
         manager: "switchyard/a".into(),
@@ -66,8 +71,10 @@ fn decided_with(
         "test",
         either(KeepCondition::SecondDefaultNamespace, "prod,test", "prod"),
     );
-    let mut annotations = json!({"switchyard.dev/keep": either(KeepCondition::Annotated, "true", "false")});
-    annotations["switchyard.dev/apply"] = either(KeepCondition::Paused, "paused", "create-only").into();
+    let mut annotations =
+        json!({"switchyard.dev/keep": either(KeepCondition::Annotated, "true", "false")});
+    annotations["switchyard.dev/apply"] =
+        either(KeepCondition::Paused, "paused", "create-only").into();
     if !has(KeepCondition::OnlyLabelled) && !has(KeepCondition::UntrackedCopy) {
         annotations[TRACKING] = format!("a::{namespaces}::/{kind}:/x:y").into();
     }
@@ -75,21 +82,37 @@ fn decided_with(
         annotations["users.switchyard.dev/b"] =
             json!({"tracking": format!("b::prod::/{kind}:/x:y")}).to_string().into();
     }
-    let metadata = Metadata::of(&json!({"metadata": {
-        "name": either(KeepCondition::Renamed, "copy", "x:y"), "uid": "u", "resourceVersion": "7",
-        "labels": {DESIGN_LABEL: either(KeepCondition::OtherLabel, "b", "a")}, "annotations": annotations,
-        "managedFields": [{"manager": either(KeepCondition::OnlyLabelled, "operator", "switchyard/a"), "operation": "Apply"}],
-    }}));
+    let metadata = Metadata::of(&json!({
+        "metadata": {
+            "name": either(KeepCondition::Renamed, "copy", "x:y"),
+            "uid": "u",
+            "resourceVersion": "7",
+            "labels": {DESIGN_LABEL: either(KeepCondition::OtherLabel, "b", "a")},
+            "annotations": annotations,
+            "managedFields": [{
+                "manager": either(KeepCondition::OnlyLabelled, "operator", "switchyard/a"),
+                "operation": "Apply",
+            }],
+        },
+    }));
     let hold = KeepDecision::not_attempted(KeepReason::PruneLimit, "");
     let origins = [either(KeepCondition::OtherOrigin, "0f", "").to_owned()].into();
     let role = PlanRelation::Dropped {
         is_current: has(KeepCondition::Current),
         may_be_copy: has(KeepCondition::UntrackedCopy),
-        plan: if has(KeepCondition::EmptyPlan) { Plausible::Empty } else { Plausible::Of(&origins) },
+        plan: if has(KeepCondition::EmptyPlan) {
+            Plausible::Empty
+        } else {
+            Plausible::Of(&origins)
+        },
         hold: has(KeepCondition::Held).then_some(&hold),
     };
     let need = conditions.iter().find_map(|concern| {
-        if let KeepCondition::Needed(stay) = *concern { Some(DependentObject { by: "b".into(), stay }) } else { None }
+        if let KeepCondition::Needed(stay) = *concern {
+            Some(DependentObject { by: "b".into(), stay })
+        } else {
+            None
+        }
     });
     let trigger = DeletionTrigger { is_dropped: true, undeploys: false };
     let facts = DeletionFacts {
@@ -112,7 +135,10 @@ fn each_keep_condition_keeps_the_object_for_its_own_reason() {
     for (condition, reason) in KEEP_CONDITIONS {
         let decision = decided("PersistentVolume", &[condition], None);
         assert!(
-            matches!(&decision, DeletionDecision::Keep(kept) | DeletionDecision::Leave(_, kept) if kept.reason == reason),
+            matches!(
+                &decision,
+                DeletionDecision::Keep(kept) | DeletionDecision::Leave(_, kept) if kept.reason == reason,
+            ),
             "{condition:?}: {decision:?}"
         );
     }
@@ -129,7 +155,15 @@ fn namespace_is_deleted_only_if_its_contents_are_known_to_be_no_loss() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2_000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![
+        proptest_config(
+            ProptestConfig {
+                cases: 2_000,
+                rng_seed: RngSeed::Fixed(1),
+                ..ProptestConfig::default()
+            }
+        )
+    ]
 
     #[test]
     fn keep_conditions_never_cancel_each_other(
@@ -137,19 +171,41 @@ proptest! {
         kind in prop::sample::select(vec!["PersistentVolume", "Namespace"]),
     ) {
         let decision = decided(kind, &conditions, Some(&Contents::default()));
-        let may_leave = conditions.iter().all(|concern| matches!(concern, KeepCondition::Shared | KeepCondition::SecondDefaultNamespace | KeepCondition::Needed(_)));
-        prop_assert!(matches!(decision, DeletionDecision::Keep(_)) || (may_leave && matches!(decision, DeletionDecision::Leave(..))), "{decision:?}");
+        let may_leave = conditions.iter().all(
+            |concern| matches!(
+                concern,
+                KeepCondition::Shared | KeepCondition::SecondDefaultNamespace | KeepCondition::Needed(_),
+            )
+        );
+        prop_assert!(
+            matches!(decision, DeletionDecision::Keep(_)) || (
+                may_leave && matches!(decision, DeletionDecision::Leave(..))
+            ),
+            "{decision:?}",
+        );
     }
 
     #[test]
     fn run_that_keeps_objects_deletes_none_and_disowns_only_its_own(
-        conditions in prop::sample::subsequence(KEEP_CONDITIONS.map(|(condition, _)| condition).to_vec(), 0..4),
+        conditions in prop::sample::subsequence(
+            KEEP_CONDITIONS.map(|(condition, _)| condition).to_vec(),
+            0..4,
+        ),
         kind in prop::sample::select(vec!["PersistentVolume", "Namespace"]),
     ) {
         let decision = decided_with(kind, &conditions, None, true);
-        prop_assert!(matches!(decision, DeletionDecision::Keep(_) | DeletionDecision::Leave(..)), "{decision:?}");
-        let only_stays = |condition: &KeepCondition| matches!(condition, KeepCondition::Annotated | KeepCondition::Needed(_));
-        prop_assert_eq!(matches!(decision, DeletionDecision::Leave(Exit::Disown, _)), conditions.iter().all(only_stays));
+        prop_assert!(
+            matches!(decision, DeletionDecision::Keep(_) | DeletionDecision::Leave(..)),
+            "{decision:?}",
+        );
+        let only_stays = |condition: &KeepCondition| matches!(
+            condition,
+            KeepCondition::Annotated | KeepCondition::Needed(_),
+        );
+        prop_assert_eq!(
+            matches!(decision, DeletionDecision::Leave(Exit::Disown, _)),
+            conditions.iter().all(only_stays),
+        );
     }
 }
 
@@ -173,7 +229,11 @@ fn keep_annotations_mean_what_their_tools_say() {
         ("kapp.k14s.io/delete-strategy", "orphan", [true, true]),
     ] {
         let keeps = |undeploys: bool| {
-            keep::requested([(key, value)].into_iter(), DeletionTrigger { is_dropped: !undeploys, undeploys }).is_some()
+            keep::requested(
+                [(key, value)].into_iter(),
+                DeletionTrigger { is_dropped: !undeploys, undeploys },
+            )
+            .is_some()
         };
         assert_eq!([false, true].map(keeps), wanted, "{key}: {value}");
     }

@@ -1,5 +1,5 @@
-//! The components that only their adapters know, such as an `IstioMesh`. No cluster serves their kinds, so the record is all that shows
-//! that they are deployed.
+//! The components that only their adapters know, such as an `IstioMesh`. No cluster serves their
+//! kinds, so the record is all that shows that they are deployed.
 
 use std::collections::BTreeMap;
 
@@ -23,11 +23,21 @@ impl ComponentAcknowledgement {
     pub(crate) fn of(work: &Work, is_acknowledged: bool) -> Option<Self> {
         let object = work.adapter()?.object.as_ref()?;
         let metadata = &object.head.metadata;
-        let key = key(&object.head.kind, metadata.namespace.as_deref().unwrap_or_default(), &metadata.name);
-        // The annotations have the version of the design, which changes although the component does not.
+        let key = key(
+            &object.head.kind,
+            metadata.namespace.as_deref().unwrap_or_default(),
+            &metadata.name,
+        );
+        // The annotations have the version of the design, which changes although the component does
+        // not.
         let mut manifest: serde_json::Value = serde_json::from_slice(&object.manifest).ok()?;
-        manifest["metadata"]["annotations"].as_object_mut().and_then(|all| all.shift_remove(DESIGN_VERSION));
-        Some(Self(key, is_acknowledged.then(|| hex::encode(&Sha256::digest(manifest.to_string())[..4]))))
+        manifest["metadata"]["annotations"]
+            .as_object_mut()
+            .and_then(|all| all.shift_remove(DESIGN_VERSION));
+        Some(Self(
+            key,
+            is_acknowledged.then(|| hex::encode(&Sha256::digest(manifest.to_string())[..4])),
+        ))
     }
 }
 
@@ -36,11 +46,15 @@ impl Acknowledged {
         self.0.is_empty()
     }
 
-    pub(crate) fn has(&self, RecordedObject { kind, namespace, name, .. }: &RecordedObject) -> bool {
+    pub(crate) fn has(
+        &self,
+        RecordedObject { kind, namespace, name, .. }: &RecordedObject,
+    ) -> bool {
         self.0.contains_key(&key(kind, namespace, name))
     }
 
-    /// Reports whether the adapter has acknowledged the component as a step has it; `None` if it has not in any form.
+    /// Reports whether the adapter has acknowledged the component as a step has it; `None` if it
+    /// has not in any form.
     pub(crate) fn is_as_planned(&self, work: &Work) -> Option<bool> {
         let ComponentAcknowledgement(key, digest) = ComponentAcknowledgement::of(work, true)?;
         Some(Some(self.0.get(&key)?) == digest.as_ref())

@@ -1,4 +1,5 @@
-//! What the objects of a deployment show without its plan: whose they are, who else has written them, and their health.
+//! What the objects of a deployment show without its plan: whose they are, who else has written
+//! them, and their health.
 
 use serde_json::Value;
 use switchyard_proto::v1::{Health, Readiness};
@@ -13,7 +14,8 @@ use crate::{
     wire::Metadata,
 };
 
-/// Field managers of Kubernetes itself. They scale workloads, bind volumes and keep their own annotations.
+/// Field managers of Kubernetes itself. They scale workloads, bind volumes and keep their own
+/// annotations.
 const OF_KUBERNETES: [&str; 7] = [
     "clusterrole-aggregation-controller",
     "k3s",
@@ -32,7 +34,8 @@ pub(crate) fn of_object(readiness: Readiness) -> Health {
     }
 }
 
-/// Returns the health of a deployment from that of the objects which count. Without any, nothing is known.
+/// Returns the health of a deployment from that of the objects which count. Without any, nothing is
+/// known.
 pub(crate) fn of_deployment(all: &[Health]) -> Health {
     match all {
         _ if all.contains(&Health::Unhealthy) => Health::Unhealthy,
@@ -42,21 +45,29 @@ pub(crate) fn of_deployment(all: &[Health]) -> Health {
 }
 
 impl Deployment {
-    /// Reports whether an object of the design, which the last plan does not have, belongs to this copy of it.
+    /// Reports whether an object of the design, which the last plan does not have, belongs to this
+    /// copy of it.
     pub(crate) fn has(&self, metadata: &Metadata, address: &str) -> bool {
         let is_own = |tracking: &Tracking| {
             self.namespace.is_empty()
-                || self.default_namespaces.iter().any(|namespace| tracking.default_namespaces.contains(namespace))
+                || self
+                    .default_namespaces
+                    .iter()
+                    .any(|namespace| tracking.default_namespaces.contains(namespace))
         };
-        Tracking::on(metadata).is_none_or(|tracking| tracking.names(&self.design, address) && is_own(&tracking))
+        Tracking::on(metadata)
+            .is_none_or(|tracking| tracking.names(&self.design, address) && is_own(&tracking))
     }
 }
 
-/// Returns who owns fields of an object that no design owns, and the paths of these fields; the latest write first.
+/// Returns who owns fields of an object that no design owns, and the paths of these fields; the
+/// latest write first.
 pub(crate) fn foreign_changes(object: &Value) -> Vec<(FieldOwner, Vec<String>)> {
     let entries = || managed_fields::entries(object);
-    let ours: Vec<_> =
-        entries().filter(|entry| is_of_a_design(entry.manager)).filter_map(|entry| entry.fields()).collect();
+    let ours: Vec<_> = entries()
+        .filter(|entry| is_of_a_design(entry.manager))
+        .filter_map(|entry| entry.fields())
+        .collect();
     let others = entries().filter(|entry| !is_of_a_design(entry.manager) && !entry.is_of_status());
     // All fields of an object that an adapter has written are another manager's.
     let others = others.filter(|entry| !ours.is_empty() && !OF_KUBERNETES.contains(&entry.manager));

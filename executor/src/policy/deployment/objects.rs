@@ -1,5 +1,5 @@
-//! The names of the objects that were applied, small enough for an annotation. They show which objects are missing or left over,
-//! also to those who may not read a revision.
+//! The names of the objects that were applied, small enough for an annotation. They show which
+//! objects are missing or left over, also to those who may not read a revision.
 
 use std::collections::BTreeSet;
 
@@ -44,12 +44,18 @@ pub(crate) fn of_plan(plan: &Plan, at: ClusterIx) -> BTreeSet<RecordedObject> {
 impl CompressedObjectList {
     /// Returns `None` if there are too many.
     pub(crate) fn pack<'a>(objects: impl IntoIterator<Item = &'a RecordedObject>) -> Option<Self> {
-        let json = serde_json::to_vec(&Vec::from_iter(objects)).ok().filter(|json| json.len() <= MOST_UNPACKED)?;
-        Some(Self(STANDARD.encode(zstd::bulk::compress(&json, 1).ok()?))).filter(|packed| packed.0.len() <= MOST_PACKED)
+        let json = serde_json::to_vec(&Vec::from_iter(objects))
+            .ok()
+            .filter(|json| json.len() <= MOST_UNPACKED)?;
+        Some(Self(STANDARD.encode(zstd::bulk::compress(&json, 1).ok()?)))
+            .filter(|packed| packed.0.len() <= MOST_PACKED)
     }
 
     /// Returns `None` if the list is damaged.
     pub(crate) fn unpack(&self) -> Option<BTreeSet<RecordedObject>> {
-        serde_json::from_slice(&zstd::bulk::decompress(&STANDARD.decode(&self.0).ok()?, MOST_UNPACKED).ok()?).ok()
+        serde_json::from_slice(
+            &zstd::bulk::decompress(&STANDARD.decode(&self.0).ok()?, MOST_UNPACKED).ok()?,
+        )
+        .ok()
     }
 }

@@ -1,4 +1,5 @@
-//! The list of a deployment's revisions: when a plan becomes one, which ones expire, and which one a rollback goes to.
+//! The list of a deployment's revisions: when a plan becomes one, which ones expire, and which one
+//! a rollback goes to.
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -13,8 +14,8 @@ pub(crate) struct Revision {
     pub(crate) number: u32,
     /// Digest of what it deploys. The Secrets are named after it, so equal revisions share them.
     pub(crate) digest: String,
-    /// A short digest that leaves out the order of the steps, which depends on the other clusters of a run. Empty in a revision of
-    /// an earlier release.
+    /// A short digest that leaves out the order of the steps, which depends on the other clusters
+    /// of a run. Empty in a revision of an earlier release.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) unordered_digest: String,
     /// Namespace and number of the Secrets.
@@ -27,14 +28,16 @@ pub(crate) struct Revision {
     pub(crate) caller: String,
     pub(crate) run: String,
     pub(crate) is_rollback: bool,
-    /// Whether a rollout has deployed it, and its soak or its tests have not passed on this cluster.
+    /// Whether a rollout has deployed it, and its soak or its tests have not passed on this
+    /// cluster.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unverified: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) source: Option<StoredRevisionSource>,
 }
 
-/// What the plan of a revision was made from. It has Secrets of its own, since other values may give the same objects.
+/// What the plan of a revision was made from. It has Secrets of its own, since other values may
+/// give the same objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct StoredRevisionSource {
@@ -88,9 +91,13 @@ impl Revision {
 }
 
 impl Deployment {
-    /// Returns the revision that a plan with this digest repeats: the one that was last applied, or the newest.
+    /// Returns the revision that a plan with this digest repeats: the one that was last applied, or
+    /// the newest.
     pub(crate) fn repeated(&self, digest: &str) -> Option<&Revision> {
-        self.applied().into_iter().chain(self.revisions.last()).find(|revision| revision.digest == digest)
+        self.applied()
+            .into_iter()
+            .chain(self.revisions.last())
+            .find(|revision| revision.digest == digest)
     }
 
     /// Returns a revision that deploys the same as a plan with these digests, in another order.
@@ -105,7 +112,8 @@ impl Deployment {
         self.revisions.iter().find(|revision| revision.number == self.revision)
     }
 
-    /// Returns the record without the revisions and sources whose Secrets are gone, as after the deletion of their namespace.
+    /// Returns the record without the revisions and sources whose Secrets are gone, as after the
+    /// deletion of their namespace.
     pub(crate) fn without_lost(&self, is_lost: impl Fn(RevisionLocation<'_>) -> bool) -> Self {
         let mut next = self.clone();
         next.revisions.retain(|revision| !is_lost(revision.place()));
@@ -116,15 +124,18 @@ impl Deployment {
             next.revision = 0;
             next.attempted = 0;
         }
-        next.rollback_target.take_if(|target| next.revisions.iter().all(|revision| revision.number != *target));
+        next.rollback_target
+            .take_if(|target| next.revisions.iter().all(|revision| revision.number != *target));
         next
     }
 
-    /// Notes that what this run has deployed has passed its soak and its tests. Reports whether that has changed the record.
+    /// Notes that what this run has deployed has passed its soak and its tests. Reports whether
+    /// that has changed the record.
     pub(crate) fn verify(&mut self, run: &str) -> bool {
         let applied = self.revisions.iter_mut().find(|revision| revision.number == self.revision);
         let Some(applied) = applied else { return false };
-        // After a later run, such as a rollback, the applied revision is not the one that has passed.
+        // After a later run, such as a rollback, the applied revision is not the one that has
+        // passed.
         if self.run != run || !applied.is_unverified {
             return false;
         }
@@ -133,21 +144,25 @@ impl Deployment {
         true
     }
 
-    /// Returns the revision to go back to. After a run that was rolled back, that is the one in place: going further back would
-    /// surprise whoever has not noticed that rollback. After a rollback that has failed, it is the same one again: the newest good
-    /// revision is then the one that the user wants to leave.
+    /// Returns the revision to go back to. After a run that was rolled back, that is the one in
+    /// place: going further back would surprise whoever has not noticed that rollback. After a
+    /// rollback that has failed, it is the same one again: the newest good revision is then the one
+    /// that the user wants to leave.
     pub(crate) fn last_good(&self) -> Option<&Revision> {
-        if let Some(target) = self.revisions.iter().find(|revision| Some(revision.number) == self.rollback_target) {
+        if let Some(target) =
+            self.revisions.iter().find(|revision| Some(revision.number) == self.rollback_target)
+        {
             return Some(target);
         }
         let unwanted = self.applied().filter(|applied| applied.number == self.attempted);
-        self.revisions
-            .iter()
-            .rfind(|revision| revision.is_good() && unwanted.is_none_or(|unwanted| unwanted.digest != revision.digest))
+        self.revisions.iter().rfind(|revision| {
+            revision.is_good() && unwanted.is_none_or(|unwanted| unwanted.digest != revision.digest)
+        })
     }
 }
 
-/// Notes a run of a revision, and returns its number. A new one gets at least the number that it comes with.
+/// Notes a run of a revision, and returns its number. A new one gets at least the number that it
+/// comes with.
 pub(super) fn add(deployment: &mut Deployment, mut revision: Revision) -> u32 {
     revision.is_unverified &= revision.state == State::Deployed;
     let repeated = deployment.repeated(&revision.digest).map(|earlier| earlier.number);
@@ -170,14 +185,22 @@ pub(super) fn add(deployment: &mut Deployment, mut revision: Revision) -> u32 {
     number
 }
 
-/// Returns the number of the newest good revision that deploys the same as this one, or else its own.
+/// Returns the number of the newest good revision that deploys the same as this one, or else its
+/// own.
 pub(super) fn original_of(Deployment { revisions, .. }: &Deployment, number: u32) -> Option<u32> {
     let copy = revisions.iter().find(|revision| revision.number == number)?;
-    Some(revisions.iter().rfind(|revision| revision.is_good() && revision.digest == copy.digest).unwrap_or(copy).number)
+    Some(
+        revisions
+            .iter()
+            .rfind(|revision| revision.is_good() && revision.digest == copy.digest)
+            .unwrap_or(copy)
+            .number,
+    )
 }
 
-/// Drops revisions until `most` are left: first those that a later one repeats, then the oldest. The newest, the one that is applied,
-/// the newest good one and the target of a failed rollback stay, so that failures never use up the way back.
+/// Drops revisions until `most` are left: first those that a later one repeats, then the oldest.
+/// The newest, the one that is applied, the newest good one and the target of a failed rollback
+/// stay, so that failures never use up the way back.
 pub(super) fn limit(
     Deployment { revisions: all, revision: applied, rollback_target, .. }: &mut Deployment,
     most: usize,
@@ -185,14 +208,21 @@ pub(super) fn limit(
     while all.len() > most {
         let needed = [all.last(), all.iter().rfind(|revision| revision.is_good())]
             .map(|revision| revision.map_or(0, |revision| revision.number));
-        let is_needed = |number| number == *applied || needed.contains(&number) || Some(number) == *rollback_target;
+        let is_needed = |number| {
+            number == *applied || needed.contains(&number) || Some(number) == *rollback_target
+        };
         let mut spare = all.iter().filter(|revision| !is_needed(revision.number));
         let is_repeated = |revision: &&Revision| {
-            let replaces =
-                |later: &Revision| later.digest == revision.digest && (later.is_good() || !revision.is_good());
+            let replaces = |later: &Revision| {
+                later.digest == revision.digest && (later.is_good() || !revision.is_good())
+            };
             all.iter().any(|later| later.number > revision.number && replaces(later))
         };
-        let Some(number) = spare.clone().find(is_repeated).or_else(|| spare.next()).map(|revision| revision.number)
+        let Some(number) = spare
+            .clone()
+            .find(is_repeated)
+            .or_else(|| spare.next())
+            .map(|revision| revision.number)
         else {
             return;
         };

@@ -38,7 +38,9 @@ fn deploy(former: Option<&Deployment>, plan: &str, state: State, history_max: us
 }
 
 fn history(runs: &[(&str, State)]) -> Deployment {
-    runs.iter().fold(None, |former, (plan, state)| Some(deploy(former.as_ref(), plan, *state, 10))).unwrap()
+    runs.iter()
+        .fold(None, |former, (plan, state)| Some(deploy(former.as_ref(), plan, *state, 10)))
+        .unwrap()
 }
 
 #[test]
@@ -59,7 +61,8 @@ fn rollback_goes_to_the_last_good_revision() {
 
 /// Deploys as a rollout does before a soak. The run has the name of the plan.
 fn deploy_unverified(former: &Deployment, plan: &str, state: State) -> Deployment {
-    let revision = Some(Revision { digest: plan.into(), is_unverified: true, ..Revision::default() });
+    let revision =
+        Some(Revision { digest: plan.into(), is_unverified: true, ..Revision::default() });
     let end = DeploymentResult { state, revision, history_max: 2, ..DeploymentResult::default() };
     Deployment { run: plan.into(), ..run("a", "a", plan) }.after(Some(former), &end).unwrap()
 }
@@ -77,7 +80,8 @@ fn revision_is_good_only_once_its_soak_has_passed() {
     let mut passed = soaking.clone();
     assert!(!passed.verify("another run") && passed.verify("b") && !passed.verify("b"));
     assert!(passed.serial > soaking.serial, "a Lease that was not written must not win");
-    let overtaken = deploy_unverified(&deploy_unverified(&soaking, "c", State::Deployed), "d", State::Deployed);
+    let overtaken =
+        deploy_unverified(&deploy_unverified(&soaking, "c", State::Deployed), "d", State::Deployed);
     for (what, deployment, wanted) in [
         ("in the soak", &soaking, "a"),
         ("passed", &passed, "b"),
@@ -86,8 +90,16 @@ fn revision_is_good_only_once_its_soak_has_passed() {
         ("a plain run has failed", &deploy(Some(&soaking), "b", State::Untouched, 10), "a"),
         ("a plain run has succeeded", &deploy(Some(&soaking), "b", State::Deployed, 10), "b"),
         ("more unverified ones than are kept", &overtaken, "a"),
-        ("rolled back after it has passed", &passed.taken_back(Some(&first), State::RolledBack), "a"),
-        ("a repeated rollout has gone back", &passed.taken_back(Some(&soaking), State::Untouched), "a"),
+        (
+            "rolled back after it has passed",
+            &passed.taken_back(Some(&first), State::RolledBack),
+            "a",
+        ),
+        (
+            "a repeated rollout has gone back",
+            &passed.taken_back(Some(&soaking), State::Untouched),
+            "a",
+        ),
     ] {
         assert_eq!(way_back(deployment).as_deref(), Some(wanted), "{what}");
     }
@@ -98,9 +110,12 @@ fn revision_is_good_only_once_its_soak_has_passed() {
 #[test]
 fn copies_are_told_apart_and_one_deployment_is_found_from_any_context() {
     let all = [run("test", "test", ""), run("prod", "prod", ""), run("ada", "shop", "")];
-    for (default, namespace, wanted) in
-        [("prod", "prod", Some(1)), ("prod", "shop", Some(1)), ("bob", "shop", Some(2)), ("new", "new", None)]
-    {
+    for (default, namespace, wanted) in [
+        ("prod", "prod", Some(1)),
+        ("prod", "shop", Some(1)),
+        ("bob", "shop", Some(2)),
+        ("new", "new", None),
+    ] {
         assert_eq!(position(&all, &run(default, namespace, "")), wanted);
     }
 }
@@ -145,22 +160,31 @@ fn revisions_whose_secrets_are_gone_are_forgotten_and_stored_again() {
 #[test]
 fn install_lasts_until_a_run_succeeds() {
     let install = Deployment { is_installing: true, ..run("a", "a", "a") };
-    let failed =
-        install.after(None, &DeploymentResult { state: State::PartlyChanged, ..DeploymentResult::default() }).unwrap();
+    let failed = install
+        .after(
+            None,
+            &DeploymentResult { state: State::PartlyChanged, ..DeploymentResult::default() },
+        )
+        .unwrap();
     let again = deploy(Some(&failed), "b", State::PartlyChanged, 10);
     let succeeded = deploy(Some(&again), "b", State::Deployed, 10);
     let upgrade = deploy(Some(&succeeded), "c", State::PartlyChanged, 10);
 
-    assert_eq!([failed, again, succeeded, upgrade].map(|record| record.is_installing), [true, true, false, false]);
+    assert_eq!(
+        [failed, again, succeeded, upgrade].map(|record| record.is_installing),
+        [true, true, false, false]
+    );
 }
 
 #[test]
 fn later_record_wins_in_either_order() {
     let first = history(&[("a", State::Deployed)]);
     let of_a_release = Deployment { serial: 9, ..Deployment::default() };
-    for (old, new) in
-        [(&first, &deploy(Some(&first), "b", State::Deployed, 10)), (&first, &first.removed()), (&of_a_release, &first)]
-    {
+    for (old, new) in [
+        (&first, &deploy(Some(&first), "b", State::Deployed, 10)),
+        (&first, &first.removed()),
+        (&of_a_release, &first),
+    ] {
         for (one, other) in [(old, new), (new, old)] {
             let mut all = vec![one.clone()];
             merge(&mut all, vec![other.clone()]);
@@ -173,9 +197,26 @@ fn later_record_wins_in_either_order() {
 #[test]
 fn stored_record_is_read() {
     let stored = json!([{
-        "design": "id", "name": "shop", "namespace": "a", "default_namespaces": ["a"], "serial": 2, "version": "1.2",
-        "state": "ROLLED_BACK", "revision": 1, "attempted": 2, "of_a_later_release": true,
-        "revisions": [{"number": 1, "digest": "ab", "namespace": "kube-system", "parts": 1, "state": "DEPLOYED"}, {"number": 2, "state": "NEW"}],
+        "design": "id",
+        "name": "shop",
+        "namespace": "a",
+        "default_namespaces": ["a"],
+        "serial": 2,
+        "version": "1.2",
+        "state": "ROLLED_BACK",
+        "revision": 1,
+        "attempted": 2,
+        "of_a_later_release": true,
+        "revisions": [
+            {
+                "number": 1,
+                "digest": "ab",
+                "namespace": "kube-system",
+                "parts": 1,
+                "state": "DEPLOYED",
+            },
+            {"number": 2, "state": "NEW"},
+        ],
     }]);
     let all = parse(&stored.to_string());
     assert_eq!((all[0].state, all[0].revisions[1].state), (State::RolledBack, State::Unknown));
@@ -189,32 +230,60 @@ fn record_of_many_copies_fits_into_an_annotation() {
     let all: Vec<_> = (0..2_000).map(|number| run(&number.to_string(), "a", "")).collect();
     assert!(text(&all).len() < MOST_BYTES + 2_000);
     assert_eq!(parse(&text(&all)).last(), all.last());
-    let many: BTreeSet<_> = (0..10_000).map(|number| object(&format!("settings-{number}"))).collect();
+    let many: BTreeSet<_> =
+        (0..10_000).map(|number| object(&format!("settings-{number}"))).collect();
     assert_eq!(CompressedObjectList::pack(&many).unwrap().unpack(), Some(many));
 }
 
 #[test]
 fn only_fields_that_others_own_alone_are_foreign_changes() {
-    let entry = |manager: &str, subresource: &str, fields| json!({"manager": manager, "subresource": subresource, "fieldsV1": fields});
-    let object = json!({"metadata": {"managedFields": [
-        entry("switchyard/id", "", json!({"f:spec": {"f:paused": {}}})),
-        entry("helm", "", json!({"f:spec": {"f:paused": {}}})),
-        entry("kubectl", "scale", json!({"f:spec": {"f:replicas": {}}})),
-        entry("operator", "status", json!({"f:metadata": {"f:labels": {"f:a": {}}}})),
-        entry("kube-controller-manager", "", json!({"f:metadata": {"f:annotations": {"f:revision": {}}}})),
-    ]}});
-    let changes: Vec<_> = health::foreign_changes(&object).into_iter().map(|(by, paths)| (by.manager, paths)).collect();
+    let entry = |manager: &str, subresource: &str, fields| {
+        json!({
+            "manager": manager,
+            "subresource": subresource,
+            "fieldsV1": fields,
+        })
+    };
+    let object = json!({
+        "metadata": {
+            "managedFields": [
+                entry("switchyard/id", "", json!({"f:spec": {"f:paused": {}}})),
+                entry("helm", "", json!({"f:spec": {"f:paused": {}}})),
+                entry("kubectl", "scale", json!({"f:spec": {"f:replicas": {}}})),
+                entry("operator", "status", json!({"f:metadata": {"f:labels": {"f:a": {}}}})),
+                entry(
+                    "kube-controller-manager",
+                    "",
+                    json!({"f:metadata": {"f:annotations": {"f:revision": {}}}}),
+                ),
+            ],
+        },
+    });
+    let changes: Vec<_> = health::foreign_changes(&object)
+        .into_iter()
+        .map(|(by, paths)| (by.manager, paths))
+        .collect();
     assert_eq!(changes, [("kubectl".to_owned(), vec!["spec.replicas".to_owned()])]);
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+    #![
+        proptest_config(
+            ProptestConfig {
+                rng_seed: RngSeed::Fixed(1),
+                failure_persistence: None,
+                ..ProptestConfig::default()
+            }
+        )
+    ]
 
     #[test]
     fn record_says_what_is_applied_and_keeps_the_way_back(
         runs in prop::collection::vec((
             select(vec!["a", "b", "c", "d", "e", "f"]),
-            select(vec![State::Deployed, State::PartlyChanged, State::RolledBack, State::Untouched]),
+            select(
+                vec![State::Deployed, State::PartlyChanged, State::RolledBack, State::Untouched]
+            ),
         ), 1..40),
         most in 1..6_usize,
     ) {
@@ -223,17 +292,30 @@ proptest! {
         let mut good = None;
         for (plan, state) in runs {
             let next = deploy(record.as_ref(), plan, state, most);
-            let newest = |deployment: &Deployment| deployment.revisions.last().map_or(0, |revision| revision.number);
+            let newest = |deployment: &Deployment| deployment.revisions.last().map_or(
+                0,
+                |revision| revision.number,
+            );
             let before = record.as_ref().map_or(0, newest);
-            prop_assert!(newest(&next) == before || (newest(&next) == before + 1 && plan != applied));
+            prop_assert!(
+                newest(&next) == before || (newest(&next) == before + 1 && plan != applied)
+            );
             if matches!(state, State::Deployed | State::PartlyChanged) {
                 applied = plan;
-                prop_assert_eq!(next.objects.as_ref().unwrap().unpack().unwrap(), [object(plan)].into());
+                prop_assert_eq!(
+                    next.objects.as_ref().unwrap().unpack().unwrap(),
+                    [object(plan)].into(),
+                );
             }
             good = if state == State::Deployed { Some(plan) } else { good };
             prop_assert_eq!(next.applied().map_or("", |revision| &revision.digest), applied);
             prop_assert_eq!(&next.version, applied);
-            prop_assert_eq!(next.revisions.iter().rfind(|revision| revision.state == State::Deployed).map(|revision| &*revision.digest), good);
+            prop_assert_eq!(
+                next.revisions.iter().rfind(
+                    |revision| revision.state == State::Deployed
+                ).map(|revision| &*revision.digest),
+                good,
+            );
             let needed = if state == State::Deployed { 2 } else { 3 };
             prop_assert!(next.revisions.len() <= most.max(needed));
             record = Some(next);
@@ -243,20 +325,28 @@ proptest! {
 
 #[test]
 fn project_stays_in_the_record_until_all_is_deployed_without_it() {
-    let labels =
-        |pairs: &[(&str, &str)]| pairs.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
-    let former =
-        Deployment { labels: labels(&[(PROJECT_LABEL, "platform"), ("ticket", "1")]), ..Deployment::default() };
+    let labels = |pairs: &[(&str, &str)]| {
+        pairs.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect()
+    };
+    let former = Deployment {
+        labels: labels(&[(PROJECT_LABEL, "platform"), ("ticket", "1")]),
+        ..Deployment::default()
+    };
     let deployed = DeploymentResult { state: State::Deployed, ..DeploymentResult::default() };
     for (is_rollback, end, stays) in [
         (false, deployed.clone(), false),
         (true, deployed.clone(), true),
         (false, DeploymentResult { partial: true, ..deployed.clone() }, true),
         (false, DeploymentResult { state: State::RolledBack, ..deployed.clone() }, true),
-        (false, DeploymentResult { undeploys: true, state: State::PartlyChanged, ..deployed.clone() }, true),
+        (
+            false,
+            DeploymentResult { undeploys: true, state: State::PartlyChanged, ..deployed.clone() },
+            true,
+        ),
     ] {
         let run = Deployment { is_rollback, ..Deployment::default() };
-        let wanted: BTreeMap<_, _> = labels(if stays { &[(PROJECT_LABEL, "platform")] } else { &[] });
+        let wanted: BTreeMap<_, _> =
+            labels(if stays { &[(PROJECT_LABEL, "platform")] } else { &[] });
         assert_eq!(run.after(Some(&former), &end).unwrap().labels, wanted, "{end:?}");
     }
 }

@@ -18,7 +18,8 @@ use crate::{
     wire::ManagedFields,
 };
 
-/// Maximum number of fields that are listed. Nobody reads the rewrite of a whole object field by field.
+/// Maximum number of fields that are listed. Nobody reads the rewrite of a whole object field by
+/// field.
 const MAX_FIELDS: usize = 200;
 /// Maximum size of the unified diff of a field, and of those of an object, in bytes.
 const MAX_UNIFIED: usize = 64 * 1024;
@@ -35,7 +36,8 @@ pub(crate) struct FieldDiff {
     pub(crate) path: String,
     pub(crate) before: DisplayValue,
     pub(crate) after: DisplayValue,
-    /// The path in the object as it is, whose lists may have other positions. Empty if it has no such field.
+    /// The path in the object as it is, whose lists may have other positions. Empty if it has no
+    /// such field.
     pub(crate) path_before: String,
     /// Key of the innermost list item that has one.
     pub(crate) item: String,
@@ -63,9 +65,18 @@ pub(crate) struct FieldChange<'a> {
 impl<'a> FieldChange<'a> {
     pub(crate) fn at(path: &str, before: Option<&'a Value>, after: Option<&'a Value>) -> Self {
         let mut keys = segments(path).into_iter().flatten().rev();
-        let field =
-            keys.find_map(|segment| if let Segment::Key(key) = segment { Some(key) } else { None }).unwrap_or_default();
-        Self { path: path.into(), before, after, path_before: path.into(), field, item: None, order: None }
+        let field = keys
+            .find_map(|segment| if let Segment::Key(key) = segment { Some(key) } else { None })
+            .unwrap_or_default();
+        Self {
+            path: path.into(),
+            before,
+            after,
+            path_before: path.into(),
+            field,
+            item: None,
+            order: None,
+        }
     }
 
     /// Returns the innermost fields that differ, in the order of their paths.
@@ -76,16 +87,28 @@ impl<'a> FieldChange<'a> {
             match (change.before, change.after) {
                 (before, after) if before == after => {}
                 (Some(Value::Object(old)), Some(Value::Object(new))) => {
-                    let mut keys: Vec<_> =
-                        old.keys().chain(new.keys()).filter(|key| old.get(*key) != new.get(*key)).collect();
+                    let mut keys: Vec<_> = old
+                        .keys()
+                        .chain(new.keys())
+                        .filter(|key| old.get(*key) != new.get(*key))
+                        .collect();
                     keys.sort_unstable();
                     keys.dedup();
-                    for key in keys.into_iter().rev().filter(|key| !is_of_the_server(&change.path, key)) {
+                    for key in
+                        keys.into_iter().rev().filter(|key| !is_of_the_server(&change.path, key))
+                    {
                         let path = join(&change.path, key);
                         let path_before = join(&change.path_before, key);
                         let before = old.get(key);
                         let after = new.get(key);
-                        pending.push(Self { path, before, after, path_before, field: key.clone(), ..change });
+                        pending.push(Self {
+                            path,
+                            before,
+                            after,
+                            path_before,
+                            field: key.clone(),
+                            ..change
+                        });
                     }
                 }
                 (Some(Value::Array(old)), Some(Value::Array(new))) => {
@@ -118,10 +141,15 @@ impl<'a> FieldChange<'a> {
     }
 }
 
-/// Returns the fields that differ, in the order of their paths, and the number of those left out. Without `before`
-/// there is no object yet. Then nothing is listed, since everything would be new.
-/// `others` returns secrets that are masked in addition to those of the object; it is called only if there are differences.
-pub(crate) fn diff(before: Option<&Value>, after: &Value, others: impl FnOnce() -> Secrets) -> (Vec<FieldDiff>, u32) {
+/// Returns the fields that differ, in the order of their paths, and the number of those left out.
+/// Without `before` there is no object yet. Then nothing is listed, since everything would be new.
+/// `others` returns secrets that are masked in addition to those of the object; it is called only
+/// if there are differences.
+pub(crate) fn diff(
+    before: Option<&Value>,
+    after: &Value,
+    others: impl FnOnce() -> Secrets,
+) -> (Vec<FieldDiff>, u32) {
     diff_of(before, after, others, |_| true)
 }
 
@@ -138,7 +166,8 @@ pub(crate) fn diff_of(
     if changes.is_empty() {
         return (Vec::new(), 0);
     }
-    // All at once: one value after the other, the old one would mask the beginning of a similar new one, and hide it from the search.
+    // All at once: one value after the other, the old one would mask the beginning of a similar new
+    // one, and hide it from the search.
     show(changes, &others().and(Secrets::of_value(before)).and(Secrets::of_value(after)))
 }
 
@@ -146,24 +175,43 @@ pub(crate) fn diff_of(
 pub(crate) fn show(changes: Vec<FieldChange<'_>>, secrets: &Secrets) -> (Vec<FieldDiff>, u32) {
     let left_out = changes.len().saturating_sub(MAX_FIELDS) as u32;
     let mut room = MAX_ALL_UNIFIED;
-    let field = |FieldChange { path, before, after, path_before, field, item, order }: FieldChange<'_>| {
-        let is_data = matches!(path.split(['.', '[']).next(), Some("data" | "stringData" | "binaryData"));
-        let masking = Masking { secrets, key: &field, is_data };
-        let name = |key: ListKeyFields, item: &Value| {
-            format!("{}={}", key[0], Masking { key: key[0], ..masking }.text(&lists::key_part(item, key[0])))
+    let field =
+        |FieldChange { path, before, after, path_before, field, item, order }: FieldChange<'_>| {
+            let is_data =
+                matches!(path.split(['.', '[']).next(), Some("data" | "stringData" | "binaryData"));
+            let masking = Masking { secrets, key: &field, is_data };
+            let name = |key: ListKeyFields, item: &Value| {
+                format!(
+                    "{}={}",
+                    key[0],
+                    Masking { key: key[0], ..masking }.text(&lists::key_part(item, key[0]))
+                )
+            };
+            let (shown, mut lines) = masking.show(before, after);
+            if let Some(key) = order {
+                let items = [before, after]
+                    .map(|list| list.and_then(Value::as_array).into_iter().flatten());
+                let [old, new] =
+                    items.map(|items| items.map(|item| name(key, item) + "\n").collect::<String>());
+                lines = Some(Lines::new(&old, &new, str::to_owned));
+            }
+            let (unified, lines_left_out) =
+                lines.map(|lines| lines.unified(room.min(MAX_UNIFIED))).unwrap_or_default();
+            room -= unified.len();
+            let [before, after] = shown;
+            let item =
+                item.map(|(key, item)| capped(&name(key, item), MAX_KEY)).unwrap_or_default();
+            FieldDiff {
+                path,
+                before,
+                after,
+                path_before,
+                item,
+                unified,
+                lines_left_out,
+                changed_by: None,
+            }
         };
-        let (shown, mut lines) = masking.show(before, after);
-        if let Some(key) = order {
-            let items = [before, after].map(|list| list.and_then(Value::as_array).into_iter().flatten());
-            let [old, new] = items.map(|items| items.map(|item| name(key, item) + "\n").collect::<String>());
-            lines = Some(Lines::new(&old, &new, str::to_owned));
-        }
-        let (unified, lines_left_out) = lines.map(|lines| lines.unified(room.min(MAX_UNIFIED))).unwrap_or_default();
-        room -= unified.len();
-        let [before, after] = shown;
-        let item = item.map(|(key, item)| capped(&name(key, item), MAX_KEY)).unwrap_or_default();
-        FieldDiff { path, before, after, path_before, item, unified, lines_left_out, changed_by: None }
-    };
     (changes.into_iter().take(MAX_FIELDS).map(field).collect(), left_out)
 }
 
@@ -234,7 +282,8 @@ mod tests {
             "status": {},
         });
         let fields = diff(Some(&before), &after, Secrets::default).0.into_iter();
-        let fields: Vec<_> = fields.map(|field| (field.path, field.before.text, field.after.text)).collect();
+        let fields: Vec<_> =
+            fields.map(|field| (field.path, field.before.text, field.after.text)).collect();
         let expected = [
             ("metadata.labels[\"x.y/z\"]", "\"1\"", "\"2\""),
             ("spec.new", "", "{\"a\":null}"),
@@ -242,13 +291,17 @@ mod tests {
             ("spec.ports[1]", "81", ""),
             ("spec.replicas", "1", "3"),
         ];
-        assert_eq!(fields, expected.map(|(path, before, after)| (path.into(), before.into(), after.into())));
+        assert_eq!(
+            fields,
+            expected.map(|(path, before, after)| (path.into(), before.into(), after.into()))
+        );
     }
 
     #[test]
     fn paths_are_split_as_they_were_joined() {
         let key = |text: &str| Segment::Key(text.into());
-        for keys in [vec!["spec"], vec!["a", "b.c/d", "e"], vec!["data", "a\"]b\u{1}ä[0]", "x y"]] {
+        for keys in [vec!["spec"], vec!["a", "b.c/d", "e"], vec!["data", "a\"]b\u{1}ä[0]", "x y"]]
+        {
             let path = keys.iter().fold(String::new(), |path, key| join(&path, key));
             assert_eq!(segments(&path), Some(keys.into_iter().map(key).collect()), "{path}");
         }
@@ -259,8 +312,15 @@ mod tests {
 
     #[test]
     fn secret_values_are_masked_on_both_sides() {
-        let secret = |value: &str| json!({"kind": "Secret", "metadata": {"name": "a"}, "data": {"key": value}});
-        let (fields, _) = diff(Some(&secret("b2xkLWNhbmFyeQ==")), &secret("bmV3LWNhbmFyeQ=="), Secrets::default);
+        let secret = |value: &str| {
+            json!({
+                "kind": "Secret",
+                "metadata": {"name": "a"},
+                "data": {"key": value},
+            })
+        };
+        let (fields, _) =
+            diff(Some(&secret("b2xkLWNhbmFyeQ==")), &secret("bmV3LWNhbmFyeQ=="), Secrets::default);
         assert_eq!(fields.len(), 1);
         assert_eq!(fields[0].path, "data.key");
         for value in [&fields[0].before.text, &fields[0].after.text] {
@@ -279,10 +339,12 @@ mod tests {
     #[test]
     fn what_is_cut_or_left_out_is_said() {
         let object = |value: &str| {
-            let data: serde_json::Map<_, _> = (0..250).map(|key| (format!("key-{key:03}"), json!(value))).collect();
+            let data: serde_json::Map<_, _> =
+                (0..250).map(|key| (format!("key-{key:03}"), json!(value))).collect();
             json!({"data": data})
         };
-        let (fields, left_out) = diff(Some(&object("short")), &object(&"x".repeat(MAX_VALUE)), Secrets::default);
+        let (fields, left_out) =
+            diff(Some(&object("short")), &object(&"x".repeat(MAX_VALUE)), Secrets::default);
         assert_eq!((fields.len(), left_out), (MAX_FIELDS, 50));
         assert_eq!((fields[0].before.is_cut, fields[0].after.is_cut), (false, true));
         assert!(fields[0].after.text.len() <= MAX_VALUE && fields[0].after.text.ends_with('…'));

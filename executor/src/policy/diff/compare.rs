@@ -1,9 +1,10 @@
 //! Comparison of an object with its declaration, leaf by leaf. Pure.
 //!
-//! Only declared fields are compared: additions by an API server, a controller or an admission plugin are no
-//! difference. Values that an API server stores in another notation are equal: quantities, numbers, times,
-//! `stringData`, base64 with line breaks. The object's schema is not known here, so a declared zero value that is
-//! absent counts as held, unless a table says that absence has another meaning.
+//! Only declared fields are compared: additions by an API server, a controller or an admission
+//! plugin are no difference. Values that an API server stores in another notation are equal:
+//! quantities, numbers, times, `stringData`, base64 with line breaks. The object's schema is not
+//! known here, so a declared zero value that is absent counts as held, unless a table says that
+//! absence has another meaning.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use k8s_openapi::jiff::Timestamp;
@@ -24,7 +25,8 @@ const MAX_DIFFERENCES: usize = 50;
 /// Maximum number of pairs of items that are compared to find the items of one list in another.
 const MAX_PAIRS: usize = 100_000;
 
-/// Metadata that the API server owns, that the request path already contains, or that is never stored.
+/// Metadata that the API server owns, that the request path already contains, or that is never
+/// stored.
 const NOT_COMPARED: [&str; 10] = [
     "name",
     "namespace",
@@ -38,7 +40,8 @@ const NOT_COMPARED: [&str; 10] = [
     "selfLink",
 ];
 
-/// Annotations that others maintain, or that record where an object came from rather than what it is (L4).
+/// Annotations that others maintain, or that record where an object came from rather than what it
+/// is (L4).
 const BOOKKEEPING: [&str; 7] = [
     crate::policy::proof::TRACKING,
     crate::policy::proof::APPLIED,
@@ -51,11 +54,16 @@ const BOOKKEEPING: [&str; 7] = [
 
 /// Lists without a key that admission plugins and controllers
 /// add items to, or that an API server fills if they are empty.
-const ADDED_TO: [&str; 6] = ["finalizers", "tolerations", "policyTypes", "ipFamilies", "clusterIPs", "externalIPs"];
+const ADDED_TO: [&str; 6] =
+    ["finalizers", "tolerations", "policyTypes", "ipFamilies", "clusterIPs", "externalIPs"];
 
 /// What an API server adds to the items of lists that have no key.
-const DEFAULTS: [(&str, &str); 4] =
-    [(".protocol", "TCP"), (".apiGroup", "rbac.authorization.k8s.io"), (".scope", "*"), (".fieldRef.apiVersion", "v1")];
+const DEFAULTS: [(&str, &str); 4] = [
+    (".protocol", "TCP"),
+    (".apiGroup", "rbac.authorization.k8s.io"),
+    (".scope", "*"),
+    (".fieldRef.apiVersion", "v1"),
+];
 
 /// Fields whose absence differs from their zero value, so that an API server stores the zero value.
 const ZERO_COUNTS: [&str; 16] = [
@@ -100,8 +108,8 @@ pub(crate) struct Difference<'a> {
     pub(crate) found: Option<&'a Value>,
 }
 
-/// Returns the declared fields that the object does not hold, at most 50, in the order of the declaration. Both
-/// arguments are whole objects.
+/// Returns the declared fields that the object does not hold, at most 50, in the order of the
+/// declaration. Both arguments are whole objects.
 pub(crate) fn differences<'a>(declared: &'a Value, object: &'a Value) -> Vec<Difference<'a>> {
     first_differences(declared, object, MAX_DIFFERENCES)
 }
@@ -111,7 +119,11 @@ pub(crate) fn all_differences<'a>(declared: &'a Value, object: &'a Value) -> Vec
     first_differences(declared, object, usize::MAX)
 }
 
-fn first_differences<'a>(declared: &'a Value, object: &'a Value, most: usize) -> Vec<Difference<'a>> {
+fn first_differences<'a>(
+    declared: &'a Value,
+    object: &'a Value,
+    most: usize,
+) -> Vec<Difference<'a>> {
     let mut walk = DiffWalk { found: Vec::new(), most };
     let is_secret = declared["kind"] == "Secret";
     for (key, field) in declared.as_object().into_iter().flatten() {
@@ -130,9 +142,9 @@ fn first_differences<'a>(declared: &'a Value, object: &'a Value, most: usize) ->
 /// Converts differences for output, with values masked and cut.
 /// `before` is the value in the object, `after` the declared one.
 pub(crate) fn to_diffs(differences: &[Difference<'_>], secrets: &Secrets) -> Vec<FieldDiff> {
-    let changes = differences
-        .iter()
-        .map(|difference| FieldChange::at(&difference.path, difference.found, Some(difference.declared)));
+    let changes = differences.iter().map(|difference| {
+        FieldChange::at(&difference.path, difference.found, Some(difference.declared))
+    });
     changes::show(changes.collect(), secrets).0
 }
 
@@ -142,7 +154,9 @@ impl<'a> Difference<'a> {
         let mut changes = FieldChange::at(&self.path, self.found, Some(self.declared)).in_detail();
         let is_default = |change: &FieldChange<'_>| {
             let value = change.before.and_then(Value::as_str).filter(|_| change.after.is_none());
-            DEFAULTS.iter().any(|(end, default)| change.path.ends_with(end) && value == Some(default))
+            DEFAULTS
+                .iter()
+                .any(|(end, default)| change.path.ends_with(end) && value == Some(default))
         };
         changes.retain(|change| !is_default(change));
         changes
@@ -166,15 +180,30 @@ enum DiffPathSegment<'p> {
 
 impl<'p> DiffPosition<'p> {
     fn root(key: &'p str) -> Self {
-        Self { parent: None, step: DiffPathSegment::Key(key), field: key, text: TEXT.contains(&key) }
+        Self {
+            parent: None,
+            step: DiffPathSegment::Key(key),
+            field: key,
+            text: TEXT.contains(&key),
+        }
     }
 
     fn key(&'p self, key: &'p str) -> Self {
-        Self { parent: Some(self), step: DiffPathSegment::Key(key), field: key, text: self.text || TEXT.contains(&key) }
+        Self {
+            parent: Some(self),
+            step: DiffPathSegment::Key(key),
+            field: key,
+            text: self.text || TEXT.contains(&key),
+        }
     }
 
     fn item(&'p self, ix: usize) -> Self {
-        Self { parent: Some(self), step: DiffPathSegment::Item(ix), field: self.field, text: self.text }
+        Self {
+            parent: Some(self),
+            step: DiffPathSegment::Item(ix),
+            field: self.field,
+            text: self.text,
+        }
     }
 
     fn path(&self) -> String {
@@ -205,7 +234,9 @@ impl<'a> DiffWalk<'a> {
             match (key.as_str(), field) {
                 (key, _) if NOT_COMPARED.contains(&key) => {}
                 ("annotations", Value::Object(annotations)) => {
-                    for (key, value) in annotations.iter().filter(|(key, _)| !BOOKKEEPING.contains(&key.as_str())) {
+                    for (key, value) in
+                        annotations.iter().filter(|(key, _)| !BOOKKEEPING.contains(&key.as_str()))
+                    {
                         self.value(&at.key(key), value, object["annotations"].get(key));
                     }
                 }
@@ -219,13 +250,21 @@ impl<'a> DiffWalk<'a> {
         for (key, value) in declared.as_object().into_iter().flatten() {
             let found = data.get(key);
             let stored = value.as_str().map(|text| BASE64_STANDARD.encode(text));
-            if !value.is_null() && (stored.is_none() || stored.as_deref() != found.and_then(Value::as_str)) {
+            if !value.is_null()
+                && (stored.is_none() || stored.as_deref() != found.and_then(Value::as_str))
+            {
                 self.add(&at.key(key), value, found);
             }
         }
     }
 
-    fn data(&mut self, at: &DiffPosition<'_>, declared: &'a Value, data: &'a Value, overruled_by: &Value) {
+    fn data(
+        &mut self,
+        at: &DiffPosition<'_>,
+        declared: &'a Value,
+        data: &'a Value,
+        overruled_by: &Value,
+    ) {
         for (key, value) in declared.as_object().into_iter().flatten() {
             if overruled_by.get(key).is_none_or(Value::is_null) {
                 self.value(&at.key(key), value, data.get(key));
@@ -248,7 +287,9 @@ impl<'a> DiffWalk<'a> {
                     self.value(&at.key(key), value, found.get(key));
                 }
             }
-            (Value::Array(items), Value::Array(others)) => self.list(at, (declared, items), (found, others)),
+            (Value::Array(items), Value::Array(others)) => {
+                self.list(at, (declared, items), (found, others))
+            }
             _ if is_same(declared, found, at.text) => {}
             _ => self.add(at, declared, Some(found)),
         }
@@ -270,9 +311,13 @@ impl<'a> DiffWalk<'a> {
                 }
                 last = other.or(last);
             }
-        } else if ADDED_TO.contains(&at.field) && items.len().saturating_mul(others.len()) <= MAX_PAIRS {
-            for (ix, item) in
-                items.iter().enumerate().filter(|(_, item)| !others.iter().any(|other_item| holds(item, other_item)))
+        } else if ADDED_TO.contains(&at.field)
+            && items.len().saturating_mul(others.len()) <= MAX_PAIRS
+        {
+            for (ix, item) in items
+                .iter()
+                .enumerate()
+                .filter(|(_, item)| !others.iter().any(|other_item| holds(item, other_item)))
             {
                 self.add(&at.item(ix), item, None);
             }
@@ -293,7 +338,8 @@ fn holds(declared: &Value, item: &Value) -> bool {
     walk.found.is_empty()
 }
 
-/// Reports whether a declared value is equivalent to an absent one, so that an API server need not store it.
+/// Reports whether a declared value is equivalent to an absent one, so that an API server need not
+/// store it.
 fn is_nothing(field: &str, declared: &Value) -> bool {
     match declared {
         Value::Null => true,
@@ -317,8 +363,11 @@ fn is_same(declared: &Value, found: &Value, as_text: bool) -> bool {
     match (declared, found) {
         (Value::Number(a), Value::Number(b)) => same_quantity(&a.to_string(), &b.to_string()),
         (Value::String(a), Value::String(b)) if same_base64(a, b) => true,
-        (Value::String(a), Value::String(b)) => !as_text && (same_quantity(a, b) || same_time(a, b)),
-        (Value::String(text), Value::Number(number)) | (Value::Number(number), Value::String(text)) => {
+        (Value::String(a), Value::String(b)) => {
+            !as_text && (same_quantity(a, b) || same_time(a, b))
+        }
+        (Value::String(text), Value::Number(number))
+        | (Value::Number(number), Value::String(text)) => {
             !as_text && same_quantity(text, &number.to_string())
         }
         _ => false,

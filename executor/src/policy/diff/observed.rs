@@ -1,8 +1,8 @@
 //! Tokens for the state of an object that a dry run or a comparison is based on (L7). Pure.
 //!
-//! A token covers what decides the effect of applying a manifest: which object it is, whose it is, which fields we own, and the
-//! declared fields that differ. It does not cover what a controller writes elsewhere, such as the status, so it stays the same as
-//! long as the answer would.
+//! A token covers what decides the effect of applying a manifest: which object it is, whose it is,
+//! which fields we own, and the declared fields that differ. It does not cover what a controller
+//! writes elsewhere, such as the status, so it stays the same as long as the answer would.
 
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -18,8 +18,9 @@ const FORMAT: &[u8] = b"switchyard observed 1\n";
 /// Number of digest bytes in a token.
 const LENGTH: usize = 16;
 
-/// Returns the token for an object as a cluster has it; `None` is an object that does not exist. `declared` is the manifest, and
-/// `manager` the field manager that applies it. `secrets` is called only if there are differences.
+/// Returns the token for an object as a cluster has it; `None` is an object that does not exist.
+/// `declared` is the manifest, and `manager` the field manager that applies it. `secrets` is called
+/// only if there are differences.
 pub(crate) fn token(
     declared: &Value,
     object: Option<&Value>,
@@ -43,13 +44,16 @@ pub(crate) fn token(
         let secrets = if differences.is_empty() { Secrets::default() } else { secrets(object) };
         for Difference { path, found, declared: planned } in differences {
             add(&path.into());
-            // The digest of a secret would let others test what they guess. The resource version changes with it.
+            // The digest of a secret would let others test what they guess. The resource version
+            // changes with it.
             let is_secret = |value: &Value| {
                 let text = value.to_string();
                 declared["kind"] == "Secret" || secrets.mask(&text) != text
             };
             add(match found {
-                Some(found) if is_secret(found) || is_secret(planned) => &metadata["resourceVersion"],
+                Some(found) if is_secret(found) || is_secret(planned) => {
+                    &metadata["resourceVersion"]
+                }
                 Some(found) => found,
                 None => &Value::Null,
             });
@@ -67,9 +71,14 @@ mod tests {
     fn object(replicas: u32) -> Value {
         json!({
             "metadata": {
-                "name": "web", "uid": "1", "resourceVersion": "7",
+                "name": "web",
+                "uid": "1",
+                "resourceVersion": "7",
                 "labels": {"design.meshery.io/id": "shop"},
-                "managedFields": [{"manager": "switchyard/shop", "fieldsV1": {"f:spec": {"f:replicas": {}}}}],
+                "managedFields": [{
+                    "manager": "switchyard/shop",
+                    "fieldsV1": {"f:spec": {"f:replicas": {}}},
+                }],
             },
             "spec": {"replicas": replicas, "added": "by a default"},
             "status": {"ready": 0},
@@ -83,7 +92,8 @@ mod tests {
     }
 
     fn of(object: Option<&Value>) -> String {
-        let declared = json!({"kind": "Deployment", "metadata": {"name": "web"}, "spec": {"replicas": 2}});
+        let declared =
+            json!({"kind": "Deployment", "metadata": {"name": "web"}, "spec": {"replicas": 2}});
         token(&declared, object, "switchyard/shop", Secrets::of_value)
     }
 
@@ -104,7 +114,9 @@ mod tests {
             of(Some(&object(3))),
             of(Some(&object(4))),
             changed(|object| object["metadata"]["uid"] = "2".into()),
-            changed(|object| object["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into()),
+            changed(|object| {
+                object["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into()
+            }),
             changed(|object| object["metadata"]["labels"]["design.meshery.io/id"] = "other".into()),
             changed(|object| object["metadata"]["managedFields"][0]["fieldsV1"] = json!({})),
         ];
@@ -116,7 +128,13 @@ mod tests {
 
     #[test]
     fn values_that_are_masked_elsewhere_are_not_in_the_token() {
-        let map = |value: &str| json!({"kind": "ConfigMap", "metadata": {"uid": "1", "resourceVersion": "1"}, "data": {"a": value}});
+        let map = |value: &str| {
+            json!({
+                "kind": "ConfigMap",
+                "metadata": {"uid": "1", "resourceVersion": "1"},
+                "data": {"a": value},
+            })
+        };
         let known = |_: &Value| Secrets::of_values(["hunter2", "hunter3"]);
         let token = |value: &str| token(&map("other"), Some(&map(value)), "switchyard/shop", known);
         assert_eq!(token("hunter2"), token("hunter3"));
@@ -125,8 +143,16 @@ mod tests {
 
     #[test]
     fn values_of_secrets_are_not_in_the_token() {
-        let secret = |value: &str| json!({"kind": "Secret", "metadata": {"uid": "1", "resourceVersion": "1"}, "data": {"a": value}});
-        let token = |value: &str| token(&secret("MQ=="), Some(&secret(value)), "switchyard/shop", Secrets::of_value);
+        let secret = |value: &str| {
+            json!({
+                "kind": "Secret",
+                "metadata": {"uid": "1", "resourceVersion": "1"},
+                "data": {"a": value},
+            })
+        };
+        let token = |value: &str| {
+            token(&secret("MQ=="), Some(&secret(value)), "switchyard/shop", Secrets::of_value)
+        };
         assert_eq!(token("Mg=="), token("Mw=="));
     }
 }

@@ -14,11 +14,12 @@ use crate::{
 /// A field manager's last write of an object.
 pub(crate) type FieldOwner = ManagedFields;
 
-/// Returns who last wrote the field of `object` at `path`, in the form that [`super::changes`] uses. `None` if nobody owns it, as when
-/// the field was removed.
+/// Returns who last wrote the field of `object` at `path`, in the form that [`super::changes`]
+/// uses. `None` if nobody owns it, as when the field was removed.
 pub(crate) fn owner(object: &Value, path: &str) -> Option<FieldOwner> {
     let path = segments(path)?;
-    let owners = entries(object).filter_map(|entry| Some((depth(entry.fields()?, object, &path)?, entry)));
+    let owners =
+        entries(object).filter_map(|entry| Some((depth(entry.fields()?, object, &path)?, entry)));
     // RFC 3339 times in UTC sort like text.
     let (_, entry) = owners.max_by_key(|(depth, entry)| (*depth, entry.time))?;
     let [manager, operation, subresource, time] =
@@ -26,7 +27,8 @@ pub(crate) fn owner(object: &Value, path: &str) -> Option<FieldOwner> {
     Some(FieldOwner { manager, operation, subresource, time })
 }
 
-/// Returns how many segments of the path a manager's tree follows until it owns the field; `None` if it does not.
+/// Returns how many segments of the path a manager's tree follows until it owns the field; `None`
+/// if it does not.
 fn depth<'a>(mut fields: &'a Fields, mut value: &'a Value, path: &[Segment]) -> Option<usize> {
     for (depth, segment) in path.iter().enumerate() {
         if fields.is_empty() && depth > 0 {
@@ -36,7 +38,9 @@ fn depth<'a>(mut fields: &'a Fields, mut value: &'a Value, path: &[Segment]) -> 
             Segment::Key(key) => (member::get(fields, key)?, &value[key]),
             Segment::Item(ix) => {
                 let item = value.get(ix)?;
-                let is_meant = |member: &str| Item::read(member).is_some_and(|selector| selector.stands_for(item, *ix));
+                let is_meant = |member: &str| {
+                    Item::read(member).is_some_and(|selector| selector.stands_for(item, *ix))
+                };
                 (fields.iter().find(|(member, _)| is_meant(member))?.1.as_object()?, item)
             }
         };

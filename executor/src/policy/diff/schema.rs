@@ -1,9 +1,11 @@
-//! Validation of an object against the schema that a definition of the design gives its kind (L11). Pure.
+//! Validation of an object against the schema that a definition of the design gives its kind (L11).
+//! Pure.
 //!
 //! A definition has a structural schema, which is JSON Schema with Kubernetes extensions
 //! (<https://kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions/#specifying-a-structural-schema>).
-//! It is converted to plain JSON Schema, and nulls and defaults are treated as an API server does, so that a library
-//! can validate the object. Not checked are formats, patterns with flags, rules (`x-kubernetes-validations`) and admission.
+//! It is converted to plain JSON Schema, and nulls and defaults are treated as an API server does,
+//! so that a library can validate the object. Not checked are formats, patterns with flags, rules
+//! (`x-kubernetes-validations`) and admission.
 
 use jsonschema::{Draft, PatternOptions, Validator};
 use serde_json::{Map, Value, json};
@@ -63,7 +65,9 @@ impl Schema {
         let validator = jsonschema::options()
             .with_draft(Draft::Draft4)
             .should_validate_formats(false)
-            .with_pattern_options(PatternOptions::regex().size_limit(MAX_PATTERN).dfa_size_limit(MAX_PATTERN))
+            .with_pattern_options(
+                PatternOptions::regex().size_limit(MAX_PATTERN).dfa_size_limit(MAX_PATTERN),
+            )
             .build(&as_json_schema(&structural, Within::Root))
             .map_err(|_| Unusable::Unreadable)?;
         Ok(Self { validator, namespaced: crd["spec"]["scope"] != "Cluster", structural })
@@ -74,12 +78,14 @@ impl Schema {
         self.namespaced
     }
 
-    /// Returns what an API server would reject in an object. Names fields and constraints, never values.
+    /// Returns what an API server would reject in an object. Names fields and constraints, never
+    /// values.
     pub(crate) fn judge(&self, object: &Value) -> Vec<FailureCause> {
         let mut object = object.clone();
         let mut found = Vec::new();
         if !object["metadata"]["name"].as_str().is_some_and(is_subdomain) {
-            let message = "must have at most 253 lower-case letters, digits, `-` and `.`, and begin and end with a letter or digit";
+            let message = "must have at most 253 lower-case letters, digits, `-` and `.`, and \
+                           begin and end with a letter or digit";
             found.push(FailureCause {
                 field: "metadata.name".into(),
                 reason: "FieldValueInvalid".into(),
@@ -101,8 +107,9 @@ impl Schema {
 /// Reports whether a text is a DNS-1123 subdomain, as the name of every custom resource must be.
 fn is_subdomain(text: &str) -> bool {
     let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    let is_label =
-        |text: &str| !text.is_empty() && text.bytes().all(fits) && !text.starts_with('-') && !text.ends_with('-');
+    let is_label = |text: &str| {
+        !text.is_empty() && text.bytes().all(fits) && !text.starts_with('-') && !text.ends_with('-')
+    };
     text.len() <= 253 && text.split('.').all(is_label)
 }
 
@@ -115,16 +122,22 @@ enum Within {
     Junctor,
 }
 
-/// Converts a structural schema to a JSON Schema that accepts and rejects the same objects as an API server.
+/// Converts a structural schema to a JSON Schema that accepts and rejects the same objects as an
+/// API server.
 fn as_json_schema(schema: &Value, within: Within) -> Value {
     let Some(schema) = schema.as_object() else { return schema.clone() };
     let is_set = |key: &str| schema.get(key) == Some(&Value::Bool(true));
     let below = if within == Within::Junctor { Within::Junctor } else { Within::Structure };
     let mut out: Map<String, Value> =
         COPIED.iter().filter_map(|&key| Some((key.to_owned(), schema.get(key)?.clone()))).collect();
-    // Go allows flags within a pattern, as in `(?i)`, and JSON Schema does not. In a junctor, a missing pattern could reject more.
-    let has_flags = |pattern: &str| pattern.split("(?").skip(1).any(|rest| rest.starts_with(['i', 'm', 's', 'U']));
-    if within != Within::Junctor && schema.get("pattern").and_then(Value::as_str).is_some_and(has_flags) {
+    // Go allows flags within a pattern, as in `(?i)`, and JSON Schema does not. In a junctor, a
+    // missing pattern could reject more.
+    let has_flags = |pattern: &str| {
+        pattern.split("(?").skip(1).any(|rest| rest.starts_with(['i', 'm', 's', 'U']))
+    };
+    if within != Within::Junctor
+        && schema.get("pattern").and_then(Value::as_str).is_some_and(has_flags)
+    {
         out.remove("pattern");
     }
     let nullable = is_set("nullable");
@@ -143,19 +156,25 @@ fn as_json_schema(schema: &Value, within: Within) -> Value {
         values.push(Value::Null);
     }
     if let Some(properties) = schema.get("properties").and_then(Value::as_object) {
-        let mut properties: Map<_, _> =
-            properties.iter().map(|(key, schema)| (key.clone(), as_json_schema(schema, below))).collect();
+        let mut properties: Map<_, _> = properties
+            .iter()
+            .map(|(key, schema)| (key.clone(), as_json_schema(schema, below)))
+            .collect();
         let is_object = within == Within::Root || is_set("x-kubernetes-embedded-resource");
         if is_object {
             for key in ["apiVersion", "kind", "metadata"] {
                 properties.entry(key).or_insert_with(|| json!({}));
             }
         }
-        // An API server may keep or drop the fields of an object that declares none, so such objects stay open.
-        let takes_more = is_set("x-kubernetes-preserve-unknown-fields") || schema.contains_key("additionalProperties");
+        // An API server may keep or drop the fields of an object that declares none, so such
+        // objects stay open.
+        let takes_more = is_set("x-kubernetes-preserve-unknown-fields")
+            || schema.contains_key("additionalProperties");
         let is_closed = within != Within::Junctor && !takes_more && !properties.is_empty();
         // API servers know the fields of metadata, whatever a schema says.
-        if let Some(metadata) = properties.get_mut("metadata").filter(|_| is_object).and_then(Value::as_object_mut) {
+        if let Some(metadata) =
+            properties.get_mut("metadata").filter(|_| is_object).and_then(Value::as_object_mut)
+        {
             metadata.remove("additionalProperties");
         }
         out.insert("properties".into(), properties.into());
@@ -171,7 +190,10 @@ fn as_json_schema(schema: &Value, within: Within) -> Value {
     }
     for key in ["allOf", "anyOf", "oneOf"] {
         if let Some(inner) = schema.get(key).and_then(Value::as_array) {
-            out.insert(key.into(), inner.iter().map(|inner| as_json_schema(inner, Within::Junctor)).collect());
+            out.insert(
+                key.into(),
+                inner.iter().map(|inner| as_json_schema(inner, Within::Junctor)).collect(),
+            );
         }
     }
     if schema.get("x-kubernetes-list-type").is_some_and(|kind| kind == "set") {
@@ -180,8 +202,9 @@ fn as_json_schema(schema: &Value, within: Within) -> Value {
     out.into()
 }
 
-/// Prepares an object for validation as an API server does: removes nulls where they are not allowed, and fills in
-/// defaults. Also finds list items that share a key, which JSON Schema cannot express.
+/// Prepares an object for validation as an API server does: removes nulls where they are not
+/// allowed, and fills in defaults. Also finds list items that share a key, which JSON Schema cannot
+/// express.
 fn complete(schema: &Value, value: &mut Value, path: &mut String, found: &mut Vec<FailureCause>) {
     let length = path.len();
     match value {
@@ -189,7 +212,8 @@ fn complete(schema: &Value, value: &mut Value, path: &mut String, found: &mut Ve
             let empty = Map::new();
             let properties = schema["properties"].as_object().unwrap_or(&empty);
             map.retain(|key, value| {
-                !value.is_null() || properties.get(key).is_none_or(|schema| schema["nullable"] == true)
+                !value.is_null()
+                    || properties.get(key).is_none_or(|schema| schema["nullable"] == true)
             });
             for (key, schema) in properties {
                 if let Some(default) = schema.get("default").filter(|_| !map.contains_key(key)) {
@@ -211,7 +235,9 @@ fn complete(schema: &Value, value: &mut Value, path: &mut String, found: &mut Ve
                 path.truncate(length);
             }
             let keys: Vec<_> = match schema["x-kubernetes-list-type"] == "map" {
-                true => schema["x-kubernetes-list-map-keys"].as_array().into_iter().flatten().collect(),
+                true => {
+                    schema["x-kubernetes-list-map-keys"].as_array().into_iter().flatten().collect()
+                }
                 false => return,
             };
             let key_of = |item: &Value| {
@@ -219,9 +245,15 @@ fn complete(schema: &Value, value: &mut Value, path: &mut String, found: &mut Ve
                 values.collect::<Option<Vec<_>>>()
             };
             let mut seen = std::collections::HashSet::new();
-            if items.iter().filter_map(key_of).any(|key| !seen.insert(key)) && found.len() < MAX_FINDINGS {
+            if items.iter().filter_map(key_of).any(|key| !seen.insert(key))
+                && found.len() < MAX_FINDINGS
+            {
                 let message = "two items have the same key".into();
-                found.push(FailureCause { field: field(path), reason: "FieldValueDuplicate".into(), message });
+                found.push(FailureCause {
+                    field: field(path),
+                    reason: "FieldValueDuplicate".into(),
+                    message,
+                });
             }
         }
         _ => {}
@@ -249,19 +281,32 @@ mod tests {
     /// The definition used to record `classify/refusals.jsonl`.
     fn crd() -> Vec<u8> {
         let spec = json!({
-            "type": "object", "required": ["size"],
+            "type": "object",
+            "required": ["size"],
             "properties": {
                 "size": {"type": "integer", "minimum": 1, "maximum": 10},
                 "color": {"type": "string", "enum": ["red", "blue"]},
                 "code": {"type": "string", "pattern": "^[a-z]+$"},
                 "at": {"type": "string", "format": "date-time"},
-                "tags": {"type": "array", "maxItems": 2, "items": {"type": "string"}, "x-kubernetes-list-type": "set"},
+                "tags": {
+                    "type": "array",
+                    "maxItems": 2,
+                    "items": {"type": "string"},
+                    "x-kubernetes-list-type": "set",
+                },
                 "ports": {
-                    "type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"],
-                    "items": {"type": "object", "required": ["name"], "properties": {"name": {"type": "string"}}},
+                    "type": "array",
+                    "x-kubernetes-list-type": "map",
+                    "x-kubernetes-list-map-keys": ["name"],
+                    "items": {
+                        "type": "object",
+                        "required": ["name"],
+                        "properties": {"name": {"type": "string"}},
+                    },
                 },
                 "either": {
-                    "type": "object", "properties": {"a": {"type": "string"}, "b": {"type": "string"}},
+                    "type": "object",
+                    "properties": {"a": {"type": "string"}, "b": {"type": "string"}},
                     "oneOf": [{"required": ["a"]}, {"required": ["b"]}],
                 },
                 "free": {"type": "object", "x-kubernetes-preserve-unknown-fields": true},
@@ -269,18 +314,33 @@ mod tests {
                 "amount": {"x-kubernetes-int-or-string": true},
                 "maybe": {"type": "string", "nullable": true, "enum": ["x"]},
                 "level": {"type": "integer", "default": 3},
-                "inner": {"type": "object", "required": ["x"], "properties": {"x": {"type": "integer", "default": 1}}},
+                "inner": {
+                    "type": "object",
+                    "required": ["x"],
+                    "properties": {"x": {"type": "integer", "default": 1}},
+                },
             },
         });
         let schema = json!({"type": "object", "required": ["spec"], "properties": {"spec": spec}});
-        let version = |name, served| json!({"name": name, "served": served, "schema": {"openAPIV3Schema": schema}});
-        json!({"spec": {"versions": [version("v1", true), version("v0", false)]}}).to_string().into_bytes()
+        let version = |name, served| {
+            json!({
+                "name": name,
+                "served": served,
+                "schema": {"openAPIV3Schema": schema},
+            })
+        };
+        json!({"spec": {"versions": [version("v1", true), version("v0", false)]}})
+            .to_string()
+            .into_bytes()
     }
 
     fn found(spec: &Value) -> Vec<String> {
         let schema = Schema::of(&crd(), "v1").unwrap();
         let object = json!({
-            "apiVersion": "ex.io/v1", "kind": "Widget", "metadata": {"name": "w", "labels": {"a": "b"}}, "spec": spec,
+            "apiVersion": "ex.io/v1",
+            "kind": "Widget",
+            "metadata": {"name": "w", "labels": {"a": "b"}},
+            "spec": spec,
         });
         schema.judge(&object).into_iter().map(|cause| cause.field).collect()
     }
@@ -289,8 +349,20 @@ mod tests {
     fn what_an_api_server_takes_is_fine() {
         for spec in [
             json!({"size": 1}),
-            json!({"size": 10, "color": "red", "code": "ab", "tags": ["a", "b"], "ports": [{"name": "a"}, {"name": "b"}]}),
-            json!({"size": 1, "free": {"any": {"thing": [1]}}, "labels": {"x": "y"}, "amount": "10%", "maybe": null}),
+            json!({
+                "size": 10,
+                "color": "red",
+                "code": "ab",
+                "tags": ["a", "b"],
+                "ports": [{"name": "a"}, {"name": "b"}],
+            }),
+            json!({
+                "size": 1,
+                "free": {"any": {"thing": [1]}},
+                "labels": {"x": "y"},
+                "amount": "10%",
+                "maybe": null,
+            }),
             // A null that is not allowed is dropped, and defaults are filled in.
             json!({"size": 1, "color": null, "amount": 3, "inner": {}, "level": null}),
             // Formats are not checked.
@@ -322,10 +394,13 @@ mod tests {
             assert_eq!(found(&spec), [field], "{spec}");
         }
         let schema = Schema::of(&crd(), "v1").unwrap();
-        let named = |name: &str| schema.judge(&json!({"metadata": {"name": name}, "spec": {"size": 1}})).len();
+        let named = |name: &str| {
+            schema.judge(&json!({"metadata": {"name": name}, "spec": {"size": 1}})).len()
+        };
         assert_eq!((named("w.a-1"), named("W_1"), named("")), (0, 1, 1));
-        let causes =
-            schema.judge(&json!({"metadata": {"name": "w"}, "spec": {"size": 1, "code": "CANARY-1", "more": 1}}));
+        let causes = schema.judge(
+            &json!({"metadata": {"name": "w"}, "spec": {"size": 1, "code": "CANARY-1", "more": 1}}),
+        );
         let messages: Vec<_> = causes.iter().map(|cause| cause.message.as_str()).collect();
         assert!(messages.iter().all(|text| !text.contains("CANARY")), "{messages:?}");
         assert!(messages.iter().any(|text| text.contains("'more'")), "{messages:?}");
@@ -337,15 +412,23 @@ mod tests {
         assert_eq!(Schema::of(&crd(), "v2").err(), Some(Unusable::NotServed));
         assert_eq!(Schema::of(b"{}", "v1").err(), Some(Unusable::Unreadable));
         let odd = |schema: Value| {
-            let version = json!({"name": "v1", "served": true, "schema": {"openAPIV3Schema": schema}});
+            let version =
+                json!({"name": "v1", "served": true, "schema": {"openAPIV3Schema": schema}});
             Schema::of(json!({"spec": {"versions": [version]}}).to_string().as_bytes(), "v1").err()
         };
         // A pattern that neither Go nor Rust supports.
-        let pattern = json!({"type": "object", "properties": {"a": {"type": "string", "pattern": "(?=a)"}}});
+        let pattern =
+            json!({"type": "object", "properties": {"a": {"type": "string", "pattern": "(?=a)"}}});
         assert_eq!(odd(pattern), Some(Unusable::Unreadable));
-        assert_eq!(odd(json!({"type": "object", "properties": {"a": {"pattern": "^(?i)(abort|warn)?$"}}})), None);
+        assert_eq!(
+            odd(json!({"type": "object", "properties": {"a": {"pattern": "^(?i)(abort|warn)?$"}}})),
+            None
+        );
         assert_eq!(odd(json!({"type": "nothing"})), Some(Unusable::Unreadable));
         // Structural schemas have no external references.
-        assert_eq!(odd(json!({"type": "object", "properties": {"a": {"$ref": "http://127.0.0.1:1/"}}})), None);
+        assert_eq!(
+            odd(json!({"type": "object", "properties": {"a": {"$ref": "http://127.0.0.1:1/"}}})),
+            None
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The two values of a field as they are shown: masked, cut to a maximum length, and by lines if they are long. Pure.
+//! The two values of a field as they are shown: masked, cut to a maximum length, and by lines if
+//! they are long. Pure.
 
 use serde_json::Value;
 use switchyard_service::status::capped;
@@ -25,7 +26,8 @@ impl DisplayValue {
         Self { is_cut: json.len() > MAX_VALUE, text: capped(&json, MAX_VALUE) }
     }
 
-    /// Returns the value for use in a sentence: its beginning if it is long, `absent` if there is none.
+    /// Returns the value for use in a sentence: its beginning if it is long, `absent` if there is
+    /// none.
     pub(crate) fn in_sentence(&self) -> String {
         match self.text.as_str() {
             "" => "absent".to_owned(),
@@ -46,7 +48,11 @@ pub(super) struct Masking<'a> {
 
 impl Masking<'_> {
     /// Returns both values, and their lines if these say more.
-    pub(super) fn show(self, before: Option<&Value>, after: Option<&Value>) -> ([DisplayValue; 2], Option<Lines>) {
+    pub(super) fn show(
+        self,
+        before: Option<&Value>,
+        after: Option<&Value>,
+    ) -> ([DisplayValue; 2], Option<Lines>) {
         fn text(value: Option<&Value>) -> Option<&str> {
             value.map_or(Some(""), Value::as_str)
         }
@@ -62,8 +68,8 @@ impl Masking<'_> {
         let lines = Lines::new(old, new, |text| self.text(text));
         let [old, new] = lines.texts().map(collapsed);
         let has_lines = [&old, &new].iter().any(|text| text.contains('\n'));
-        let shown =
-            [(before, old), (after, new)].map(|(value, text)| DisplayValue::of(value.map(|_| text.into()).as_ref()));
+        let shown = [(before, old), (after, new)]
+            .map(|(value, text)| DisplayValue::of(value.map(|_| text.into()).as_ref()));
         let says_more = has_lines || shown.iter().any(|side| side.is_cut);
         (shown, says_more.then_some(lines))
     }
@@ -74,30 +80,39 @@ impl Masking<'_> {
                 let entry = |(key, value): (&String, &Value)| {
                     // Fields are named alike in all objects, and may happen to be a weak password.
                     let is_field = key.bytes().all(|byte| byte.is_ascii_alphabetic());
-                    (if is_field { key.clone() } else { self.secrets.mask(key) }, Masking { key, ..self }.value(value))
+                    (
+                        if is_field { key.clone() } else { self.secrets.mask(key) },
+                        Masking { key, ..self }.value(value),
+                    )
                 };
                 map.iter().map(entry).collect()
             }
             Value::Array(items) => items.iter().map(|item| self.value(item)).collect(),
             Value::String(text) => collapsed(self.text(text)).into(),
-            Value::Number(number) if self.secrets.mask(&number.to_string()).contains(MASK) => MASK.into(),
+            Value::Number(number) if self.secrets.mask(&number.to_string()).contains(MASK) => {
+                MASK.into()
+            }
             Value::Null | Value::Bool(_) | Value::Number(_) => value.clone(),
         }
     }
 
-    /// Masks a text and keeps its line breaks. An image and the name of an object stay unless they were encrypted:
-    /// everybody who may list pods sees them.
+    /// Masks a text and keeps its line breaks. An image and the name of an object stay unless they
+    /// were encrypted: everybody who may list pods sees them.
     pub(super) fn text(self, text: &str) -> String {
-        let names_one =
-            matches!(self.key, "name" | "namespace" | "image") || self.key.ends_with("Name") && self.key != "userName";
-        let is_name =
-            text.len() <= 512 && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./:@".contains(&byte));
+        let names_one = matches!(self.key, "name" | "namespace" | "image")
+            || self.key.ends_with("Name") && self.key != "userName";
+        let is_name = text.len() <= 512
+            && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./:@".contains(&byte));
         match text.len() {
-            _ if names_one && is_name && !self.is_data && !text.contains("://") => self.secrets.mask_encrypted(text),
-            // Values this short are masked only in quotes.
-            1..4 if self.secrets.mask(&Value::from(text).to_string()).contains(MASK) => {
-                text.split('\n').map(|line| if line.is_empty() { "" } else { MASK }).collect::<Vec<_>>().join("\n")
+            _ if names_one && is_name && !self.is_data && !text.contains("://") => {
+                self.secrets.mask_encrypted(text)
             }
+            // Values this short are masked only in quotes.
+            1..4 if self.secrets.mask(&Value::from(text).to_string()).contains(MASK) => text
+                .split('\n')
+                .map(|line| if line.is_empty() { "" } else { MASK })
+                .collect::<Vec<_>>()
+                .join("\n"),
             _ => self.secrets.mask_by_line(text),
         }
     }
@@ -110,5 +125,7 @@ fn collapsed(text: String) -> String {
 }
 
 fn yaml(value: Option<Value>) -> String {
-    value.map(|value| serde_saphyr::to_string(&value).unwrap_or_else(|_| format!("{value:#}\n"))).unwrap_or_default()
+    value
+        .map(|value| serde_saphyr::to_string(&value).unwrap_or_else(|_| format!("{value:#}\n")))
+        .unwrap_or_default()
 }

@@ -36,7 +36,9 @@ impl Masker {
             let is_data = matches!(key.as_str(), "data" | "stringData" | "binaryData");
             let masked = match value {
                 _ if matches!(key.as_str(), "apiVersion" | "kind") => value.clone(),
-                Value::Object(data) if is_data && is_secret(object) => data.keys().map(|key| (key, MASK)).collect(),
+                Value::Object(data) if is_data && is_secret(object) => {
+                    data.keys().map(|key| (key, MASK)).collect()
+                }
                 _ => Masking { secrets: &secrets, key, is_data }.value(value),
             };
             (key.clone(), masked)
@@ -44,7 +46,8 @@ impl Masker {
         object.as_object().into_iter().flatten().map(field).collect()
     }
 
-    /// Returns the values of a chart without secret ones. A short one is found only in the Secret that has it, so all `objects` count.
+    /// Returns the values of a chart without secret ones. A short one is found only in the Secret
+    /// that has it, so all `objects` count.
     pub fn values(&self, values: &Value, objects: &[Value]) -> Value {
         let secrets = self.around(values, objects);
         Masking { secrets: &secrets, key: "", is_data: false }.value(values)
@@ -67,7 +70,10 @@ impl Masker {
 }
 
 fn is_secret(object: &Value) -> bool {
-    kind::is_secret(object["apiVersion"].as_str().unwrap_or_default(), object["kind"].as_str().unwrap_or_default())
+    kind::is_secret(
+        object["apiVersion"].as_str().unwrap_or_default(),
+        object["kind"].as_str().unwrap_or_default(),
+    )
 }
 
 impl fmt::Debug for Masker {

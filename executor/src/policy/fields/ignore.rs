@@ -1,7 +1,8 @@
 //! Fields that are left to others once the object exists.
 //!
-//! Leaving a field out of an apply is not enough: the API server removes it if nobody else owns it, or if it is part of a list or
-//! map that is owned as a whole. Such a field is sent with the value that it has.
+//! Leaving a field out of an apply is not enough: the API server removes it if nobody else owns it,
+//! or if it is part of a list or map that is owned as a whole. Such a field is sent with the value
+//! that it has.
 
 use serde_json::Value;
 
@@ -12,9 +13,15 @@ use crate::policy::managed_fields::{
     path, set,
 };
 
-/// Adjusts a manifest so that applying it as `manager` changes none of the ignored fields. Reports whether the result holds values
-/// of `live`, which a forced apply would restore if somebody changes them in between.
-pub(crate) fn adjust(manifest: &mut Value, live: &Value, ignored: &[Pointer], manager: &str) -> bool {
+/// Adjusts a manifest so that applying it as `manager` changes none of the ignored fields. Reports
+/// whether the result holds values of `live`, which a forced apply would restore if somebody
+/// changes them in between.
+pub(crate) fn adjust(
+    manifest: &mut Value,
+    live: &Value,
+    ignored: &[Pointer],
+    manager: &str,
+) -> bool {
     let mut holds_values = false;
     for (pointer, path) in places(manifest, live, ignored) {
         let of = |is_ours: bool| {
@@ -35,7 +42,8 @@ pub(crate) fn adjust(manifest: &mut Value, live: &Value, ignored: &[Pointer], ma
     holds_values
 }
 
-/// Gives the ignored fields of a manifest the values that they have, so that a comparison finds no difference in them.
+/// Gives the ignored fields of a manifest the values that they have, so that a comparison finds no
+/// difference in them.
 pub(crate) fn overlay(manifest: &mut Value, live: &Value, ignored: &[Pointer]) {
     for (pointer, path) in places(manifest, live, ignored) {
         path::put(manifest, pointer, path::value(live, &path).cloned());
@@ -56,19 +64,29 @@ pub(crate) fn paths(manifest: &Value, live: &Value, ignored: &[Pointer]) -> Vec<
     places(manifest, live, ignored).into_iter().map(|(_, path)| path).collect()
 }
 
-/// Returns the pointers with their paths, in an order in which removing an item moves none of those that follow.
-fn places<'a>(manifest: &Value, live: &Value, ignored: &'a [Pointer]) -> Vec<(&'a Pointer, Vec<String>)> {
-    let mut places: Vec<_> =
-        ignored.iter().filter_map(|pointer| Some((pointer, path(pointer, manifest, live)?))).collect();
+/// Returns the pointers with their paths, in an order in which removing an item moves none of those
+/// that follow.
+fn places<'a>(
+    manifest: &Value,
+    live: &Value,
+    ignored: &'a [Pointer],
+) -> Vec<(&'a Pointer, Vec<String>)> {
+    let mut places: Vec<_> = ignored
+        .iter()
+        .filter_map(|pointer| Some((pointer, path(pointer, manifest, live)?)))
+        .collect();
     places.sort_by_cached_key(|&(pointer, _)| {
-        std::cmp::Reverse(pointer.iter().map(|token| (token.parse::<usize>().ok(), token)).collect::<Vec<_>>())
+        std::cmp::Reverse(
+            pointer.iter().map(|token| (token.parse::<usize>().ok(), token)).collect::<Vec<_>>(),
+        )
     });
     places.dedup();
     places
 }
 
-/// Translates a pointer into the manifest to a path in the live object, whose lists may have other items in another order. `None` for
-/// a field of an item that does not exist yet, and for one that identifies its item: these are applied as declared.
+/// Translates a pointer into the manifest to a path in the live object, whose lists may have other
+/// items in another order. `None` for a field of an item that does not exist yet, and for one that
+/// identifies its item: these are applied as declared.
 fn path(pointer: &[String], mut declared: &Value, live: &Value) -> Option<Vec<String>> {
     let mut path = Vec::<String>::new();
     for token in pointer {
@@ -88,9 +106,9 @@ fn path(pointer: &[String], mut declared: &Value, live: &Value) -> Option<Vec<St
         let members: Vec<_> = nodes.flat_map(member::all).map(|(member, _)| member).collect();
         let stands_for_it = |member: &&&String| match Item::read(member) {
             // The API server fills in key fields such as the protocol of a port.
-            Some(Item::Key(key)) => {
-                key.iter().all(|(name, value)| declared.get(name).is_none_or(|declared_value| declared_value == value))
-            }
+            Some(Item::Key(key)) => key.iter().all(|(name, value)| {
+                declared.get(name).is_none_or(|declared_value| declared_value == value)
+            }),
             Some(Item::Value(value)) => value == *declared,
             Some(Item::Position(_)) | None => false,
         };

@@ -1,7 +1,8 @@
-//! Fields that other tools have written and still own. Leaving them out of a design does not remove them.
+//! Fields that other tools have written and still own. Leaving them out of a design does not remove
+//! them.
 //!
-//! The design's manager can take them over, as kubectl does when it changes to server-side apply (client-go's `csaupgrade`). The
-//! next apply then removes those that the design does not have.
+//! The design's manager can take them over, as kubectl does when it changes to server-side apply
+//! (client-go's `csaupgrade`). The next apply then removes those that the design does not have.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -12,8 +13,8 @@ use crate::{
     plan::Options,
     policy::{
         managed_fields::{
-            BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Fields, ManagedFieldsEntry, applied_by, entries, member, path,
-            set,
+            BEFORE_FIRST_APPLY, CLIENT_SIDE, Entries, Fields, ManagedFieldsEntry, applied_by,
+            entries, member, path, set,
         },
         ownership::is_of_a_design,
     },
@@ -53,7 +54,11 @@ pub(crate) enum ForeignFieldOutcome {
 
 impl<'a> TakeoverManagers<'a> {
     pub(crate) fn by(options: &'a Options) -> Self {
-        Self { named: &options.take_over_managers, forces: options.force_conflicts, has_kubectl: false }
+        Self {
+            named: &options.take_over_managers,
+            forces: options.force_conflicts,
+            has_kubectl: false,
+        }
     }
 
     pub(crate) fn has(self, manager: &str) -> bool {
@@ -71,18 +76,25 @@ impl<'a> TakeoverManagers<'a> {
         entries(object).any(|entry| self.has_entry(entry))
     }
 
-    /// Reports whether a write takes fields from a manager that is neither one of these nor a design.
+    /// Reports whether a write takes fields from a manager that is neither one of these nor a
+    /// design.
     pub(crate) fn is_exceeded(self, before: &Value, after: &Value) -> bool {
-        let mut spared = entries(before).filter(|entry| !self.has(entry.manager) && !is_of_a_design(entry.manager));
+        let mut spared = entries(before)
+            .filter(|entry| !self.has(entry.manager) && !is_of_a_design(entry.manager));
         spared.any(|entry| entries(after).all(|entry_after| entry_after != entry))
     }
 
-    /// Returns the managed fields in which `manager` has the fields of these managers, and alone has the fields `more`.
+    /// Returns the managed fields in which `manager` has the fields of these managers, and alone
+    /// has the fields `more`.
     pub(crate) fn owners(self, object: &Value, manager: &str, more: Option<&Value>) -> Value {
-        let is_merged = |entry: ManagedFieldsEntry<'_>| self.has_entry(entry) || entry.is_applied_by(manager);
+        let is_merged =
+            |entry: ManagedFieldsEntry<'_>| self.has_entry(entry) || entry.is_applied_by(manager);
         let mut fields = Fields::new();
         let more = more.and_then(Value::as_object);
-        for more in entries(object).filter(|entry| is_merged(*entry)).filter_map(ManagedFieldsEntry::fields).chain(more)
+        for more in entries(object)
+            .filter(|entry| is_merged(*entry))
+            .filter_map(ManagedFieldsEntry::fields)
+            .chain(more)
         {
             set::unite(&mut fields, &as_stored(more, object));
         }
@@ -94,8 +106,9 @@ impl<'a> TakeoverManagers<'a> {
         owners.into_json()
     }
 
-    /// Returns the fields that `manager` has not applied to an object: those that go with a take-over, and those that stay although
-    /// they come from an earlier way of deploying it. The fields at the paths `ignored` are meant to be there.
+    /// Returns the fields that `manager` has not applied to an object: those that go with a
+    /// take-over, and those that stay although they come from an earlier way of deploying it. The
+    /// fields at the paths `ignored` are meant to be there.
     pub(crate) fn undeclared(
         self,
         object: &Value,
@@ -105,11 +118,15 @@ impl<'a> TakeoverManagers<'a> {
         let ours = applied_by(object, manager).and_then(ManagedFieldsEntry::fields);
         let mut go = Vec::new();
         let mut stay = Vec::new();
-        for entry in entries(object).filter(|entry| entry.is_of_object() && !is_of_a_design(entry.manager)) {
+        for entry in
+            entries(object).filter(|entry| entry.is_of_object() && !is_of_a_design(entry.manager))
+        {
             let (name, Some(theirs)) = (entry.manager, entry.fields()) else { continue };
-            let mut walk = ForeignFieldWalk { ignored, path: Vec::new(), found: Vec::new(), shares: false };
+            let mut walk =
+                ForeignFieldWalk { ignored, path: Vec::new(), found: Vec::new(), shares: false };
             walk.below(&as_stored(theirs, object), ours, object);
-            // Whoever shares a field with the design has written the same manifest, as a backup tool does.
+            // Whoever shares a field with the design has written the same manifest, as a backup
+            // tool does.
             let has_deployed = walk.shares
                 || matches!(name, "helm" | BEFORE_FIRST_APPLY)
                 || (name.starts_with("kubectl") && !BESIDE.contains(&name));
@@ -117,9 +134,9 @@ impl<'a> TakeoverManagers<'a> {
                 let field = ForeignField { manager: name.to_owned(), path };
                 if !self.has_entry(entry) {
                     stay.extend(has_deployed.then_some(field));
-                } else if entries(object)
-                    .all(|other_entry| self.has_entry(other_entry) || other_entry.at(&field.path).is_none())
-                {
+                } else if entries(object).all(|other_entry| {
+                    self.has_entry(other_entry) || other_entry.at(&field.path).is_none()
+                }) {
                     go.push(field);
                 }
             }
@@ -128,8 +145,9 @@ impl<'a> TakeoverManagers<'a> {
     }
 }
 
-/// Returns the fields of a manager under the names that the object has for them. Who applies the `stringData` of a Secret owns that,
-/// and nobody owns the keys of `data` that the API server makes of it.
+/// Returns the fields of a manager under the names that the object has for them. Who applies the
+/// `stringData` of a Secret owns that, and nobody owns the keys of `data` that the API server makes
+/// of it.
 fn as_stored<'a>(fields: &'a Fields, object: &Value) -> Cow<'a, Fields> {
     let Some(keys) = fields.get("f:stringData") else { return Cow::Borrowed(fields) };
     if object["kind"] != "Secret" {
@@ -153,7 +171,10 @@ struct ForeignFieldWalk<'a> {
 impl ForeignFieldWalk<'_> {
     fn below(&mut self, theirs: &Fields, ours: Option<&Fields>, parent: &Value) {
         for (member, theirs) in member::all(theirs) {
-            let (Some(theirs), Some(value)) = (theirs.as_object(), path::child(parent, member)) else { continue };
+            let (Some(theirs), Some(value)) = (theirs.as_object(), path::child(parent, member))
+            else {
+                continue;
+            };
             let ours = ours.and_then(|ours| ours.get(member)?.as_object());
             self.path.push(member.clone());
             match (member::key(member), ours) {
@@ -161,9 +182,11 @@ impl ForeignFieldWalk<'_> {
                 (None, None) => self.found.push(self.path.clone()),
                 _ if !member::is_leaf(theirs) => self.below(theirs, ours, value),
                 (Some(key), None) => {
-                    let is_empty = value.is_null() || value.as_object().is_some_and(serde_json::Map::is_empty);
+                    let is_empty =
+                        value.is_null() || value.as_object().is_some_and(serde_json::Map::is_empty);
                     // Keys of a ConfigMap or Secret may have any name.
-                    let is_default = !path::is_in(&self.path, "data") && filled::is_default(parent, key, value);
+                    let is_default =
+                        !path::is_in(&self.path, "data") && filled::is_default(parent, key, value);
                     if !is_empty && !is_default && !BOOKKEEPING.contains(&key) {
                         self.found.push(self.path.clone());
                     }
@@ -195,7 +218,12 @@ pub(crate) fn warnings(fields: &[ForeignField], fate: ForeignFieldOutcome) -> Ve
     let warning = |(manager, mut fields): (&str, Vec<&ForeignField>)| {
         // Labels and annotations matter least.
         fields.sort_by_key(|field| path::is_in(&field.path, "metadata"));
-        let mut names = fields.iter().take(NAMED).map(|field| path::name(&field.path)).collect::<Vec<_>>().join(", ");
+        let mut names = fields
+            .iter()
+            .take(NAMED)
+            .map(|field| path::name(&field.path))
+            .collect::<Vec<_>>()
+            .join(", ");
         if fields.len() > NAMED {
             names.push_str(&format!(" and {} more", fields.len() - NAMED));
         }
@@ -203,8 +231,8 @@ pub(crate) fn warnings(fields: &[ForeignField], fate: ForeignFieldOutcome) -> Ve
         let or_force = if manager == CLIENT_SIDE { " or set force_conflicts" } else { "" };
         match fate {
             ForeignFieldOutcome::Stay => format!(
-                "{manager} owns {what}, and they stay: {names}; to have them removed, name {manager} in \
-                 take_over_managers{or_force}"
+                "{manager} owns {what}, and they stay: {names}; to have them removed, name \
+                 {manager} in take_over_managers{or_force}"
             ),
             ForeignFieldOutcome::Removed => {
                 format!("{manager} owned {what}; they were taken over and removed: {names}")

@@ -1,5 +1,5 @@
-//! Names of the members in a tree of fields: `f:` and the key for a field of a map, `k:`, `v:` or `i:` for an item of a list, and
-//! `.` for the map or list itself.
+//! Names of the members in a tree of fields: `f:` and the key for a field of a map, `k:`, `v:` or
+//! `i:` for an item of a list, and `.` for the map or list itself.
 
 use serde_json::{Map, Value};
 
@@ -68,7 +68,8 @@ pub(crate) fn is_of_set(member: &str) -> bool {
     member.starts_with("v:")
 }
 
-/// Returns the fields below a key of a map. It searches, which for single keys is cheaper than allocating their member.
+/// Returns the fields below a key of a map. It searches, which for single keys is cheaper than
+/// allocating their member.
 pub(crate) fn get<'a>(fields: &'a Fields, wanted: &str) -> Option<&'a Fields> {
     fields.iter().find(|(member, _)| key(member) == Some(wanted))?.1.as_object()
 }

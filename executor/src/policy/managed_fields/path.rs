@@ -26,7 +26,8 @@ pub(crate) fn name(path: &[String]) -> String {
     let plain = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let parts = path.iter().map(|member| match Item::read(member) {
         Some(Item::Key(key)) => {
-            let pairs: Vec<_> = key.iter().map(|(name, value)| format!("{name}={}", plain(value))).collect();
+            let pairs: Vec<_> =
+                key.iter().map(|(name, value)| format!("{name}={}", plain(value))).collect();
             format!("[{}]", pairs.join(","))
         }
         Some(Item::Value(value)) => format!("[{}]", plain(&value)),
@@ -67,7 +68,8 @@ pub(crate) fn remove(value: &mut Value, path: &[String]) -> Option<Value> {
     }
 }
 
-/// Sets or removes the value at a path of keys and positions. Maps are created on the way to a value, and go with their last entry.
+/// Sets or removes the value at a path of keys and positions. Maps are created on the way to a
+/// value, and go with their last entry.
 pub(crate) fn put(target: &mut Value, path: &[String], value: Option<Value>) {
     let Some((first, rest)) = path.split_first() else { return };
     if target.is_null() && value.is_some() {
@@ -75,14 +77,20 @@ pub(crate) fn put(target: &mut Value, path: &[String], value: Option<Value>) {
     }
     let is_empty = |value: &Value| value.as_object().is_some_and(serde_json::Map::is_empty);
     match (target, value) {
-        (Value::Array(items), value) => match (first.parse().ok().filter(|ix: &usize| *ix < items.len()), value) {
-            (None, _) => {}
-            (Some(ix), value) if !rest.is_empty() => put(&mut items[ix], rest, value),
-            (Some(ix), Some(value)) => items[ix] = value,
-            (Some(ix), None) => _ = items.remove(ix),
-        },
-        (Value::Object(map), Some(value)) if rest.is_empty() => _ = map.insert(first.clone(), value),
-        (Value::Object(map), Some(value)) => put(map.entry(first).or_insert(Value::Null), rest, Some(value)),
+        (Value::Array(items), value) => {
+            match (first.parse().ok().filter(|ix: &usize| *ix < items.len()), value) {
+                (None, _) => {}
+                (Some(ix), value) if !rest.is_empty() => put(&mut items[ix], rest, value),
+                (Some(ix), Some(value)) => items[ix] = value,
+                (Some(ix), None) => _ = items.remove(ix),
+            }
+        }
+        (Value::Object(map), Some(value)) if rest.is_empty() => {
+            _ = map.insert(first.clone(), value)
+        }
+        (Value::Object(map), Some(value)) => {
+            put(map.entry(first).or_insert(Value::Null), rest, Some(value))
+        }
         (Value::Object(map), None) if rest.is_empty() => _ = map.shift_remove(first),
         (Value::Object(map), None) => {
             if let Some(below) = map.get_mut(first).filter(|below| !is_empty(below)) {

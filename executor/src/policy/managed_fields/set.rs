@@ -1,4 +1,5 @@
-//! Trees of fields as sets: their union and intersection, and the part of an object that one covers.
+//! Trees of fields as sets: their union and intersection, and the part of an object that one
+//! covers.
 //!
 //! The recursion is bounded: serde_json parses at most 128 levels.
 
@@ -41,7 +42,9 @@ pub(crate) fn unite(fields: &mut Fields, more: &Fields) {
 
 /// Keeps what is owned in the map at these keys, but no longer the map itself.
 pub(crate) fn release_map(fields: &mut Fields, keys: &[&str]) {
-    let map = keys.iter().try_fold(fields, |fields, key| fields.get_mut(&member::of_key(key))?.as_object_mut());
+    let map = keys
+        .iter()
+        .try_fold(fields, |fields, key| fields.get_mut(&member::of_key(key))?.as_object_mut());
     map.and_then(|map| map.shift_remove(ITSELF));
 }
 
@@ -63,7 +66,9 @@ pub(crate) fn sole(ours: &Fields, others: &[&Fields]) -> Fields {
 pub(crate) fn common(theirs: &Fields, ours: &Fields) -> Fields {
     let mut common = Fields::new();
     for (member, below) in theirs {
-        let (Some(theirs), Some(ours)) = (below.as_object(), ours.get(member).and_then(Value::as_object)) else {
+        let (Some(theirs), Some(ours)) =
+            (below.as_object(), ours.get(member).and_then(Value::as_object))
+        else {
             continue;
         };
         let both = self::common(theirs, ours);
@@ -74,10 +79,12 @@ pub(crate) fn common(theirs: &Fields, ours: &Fields) -> Fields {
     common
 }
 
-/// Returns the part of a value that lies in `fields`. `others` are the fields of others at the same place.
+/// Returns the part of a value that lies in `fields`. `others` are the fields of others at the same
+/// place.
 pub(crate) fn part(fields: &Fields, others: &[&Fields], value: &Value) -> Option<Value> {
     if fields.is_empty() {
-        // The value is ours as a whole, unless others own members of it: then we own it as an empty one.
+        // The value is ours as a whole, unless others own members of it: then we own it as an empty
+        // one.
         let is_shared = others.iter().any(|other| !other.is_empty());
         return Some(match value {
             Value::Object(_) if is_shared => json!({}),
@@ -89,7 +96,10 @@ pub(crate) fn part(fields: &Fields, others: &[&Fields], value: &Value) -> Option
         Value::Object(map) => {
             let members = fields.iter().filter_map(|(member, fields)| {
                 let key = member::key(member)?;
-                Some((key.to_owned(), part(fields.as_object()?, &below(others, member), map.get(key)?)?))
+                Some((
+                    key.to_owned(),
+                    part(fields.as_object()?, &below(others, member), map.get(key)?)?,
+                ))
             });
             members.collect::<Map<_, _>>().into()
         }
@@ -105,7 +115,8 @@ pub(crate) fn part(fields: &Fields, others: &[&Fields], value: &Value) -> Option
         }
         _ => return None,
     };
-    let is_empty = part.as_object().is_some_and(Map::is_empty) || part.as_array().is_some_and(Vec::is_empty);
+    let is_empty =
+        part.as_object().is_some_and(Map::is_empty) || part.as_array().is_some_and(Vec::is_empty);
     (!is_empty || member::has_itself(fields)).then_some(part)
 }
 
@@ -152,8 +163,8 @@ impl<'a> ListMembers<'a> {
         self.by_key.get(&self.key_of(item)).copied()
     }
 
-    /// Adds the fields that identify the item if the part has none of them. A key field that only the API server filled in
-    /// is left out, as it was when the item was applied.
+    /// Adds the fields that identify the item if the part has none of them. A key field that only
+    /// the API server filled in is left out, as it was when the item was applied.
     fn identify(&self, part: &mut Value, item: &Value) {
         let Some(part) = part.as_object_mut() else { return };
         if !self.names.iter().any(|name| part.contains_key(name)) {

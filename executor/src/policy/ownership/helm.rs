@@ -19,8 +19,8 @@ pub(crate) struct Release<'a> {
     namespace: &'a str,
 }
 
-/// Reports whether a field manager is Helm. It has the name of the program that uses Helm's library, such as
-/// `terraform-provider-helm`.
+/// Reports whether a field manager is Helm. It has the name of the program that uses Helm's
+/// library, such as `terraform-provider-helm`.
 pub(crate) fn is_manager(manager: &str) -> bool {
     manager.contains("helm") && !is_of_a_design(manager)
 }
@@ -29,12 +29,17 @@ impl<'a> Release<'a> {
     /// Returns the release that the annotations of an object name.
     pub(crate) fn of(metadata: &'a Metadata) -> Option<Self> {
         let name = metadata.annotations.get(RELEASE_NAME).filter(|name| !name.is_empty())?;
-        Some(Self { name, namespace: metadata.annotations.get(RELEASE_NAMESPACE).map_or("", String::as_str) })
+        Some(Self {
+            name,
+            namespace: metadata.annotations.get(RELEASE_NAMESPACE).map_or("", String::as_str),
+        })
     }
 
-    /// Returns that release only if Helm has written the object too. The annotations alone may come from an exported manifest.
+    /// Returns that release only if Helm has written the object too. The annotations alone may come
+    /// from an exported manifest.
     pub(crate) fn managing(metadata: &'a Metadata) -> Option<Self> {
-        let is_written_by_helm = metadata.managed_fields.iter().any(|entry| is_manager(&entry.manager));
+        let is_written_by_helm =
+            metadata.managed_fields.iter().any(|entry| is_manager(&entry.manager));
         if is_written_by_helm { Self::of(metadata) } else { None }
     }
 

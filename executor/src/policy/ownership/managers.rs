@@ -1,7 +1,7 @@
 //! Moves fields to the field manager of an object's owner. Pure.
 //!
-//! Other managers of Switchyard hold fields after an upgrade and after a change of owner. As long as they do, the owner conflicts
-//! with them over changed values, and fields that it drops stay.
+//! Other managers of Switchyard hold fields after an upgrade and after a change of owner. As long
+//! as they do, the owner conflicts with them over changed values, and fields that it drops stay.
 
 use serde_json::Value;
 
@@ -11,15 +11,23 @@ use crate::{
     wire::Metadata,
 };
 
-/// Returns the entries of the managed fields that should be part of `manager`'s apply, if its design owns the object.
-pub(crate) fn former<'a>(object: &'a Value, manager: &'a str) -> impl Iterator<Item = ManagedFieldsEntry<'a>> {
+/// Returns the entries of the managed fields that should be part of `manager`'s apply, if its
+/// design owns the object.
+pub(crate) fn former<'a>(
+    object: &'a Value,
+    manager: &'a str,
+) -> impl Iterator<Item = ManagedFieldsEntry<'a>> {
     entries(object).filter(move |entry| is_former(*entry, object, manager))
 }
 
 fn is_former(entry: ManagedFieldsEntry<'_>, object: &Value, manager: &str) -> bool {
     let name = entry.manager;
-    let is_user = || name.strip_prefix(MANAGER).is_some_and(|id| !object["metadata"]["labels"][user_key(id)].is_null());
-    entry.is_of_object() && if name == manager { !entry.is_apply() } else { is_of_a_design(name) && !is_user() }
+    let is_user = || {
+        name.strip_prefix(MANAGER)
+            .is_some_and(|id| !object["metadata"]["labels"][user_key(id)].is_null())
+    };
+    entry.is_of_object()
+        && if name == manager { !entry.is_apply() } else { is_of_a_design(name) && !is_user() }
 }
 
 /// Reports whether the object is the instance's and has fields under former managers.
@@ -28,12 +36,14 @@ pub(crate) fn needs_migration(object: &Value, instance: &Instance) -> bool {
         && instance.owner_of_planned(&Metadata::of(object)) == Owner::Ours
 }
 
-/// Returns the managed fields without those of the owner's `manager`, and without the [`former`] ones.
+/// Returns the managed fields without those of the owner's `manager`, and without the [`former`]
+/// ones.
 pub(crate) fn without(object: &Value, manager: &str) -> Entries {
     Entries::of(object, |entry| !is_former(entry, object, manager) && !entry.is_applied_by(manager))
 }
 
-/// Returns the managed fields with the [`former`] entries merged into the manager's; `None` if there are none.
+/// Returns the managed fields with the [`former`] entries merged into the manager's; `None` if
+/// there are none.
 pub(crate) fn merged(object: &Value, manager: &str) -> Option<Value> {
     let former: Vec<_> = former(object, manager).collect();
     let first = former.iter().find(|entry| entry.is_apply()).or(former.first())?;

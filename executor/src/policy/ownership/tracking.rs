@@ -1,7 +1,7 @@
 //! The records on an object that say who applied it and who else uses it. Pure.
 //!
-//! Backups and operators copy labels, annotations and managed fields. So each record names the object that it was written to, and
-//! counts only there.
+//! Backups and operators copy labels, annotations and managed fields. So each record names the
+//! object that it was written to, and counts only there.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -10,11 +10,13 @@ use serde::{Deserialize, Serialize};
 use super::Instance;
 use crate::{plan::kind::group, policy::proof::TRACKING, wire::Metadata};
 
-/// Prefix of the label and the annotation of a design that uses an object without owning it. The design's id follows. The label
-/// lets the design find the object again; the annotation holds a [`SharingDesign`].
+/// Prefix of the label and the annotation of a design that uses an object without owning it. The
+/// design's id follows. The label lets the design find the object again; the annotation holds a
+/// [`SharingDesign`].
 pub(crate) const USERS: &str = "users.switchyard.dev/";
 
-/// Value of the tracking annotation: `id:instance:default namespaces:origin:group/Kind:namespace/name`.
+/// Value of the tracking annotation: `id:instance:default
+/// namespaces:origin:group/Kind:namespace/name`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", from = "String")]
 pub(crate) struct Tracking {
@@ -22,14 +24,15 @@ pub(crate) struct Tracking {
     instance: String,
     /// Default namespaces of the deployments that use the object.
     pub(crate) default_namespaces: BTreeSet<String>,
-    /// Tells designs apart that have the same derived id: a digest of the first plan, which later versions inherit from the
-    /// objects that they have in common with it. Empty for other designs.
+    /// Tells designs apart that have the same derived id: a digest of the first plan, which later
+    /// versions inherit from the objects that they have in common with it. Empty for other designs.
     pub(crate) origin: String,
     /// See [`address`].
     pub(crate) object: String,
 }
 
-/// A design that uses an object without owning it, with the annotations that the object gets if it passes to that design.
+/// A design that uses an object without owning it, with the annotations that the object gets if it
+/// passes to that design.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct SharingDesign {
@@ -50,10 +53,17 @@ pub(crate) fn user_key(id: &str) -> String {
 }
 
 impl Tracking {
-    /// Returns the record for a write. Deployments with other default namespaces that the `present` record has stay in it.
-    pub(crate) fn new(instance: &Instance, origin: &str, object: String, present: Option<&Self>) -> Self {
+    /// Returns the record for a write. Deployments with other default namespaces that the `present`
+    /// record has stay in it.
+    pub(crate) fn new(
+        instance: &Instance,
+        origin: &str,
+        object: String,
+        present: Option<&Self>,
+    ) -> Self {
         let present = present.filter(|present| present.names(&instance.id, &object));
-        let mut default_namespaces = present.map(|present| present.default_namespaces.clone()).unwrap_or_default();
+        let mut default_namespaces =
+            present.map(|present| present.default_namespaces.clone()).unwrap_or_default();
         default_namespaces.insert(instance.default_namespace.clone());
         Self {
             id: instance.id.clone(),
@@ -78,8 +88,15 @@ impl Tracking {
     /// Reads a record. One that is damaged names no object.
     pub(crate) fn parse(text: &str) -> Self {
         let mut parts = text.splitn(5, ':');
-        let [id, instance, namespaces, origin, object] = [(); 5].map(|()| parts.next().unwrap_or_default().to_owned());
-        Self { id, instance, default_namespaces: namespaces.split(',').map(String::from).collect(), origin, object }
+        let [id, instance, namespaces, origin, object] =
+            [(); 5].map(|()| parts.next().unwrap_or_default().to_owned());
+        Self {
+            id,
+            instance,
+            default_namespaces: namespaces.split(',').map(String::from).collect(),
+            origin,
+            object,
+        }
     }
 
     pub(crate) fn names(&self, id: &str, object: &str) -> bool {
@@ -113,7 +130,10 @@ impl From<Tracking> for String {
 
 impl SharingDesign {
     /// Returns the users of the object with this address, in the order of their ids.
-    pub(crate) fn all<'a>(metadata: &'a Metadata, object: &'a str) -> impl Iterator<Item = Self> + 'a {
+    pub(crate) fn all<'a>(
+        metadata: &'a Metadata,
+        object: &'a str,
+    ) -> impl Iterator<Item = Self> + 'a {
         metadata.annotations.iter().filter_map(move |(key, value)| {
             let id = key.strip_prefix(USERS)?;
             serde_json::from_str::<Self>(value).ok().filter(|user| user.tracking.names(id, object))

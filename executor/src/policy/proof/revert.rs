@@ -1,12 +1,15 @@
 //! Reverts an object to what it was before a run, as far as the run has changed it (L9). Pure.
 //!
-//! The object as it was, seen through our managed-fields entry of that time, is the manifest that was applied then.
-//! Applying it restores our values and removes what has come since. Two kinds of fields need more:
+//! The object as it was, seen through our managed-fields entry of that time, is the manifest that
+//! was applied then. Applying it restores our values and removes what has come since. Two kinds of
+//! fields need more:
 //!
-//! - Fields that the run took from others, or set for the first time where a default was. Only we own them now, so leaving
-//!   them out would remove them. They are applied too, with the values that they had.
-//! - As a result, and where we owned a map or list as an empty one, we may own more than before. [`owners`] returns the
-//!   managed fields as they were, which the caller sets without changing a value.
+//! - Fields that the run took from others, or set for the first time where a default was. Only we
+//!   own them now, so leaving them out would remove them. They are applied too, with the values
+//!   that they had.
+//! - As a result, and where we owned a map or list as an empty one, we may own more than before.
+//!   [`owners`] returns the managed fields as they were, which the caller sets without changing a
+//!   value.
 
 mod others;
 mod target;
@@ -24,18 +27,29 @@ pub fn applied_in<'a>(object: &'a Value, manager: &str) -> Option<&'a str> {
     applied_by(object, manager)?.api_version()
 }
 
-/// Returns the manifest that gives the manager's fields the values from before. `before` and `now` are the object then and
-/// now, in the same version.
+/// Returns the manifest that gives the manager's fields the values from before. `before` and `now`
+/// are the object then and now, in the same version.
 pub fn manifest(before: &Value, now: &Value, manager: &str) -> Value {
     manifest_with(before, now, manager, &[])
 }
 
 /// Does the same for a run that may have taken over the fields of these managers.
-pub(crate) fn manifest_with(before: &Value, now: &Value, manager: &str, taken_over: &[String]) -> Value {
+pub(crate) fn manifest_with(
+    before: &Value,
+    now: &Value,
+    manager: &str,
+    taken_over: &[String],
+) -> Value {
     let then = fields_of(before, manager);
     let mut ours = then.cloned().unwrap_or_default();
-    let known: Vec<_> = then.into_iter().chain(others(now, manager).filter_map(ManagedFieldsEntry::fields)).collect();
-    unite(&mut ours, &fields_of(now, manager).map(|fields| sole(fields, &known)).unwrap_or_default());
+    let known: Vec<_> = then
+        .into_iter()
+        .chain(others(now, manager).filter_map(ManagedFieldsEntry::fields))
+        .collect();
+    unite(
+        &mut ours,
+        &fields_of(now, manager).map(|fields| sole(fields, &known)).unwrap_or_default(),
+    );
     // If the run took over the fields of a manager, its whole entry is gone.
     let taken_over = taken_over.iter().map(String::as_str).chain([CLIENT_SIDE]);
     for name in taken_over.filter(|name| of(now, name).next().is_none()) {
@@ -56,13 +70,16 @@ pub(crate) fn manifest_with(before: &Value, now: &Value, manager: &str, taken_ov
     manifest
 }
 
-/// Returns the managed fields that the object should have after the manifest was applied: ours as they were, and those of
-/// others with what the run took from them. `written` is the object as the run left it. `None` if they are so already.
+/// Returns the managed fields that the object should have after the manifest was applied: ours as
+/// they were, and those of others with what the run took from them. `written` is the object as the
+/// run left it. `None` if they are so already.
 pub fn owners(before: &Value, written: &Value, now: &Value, manager: &str) -> Option<Value> {
     let had_none = entries(before).next().is_none();
     // The entry of a repair, whose fields go back to their former owners or to none.
     let is_repair = |entry: &ManagedFieldsEntry<'_>| entry.manager == manager && entry.is_update();
-    let mut owners = Entries::of(now, |entry| !(is_repair(&entry) || had_none && entry.manager == BEFORE_FIRST_APPLY));
+    let mut owners = Entries::of(now, |entry| {
+        !(is_repair(&entry) || had_none && entry.manager == BEFORE_FIRST_APPLY)
+    });
     // Fields without a value have an owner too, but are not in the manifest.
     let mut ours = fields_of(now, manager).cloned().unwrap_or_default();
     let repaired = entries(now).find(is_repair).and_then(ManagedFieldsEntry::fields);
@@ -73,7 +90,8 @@ pub fn owners(before: &Value, written: &Value, now: &Value, manager: &str) -> Op
             owners.give(entry, taken)?;
         }
     }
-    owners.restore_apply(manager, applied_by(before, manager).filter(|then| then.fields().is_some()));
+    owners
+        .restore_apply(manager, applied_by(before, manager).filter(|then| then.fields().is_some()));
     (!owners.are_those_of(now)).then(|| owners.into_json())
 }
 
@@ -100,13 +118,21 @@ mod tests {
     const US: &str = "switchyard/a";
 
     fn entry(manager: &str, operation: &str, fields: Value) -> Value {
-        json!({"manager": manager, "operation": operation, "apiVersion": "apps/v1", "fieldsType": "FieldsV1",
-            "fieldsV1": fields})
+        json!({
+            "manager": manager,
+            "operation": operation,
+            "apiVersion": "apps/v1",
+            "fieldsType": "FieldsV1",
+            "fieldsV1": fields,
+        })
     }
 
     fn object(rest: Value, entries: &[Value]) -> Value {
-        let mut object =
-            json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": "shop"}});
+        let mut object = json!({
+            "apiVersion": "apps/v1",
+            "kind": "Deployment",
+            "metadata": {"name": "web", "namespace": "shop"},
+        });
         object["spec"] = rest;
         object["metadata"]["managedFields"] = json!(entries);
         object
@@ -124,33 +150,47 @@ mod tests {
             },
             "f:labels": {"f:a/b": {}},
         }});
-        let theirs = json!({"f:spec": {"f:labels": {"f:theirs": {}}, "f:strategy": {"f:type": {}}}});
+        let theirs =
+            json!({"f:spec": {"f:labels": {"f:theirs": {}}, "f:strategy": {"f:type": {}}}});
         let before = object(
             json!({
-                "replicas": 2, "strategy": {"type": "Recreate"}, "args": ["b", "a"], "finalizers": ["a", "x", "b"],
+                "replicas": 2,
+                "strategy": {"type": "Recreate"},
+                "args": ["b", "a"],
+                "finalizers": ["a", "x", "b"],
                 "ports": [
                     {"port": 53, "protocol": "UDP", "targetPort": 53},
                     {"port": 81, "protocol": "TCP"},
                     {"port": 80, "protocol": "TCP", "name": "web"},
                 ],
-                "labels": {"a/b": "1", "theirs": "2"}, "paused": true,
+                "labels": {"a/b": "1", "theirs": "2"},
+                "paused": true,
             }),
             &[entry("kubectl", "Update", theirs), entry(US, "Apply", ours)],
         );
         let wanted = json!({
-            "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": "shop"},
+            "apiVersion": "apps/v1",
+            "kind": "Deployment",
+            "metadata": {"name": "web", "namespace": "shop"},
             "spec": {
-                "replicas": 2, "strategy": {}, "args": ["b", "a"], "finalizers": ["a", "b"],
+                "replicas": 2,
+                "strategy": {},
+                "args": ["b", "a"],
+                "finalizers": ["a", "b"],
                 "ports": [{"port": 53, "protocol": "UDP"}, {"port": 80, "name": "web"}],
                 "labels": {"a/b": "1"},
             },
         });
         assert_eq!(manifest(&before, &before, US), wanted);
         assert_eq!(owners(&before, &before, &before, US), None);
-        assert_eq!((applied_in(&before, US), applied_in(&before, "kubectl")), (Some("apps/v1"), None));
+        assert_eq!(
+            (applied_in(&before, US), applied_in(&before, "kubectl")),
+            (Some("apps/v1"), None)
+        );
     }
 
-    /// A run with `force_conflicts` has set `replicas`, which an autoscaler owned, and `paused`, which nobody did.
+    /// A run with `force_conflicts` has set `replicas`, which an autoscaler owned, and `paused`,
+    /// which nobody did.
     #[test]
     fn what_was_taken_from_others_gets_its_value_and_its_owner_back() {
         let scaler = |fields| {
@@ -163,9 +203,16 @@ mod tests {
             json!({"image": "1", "replicas": 5, "paused": false}),
             &[scaler(json!({"f:spec": {"f:replicas": {}}})), entry(US, "Apply", ours_then.clone())],
         );
-        let ours = json!({"f:spec": {"f:image": {}, "f:replicas": {}, "f:paused": {}, "f:new": {}}});
-        let now = object(json!({"image": "2", "replicas": 1, "paused": true, "new": 1}), &[entry(US, "Apply", ours)]);
-        assert_eq!(manifest(&before, &now, US)["spec"], json!({"image": "1", "replicas": 5, "paused": false}));
+        let ours =
+            json!({"f:spec": {"f:image": {}, "f:replicas": {}, "f:paused": {}, "f:new": {}}});
+        let now = object(
+            json!({"image": "2", "replicas": 1, "paused": true, "new": 1}),
+            &[entry(US, "Apply", ours)],
+        );
+        assert_eq!(
+            manifest(&before, &now, US)["spec"],
+            json!({"image": "1", "replicas": 5, "paused": false})
+        );
 
         let ours = json!({"f:spec": {"f:image": {}, "f:replicas": {}, "f:paused": {}}});
         let applied = object(before["spec"].clone(), &[entry(US, "Apply", ours)]);
@@ -177,7 +224,10 @@ mod tests {
     #[test]
     fn adopted_object_is_no_longer_ours() {
         let theirs = json!({"f:spec": {"f:image": {}, "f:replicas": {}}});
-        let before = object(json!({"image": "1", "replicas": 1}), &[entry("kubectl", "Update", theirs.clone())]);
+        let before = object(
+            json!({"image": "1", "replicas": 1}),
+            &[entry("kubectl", "Update", theirs.clone())],
+        );
         let ours = json!({"f:spec": {"f:image": {}, "f:new": {}}});
         let now = object(
             json!({"image": "1", "replicas": 1, "new": 1}),
@@ -204,10 +254,20 @@ mod tests {
     #[test]
     fn fields_that_kubectl_lost_come_back() {
         let theirs = json!({"f:spec": {"f:image": {}, "f:old": {}}});
-        let before = object(json!({"image": "1", "old": 1}), &[entry(CLIENT_SIDE, "Update", theirs.clone())]);
-        let now = object(json!({"image": "2"}), &[entry(US, "Apply", json!({"f:spec": {"f:image": {}}}))]);
+        let before = object(
+            json!({"image": "1", "old": 1}),
+            &[entry(CLIENT_SIDE, "Update", theirs.clone())],
+        );
+        let now = object(
+            json!({"image": "2"}),
+            &[entry(US, "Apply", json!({"f:spec": {"f:image": {}}}))],
+        );
         assert_eq!(manifest(&before, &now, US)["spec"], json!({"image": "1", "old": 1}));
-        let applied = object(json!({"image": "1", "old": 1}), &[entry(US, "Apply", theirs.clone())]);
-        assert_eq!(owners(&before, &now, &applied, US), Some(json!([entry(CLIENT_SIDE, "Update", theirs)])));
+        let applied =
+            object(json!({"image": "1", "old": 1}), &[entry(US, "Apply", theirs.clone())]);
+        assert_eq!(
+            owners(&before, &now, &applied, US),
+            Some(json!([entry(CLIENT_SIDE, "Update", theirs)]))
+        );
     }
 }

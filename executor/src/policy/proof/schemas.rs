@@ -1,7 +1,9 @@
-//! Replaces the schemas of a CustomResourceDefinition with their hashes, so that the proof builds no tree of them.
+//! Replaces the schemas of a CustomResourceDefinition with their hashes, so that the proof builds
+//! no tree of them.
 //!
-//! A schema can have half a megabyte, and is owned as a whole: all that matters is whether two are equal. API servers write keys in
-//! their own order and escape other characters, so the hash is that of the values, not of the text.
+//! A schema can have half a megabyte, and is owned as a whole: all that matters is whether two are
+//! equal. API servers write keys in their own order and escape other characters, so the hash is
+//! that of the values, not of the text.
 
 use std::{
     fmt,
@@ -21,7 +23,8 @@ static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 static NO_PROPERTIES: LazyLock<(u64, u64)> =
     LazyLock::new(|| (Hashed::of(b's', "properties").0, Hashed::of(b'm', 0_u64).0));
 
-/// Returns the JSON with a string in place of each schema. `None` if a schema has a null or a float, which prove nothing.
+/// Returns the JSON with a string in place of each schema. `None` if a schema has a null or a
+/// float, which prove nothing.
 pub(crate) fn hashed(json: &str) -> Option<String> {
     let mut short = String::new();
     let mut rest = json;
@@ -102,14 +105,21 @@ mod tests {
     use super::*;
 
     fn of(schema: impl fmt::Display) -> Option<String> {
-        hashed(&format!(r#"{{"versions":[{{"schema":{{"openAPIV3Schema": {schema}}},"served":true}}]}}"#))
+        hashed(&format!(
+            r#"{{"versions":[{{"schema":{{"openAPIV3Schema": {schema}}},"served":true}}]}}"#
+        ))
     }
 
     #[test]
     fn only_schemas_are_replaced() {
         let text = r#"say "openAPIV3Schema":{}"#;
-        let version = |name: &str| json!({"schema": {"openAPIV3Schema": {"title": name}}, "name": name});
-        let object = json!({"note": text, "f:openAPIV3Schema": {}, "versions": [version("a"), version("b")]});
+        let version =
+            |name: &str| json!({"schema": {"openAPIV3Schema": {"title": name}}, "name": name});
+        let object = json!({
+            "note": text,
+            "f:openAPIV3Schema": {},
+            "versions": [version("a"), version("b")],
+        });
         let mut short: Value = serde_json::from_str(&hashed(&object.to_string()).unwrap()).unwrap();
         for ix in 0..2 {
             let schema = &mut short["versions"][ix]["schema"];
@@ -121,7 +131,10 @@ mod tests {
 
     #[test]
     fn order_of_keys_and_escapes_do_not_count() {
-        assert_eq!(of(r#"{"a":"<b>","c":[1,-2]}"#).unwrap(), of(r#"{ "c":[1,-2], "a":"\u003cb\u003e" }"#).unwrap());
+        assert_eq!(
+            of(r#"{"a":"<b>","c":[1,-2]}"#).unwrap(),
+            of(r#"{ "c":[1,-2], "a":"\u003cb\u003e" }"#).unwrap()
+        );
     }
 
     #[test]
@@ -142,7 +155,16 @@ mod tests {
 
     /// Few different values, so that pairs are often nearly equal.
     fn values() -> impl Strategy<Value = Value> {
-        let leaves = vec![json!(0), json!(1), json!(-1), json!(true), json!(false), json!(""), json!("a"), json!("1")];
+        let leaves = vec![
+            json!(0),
+            json!(1),
+            json!(-1),
+            json!(true),
+            json!(false),
+            json!(""),
+            json!("a"),
+            json!("1"),
+        ];
         prop::sample::select(leaves).prop_recursive(3, 8, 3, |inner| {
             prop_oneof![
                 prop::collection::vec(inner.clone(), 0..3).prop_map(Value::from),
@@ -153,7 +175,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn hashes_are_equal_exactly_if_the_values_are(values in prop::collection::vec(values(), 40)) {
+        fn hashes_are_equal_exactly_if_the_values_are(
+            values in prop::collection::vec(values(), 40)
+        ) {
             let hashes: Vec<_> = values.iter().map(|value| (value, of(value).unwrap())).collect();
             for (a, of_a) in &hashes {
                 for (b, of_b) in &hashes {

@@ -1,7 +1,8 @@
 //! The annotation that identifies what was applied: a digest
 //! of manifest and schema, inserted into the manifest's bytes.
 //!
-//! The manifest is not parsed and serialized again. It is sent as the plan has it, with one more entry.
+//! The manifest is not parsed and serialized again. It is sent as the plan has it, with one more
+//! entry.
 
 use bytes::Bytes;
 use ring::digest::{Context, SHA256};
@@ -60,13 +61,16 @@ struct Annotations<'a> {
     depends_on: Option<&'a RawValue>,
 }
 
-fn even_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
+fn even_null<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<&'de RawValue>, D::Error> {
     <&RawValue>::deserialize(deserializer).map(Some)
 }
 
 impl Stamp {
-    /// Prepares a manifest, and removes the annotation if the manifest has it already. Returns `None` if the manifest
-    /// is not an object with metadata that can hold annotations; the API server will report that.
+    /// Prepares a manifest, and removes the annotation if the manifest has it already. Returns
+    /// `None` if the manifest is not an object with metadata that can hold annotations; the API
+    /// server will report that.
     pub fn new(manifest: &Bytes) -> Option<Self> {
         Self::plain(manifest).or_else(|| Self::plain(&cleaned(manifest)?))
     }
@@ -89,7 +93,10 @@ impl Stamp {
             None => (metadata_at + 1, (r#""annotations":{"#, "},")),
             Some(annotations) => {
                 let known: Annotations<'_> = serde_json::from_str(annotations.get()).ok()?;
-                if known.applied.is_some() || known.depends_on.is_some() || !is_map(annotations.get()) {
+                if known.applied.is_some()
+                    || known.depends_on.is_some()
+                    || !is_map(annotations.get())
+                {
                     return None;
                 }
                 version = known.version.map(|version| (place(version), version.get().len()));
@@ -121,24 +128,30 @@ impl Stamp {
         self
     }
 
-    /// Returns the manifest of a CRD with [hashes](schemas::hashed) in place of its schemas, and the same digest. It is only for proofs.
+    /// Returns the manifest of a CRD with [hashes](schemas::hashed) in place of its schemas, and
+    /// the same digest. It is only for proofs.
     pub(crate) fn with_hashed_schemas(&self) -> Option<Self> {
         let (head, tail) = str::from_utf8(&self.manifest).ok()?.split_at(self.at);
         Some(Self { manifest: [head, &schemas::hashed(tail)?].concat().into(), ..self.clone() })
     }
 
-    /// Returns the manifest for a cluster where the schema of the object's group version has this hash.
+    /// Returns the manifest for a cluster where the schema of the object's group version has this
+    /// hash.
     pub fn put(&self, schema: &str) -> Stamped {
         self.tracked(Some(schema), None)
     }
 
-    /// Returns the manifest with the annotations that are known. The tracking annotation is not part of the digest: the proof
-    /// compares it like any other field.
+    /// Returns the manifest with the annotations that are known. The tracking annotation is not
+    /// part of the digest: the proof compares it like any other field.
     pub(crate) fn tracked(&self, schema: Option<&str>, tracking: Option<&str>) -> Stamped {
         let digest = schema.map(|schema| self.digest_under(schema));
-        let applied = digest.as_ref().map(|digest| format!("\"{APPLIED}\":\"{digest}\"")).unwrap_or_default();
-        let tracking = tracking.map(|tracking| format!("\"{TRACKING}\":{}", Value::from(tracking))).unwrap_or_default();
-        let entries = [&applied, &self.depends_on, &tracking].into_iter().filter(|entry| !entry.is_empty());
+        let applied =
+            digest.as_ref().map(|digest| format!("\"{APPLIED}\":\"{digest}\"")).unwrap_or_default();
+        let tracking = tracking
+            .map(|tracking| format!("\"{TRACKING}\":{}", Value::from(tracking)))
+            .unwrap_or_default();
+        let entries =
+            [&applied, &self.depends_on, &tracking].into_iter().filter(|entry| !entry.is_empty());
         let parts: Vec<&str> = entries.flat_map(|entry| [",", entry]).skip(1).collect();
         let manifest = if parts.is_empty() { self.manifest.clone() } else { self.insert(&parts) };
         Stamped { manifest, digest: digest.unwrap_or_default() }
@@ -198,7 +211,8 @@ mod tests {
     fn stamped(manifest: &str) -> Value {
         let stamped = Stamp::new(&Bytes::from(manifest.to_owned())).unwrap().put("hash");
         let mut object: Value = serde_json::from_slice(&stamped.manifest).unwrap();
-        let annotation = object["metadata"]["annotations"].as_object_mut().unwrap().shift_remove(APPLIED);
+        let annotation =
+            object["metadata"]["annotations"].as_object_mut().unwrap().shift_remove(APPLIED);
         assert_eq!(annotation, Some(Value::from(stamped.digest)));
         object
     }
@@ -223,11 +237,15 @@ mod tests {
         let bare: Value = serde_json::from_str(r#"{"metadata":{"annotations":{}}}"#).unwrap();
         assert_eq!(stamped(r#"{"metadata":{}}"#), bare);
         // Unchanged, byte for byte.
-        let out = Stamp::new(&Bytes::from(r#"{"metadata":{"name":"a"},"n":1.10}"#)).unwrap().put("").manifest;
+        let out = Stamp::new(&Bytes::from(r#"{"metadata":{"name":"a"},"n":1.10}"#))
+            .unwrap()
+            .put("")
+            .manifest;
         assert!(out.ends_with(br#"},"name":"a"},"n":1.10}"#), "{out:?}");
     }
 
-    /// L4: a design that brings the annotation along does not get it through, however it is written.
+    /// L4: a design that brings the annotation along does not get it through, however it is
+    /// written.
     #[test]
     fn annotation_of_a_design_does_not_get_through() {
         let plain = r#"{"metadata":{"name":"a","annotations":{"b":"c"}}}"#;
@@ -239,7 +257,10 @@ mod tests {
             r#"{"metadata":{"name":"a","annotations":{"switchyard.dev/applied":"f"},"annotations":{"b":"c"}}}"#,
         ] {
             assert_eq!(digest(forged, "s"), digest(plain, "s"), "{forged}");
-            assert!(!String::from_utf8_lossy(&Stamp::new(&Bytes::from(forged)).unwrap().unstamped()).contains("dev"));
+            assert!(
+                !String::from_utf8_lossy(&Stamp::new(&Bytes::from(forged)).unwrap().unstamped())
+                    .contains("dev")
+            );
         }
         assert_eq!(stamped(r#"{"metadata":{"annotations":null}}"#), stamped(r#"{"metadata":{}}"#));
     }
@@ -247,17 +268,22 @@ mod tests {
     /// L6.
     #[test]
     fn what_it_depends_on_is_written_down_and_counts() {
-        let manifest =
-            Bytes::from(r#"{"metadata":{"name":"a","annotations":{"switchyard.dev/depends-on":"x","b":"c"}}}"#);
+        let manifest = Bytes::from(
+            r#"{"metadata":{"name":"a","annotations":{"switchyard.dev/depends-on":"x","b":"c"}}}"#,
+        );
         let after = |components: &[&str]| Stamp::new(&manifest).unwrap().after(components);
         let annotations = |manifest: &[u8]| {
             let object: Value = serde_json::from_slice(manifest).unwrap();
             object["metadata"]["annotations"].clone()
         };
         let stamped = after(&["one", "t\"wo"]).put("");
-        let wanted = serde_json::json!({APPLIED: stamped.digest, DEPENDS_ON: "one,t\"wo", "b": "c"});
+        let wanted =
+            serde_json::json!({APPLIED: stamped.digest, DEPENDS_ON: "one,t\"wo", "b": "c"});
         assert_eq!(annotations(&stamped.manifest), wanted);
-        assert_eq!(annotations(&after(&["one"]).unstamped()), serde_json::json!({DEPENDS_ON: "one", "b": "c"}));
+        assert_eq!(
+            annotations(&after(&["one"]).unstamped()),
+            serde_json::json!({DEPENDS_ON: "one", "b": "c"})
+        );
         assert_eq!(annotations(&after(&[]).unstamped()), serde_json::json!({"b": "c"}));
         assert_ne!(after(&["one"]).put("").digest, after(&[]).put("").digest);
     }
@@ -277,7 +303,14 @@ mod tests {
 
     #[test]
     fn what_cannot_be_annotated_is_left_to_the_api_server() {
-        for odd in ["", "[]", "{}", r#"{"metadata":[]}"#, r#"{"metadata":{"annotations":"a"}}"#, "{\"metadata\":"] {
+        for odd in [
+            "",
+            "[]",
+            "{}",
+            r#"{"metadata":[]}"#,
+            r#"{"metadata":{"annotations":"a"}}"#,
+            "{\"metadata\":",
+        ] {
             assert!(Stamp::new(&Bytes::from(odd)).is_none(), "{odd}");
         }
     }

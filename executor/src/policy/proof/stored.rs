@@ -1,14 +1,18 @@
-//! How an API server stores the values of its own kinds: it drops zero values, fills in defaults, and respells quantities.
+//! How an API server stores the values of its own kinds: it drops zero values, fills in defaults,
+//! and respells quantities.
 //!
-//! Each rule names its fields, and gives the one value that is stored. What no rule covers is not proven.
+//! Each rule names its fields, and gives the one value that is stored. What no rule covers is not
+//! proven.
 
 use serde_json::Value;
 
 use crate::plan::{kind::group, quantity};
 
-/// Groups with pod templates. Their kinds take an empty list for none; a NetworkPolicy gets a new generation for it.
+/// Groups with pod templates. Their kinds take an empty list for none; a NetworkPolicy gets a new
+/// generation for it.
 const WORKLOADS: [&str; 3] = ["", "apps", "batch"];
-/// Other groups that no CustomResourceDefinition can have. Custom resources are stored as they are written.
+/// Other groups that no CustomResourceDefinition can have. Custom resources are stored as they are
+/// written.
 const OTHERS: [&str; 7] = [
     "admissionregistration.k8s.io",
     "apiextensions.k8s.io",
@@ -62,15 +66,23 @@ impl NormalizationRules {
     pub(super) fn drops(self, PathSuffix { parent, name }: PathSuffix<'_>, sent: &Value) -> bool {
         match (name, sent) {
             (_, Value::Null) => true,
-            ("hostIPC" | "hostNetwork" | "hostPID" | "readOnly" | "stdin" | "tty", Value::Bool(false)) => true,
-            ("globalDefault" | "paused" | "preserveUnknownFields" | "publishNotReadyAddresses", Value::Bool(false)) => {
-                true
+            (
+                "hostIPC" | "hostNetwork" | "hostPID" | "readOnly" | "stdin" | "tty",
+                Value::Bool(false),
+            ) => true,
+            (
+                "globalDefault" | "paused" | "preserveUnknownFields" | "publishNotReadyAddresses",
+                Value::Bool(false),
+            ) => true,
+            ("hostPort" | "initialDelaySeconds" | "minReadySeconds", number) => {
+                number.as_u64() == Some(0)
             }
-            ("hostPort" | "initialDelaySeconds" | "minReadySeconds", number) => number.as_u64() == Some(0),
             ("priorityClassName" | "subPath", text) => text == "",
             ("value", text) => matches!(parent, "env" | "tolerations") && text == "",
             ("apiGroup", text) => parent == "subjects" && text == "",
-            ("annotations" | "labels", Value::Object(map)) => parent == "metadata" && map.is_empty(),
+            ("annotations" | "labels", Value::Object(map)) => {
+                parent == "metadata" && map.is_empty()
+            }
             ("data" | "nodeSelector", Value::Object(map)) => self.drops_empty && map.is_empty(),
             (_, Value::Array(list)) => self.drops_empty && list.is_empty(),
             _ => false,
@@ -85,8 +97,14 @@ impl NormalizationRules {
             && sent.as_array().is_some_and(Vec::is_empty)
     }
 
-    /// Reports whether a field that `holder` lacks gets this value. Only fields of values that are owned as a whole matter.
-    pub(super) fn fills_in(self, PathSuffix { parent, name }: PathSuffix<'_>, holder: &Value, held: &Value) -> bool {
+    /// Reports whether a field that `holder` lacks gets this value. Only fields of values that are
+    /// owned as a whole matter.
+    pub(super) fn fills_in(
+        self,
+        PathSuffix { parent, name }: PathSuffix<'_>,
+        holder: &Value,
+        held: &Value,
+    ) -> bool {
         match (parent, name) {
             ("fieldRef" | "volumeClaimTemplates", "apiVersion") => held == "v1",
             ("resourceFieldRef", "divisor") => held == "0",
@@ -98,9 +116,13 @@ impl NormalizationRules {
             ("volumeClaimTemplates", "kind") => held == "PersistentVolumeClaim",
             ("volumeClaimTemplates", "status") => *held == serde_json::json!({"phase": "Pending"}),
             ("strategy" | "updateStrategy", "type") => held == "RollingUpdate",
-            ("strategy" | "updateStrategy", "rollingUpdate") => held.as_object().is_some_and(|update| {
-                update.iter().all(|(key, setting)| self.fills_in(PathSuffix { parent: name, name: key }, held, setting))
-            }),
+            ("strategy" | "updateStrategy", "rollingUpdate") => {
+                held.as_object().is_some_and(|update| {
+                    update.iter().all(|(key, setting)| {
+                        self.fills_in(PathSuffix { parent: name, name: key }, held, setting)
+                    })
+                })
+            }
             ("rollingUpdate", "maxSurge") => held == "25%" || held == 0,
             ("rollingUpdate", "maxUnavailable") => held == "25%" || held == 1,
             ("rollingUpdate", "partition") => held == 0,
@@ -111,10 +133,19 @@ impl NormalizationRules {
     }
 
     /// Reports whether `held` is the spelling in which `sent` is stored.
-    pub(super) fn respells(self, PathSuffix { parent, name }: PathSuffix<'_>, sent: &Value, held: &Value) -> bool {
+    pub(super) fn respells(
+        self,
+        PathSuffix { parent, name }: PathSuffix<'_>,
+        sent: &Value,
+        held: &Value,
+    ) -> bool {
         let is_quantity = matches!(parent, "limits" | "requests" | "hard" | "capacity")
-            || matches!((parent, name), ("emptyDir", "sizeLimit") | ("resourceFieldRef", "divisor"));
-        let is_spelling_of = |text: &str| quantity::canonical(text).is_some_and(|stored| *held == stored);
+            || matches!(
+                (parent, name),
+                ("emptyDir", "sizeLimit") | ("resourceFieldRef", "divisor")
+            );
+        let is_spelling_of =
+            |text: &str| quantity::canonical(text).is_some_and(|stored| *held == stored);
         let is_default_text = || match name {
             "imagePullPolicy" => held == "IfNotPresent" || held == "Always",
             "externalTrafficPolicy" => held == "Cluster",
@@ -126,7 +157,9 @@ impl NormalizationRules {
             Value::String(text) => is_quantity && is_spelling_of(text),
             Value::Number(number) => is_quantity && is_spelling_of(&number.to_string()),
             // A Role without rules.
-            Value::Array(list) => (parent, name) == ("", "rules") && list.is_empty() && held.is_null(),
+            Value::Array(list) => {
+                (parent, name) == ("", "rules") && list.is_empty() && held.is_null()
+            }
             // A null is the same as no value, so it gets the default.
             Value::Null => match (name, held) {
                 ("creationTimestamp" | "rules", held) => held.is_null(),

@@ -41,8 +41,14 @@ pub(super) fn walk<'a>(
     object: &'a Value,
     rules: Option<NormalizationRules>,
 ) -> Result<(), Unproven> {
-    let mut pending =
-        vec![ComparedNode { level: Level::Root, field: PathSuffix::default(), manifest, fields, others, object }];
+    let mut pending = vec![ComparedNode {
+        level: Level::Root,
+        field: PathSuffix::default(),
+        manifest,
+        fields,
+        others,
+        object,
+    }];
     while let Some(part) = pending.pop() {
         if part.fields.is_empty() {
             // A leaf: the value is ours as a whole.
@@ -50,8 +56,12 @@ pub(super) fn walk<'a>(
             continue;
         }
         match (part.manifest, part.object) {
-            (Value::Object(manifest), Value::Object(object)) => members(&part, manifest, object, rules, &mut pending)?,
-            (Value::Array(manifest), Value::Array(object)) => items::items(&part, manifest, object, &mut pending)?,
+            (Value::Object(manifest), Value::Object(object)) => {
+                members(&part, manifest, object, rules, &mut pending)?
+            }
+            (Value::Array(manifest), Value::Array(object)) => {
+                items::items(&part, manifest, object, &mut pending)?
+            }
             (Value::Object(_) | Value::Array(_), _) => return Err(Unproven::Value),
             // The entry has members, but a scalar cannot have any.
             _ => return Err(Unproven::Ownership),
@@ -83,9 +93,11 @@ fn members<'a>(
         let held = object.get(key);
         let if_absent = rules.filter(|_| held.is_none() && others.is_empty());
         let Some(fields) = map.fields.get(member).and_then(Value::as_object) else {
-            // An empty list that is merged by item has no owner, and a custom resource keeps it. Had it been ours as a whole,
-            // whoever took it from us would own it.
-            let is_kept = value.as_array().is_some_and(Vec::is_empty) && held == Some(value) && others.is_empty();
+            // An empty list that is merged by item has no owner, and a custom resource keeps it.
+            // Had it been ours as a whole, whoever took it from us would own it.
+            let is_kept = value.as_array().is_some_and(Vec::is_empty)
+                && held == Some(value)
+                && others.is_empty();
             if is_kept || if_absent.is_some_and(|rules| rules.ignores(field, value)) {
                 continue;
             }
@@ -109,7 +121,8 @@ fn members<'a>(
     if found == map.fields.len() { Ok(()) } else { Err(Unproven::Ownership) }
 }
 
-/// Checks that both are the same JSON, without nulls and floats, or that the rules turn the one into the other.
+/// Checks that both are the same JSON, without nulls and floats, or that the rules turn the one
+/// into the other.
 fn same<'a>(
     field: PathSuffix<'a>,
     manifest: &'a Value,
@@ -128,13 +141,15 @@ fn same<'a>(
                             in_both += 1;
                             pending.push((field.below(key), value, held));
                         }
-                        None if rules.is_some_and(|rules| rules.drops(field.below(key), value)) => {}
+                        None if rules.is_some_and(|rules| rules.drops(field.below(key), value)) => {
+                        }
                         None => return Err(Unproven::Value),
                     }
                 }
                 let is_known = |(key, value): (&String, &Value)| {
                     sent.contains_key(key)
-                        || rules.is_some_and(|rules| rules.fills_in(field.below(key), manifest, value))
+                        || rules
+                            .is_some_and(|rules| rules.fills_in(field.below(key), manifest, value))
                 };
                 if in_both < held.len() && !held.iter().all(is_known) {
                     return Err(Unproven::Value);

@@ -36,10 +36,11 @@ fn is_job(object: &Value) -> bool {
     object["apiVersion"] == "batch/v1" && object["kind"] == "Job"
 }
 
-/// Reports whether the object is a Job that has ended. Its result stands even if it is deleted. That of a Pod does not: its
-/// containers may have ended because of the deletion.
+/// Reports whether the object is a Job that has ended. Its result stands even if it is deleted.
+/// That of a Pod does not: its containers may have ended because of the deletion.
 pub(crate) fn has_ended(object: &Value) -> bool {
-    let is = |kind: &str| condition(object, kind).is_some_and(|condition| condition["status"] == "True");
+    let is =
+        |kind: &str| condition(object, kind).is_some_and(|condition| condition["status"] == "True");
     is_job(object) && (is("Complete") || is("Failed"))
 }
 
@@ -48,7 +49,8 @@ pub(crate) fn expires(object: &Value) -> bool {
     is_job(object) && object["spec"]["ttlSecondsAfterFinished"].is_i64()
 }
 
-/// Returns how many pods of a workload are in each stage. Numbers that it has not had before mean progress.
+/// Returns how many pods of a workload are in each stage. Numbers that it has not had before mean
+/// progress.
 pub(crate) fn pod_counts(workload: &Value) -> [i64; 7] {
     const FIELDS: [&str; 7] = [
         "replicas",
@@ -79,7 +81,9 @@ pub(crate) fn idleness(object: &Value) -> Option<Idle> {
     }
     let is_not_updated = match (text(&object["apiVersion"]), text(&object["kind"])) {
         ("apps/v1", "StatefulSet") => has_none("updatedReplicas"),
-        ("apps/v1", "DaemonSet") => has_none("updatedNumberScheduled") && !has_none("desiredNumberScheduled"),
+        ("apps/v1", "DaemonSet") => {
+            has_none("updatedNumberScheduled") && !has_none("desiredNumberScheduled")
+        }
         _ => false,
     };
     if is_not_updated { Some(Idle::NotUpdated) } else { None }
@@ -95,8 +99,8 @@ fn by_condition(object: &Value, kind: &str, generation: i64) -> Option<Readiness
 
 fn deployment(object: &Value) -> ReadinessState {
     let wanted = count(object, "spec", "replicas", 1);
-    let [updated, all, available] =
-        ["updatedReplicas", "replicas", "availableReplicas"].map(|field| count(object, "status", field, 0));
+    let [updated, all, available] = ["updatedReplicas", "replicas", "availableReplicas"]
+        .map(|field| count(object, "status", field, 0));
     let waits = if updated < wanted {
         format!("{updated} of {wanted} replicas are updated")
     } else if all > updated {
@@ -108,8 +112,11 @@ fn deployment(object: &Value) -> ReadinessState {
     } else {
         return ReadinessState::Ready;
     };
-    let waits = if object["spec"]["paused"] == true { format!("{waits}; it is paused") } else { waits };
-    match condition(object, "Progressing").filter(|progressing| progressing["reason"] == "ProgressDeadlineExceeded") {
+    let waits =
+        if object["spec"]["paused"] == true { format!("{waits}; it is paused") } else { waits };
+    match condition(object, "Progressing")
+        .filter(|progressing| progressing["reason"] == "ProgressDeadlineExceeded")
+    {
         Some(given_up) => ReadinessState::Stalled(with_replica_failure(object, describe(given_up))),
         None => ReadinessState::Progressing(with_replica_failure(object, waits)),
     }
@@ -139,7 +146,9 @@ fn stateful_set(object: &Value) -> ReadinessState {
     // A pod is available once it has been ready for `minReadySeconds`.
     let available = count(object, "status", "availableReplicas", 0);
     if available < wanted {
-        return ReadinessState::Progressing(format!("{available} of {wanted} replicas are available"));
+        return ReadinessState::Progressing(format!(
+            "{available} of {wanted} replicas are available"
+        ));
     }
     if let Some(surplus) = surplus(object) {
         return ReadinessState::Progressing(surplus);
@@ -166,7 +175,9 @@ fn daemon_set(object: &Value) -> ReadinessState {
     if object["spec"]["updateStrategy"]["type"] != "OnDelete" && updated < wanted {
         ReadinessState::Progressing(format!("its pods are updated on {updated} of {wanted} nodes"))
     } else if available < wanted {
-        ReadinessState::Progressing(format!("its pods are available on {available} of {wanted} nodes"))
+        ReadinessState::Progressing(format!(
+            "its pods are available on {available} of {wanted} nodes"
+        ))
     } else {
         ReadinessState::Ready
     }
@@ -195,7 +206,9 @@ fn job(object: &Value) -> ReadinessState {
     }
     let wanted = count(object, "spec", "completions", 1);
     let [done, failed] = ["succeeded", "failed"].map(|field| count(object, "status", field, 0));
-    ReadinessState::Progressing(format!("{done} of {wanted} pods have succeeded, {failed} have failed"))
+    ReadinessState::Progressing(format!(
+        "{done} of {wanted} pods have succeeded, {failed} have failed"
+    ))
 }
 
 fn pod(object: &Value) -> ReadinessState {
@@ -206,12 +219,21 @@ fn pod(object: &Value) -> ReadinessState {
             Some(message) => format!("the pod failed: {message}"),
             None => "the pod failed".into(),
         }),
-        "Running" if condition(object, "Ready").is_some_and(|ready| ready["status"] == "True") => ReadinessState::Ready,
+        "Running" if condition(object, "Ready").is_some_and(|ready| ready["status"] == "True") => {
+            ReadinessState::Ready
+        }
         phase => {
-            // A pod may recover from a failed image pull or a crash (case 58), so these are reported but not final.
+            // A pod may recover from a failed image pull or a crash (case 58), so these are
+            // reported but not final.
             let phase = if phase.is_empty() { "Pending" } else { phase };
-            let cause = PodProblem::of(Culprit { pod: object, role: PodRole::Late }, Container::to_blame(object), &[]);
-            ReadinessState::Progressing(cause.text(None).unwrap_or_else(|| format!("the pod is {phase}")))
+            let cause = PodProblem::of(
+                Culprit { pod: object, role: PodRole::Late },
+                Container::to_blame(object),
+                &[],
+            );
+            ReadinessState::Progressing(
+                cause.text(None).unwrap_or_else(|| format!("the pod is {phase}")),
+            )
         }
     }
 }
@@ -248,7 +270,8 @@ fn phase(object: &Value, ready: &[&str], lost: &[&str]) -> ReadinessState {
     }
 }
 
-/// Judges a workload once its controller has observed it. These controllers always set `observedGeneration`.
+/// Judges a workload once its controller has observed it. These controllers always set
+/// `observedGeneration`.
 fn once_observed(object: &Value, judge: fn(&Value) -> ReadinessState) -> ReadinessState {
     match object["status"]["observedGeneration"].is_i64() {
         true => judge(object),
@@ -268,7 +291,13 @@ mod tests {
     use crate::policy::readiness::tests::judge;
 
     fn object(api_version: &str, kind: &str, spec: Value, status: Value) -> Value {
-        json!({"apiVersion": api_version, "kind": kind, "metadata": {"generation": 2}, "spec": spec, "status": status})
+        json!({
+            "apiVersion": api_version,
+            "kind": kind,
+            "metadata": {"generation": 2},
+            "spec": spec,
+            "status": status,
+        })
     }
 
     fn progressing(text: &str) -> ReadinessState {
@@ -285,12 +314,30 @@ mod tests {
 
     #[test]
     fn deployment_is_ready_when_every_replica_is_new_and_available() {
-        let status = |updated, all, available| json!({"observedGeneration": 2, "updatedReplicas": updated, "replicas": all, "availableReplicas": available});
+        let status = |updated, all, available| {
+            json!({
+                "observedGeneration": 2,
+                "updatedReplicas": updated,
+                "replicas": all,
+                "availableReplicas": available,
+            })
+        };
         assert_eq!(deployment(json!({})), progressing("its controller has not observed it yet"));
-        let old = json!({"observedGeneration": 1, "updatedReplicas": 3, "replicas": 3, "availableReplicas": 3});
-        assert_eq!(deployment(old), progressing("its controller has not observed generation 2 yet"));
+        let old = json!({
+            "observedGeneration": 1,
+            "updatedReplicas": 3,
+            "replicas": 3,
+            "availableReplicas": 3,
+        });
+        assert_eq!(
+            deployment(old),
+            progressing("its controller has not observed generation 2 yet")
+        );
         assert_eq!(deployment(status(1, 3, 3)), progressing("1 of 3 replicas are updated"));
-        assert_eq!(deployment(status(3, 4, 4)), progressing("1 old replicas have not terminated yet"));
+        assert_eq!(
+            deployment(status(3, 4, 4)),
+            progressing("1 old replicas have not terminated yet")
+        );
         assert_eq!(deployment(status(3, 3, 2)), progressing("2 of 3 replicas are available"));
         assert_eq!(deployment(status(3, 3, 3)), ReadinessState::Ready);
     }
@@ -298,17 +345,27 @@ mod tests {
     /// Case 58: the wait ends when the controller reports that it has given up.
     #[test]
     fn rollout_that_its_controller_gave_up_is_stalled() {
-        let given_up =
-            json!({"type": "Progressing", "status": "False", "reason": "ProgressDeadlineExceeded", "message": "late"});
+        let given_up = json!({
+            "type": "Progressing",
+            "status": "False",
+            "reason": "ProgressDeadlineExceeded",
+            "message": "late",
+        });
         let status = json!({"observedGeneration": 2, "conditions": [given_up]});
         assert_eq!(deployment(status), stalled("ProgressDeadlineExceeded: late"));
-        let failed = json!({"conditions": [{"type": "Failed", "status": "True", "reason": "BackoffLimitExceeded"}]});
-        assert_eq!(judge(&object("batch/v1", "Job", json!({}), failed)), stalled("BackoffLimitExceeded"));
+        let failed = json!({
+            "conditions": [{"type": "Failed", "status": "True", "reason": "BackoffLimitExceeded"}],
+        });
+        assert_eq!(
+            judge(&object("batch/v1", "Job", json!({}), failed)),
+            stalled("BackoffLimitExceeded")
+        );
     }
 
     #[test]
     fn quota_that_keeps_replicas_out_is_shown() {
-        let failing = json!({"type": "ReplicaFailure", "status": "True", "message": "exceeded quota"});
+        let failing =
+            json!({"type": "ReplicaFailure", "status": "True", "message": "exceeded quota"});
         let status = json!({"observedGeneration": 2, "conditions": [failing]});
         assert_eq!(deployment(status), progressing("0 of 3 replicas are updated; exceeded quota"));
     }
@@ -316,16 +373,26 @@ mod tests {
     #[test]
     fn stateful_set_respects_its_partition() {
         let judge = |spec: Value, ready: i64, updated: i64| {
-            let status = json!({"observedGeneration": 2, "readyReplicas": ready, "availableReplicas": ready,
-                "updatedReplicas": updated, "currentRevision": "a", "updateRevision": "b"});
+            let status = json!({
+                "observedGeneration": 2,
+                "readyReplicas": ready,
+                "availableReplicas": ready,
+                "updatedReplicas": updated,
+                "currentRevision": "a",
+                "updateRevision": "b",
+            });
             judge(&object("apps/v1", "StatefulSet", spec, status))
         };
-        let partition = json!({"replicas": 3, "updateStrategy": {"rollingUpdate": {"partition": 2}}});
+        let partition =
+            json!({"replicas": 3, "updateStrategy": {"rollingUpdate": {"partition": 2}}});
         assert_eq!(judge(json!({"replicas": 3}), 2, 3), progressing("2 of 3 replicas are ready"));
         assert_eq!(judge(json!({"replicas": 3}), 3, 1), progressing("1 of 3 replicas are updated"));
         assert_eq!(judge(partition.clone(), 3, 0), progressing("0 of 1 replicas are updated"));
         assert_eq!(judge(partition, 3, 1), ReadinessState::Ready);
-        assert_eq!(judge(json!({"replicas": 3, "updateStrategy": {"type": "OnDelete"}}), 3, 0), ReadinessState::Ready);
+        assert_eq!(
+            judge(json!({"replicas": 3, "updateStrategy": {"type": "OnDelete"}}), 3, 0),
+            ReadinessState::Ready
+        );
     }
 
     #[test]
@@ -337,13 +404,22 @@ mod tests {
             ("v1", "ReplicationController"),
         ] {
             let judge = |all: i64, available: i64| {
-                let status = json!({"observedGeneration": 2, "replicas": all, "updatedReplicas": all,
-                    "readyReplicas": all, "availableReplicas": available});
+                let status = json!({
+                    "observedGeneration": 2,
+                    "replicas": all,
+                    "updatedReplicas": all,
+                    "readyReplicas": all,
+                    "availableReplicas": available,
+                });
                 let spec = json!({"replicas": 1, "updateStrategy": {"type": "OnDelete"}});
                 judge(&object(api_version, kind, spec, status))
             };
             assert_eq!(judge(1, 0), progressing("0 of 1 replicas are available"), "{kind}");
-            assert_eq!(judge(3, 3), progressing("it is being scaled down from 3 to 1 replicas"), "{kind}");
+            assert_eq!(
+                judge(3, 3),
+                progressing("it is being scaled down from 3 to 1 replicas"),
+                "{kind}"
+            );
             assert_eq!(judge(1, 1), ReadinessState::Ready, "{kind}");
         }
     }
@@ -363,30 +439,49 @@ mod tests {
     #[test]
     fn workload_without_a_pod_of_its_version_is_idle() {
         let of = |kind: &str, replicas: i64, status: Value| {
-            idleness(&object("apps/v1", kind, json!({"replicas": replicas, "template": {"spec": {}}}), status))
+            idleness(&object(
+                "apps/v1",
+                kind,
+                json!({"replicas": replicas, "template": {"spec": {}}}),
+                status,
+            ))
         };
         assert_eq!(of("Deployment", 0, json!({})), Some(Idle::ScaledToZero));
         assert_eq!(of("StatefulSet", 3, json!({"readyReplicas": 3})), Some(Idle::NotUpdated));
         assert_eq!(of("StatefulSet", 3, json!({"updatedReplicas": 1})), None);
-        assert_eq!(of("DaemonSet", 1, json!({"desiredNumberScheduled": 2})), Some(Idle::NotUpdated));
+        assert_eq!(
+            of("DaemonSet", 1, json!({"desiredNumberScheduled": 2})),
+            Some(Idle::NotUpdated)
+        );
         assert_eq!(of("DaemonSet", 1, json!({"desiredNumberScheduled": 0})), None);
     }
 
     #[test]
     fn job_is_ready_when_its_work_is_done() {
-        let judge = |status: Value| judge(&object("batch/v1", "Job", json!({"completions": 2}), status));
+        let judge =
+            |status: Value| judge(&object("batch/v1", "Job", json!({"completions": 2}), status));
         let running = json!({"active": 1, "succeeded": 1, "failed": 3});
         assert_eq!(judge(running), progressing("1 of 2 pods have succeeded, 3 have failed"));
-        assert_eq!(judge(json!({"conditions": [{"type": "Complete", "status": "True"}]})), ReadinessState::Ready);
+        assert_eq!(
+            judge(json!({"conditions": [{"type": "Complete", "status": "True"}]})),
+            ReadinessState::Ready
+        );
         let suspended = json!({"conditions": [{"type": "Suspended", "status": "True"}]});
-        assert!(matches!(judge(suspended.clone()), ReadinessState::Progressing(_)), "it has been resumed");
-        assert_eq!(super::job(&object("batch/v1", "Job", json!({"suspend": true}), suspended)), ReadinessState::Ready);
+        assert!(
+            matches!(judge(suspended.clone()), ReadinessState::Progressing(_)),
+            "it has been resumed"
+        );
+        assert_eq!(
+            super::job(&object("batch/v1", "Job", json!({"suspend": true}), suspended)),
+            ReadinessState::Ready
+        );
     }
 
     #[test]
     fn result_of_a_job_outlasts_its_deletion() {
         let deleted = |condition: &str| {
-            let status = json!({"conditions": [{"type": condition, "status": "True", "reason": "Why"}]});
+            let status =
+                json!({"conditions": [{"type": condition, "status": "True", "reason": "Why"}]});
             let mut job = object("batch/v1", "Job", json!({"suspend": true}), status);
             job["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
             judge(&job)
@@ -408,32 +503,51 @@ mod tests {
             ReadinessState::Ready
         );
         assert_eq!(judge(json!({"phase": "Succeeded"})), ReadinessState::Ready);
-        assert_eq!(judge(json!({"phase": "Failed", "message": "evicted"})), stalled("the pod failed: evicted"));
+        assert_eq!(
+            judge(json!({"phase": "Failed", "message": "evicted"})),
+            stalled("the pod failed: evicted")
+        );
     }
 
     #[test]
     fn kinds_with_phases_and_addresses() {
-        let judge = |kind: &str, spec: Value, status: Value| judge(&object("v1", kind, spec, status));
+        let judge =
+            |kind: &str, spec: Value, status: Value| judge(&object("v1", kind, spec, status));
         assert_eq!(
             judge("PersistentVolumeClaim", json!({}), json!({"phase": "Pending"})),
             progressing("it is Pending")
         );
-        assert_eq!(judge("PersistentVolumeClaim", json!({}), json!({"phase": "Lost"})), stalled("it is Lost"));
-        assert_eq!(judge("PersistentVolumeClaim", json!({}), json!({"phase": "Bound"})), ReadinessState::Ready);
-        assert_eq!(judge("Namespace", json!({}), json!({"phase": "Active"})), ReadinessState::Ready);
+        assert_eq!(
+            judge("PersistentVolumeClaim", json!({}), json!({"phase": "Lost"})),
+            stalled("it is Lost")
+        );
+        assert_eq!(
+            judge("PersistentVolumeClaim", json!({}), json!({"phase": "Bound"})),
+            ReadinessState::Ready
+        );
+        assert_eq!(
+            judge("Namespace", json!({}), json!({"phase": "Active"})),
+            ReadinessState::Ready
+        );
         let balanced = json!({"type": "LoadBalancer"});
         let waits = progressing("no load balancer has assigned it an address");
         assert_eq!(judge("Service", balanced.clone(), json!({"loadBalancer": {}})), waits);
         let given = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}});
         assert_eq!(judge("Service", balanced, given), ReadinessState::Ready);
-        assert_eq!(judge("Service", json!({"type": "ClusterIP"}), json!({"loadBalancer": {}})), ReadinessState::Ready);
+        assert_eq!(
+            judge("Service", json!({"type": "ClusterIP"}), json!({"loadBalancer": {}})),
+            ReadinessState::Ready
+        );
     }
 
     /// Case 299: an Ingress works without an address, which its controller need not assign.
     #[test]
     fn ingress_without_an_address_is_ready() {
         let status = json!({"loadBalancer": {}});
-        assert_eq!(judge(&object("networking.k8s.io/v1", "Ingress", json!({}), status)), ReadinessState::Ready);
+        assert_eq!(
+            judge(&object("networking.k8s.io/v1", "Ingress", json!({}), status)),
+            ReadinessState::Ready
+        );
     }
 
     #[test]

@@ -35,25 +35,35 @@ pub(super) enum ContainerState {
 impl<'a> Container<'a> {
     /// Returns the containers of a pod in the order in which they start.
     pub(crate) fn all(pod: &'a Value) -> impl Iterator<Item = Self> {
-        let lists = [("initContainerStatuses", "initContainers", true), ("containerStatuses", "containers", false)];
+        let lists = [
+            ("initContainerStatuses", "initContainers", true),
+            ("containerStatuses", "containers", false),
+        ];
         lists.into_iter().flat_map(move |(statuses, specs, is_init)| {
             list(&pod["status"][statuses]).iter().map(move |status| {
-                let spec = list(&pod["spec"][specs]).iter().find(|spec| spec["name"] == status["name"]);
+                let spec =
+                    list(&pod["spec"][specs]).iter().find(|spec| spec["name"] == status["name"]);
                 Self { status, spec: spec.unwrap_or(&Value::Null), is_init }
             })
         })
     }
 
-    /// Returns the container with the worst trouble, and of those that failed the first. The kubelet stops a sidecar because another
-    /// container has ended, often within the same second.
+    /// Returns the container with the worst trouble, and of those that failed the first. The
+    /// kubelet stops a sidecar because another container has ended, often within the same second.
     pub(crate) fn to_blame(pod: &'a Value) -> Option<Self> {
         let rank = |container: &Self| {
             let trouble = container.trouble();
             let has_failed = trouble == ContainerState::Failed;
-            let ended = if has_failed { container.last_end().map(|end| text(&end["finishedAt"])) } else { None };
+            let ended = if has_failed {
+                container.last_end().map(|end| text(&end["finishedAt"]))
+            } else {
+                None
+            };
             (Reverse(trouble), ended, has_failed && container.is_sidecar())
         };
-        Self::all(pod).filter(|container| container.trouble() != ContainerState::Done).min_by_key(rank)
+        Self::all(pod)
+            .filter(|container| container.trouble() != ContainerState::Done)
+            .min_by_key(rank)
     }
 
     pub(crate) fn name(self) -> &'a str {
@@ -66,13 +76,15 @@ impl<'a> Container<'a> {
 
     pub(super) fn trouble(self) -> ContainerState {
         let state = &self.status["state"];
-        let has_ended_well = state["terminated"]["exitCode"] == 0 && (self.restarts() == 0 || self.is_init);
+        let has_ended_well =
+            state["terminated"]["exitCode"] == 0 && (self.restarts() == 0 || self.is_init);
         if has_ended_well || (self.is_init && self.status["ready"] == true) {
             ContainerState::Done
         } else if self.status["ready"] == true {
             ContainerState::Running
         } else if self.last_end().is_some() {
-            // Any exit code can be a crash loop, since the pods of most workloads restart a container that ends.
+            // Any exit code can be a crash loop, since the pods of most workloads restart a
+            // container that ends.
             ContainerState::Failed
         } else {
             match state["waiting"]["reason"].as_str() {
@@ -85,7 +97,10 @@ impl<'a> Container<'a> {
 
     /// Returns the state in which it has last ended, if it ever has.
     pub(super) fn last_end(self) -> Option<&'a Value> {
-        ["state", "lastState"].into_iter().map(|state| &self.status[state]["terminated"]).find(|end| end.is_object())
+        ["state", "lastState"]
+            .into_iter()
+            .map(|state| &self.status[state]["terminated"])
+            .find(|end| end.is_object())
     }
 
     /// Reports whether a line of this time was written after its last end, and so by a later run.
@@ -113,20 +128,28 @@ impl<'a> Container<'a> {
         self.status["state"]["terminated"].is_null() && self.last_end().is_some()
     }
 
-    /// Returns the start of the run whose output tells about its trouble: the last that has ended, or else the present one.
+    /// Returns the start of the run whose output tells about its trouble: the last that has ended,
+    /// or else the present one.
     pub(crate) fn output_since(self) -> Option<SystemTime> {
         // A container that could not start has the start time 0.
-        let started = |end: &Value| time(&end["startedAt"]).filter(|start| *start > SystemTime::UNIX_EPOCH);
-        self.last_end().map_or(self.running_since(), |end| started(end).or(time(&end["finishedAt"])))
+        let started =
+            |end: &Value| time(&end["startedAt"]).filter(|start| *start > SystemTime::UNIX_EPOCH);
+        self.last_end()
+            .map_or(self.running_since(), |end| started(end).or(time(&end["finishedAt"])))
     }
 
     /// Reports whether it runs for the first time, and nothing says that it should be ready by now.
     pub(super) fn may_still_start(self, now: SystemTime) -> bool {
-        let delay =
-            Duration::from_secs(self.spec["readinessProbe"]["initialDelaySeconds"].as_u64().unwrap_or_default());
+        let delay = Duration::from_secs(
+            self.spec["readinessProbe"]["initialDelaySeconds"].as_u64().unwrap_or_default(),
+        );
         // The kubelet restarts it when the time of its startup probe is over.
-        let is_in_startup = self.spec["startupProbe"].is_object() && self.status["started"] == false;
-        let is_delayed = self.running_since().and_then(|start| start.checked_add(delay)).is_some_and(|due| now <= due);
+        let is_in_startup =
+            self.spec["startupProbe"].is_object() && self.status["started"] == false;
+        let is_delayed = self
+            .running_since()
+            .and_then(|start| start.checked_add(delay))
+            .is_some_and(|due| now <= due);
         (self.is_init && !self.is_sidecar()) || is_in_startup || is_delayed
     }
 

@@ -1,4 +1,5 @@
-//! Judges a custom resource by the conventions that controllers follow: conditions, phases, flags and counts of replicas.
+//! Judges a custom resource by the conventions that controllers follow: conditions, phases, flags
+//! and counts of replicas.
 //!
 //! An object is ready if something in its status says so and nothing says otherwise.
 
@@ -11,11 +12,22 @@ use super::{
     words::{Meaning, Words},
 };
 
-/// Conditions that count even beside a true `Ready`. That one sums up the others, which may be about optional features.
-const ESSENTIAL: [&str; 8] =
-    ["Ready", "Available", "Healthy", "Synced", "Reconciled", "Accepted", "Programmed", "ResolvedRefs"];
-/// Conditions that are about the object as a whole. Others, such as `Synced`, are often reported before these.
-const SUMMARIES: [&str; 7] = ["Ready", "Available", "Healthy", "Programmed", "Succeeded", "Complete", "Completed"];
+/// Conditions that count even beside a true `Ready`. That one sums up the others, which may be
+/// about optional features.
+const ESSENTIAL: [&str; 8] = [
+    "Ready",
+    "Available",
+    "Healthy",
+    "Synced",
+    "Reconciled",
+    "Accepted",
+    "Programmed",
+    "ResolvedRefs",
+];
+/// Conditions that are about the object as a whole. Others, such as `Synced`, are often reported
+/// before these.
+const SUMMARIES: [&str; 7] =
+    ["Ready", "Available", "Healthy", "Programmed", "Succeeded", "Complete", "Completed"];
 /// Number of fields that are named of a status that is not understood.
 const NAMED: usize = 6;
 
@@ -39,18 +51,22 @@ pub(super) fn judge(object: &Value, generation: i64, hints: &Hints) -> Readiness
     if status::is_silent(object) {
         return ReadinessState::Silent;
     }
-    let mut found = Findings { replicas: object["spec"]["replicas"].as_u64(), ..Findings::default() };
+    let mut found =
+        Findings { replicas: object["spec"]["replicas"].as_u64(), ..Findings::default() };
     let is_summed_up = found.conditions(status::conditions(object), generation, "");
     if !is_summed_up {
         found.parts(object, generation);
         found.columns(object, hints);
     }
-    // Conditions are more exact than a phase, so a phase that is not understood does not outweigh them.
+    // Conditions are more exact than a phase, so a phase that is not understood does not outweigh
+    // them.
     let has_good_condition = found.is_good;
     found.fields(&object["status"], is_summed_up);
     for pointer in hints.fields.iter().filter(|_| !is_summed_up) {
         match object.pointer(pointer) {
-            Some(value) => found.value(&pointer["/status/".len()..].replace('/', "."), value, is_summed_up),
+            Some(value) => {
+                found.value(&pointer["/status/".len()..].replace('/', "."), value, is_summed_up)
+            }
             None if found.is_good => {}
             None => found.wait(format!("it has no {} yet", pointer[1..].replace('/', "."))),
         }
@@ -62,9 +78,10 @@ pub(super) fn judge(object: &Value, generation: i64, hints: &Hints) -> Readiness
         Findings { unclear: Some(why), .. } if !has_good_condition => ReadinessState::Unclear(why),
         Findings { is_good: true, is_whole: true, .. } => ReadinessState::Ready,
         Findings { is_good: true, .. } => ReadinessState::Partial,
-        Findings { .. } => {
-            ReadinessState::Unclear(format!("nothing in its status ({}) is known to mean ready", outline(object)))
-        }
+        Findings { .. } => ReadinessState::Unclear(format!(
+            "nothing in its status ({}) is known to mean ready",
+            outline(object)
+        )),
     }
 }
 
@@ -88,27 +105,36 @@ impl Findings {
         }
     }
 
-    /// Reads a list of conditions, and reports whether it has a true `Ready`. `place` is put before a reason.
+    /// Reads a list of conditions, and reports whether it has a true `Ready`. `place` is put before
+    /// a reason.
     fn conditions(&mut self, all: &[Value], generation: i64, place: &str) -> bool {
-        let last = |kind: &str| all.iter().rfind(|condition| text(&condition["type"]).eq_ignore_ascii_case(kind));
+        let last = |kind: &str| {
+            all.iter().rfind(|condition| text(&condition["type"]).eq_ignore_ascii_case(kind))
+        };
         let summary = last("Ready");
-        let ready =
-            summary.filter(|condition| truth(&condition["status"]) == Some(true) && !is_behind(condition, generation));
-        let current = all
-            .iter()
-            .filter(|condition| last(text(&condition["type"])).is_some_and(|last| std::ptr::eq(*condition, last)));
+        let ready = summary.filter(|condition| {
+            truth(&condition["status"]) == Some(true) && !is_behind(condition, generation)
+        });
+        let current = all.iter().filter(|condition| {
+            last(text(&condition["type"])).is_some_and(|last| std::ptr::eq(*condition, last))
+        });
         // `Ready` has the best explanation.
         for condition in summary.into_iter().chain(current) {
             let kind = text(&condition["type"]);
-            let Some(meaning) = Words::of(kind.rsplit('/').next().unwrap_or(kind)).as_condition() else { continue };
+            let Some(meaning) = Words::of(kind.rsplit('/').next().unwrap_or(kind)).as_condition()
+            else {
+                continue;
+            };
             let holds = truth(&condition["status"]);
             let is_old = is_behind(condition, generation);
             let why = format!("{place}{}", explain(condition));
-            let is_summary =
-                place.is_empty() && SUMMARIES.iter().any(|summary_type| summary_type.eq_ignore_ascii_case(kind));
+            let is_summary = place.is_empty()
+                && SUMMARIES.iter().any(|summary_type| summary_type.eq_ignore_ascii_case(kind));
             self.is_whole |= is_summary && holds == Some(true) && !is_old;
             match meaning {
-                Meaning::Good | Meaning::Stage if ready.is_some() && !ESSENTIAL.contains(&kind) => self.is_good = true,
+                Meaning::Good | Meaning::Stage if ready.is_some() && !ESSENTIAL.contains(&kind) => {
+                    self.is_good = true
+                }
                 Meaning::Good if is_old => {
                     self.wait(format!("{place}its condition {kind} is about an earlier generation"))
                 }
@@ -123,15 +149,18 @@ impl Findings {
                 Meaning::Good | Meaning::Stage => self.wait(why),
                 Meaning::Busy if kind == "Progressing" => self.progressing(condition, holds, why),
                 Meaning::Busy if ready.is_some_and(|ready| is_earlier(condition, ready)) => {}
-                Meaning::Busy | Meaning::Bad | Meaning::Final if holds == Some(true) => self.note(meaning, why),
+                Meaning::Busy | Meaning::Bad | Meaning::Final if holds == Some(true) => {
+                    self.note(meaning, why)
+                }
                 Meaning::Busy | Meaning::Bad | Meaning::Final => {}
             }
         }
         ready.is_some()
     }
 
-    /// Reads the condition `Progressing`. Some controllers set it to false when they are done. Others follow Deployments, where
-    /// it stays true and false means failure. The reason tells them apart.
+    /// Reads the condition `Progressing`. Some controllers set it to false when they are done.
+    /// Others follow Deployments, where it stays true and false means failure. The reason tells
+    /// them apart.
     fn progressing(&mut self, condition: &Value, holds: Option<bool>, why: String) {
         let reason = Words::of(text(&condition["reason"]));
         match (holds, reason.as_phase()) {
@@ -151,15 +180,20 @@ impl Findings {
             let conditions = list(&part["conditions"]);
             let parent = &part["parentRef"];
             let is_parent = |named_parent: &Value| {
-                is_about(parent, named_parent, object) && named_parent["sectionName"] == parent["sectionName"]
+                is_about(parent, named_parent, object)
+                    && named_parent["sectionName"] == parent["sectionName"]
             };
-            // Controllers leave behind what they wrote about a parent that the route no longer names.
+            // Controllers leave behind what they wrote about a parent that the route no longer
+            // names.
             let is_left_behind = parent.is_object()
                 && conditions.iter().all(|condition| is_behind(condition, generation))
                 && !named.iter().any(is_parent);
             if !is_left_behind {
-                let name = [part, parent, &part["ancestorRef"]].into_iter().find_map(|holder| holder["name"].as_str());
-                let place = name.map_or_else(|| format!("{field}: "), |name| format!("{field}[{name}]: "));
+                let name = [part, parent, &part["ancestorRef"]]
+                    .into_iter()
+                    .find_map(|holder| holder["name"].as_str());
+                let place =
+                    name.map_or_else(|| format!("{field}: "), |name| format!("{field}[{name}]: "));
                 self.conditions(conditions, generation, &place);
                 reported.extend((!conditions.is_empty()).then_some(parent));
             }
@@ -168,7 +202,8 @@ impl Findings {
         for parent in named.iter().filter(|_| object["status"]["parents"].is_array()) {
             match reported.iter().any(|reported_parent| is_about(reported_parent, parent, object)) {
                 true => self.is_whole = true,
-                false => self.wait(format!("its parent {} has not reported on it", text(&parent["name"]))),
+                false => self
+                    .wait(format!("its parent {} has not reported on it", text(&parent["name"]))),
             }
         }
     }
@@ -190,20 +225,29 @@ impl Findings {
             let words = Words::of(name);
             match (name.as_str(), value) {
                 _ if words.has("last previous desired target") => {}
-                ("ready" | "isReady" | "readyToUse" | "available" | "healthy", Value::Bool(_) | Value::String(_))
-                | ("phase" | "state" | "status" | "health", Value::String(_)) => self.value(name, value, is_summed_up),
+                (
+                    "ready" | "isReady" | "readyToUse" | "available" | "healthy",
+                    Value::Bool(_) | Value::String(_),
+                )
+                | ("phase" | "state" | "status" | "health", Value::String(_)) => {
+                    self.value(name, value, is_summed_up)
+                }
                 ("applied", Value::Bool(false)) => self.wait("it is not applied".into()),
                 ("paused" | "suspended", Value::Bool(true)) => self.wait(format!("it is {name}")),
-                ("error" | "errorMessage" | "failureReason" | "failureMessage", _) if !is_summed_up => {
+                ("error" | "errorMessage" | "failureReason" | "failureMessage", _)
+                    if !is_summed_up =>
+                {
                     let message = value.as_str().or(value["message"].as_str()).unwrap_or_default();
                     if !message.is_empty() {
                         self.wait(format!("it reports an error: {message}"));
                     }
                 }
-                // Fields such as `clusterStatus` and `health.status`. They may be about a part, so none of them is final.
+                // Fields such as `clusterStatus` and `health.status`. They may be about a part, so
+                // none of them is final.
                 _ if !is_summed_up && (words.ends_with(STATES) || name == "sync") => {
-                    let phase =
-                        [value, &value["status"], &value["state"], &value["phase"]].into_iter().find_map(Value::as_str);
+                    let phase = [value, &value["status"], &value["state"], &value["phase"]]
+                        .into_iter()
+                        .find_map(Value::as_str);
                     let phase = phase.unwrap_or_default();
                     match Words::of(phase).as_phase() {
                         Some(Meaning::Good) => self.is_good = true,
@@ -221,13 +265,18 @@ impl Findings {
         }
     }
 
-    /// Reads a field that holds the state of the whole object: a truth value, a phase, or a count such as `2/3`.
+    /// Reads a field that holds the state of the whole object: a truth value, a phase, or a count
+    /// such as `2/3`.
     fn value(&mut self, name: &str, value: &Value, is_summed_up: bool) {
         let phase = text(value);
-        let why = format!("its {name} is {}", value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+        let why = format!(
+            "its {name} is {}",
+            value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+        );
         let number = |text: &str| text.trim().parse::<u64>().ok();
         let count = phase.split_once('/').and_then(|(have, all)| number(have).zip(number(all)));
-        // The second number may count the pods that exist so far, so the spec counts too, and `0/0` alone is no evidence.
+        // The second number may count the pods that exist so far, so the spec counts too, and `0/0`
+        // alone is no evidence.
         let wanted = self.replicas.filter(|_| !is_summed_up);
         if count == Some((0, 0)) && wanted.is_none() {
             return;
@@ -240,12 +289,15 @@ impl Findings {
             (None, Some(meaning)) => self.note(meaning, why),
             (None, None) if is_summed_up || phase.is_empty() => {}
             (None, None) if words.names_activity() => self.wait(why),
-            (None, None) => drop(self.unclear.get_or_insert(format!("{why}, which is not known to mean ready"))),
+            (None, None) => {
+                drop(self.unclear.get_or_insert(format!("{why}, which is not known to mean ready")))
+            }
         }
     }
 
     fn replicas(&mut self, spec: &Value, status: &Value) {
-        let first = |part: &Value, names: &[&str]| names.iter().find_map(|name| part[*name].as_i64());
+        let first =
+            |part: &Value, names: &[&str]| names.iter().find_map(|name| part[*name].as_i64());
         let wanted = first(spec, &["replicas", "instances"])
             .or_else(|| first(status, &["desiredReplicas", "desiredNumberScheduled", "replicas"]));
         let Some(wanted) = wanted else { return };
@@ -257,8 +309,13 @@ impl Findings {
                 self.wait(format!("{count} of {wanted} replicas are {what}"));
             }
         }
-        if let Some((all, updated)) = status["replicas"].as_i64().zip(updated).filter(|(all, updated)| all > updated) {
-            self.wait(format!("{} old replicas have not terminated yet", all.saturating_sub(updated)));
+        if let Some((all, updated)) =
+            status["replicas"].as_i64().zip(updated).filter(|(all, updated)| all > updated)
+        {
+            self.wait(format!(
+                "{} old replicas have not terminated yet",
+                all.saturating_sub(updated)
+            ));
         }
         // Counts of zero are no evidence, unless the spec asks for none.
         if ready.or(available).is_some() && (wanted > 0 || spec["replicas"] == 0) {
@@ -267,12 +324,15 @@ impl Findings {
     }
 }
 
-/// Reports whether a reference in the status of a route is to a parent that its spec names. Controllers may add or omit defaults.
+/// Reports whether a reference in the status of a route is to a parent that its spec names.
+/// Controllers may add or omit defaults.
 fn is_about(reported: &Value, named: &Value, route: &Value) -> bool {
     let is_same = |field: &str, default: &str| {
         reported[field].as_str().unwrap_or(default) == named[field].as_str().unwrap_or(default)
     };
-    let agrees = |field: &str| reported[field].is_null() || named[field].is_null() || reported[field] == named[field];
+    let agrees = |field: &str| {
+        reported[field].is_null() || named[field].is_null() || reported[field] == named[field]
+    };
     is_same("name", "")
         && route["metadata"]["namespace"].as_str().is_none_or(|own| is_same("namespace", own))
         && ["kind", "sectionName", "port"].into_iter().all(agrees)
@@ -282,7 +342,8 @@ fn truth(value: &Value) -> Option<bool> {
     value.as_bool().or_else(|| value.as_str()?.to_ascii_lowercase().parse().ok())
 }
 
-/// Reports whether a condition changed before another. Times are RFC 3339 in UTC, so they sort as text.
+/// Reports whether a condition changed before another. Times are RFC 3339 in UTC, so they sort as
+/// text.
 fn is_earlier(condition: &Value, other: &Value) -> bool {
     let times = condition["lastTransitionTime"].as_str().zip(other["lastTransitionTime"].as_str());
     times.is_some_and(|(time, other)| time < other)

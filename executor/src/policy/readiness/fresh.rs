@@ -1,6 +1,7 @@
 //! Decides whether a status is about the object as it was written, or about an earlier generation.
 //!
-//! Most controllers report the generation that they have observed. If one does not, its status counts once it has changed.
+//! Most controllers report the generation that they have observed. If one does not, its status
+//! counts once it has changed.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ use super::{
 };
 use crate::policy::managed_fields::{ManagedFieldsEntry, entries};
 
-/// Least time that a controller gets to notice that the cause of a failure is gone. It tries again at growing intervals.
+/// Least time that a controller gets to notice that the cause of a failure is gone. It tries again
+/// at growing intervals.
 const RECOVERY: Duration = Duration::from_secs(60);
 
 /// What is known of the write whose result is awaited.
@@ -30,7 +32,8 @@ pub(crate) struct AwaitedWrite {
 pub(crate) struct SinceWrite<'a> {
     judge: &'a ReadinessJudge<'a>,
     written: &'a AwaitedWrite,
-    /// The failure that the object reported before the write, for as long as it goes on reporting it.
+    /// The failure that the object reported before the write, for as long as it goes on reporting
+    /// it.
     old_failure: Option<String>,
     /// Whether no state has been judged yet.
     is_first: bool,
@@ -53,36 +56,49 @@ impl<'a> SinceWrite<'a> {
     pub(crate) fn state(&mut self, object: &Value) -> ReadinessState {
         let is_first = std::mem::take(&mut self.is_first);
         self.old_failure = self.old_failure.take().filter(|why| self.repeats(object, why));
-        // The other kinds of Kubernetes always name the generation, or have a status that does not depend on it.
-        let may_lag = (self.judge.is_custom || object["kind"] == "Pod") && !self.judge.is_configuration();
+        // The other kinds of Kubernetes always name the generation, or have a status that does not
+        // depend on it.
+        let may_lag =
+            (self.judge.is_custom || object["kind"] == "Pod") && !self.judge.is_configuration();
         match self.judge.state(object) {
-            // A controller may name the new generation and keep the condition: that of Deployments does until a pod changes.
+            // A controller may name the new generation and keep the condition: that of Deployments
+            // does until a pod changes.
             ReadinessState::Stalled(why) if self.old_failure.is_some() => {
-                ReadinessState::Progressing(format!("it still reports the failure from before the write: {why}"))
+                ReadinessState::Progressing(format!(
+                    "it still reports the failure from before the write: {why}"
+                ))
             }
             state
-                if state.is_good() && may_lag && !self.written.is_reflected_in(object) && self.has_reported(object) =>
+                if state.is_good()
+                    && may_lag
+                    && !self.written.is_reflected_in(object)
+                    && self.has_reported(object) =>
             {
                 ReadinessState::Outdated
             }
             // The run has given the controller nothing new to report on.
-            ReadinessState::Partial if is_first && self.written.keeps_spec() => ReadinessState::Ready,
+            ReadinessState::Partial if is_first && self.written.keeps_spec() => {
+                ReadinessState::Ready
+            }
             state => state,
         }
     }
 
-    /// Reports whether the object still has the failure `why` from before the write, and has not renewed its condition.
+    /// Reports whether the object still has the failure `why` from before the write, and has not
+    /// renewed its condition.
     fn repeats(&self, object: &Value, why: &str) -> bool {
         let before = self.written.object.as_ref().map_or(&[][..], conditions);
-        let is_renewed = |condition: &Value| why.contains(&describe(condition)) && !before.contains(condition);
+        let is_renewed =
+            |condition: &Value| why.contains(&describe(condition)) && !before.contains(condition);
         matches!(self.judge.state_at(object, 0), ReadinessState::Stalled(now) if now == why)
             && !conditions(object).iter().any(is_renewed)
     }
 
     /// Reports whether the object is ready because of its status, and not for lack of one.
     fn has_reported(&self, object: &Value) -> bool {
-        let is_ready =
-            |object: &Value| ReadinessJudge { has_status: true, ..*self.judge }.state_at(object, 0).is_good();
+        let is_ready = |object: &Value| {
+            ReadinessJudge { has_status: true, ..*self.judge }.state_at(object, 0).is_good()
+        };
         let mut silent = object.clone();
         silent["status"].take();
         is_ready(object) && !is_ready(&silent)
@@ -103,7 +119,8 @@ impl AwaitedWrite {
 
     fn generations_since_list(&self) -> Option<i64> {
         let (written, listed) = self.object.as_ref().zip(self.listed.as_ref())?;
-        (written["metadata"]["uid"] == listed["metadata"]["uid"]).then(|| generation(written) - generation(listed))
+        (written["metadata"]["uid"] == listed["metadata"]["uid"])
+            .then(|| generation(written) - generation(listed))
     }
 
     /// Reports whether the status of `object` is about what was written.
@@ -113,39 +130,49 @@ impl AwaitedWrite {
         // Conditions, and other lists such as the reports of each of the controller's pods.
         let items = status.as_object().into_iter().flatten().flat_map(|(_, field)| list(field));
         let mut parts = std::iter::once(status).chain(items).chain(nested);
-        if !self.made_generation(object) || parts.any(|part| observed(part) >= Some(generation(object))) {
+        if !self.made_generation(object)
+            || parts.any(|part| observed(part) >= Some(generation(object)))
+        {
             return true;
         }
         let (reported, changed) = times(object);
         match (&self.object, &self.listed) {
             (None, _) => reported >= changed,
             (Some(written), _) if written["status"] != *status => true,
-            // A step may write twice, and a fast controller in between. Times have whole seconds, so the list breaks a tie.
+            // A step may write twice, and a fast controller in between. Times have whole seconds,
+            // so the list breaks a tie.
             (Some(_), Some(listed)) => {
-                self.generations_since_list() == Some(1) && listed["status"] != *status && reported >= changed
+                self.generations_since_list() == Some(1)
+                    && listed["status"] != *status
+                    && reported >= changed
             }
             (Some(_), None) => reported > changed,
         }
     }
 }
 
-/// Returns the time that a stalled object gets to recover after a change to something that it may need; `None` if nothing
-/// revives it.
+/// Returns the time that a stalled object gets to recover after a change to something that it may
+/// need; `None` if nothing revives it.
 pub(crate) fn time_to_recover(object: &Value) -> Option<Duration> {
     match (text(&object["apiVersion"]), text(&object["kind"])) {
         ("batch/v1", "Job") | ("v1", "Pod") => None,
-        _ => Some(Duration::from_secs(object["spec"]["progressDeadlineSeconds"].as_u64().unwrap_or(0)).max(RECOVERY)),
+        _ => Some(
+            Duration::from_secs(object["spec"]["progressDeadlineSeconds"].as_u64().unwrap_or(0))
+                .max(RECOVERY),
+        ),
     }
 }
 
-/// Returns when the status and the spec were last written. Times are RFC 3339 in UTC, so they sort as text.
+/// Returns when the status and the spec were last written. Times are RFC 3339 in UTC, so they sort
+/// as text.
 fn times(object: &Value) -> (&str, &str) {
     let newest = |wanted: fn(&ManagedFieldsEntry<'_>) -> bool| {
         entries(object).filter(wanted).map(|entry| entry.time).filter(|time| !time.is_empty()).max()
     };
     let reported = newest(|entry| entry.is_of_status() || entry.has(&["status"]));
-    // Controllers update objects to add finalizers and annotations, so those who apply it are preferred.
-    let changed =
-        newest(|entry| entry.is_apply() && entry.is_of_object()).or_else(|| newest(|entry| entry.is_of_object()));
+    // Controllers update objects to add finalizers and annotations, so those who apply it are
+    // preferred.
+    let changed = newest(|entry| entry.is_apply() && entry.is_of_object())
+        .or_else(|| newest(|entry| entry.is_of_object()));
     (reported.unwrap_or_default(), changed.unwrap_or_default())
 }

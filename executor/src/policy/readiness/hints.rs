@@ -1,5 +1,5 @@
-//! Reads from a CustomResourceDefinition what its objects report: the schema of the status, and the printer columns, which are
-//! what the kind's authors look at to see whether an object works.
+//! Reads from a CustomResourceDefinition what its objects report: the schema of the status, and the
+//! printer columns, which are what the kind's authors look at to see whether an object works.
 
 use serde_json::Value;
 
@@ -27,20 +27,31 @@ pub(super) const STATES: &str = "phase state status health";
 const FLAGS: &str = "ready available healthy readytouse";
 
 impl Hints {
-    pub(crate) const NONE: &'static Self =
-        &Self { stores_no_status: false, has_fields: false, conditions: Vec::new(), fields: Vec::new() };
+    pub(crate) const NONE: &'static Self = &Self {
+        stores_no_status: false,
+        has_fields: false,
+        conditions: Vec::new(),
+        fields: Vec::new(),
+    };
 
     pub(crate) fn of(crd: &Value, version: &str) -> Self {
-        let Some(version) = list(&crd["spec"]["versions"]).iter().find(|listed| listed["name"] == version) else {
+        let Some(version) =
+            list(&crd["spec"]["versions"]).iter().find(|listed| listed["name"] == version)
+        else {
             return Self::default();
         };
         let root = &version["schema"]["openAPIV3Schema"];
         let status = &root["properties"]["status"];
         let is_open = |schema: &Value| {
-            schema["x-kubernetes-preserve-unknown-fields"] == true || !schema["additionalProperties"].is_null()
+            schema["x-kubernetes-preserve-unknown-fields"] == true
+                || !schema["additionalProperties"].is_null()
         };
-        let names: Vec<_> =
-            status["properties"].as_object().into_iter().flatten().map(|(name, _)| Words::of(name)).collect();
+        let names: Vec<_> = status["properties"]
+            .as_object()
+            .into_iter()
+            .flatten()
+            .map(|(name, _)| Words::of(name))
+            .collect();
         let is_pruned = root.is_object() && crd["spec"]["preserveUnknownFields"] != true;
         let is_empty = match status.is_null() {
             true => !is_open(root),
@@ -48,14 +59,17 @@ impl Hints {
         };
         let mut hints = Self {
             stores_no_status: is_pruned && is_empty,
-            has_fields: names
-                .iter()
-                .any(|name| name.ends_with(STATES) || name.has(FLAGS) || name.has("conditions parents ancestors")),
+            has_fields: names.iter().any(|name| {
+                name.ends_with(STATES)
+                    || name.has(FLAGS)
+                    || name.has("conditions parents ancestors")
+            }),
             ..Self::default()
         };
         // Columns with a priority are details, shown only on request.
-        for column in
-            list(&version["additionalPrinterColumns"]).iter().filter(|column| column["priority"].as_i64() <= Some(0))
+        for column in list(&version["additionalPrinterColumns"])
+            .iter()
+            .filter(|column| column["priority"].as_i64() <= Some(0))
         {
             hints.add(&Words::of(text(&column["name"])), text(&column["jsonPath"]));
         }
@@ -73,7 +87,10 @@ impl Hints {
             if is_required {
                 self.conditions.push(kind.to_owned());
             }
-        } else if path.starts_with(".status.") && !path.contains('[') && (name.ends_with(STATES) || name.has(FLAGS)) {
+        } else if path.starts_with(".status.")
+            && !path.contains('[')
+            && (name.ends_with(STATES) || name.has(FLAGS))
+        {
             self.fields.push(path.replace('.', "/"));
         }
     }

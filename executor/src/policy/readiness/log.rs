@@ -37,8 +37,9 @@ impl LogTail {
     }
 }
 
-/// Reports whether the response to a request with `timestamps=true` is an error. A kubelet sends the status 200 before it opens the
-/// log. What a container has written begins with a timestamp, so it is never taken for an error.
+/// Reports whether the response to a request with `timestamps=true` is an error. A kubelet sends
+/// the status 200 before it opens the log. What a container has written begins with a timestamp, so
+/// it is never taken for an error.
 pub(crate) fn is_error(response: &str) -> bool {
     KUBELET_ERRORS.iter().any(|error| response.starts_with(error))
 }
@@ -52,7 +53,8 @@ pub(super) fn stamped(line: &str) -> Option<(SystemTime, &str)> {
 
 /// Returns the lines of a log, masked and cut to a readable length.
 pub(crate) fn lines(log: &str, secrets: &Secrets) -> Vec<String> {
-    let parts: Vec<_> = log.lines().map(|line| &line[..line.floor_char_boundary(MASKED_PART)]).collect();
+    let parts: Vec<_> =
+        log.lines().map(|line| &line[..line.floor_char_boundary(MASKED_PART)]).collect();
     // All lines at once, since a secret value may have several.
     secrets.mask_by_line(&parts.join("\n")).lines().map(|line| capped(line, LONGEST_LINE)).collect()
 }
@@ -74,22 +76,30 @@ mod tests {
 
     #[test]
     fn error_of_the_kubelet_is_no_log_unless_a_container_has_written_it() {
-        let error =
-            r#"failed to try resolving symlinks in path "/var/log/pods/a_web/app/1.log": no such file or directory"#;
+        let error = r#"failed to try resolving symlinks in path "/var/log/pods/a_web/app/1.log": no such file or directory"#;
         assert!(is_error(error));
         assert!(!is_error(&format!("2026-01-01T00:00:00Z {error}")));
     }
 
     #[test]
     fn tail_has_the_time_of_its_first_line_and_no_timestamps() {
-        let tail = LogTail::of("1970-01-01T01:00:00+01:00 first\n1970-01-01T01:00:07+01:00  no end").unwrap();
-        assert_eq!(tail, LogTail { text: "first\n no end".into(), began: Some(SystemTime::UNIX_EPOCH) });
+        let tail =
+            LogTail::of("1970-01-01T01:00:00+01:00 first\n1970-01-01T01:00:07+01:00  no end")
+                .unwrap();
+        assert_eq!(
+            tail,
+            LogTail { text: "first\n no end".into(), began: Some(SystemTime::UNIX_EPOCH) }
+        );
         assert_eq!(LogTail::of("1970-01-01T00:00:00Z \n"), None);
     }
 
     #[test]
     fn long_line_is_cut_after_masking_and_hides_no_other() {
-        let log = format!("first\n{}hunter2-hunter2{}\nno database\n", "x".repeat(490), "y".repeat(100_000));
+        let log = format!(
+            "first\n{}hunter2-hunter2{}\nno database\n",
+            "x".repeat(490),
+            "y".repeat(100_000)
+        );
         let lines = lines(&log, &Secrets::of_values(["hunter2-hunter2"]));
         assert!(lines[1].len() <= LONGEST_LINE + 3 && !lines[1].contains("hunt"), "{}", lines[1]);
         assert!(end(&lines, 1000).starts_with("first\nxxx"));

@@ -7,8 +7,8 @@ use std::{
 
 use super::log::stamped;
 
-/// Output that is shown of one Job or hook on one cluster, and of a whole run, in bytes. A run keeps its events in memory and in its
-/// store.
+/// Output that is shown of one Job or hook on one cluster, and of a whole run, in bytes. A run
+/// keeps its events in memory and in its store.
 pub(crate) const MOST_OF_OBJECT: usize = 256 * 1024;
 pub(crate) const MOST_OF_RUN: usize = 8 * 1024 * 1024;
 /// What an event costs besides its lines, in bytes.
@@ -19,16 +19,20 @@ const EVENT: usize = 256;
 pub(crate) struct LogPosition(Option<SystemTime>);
 
 impl LogPosition {
-    /// Returns the parameter of a request for all that follows. It takes whole seconds, so the response repeats some lines.
+    /// Returns the parameter of a request for all that follows. It takes whole seconds, so the
+    /// response repeats some lines.
     pub(crate) fn query(self) -> String {
-        self.0.map(|time| format!("&sinceTime={}", humantime::format_rfc3339_seconds(time))).unwrap_or_default()
+        self.0
+            .map(|time| format!("&sinceTime={}", humantime::format_rfc3339_seconds(time)))
+            .unwrap_or_default()
     }
 
     /// Returns the new lines of a log that has timestamps, without those, and moves past them.
     pub(crate) fn advance(&mut self, log: &str) -> String {
         let known = self.0;
         let mut new = String::new();
-        // A last line without its end has been cut, perhaps in the middle of a secret that could then not be masked.
+        // A last line without its end has been cut, perhaps in the middle of a secret that could
+        // then not be masked.
         let whole = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
         for (time, line) in whole.filter_map(stamped).filter(|(time, _)| Some(*time) > known) {
             // Standard output and standard error may overtake each other.
@@ -46,7 +50,9 @@ pub(crate) struct OutputByteCount(AtomicUsize);
 impl OutputByteCount {
     /// Counts the lines of one event, and returns how many of them stay within `most`.
     pub(crate) fn admit(&self, lines: &[String], most: usize) -> usize {
-        let fits = |line: &&String| self.0.fetch_add(line.len() + 1, Ordering::Relaxed) + line.len() < most;
+        let fits = |line: &&String| {
+            self.0.fetch_add(line.len() + 1, Ordering::Relaxed) + line.len() < most
+        };
         self.0.fetch_add(EVENT, Ordering::Relaxed);
         lines.iter().take_while(fits).count()
     }
@@ -65,7 +71,10 @@ mod tests {
             "2026-01-01T01:00:01.500000000+01:00 last words\n",
         ];
         let mut position = LogPosition::default();
-        assert_eq!((position.query(), position.advance(&log[..2].concat())), (String::new(), "out\nerr\n".into()));
+        assert_eq!(
+            (position.query(), position.advance(&log[..2].concat())),
+            (String::new(), "out\nerr\n".into())
+        );
         assert_eq!(position.query(), "&sinceTime=2026-01-01T00:00:00Z");
         assert_eq!(position.advance(log.concat().trim_end_matches("rds\n")), "\n");
         assert_eq!(position.advance(&log.concat()), "last words\n");

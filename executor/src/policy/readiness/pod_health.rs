@@ -22,7 +22,8 @@ pub(crate) enum PodHealth {
 }
 
 impl PodHealth {
-    /// Returns `None` for a pod that is meant to end, and for one that has ended without a fault of its own.
+    /// Returns `None` for a pod that is meant to end, and for one that has ended without a fault of
+    /// its own.
     pub(crate) fn of(pod: &Value) -> Option<Self> {
         if pod["spec"]["restartPolicy"] != "Always" {
             return None;
@@ -32,11 +33,15 @@ impl PodHealth {
             return eviction_for_own_limits(status).map(Self::Evicted);
         }
         let is = |kind| condition(pod, kind).is_some_and(|condition| condition["status"] == "True");
-        let is_in_backoff =
-            |container: Container<'_>| container.status["state"]["waiting"]["reason"] == "CrashLoopBackOff";
-        // When a node stops reporting, Kubernetes marks its pods as not ready, and leaves the states of their containers.
-        let statuses = status["containerStatuses"].as_array().filter(|statuses| !statuses.is_empty());
-        let are_containers_ready = statuses.is_some_and(|all| all.iter().all(|container| container["ready"] == true));
+        let is_in_backoff = |container: Container<'_>| {
+            container.status["state"]["waiting"]["reason"] == "CrashLoopBackOff"
+        };
+        // When a node stops reporting, Kubernetes marks its pods as not ready, and leaves the
+        // states of their containers.
+        let statuses =
+            status["containerStatuses"].as_array().filter(|statuses| !statuses.is_empty());
+        let are_containers_ready =
+            statuses.is_some_and(|all| all.iter().all(|container| container["ready"] == true));
         Some(if pod["metadata"]["deletionTimestamp"].is_string() || is("DisruptionTarget") {
             Self::Disrupted
         } else if is("Ready") {
@@ -55,21 +60,26 @@ pub(crate) fn has_ended(pod: &Value) -> bool {
     matches!(text(&pod["status"]["phase"]), "Succeeded" | "Failed")
 }
 
-/// Reports whether the containers of a pod have last ended because the node or its runtime was restarted.
+/// Reports whether the containers of a pod have last ended because the node or its runtime was
+/// restarted.
 pub(crate) fn was_restarted_by_node(pod: &Value) -> bool {
     // An init container runs again after a reboot, and completes.
-    let long_running =
-        Container::all(pod).filter(|container| container.trouble() != ContainerState::Done || container.is_running());
-    let reasons: Vec<_> = long_running.filter_map(Container::last_end).map(|end| text(&end["reason"])).collect();
-    !reasons.is_empty() && reasons.iter().all(|reason| matches!(*reason, "Unknown" | "ContainerStatusUnknown"))
+    let long_running = Container::all(pod)
+        .filter(|container| container.trouble() != ContainerState::Done || container.is_running());
+    let reasons: Vec<_> =
+        long_running.filter_map(Container::last_end).map(|end| text(&end["reason"])).collect();
+    !reasons.is_empty()
+        && reasons.iter().all(|reason| matches!(*reason, "Unknown" | "ContainerStatusUnknown"))
 }
 
-/// Returns the message of a pod's status or event, if it tells of an eviction for the pod's own limits. The kubelet uses the same
-/// reason when the node is short of a resource, and then begins with "The node".
+/// Returns the message of a pod's status or event, if it tells of an eviction for the pod's own
+/// limits. The kubelet uses the same reason when the node is short of a resource, and then begins
+/// with "The node".
 pub(crate) fn eviction_for_own_limits(status_or_event: &Value) -> Option<String> {
     let message = text(&status_or_event["message"]).trim();
-    let is_own =
-        status_or_event["reason"] == "Evicted" && message.contains("limit") && !message.starts_with("The node");
+    let is_own = status_or_event["reason"] == "Evicted"
+        && message.contains("limit")
+        && !message.starts_with("The node");
     if is_own { Some(message.to_owned()) } else { None }
 }
 
@@ -85,20 +95,40 @@ mod tests {
 
     #[test]
     fn only_an_eviction_for_the_pods_own_limits_is_its_fault() {
-        let evicted = |message: &str| health(json!({"phase": "Failed", "reason": "Evicted", "message": message}));
+        let evicted = |message: &str| {
+            health(json!({"phase": "Failed", "reason": "Evicted", "message": message}))
+        };
         let own = "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi.";
         assert_eq!(evicted(own), Some(PodHealth::Evicted(own.into())));
-        assert_eq!(evicted("The node was low on resource: memory. Container app was using more than its limit."), None);
+        assert_eq!(
+            evicted(
+                "The node was low on resource: memory. Container app was using more than its \
+                 limit."
+            ),
+            None
+        );
     }
 
     #[test]
     fn reboot_does_not_excuse_a_container_that_ends_by_itself() {
-        let after = |reason: &str| json!({"restartCount": 1, "state": {"running": {}}, "lastState": {"terminated": {"reason": reason}}});
-        let completed = json!({"restartCount": 1, "state": {"terminated": {"exitCode": 0, "reason": "Completed"}}});
+        let after = |reason: &str| {
+            json!({
+                "restartCount": 1,
+                "state": {"running": {}},
+                "lastState": {"terminated": {"reason": reason}},
+            })
+        };
+        let completed = json!({
+            "restartCount": 1,
+            "state": {"terminated": {"exitCode": 0, "reason": "Completed"}},
+        });
         let with = |second: Value| {
-            was_restarted_by_node(
-                &json!({"status": {"initContainerStatuses": [completed], "containerStatuses": [after("Unknown"), second]}}),
-            )
+            was_restarted_by_node(&json!({
+                "status": {
+                    "initContainerStatuses": [completed],
+                    "containerStatuses": [after("Unknown"), second],
+                },
+            }))
         };
         assert!(with(after("Unknown")));
         assert!(!with(after("Completed")));
@@ -106,16 +136,27 @@ mod tests {
 
     #[test]
     fn trouble_of_the_node_is_not_that_of_the_pod() {
-        let of = |container: Value| health(json!({"phase": "Running", "containerStatuses": [container]})).unwrap();
+        let of = |container: Value| {
+            health(json!({"phase": "Running", "containerStatuses": [container]})).unwrap()
+        };
         let after = |reason: &str| {
-            of(
-                json!({"state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": {"terminated": {"reason": reason}}}),
-            )
+            of(json!({
+                "state": {"waiting": {"reason": "CrashLoopBackOff"}},
+                "lastState": {"terminated": {"reason": reason}},
+            }))
         };
         assert_eq!(of(json!({"ready": true})), PodHealth::Disrupted);
         assert_eq!(of(json!({"ready": false})), PodHealth::NotReady);
-        assert_eq!([after("Unknown"), after("OOMKilled")], [PodHealth::Disrupted, PodHealth::CrashLoop]);
-        let drained = json!({"conditions": [{"type": "DisruptionTarget", "status": "True"}, {"type": "Ready", "status": "True"}]});
+        assert_eq!(
+            [after("Unknown"), after("OOMKilled")],
+            [PodHealth::Disrupted, PodHealth::CrashLoop]
+        );
+        let drained = json!({
+            "conditions": [
+                {"type": "DisruptionTarget", "status": "True"},
+                {"type": "Ready", "status": "True"},
+            ],
+        });
         assert_eq!(health(drained), Some(PodHealth::Disrupted));
     }
 }

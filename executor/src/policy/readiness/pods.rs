@@ -1,4 +1,5 @@
-//! Which pods belong to a workload and to its present version, and which of them tells most about why it is not ready.
+//! Which pods belong to a workload and to its present version, and which of them tells most about
+//! why it is not ready.
 
 use std::time::SystemTime;
 
@@ -40,25 +41,33 @@ pub(crate) enum PodRole {
 pub(crate) fn selector(workload: &Value) -> Option<String> {
     let selector = &workload["spec"]["selector"];
     let labels = match (text(&workload["apiVersion"]), text(&workload["kind"])) {
-        ("apps/v1", "Deployment" | "StatefulSet" | "DaemonSet" | "ReplicaSet") | ("batch/v1", "Job") => {
-            &selector["matchLabels"]
-        }
+        ("apps/v1", "Deployment" | "StatefulSet" | "DaemonSet" | "ReplicaSet")
+        | ("batch/v1", "Job") => &selector["matchLabels"],
         ("v1", "ReplicationController") => selector,
         _ => return None,
     };
     // The pods are told by their owners, so the expressions of the selector are not needed.
-    let labels = labels.as_object().or(workload["spec"]["template"]["metadata"]["labels"].as_object())?;
-    Some(labels.iter().map(|(name, value)| format!("{name}={}", text(value))).collect::<Vec<_>>().join(","))
+    let labels =
+        labels.as_object().or(workload["spec"]["template"]["metadata"]["labels"].as_object())?;
+    Some(
+        labels
+            .iter()
+            .map(|(name, value)| format!("{name}={}", text(value)))
+            .collect::<Vec<_>>()
+            .join(","),
+    )
 }
 
 pub(crate) fn is_pod(object: &Value) -> bool {
     object["apiVersion"] == "v1" && object["kind"] == "Pod"
 }
 
-/// Reports whether an object is a Job or Pod, unless it had ended before. Its output would then be that of an earlier run.
+/// Reports whether an object is a Job or Pod, unless it had ended before. Its output would then be
+/// that of an earlier run.
 pub(crate) fn has_output_to_come(object: &Value) -> bool {
     let is_job = object["apiVersion"] == "batch/v1" && object["kind"] == "Job";
-    let has_ended = |end| condition(object, end).is_some_and(|condition| condition["status"] == "True");
+    let has_ended =
+        |end| condition(object, end).is_some_and(|condition| condition["status"] == "True");
     is_pod(object) || (is_job && !has_ended("Complete") && !has_ended("Failed"))
 }
 
@@ -67,7 +76,8 @@ pub(crate) fn needs_replica_sets(workload: &Value) -> bool {
     workload["kind"] == "Deployment" && !is_updated(workload)
 }
 
-/// Reports whether only events tell why the pods of a workload cannot be created. The others have a condition for that.
+/// Reports whether only events tell why the pods of a workload cannot be created. The others have a
+/// condition for that.
 pub(crate) fn needs_events(workload: &Value) -> bool {
     matches!(text(&workload["kind"]), "StatefulSet" | "DaemonSet" | "Job")
 }
@@ -90,15 +100,20 @@ impl<'a> WorkloadPods<'a> {
 
     /// Returns the pod with the worst trouble, and of those the newest.
     pub(crate) fn culprit(&self) -> Option<Culprit<'a>> {
-        let culprits = self.owned.iter().filter_map(|&pod| Some(Culprit { pod, role: self.role_of(pod)? }));
+        let culprits =
+            self.owned.iter().filter_map(|&pod| Some(Culprit { pod, role: self.role_of(pod)? }));
         culprits.max_by_key(|Culprit { pod, role }| (*role, self.trouble_of(pod), created(pod)))
     }
 
-    /// Returns the message of the latest of the events `FailedCreate`, unless a pod has been created since.
+    /// Returns the message of the latest of the events `FailedCreate`, unless a pod has been
+    /// created since.
     pub(crate) fn refusal(&self, events: &[Value]) -> Option<String> {
-        let (time, message) =
-            events.iter().map(|event| (text(&event["lastTimestamp"]), text(&event["message"]))).max()?;
-        (!self.owned.iter().any(|pod| created(pod) > time)).then(|| format!("FailedCreate: {message}"))
+        let (time, message) = events
+            .iter()
+            .map(|event| (text(&event["lastTimestamp"]), text(&event["message"])))
+            .max()?;
+        (!self.owned.iter().any(|pod| created(pod) > time))
+            .then(|| format!("FailedCreate: {message}"))
     }
 
     fn role_of(&self, pod: &Value) -> Option<PodRole> {
@@ -116,7 +131,8 @@ impl<'a> WorkloadPods<'a> {
     }
 
     fn trouble_of(&self, pod: &Value) -> Option<ContainerState> {
-        // An evicted pod stays for a long time after it was replaced, and must not hide what is wrong with a newer one.
+        // An evicted pod stays for a long time after it was replaced, and must not hide what is
+        // wrong with a newer one.
         if pod["status"]["phase"] == "Failed" && self.workload["kind"] != "Job" {
             return Some(ContainerState::NotReady);
         }
@@ -129,7 +145,9 @@ impl<'a> WorkloadPods<'a> {
         match text(&workload["kind"]) {
             "StatefulSet" => !is_on_unwanted_revision(pod, workload),
             _ if is_updated(workload) => true,
-            "Deployment" => self.replica_set.is_none_or(|name| owners(pod).iter().any(|owner| owner["name"] == name)),
+            "Deployment" => self
+                .replica_set
+                .is_none_or(|name| owners(pod).iter().any(|owner| owner["name"] == name)),
             "DaemonSet" => {
                 let wanted = &workload["metadata"]["annotations"]["deprecated.daemonset.template.generation"];
                 wanted.is_null() || labels["pod-template-generation"] == *wanted
@@ -162,34 +180,54 @@ pub(crate) fn is_owned(pod: &Value, workload: &Value) -> bool {
     let metadata = &workload["metadata"];
     if workload["kind"] == "Deployment" {
         // A Deployment names its ReplicaSets by itself and the hash of the template.
-        let name = format!("{}-{}", text(&metadata["name"]), text(&pod["metadata"]["labels"]["pod-template-hash"]));
-        return owners(pod).iter().any(|owner| owner["kind"] == "ReplicaSet" && owner["name"] == name);
+        let name = format!(
+            "{}-{}",
+            text(&metadata["name"]),
+            text(&pod["metadata"]["labels"]["pod-template-hash"])
+        );
+        return owners(pod)
+            .iter()
+            .any(|owner| owner["kind"] == "ReplicaSet" && owner["name"] == name);
     }
-    pod["metadata"]["uid"] == metadata["uid"] || owners(pod).iter().any(|owner| owner["uid"] == metadata["uid"])
+    pod["metadata"]["uid"] == metadata["uid"]
+        || owners(pod).iter().any(|owner| owner["uid"] == metadata["uid"])
 }
 
-/// Reports whether the status of a Deployment or DaemonSet says that all its pods are of the present version.
+/// Reports whether the status of a Deployment or DaemonSet says that all its pods are of the
+/// present version.
 fn is_updated(workload: &Value) -> bool {
     let status = &workload["status"];
-    let are_equal = |all: &str, updated: &str| status[all].is_i64() && status[all] == status[updated];
+    let are_equal =
+        |all: &str, updated: &str| status[all].is_i64() && status[all] == status[updated];
     !status::is_behind(status, status::generation(workload))
-        && (are_equal("replicas", "updatedReplicas") || are_equal("currentNumberScheduled", "updatedNumberScheduled"))
+        && (are_equal("replicas", "updatedReplicas")
+            || are_equal("currentNumberScheduled", "updatedNumberScheduled"))
 }
 
 fn newest_replica_set<'a>(deployment: &'a Value, replica_sets: &'a [Value]) -> Option<&'a str> {
-    let revision =
-        |set: &&Value| text(&set["metadata"]["annotations"]["deployment.kubernetes.io/revision"]).parse::<u64>().ok();
-    let is_its_own = |set: &&Value| owners(set).iter().any(|owner| owner["uid"] == deployment["metadata"]["uid"]);
+    let revision = |set: &&Value| {
+        text(&set["metadata"]["annotations"]["deployment.kubernetes.io/revision"])
+            .parse::<u64>()
+            .ok()
+    };
+    let is_its_own = |set: &&Value| {
+        owners(set).iter().any(|owner| owner["uid"] == deployment["metadata"]["uid"])
+    };
     match replica_sets.iter().filter(is_its_own).max_by_key(revision) {
         Some(newest) => newest["metadata"]["name"].as_str(),
-        // For credentials that may not list ReplicaSets: the controller names the newest in `ReplicaSet "web-5d" is progressing.`
+        // For credentials that may not list ReplicaSets: the controller names the newest in
+        // `ReplicaSet "web-5d" is progressing.`
         None => text(&condition(deployment, "Progressing")?["message"]).split('"').nth(1),
     }
 }
 
 fn is_on_unwanted_revision(pod: &Value, set: &Value) -> bool {
-    let ordinal = text(&pod["metadata"]["name"]).rsplit('-').next().and_then(|number| number.parse::<i64>().ok());
-    let partition = set["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_i64().unwrap_or_default();
+    let ordinal = text(&pod["metadata"]["name"])
+        .rsplit('-')
+        .next()
+        .and_then(|number| number.parse::<i64>().ok());
+    let partition =
+        set["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_i64().unwrap_or_default();
     let wanted = &set["status"]["updateRevision"];
     wanted.is_string()
         && !status::is_behind(&set["status"], status::generation(set))
@@ -207,8 +245,14 @@ mod tests {
     fn pod(replica_set: &str, state: &str) -> Value {
         let hash = replica_set.rsplit('-').next();
         let container = json!({"name": "app", "state": {"waiting": {"reason": state}}});
-        json!({"metadata": {"name": replica_set, "labels": {"pod-template-hash": hash},
-            "ownerReferences": [{"kind": "ReplicaSet", "name": replica_set}]}, "status": {"containerStatuses": [container]}})
+        json!({
+            "metadata": {
+                "name": replica_set,
+                "labels": {"pod-template-hash": hash},
+                "ownerReferences": [{"kind": "ReplicaSet", "name": replica_set}],
+            },
+            "status": {"containerStatuses": [container]},
+        })
     }
 
     fn replica_set(name: &str, revision: &str) -> Value {
@@ -241,16 +285,23 @@ mod tests {
         let web = json!({"kind": "Deployment", "metadata": {"name": "web"}});
         let mut evicted = pod("web-b", "Error");
         evicted["status"]["phase"] = "Failed".into();
-        assert_eq!(culprit(&web, &[pod("web-a", "CrashLoopBackOff"), evicted], &[]).unwrap(), "web-a");
+        assert_eq!(
+            culprit(&web, &[pod("web-a", "CrashLoopBackOff"), evicted], &[]).unwrap(),
+            "web-a"
+        );
     }
 
     #[test]
     fn pod_below_the_partition_may_stay_on_its_revision() {
         let set = |partition: i64| {
-            json!({"kind": "StatefulSet", "spec": {"updateStrategy": {"rollingUpdate": {"partition": partition}}},
-                "status": {"updateRevision": "new"}})
+            json!({
+                "kind": "StatefulSet",
+                "spec": {"updateStrategy": {"rollingUpdate": {"partition": partition}}},
+                "status": {"updateRevision": "new"},
+            })
         };
-        let pod = json!({"metadata": {"name": "db-1", "labels": {"controller-revision-hash": "old"}}});
+        let pod =
+            json!({"metadata": {"name": "db-1", "labels": {"controller-revision-hash": "old"}}});
         assert!(is_on_unwanted_revision(&pod, &set(1)) && !is_on_unwanted_revision(&pod, &set(2)));
     }
 }

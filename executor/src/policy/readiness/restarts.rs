@@ -1,4 +1,5 @@
-//! Judges a container that runs and is ready, but has restarted. Between two crashes, its workload looks healthy.
+//! Judges a container that runs and is ready, but has restarted. Between two crashes, its workload
+//! looks healthy.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,9 +13,11 @@ use super::{
 
 /// Least time for which a container has to run after a restart.
 const SHORTEST_TRIAL: Duration = Duration::from_secs(10);
-/// A container that has run for this long was in no crash loop. The kubelet resets its backoff after the same time.
+/// A container that has run for this long was in no crash loop. The kubelet resets its backoff
+/// after the same time.
 const NO_LOOP: Duration = Duration::from_secs(600);
-/// A container without a probe is ready as soon as it runs. If it ends within this time, it has never really started.
+/// A container without a probe is ready as soon as it runs. If it ends within this time, it has
+/// never really started.
 const START: Duration = Duration::from_secs(3);
 
 /// What the restarts of a container mean for its workload, from the best to the worst.
@@ -42,14 +45,15 @@ pub(crate) struct Unstable<'a> {
 }
 
 impl Unstable<'_> {
-    /// Reports whether more time may be all that it needs. One that keeps crashing must not get all the time there is.
+    /// Reports whether more time may be all that it needs. One that keeps crashing must not get all
+    /// the time there is.
     pub(crate) fn is_on_its_way(&self) -> bool {
         self.stability == Stability::OnTrial && self.container.restarts() <= 4
     }
 }
 
-/// Returns the worst container of a workload's present version, unless all are stable. `waited` is `None` outside of a run, and for a
-/// workload that the run has not changed.
+/// Returns the worst container of a workload's present version, unless all are stable. `waited` is
+/// `None` outside of a run, and for a workload that the run has not changed.
 pub(crate) fn least_stable<'a>(
     pods: &WorkloadPods<'a>,
     waited: Option<Waited>,
@@ -57,14 +61,25 @@ pub(crate) fn least_stable<'a>(
 ) -> Option<Unstable<'a>> {
     pods.current()
         .flat_map(|pod| Container::all(pod).map(move |container| (pod, container)))
-        .map(|(pod, container)| Unstable { stability: judge(pod, container, waited, now), pod, container })
+        .map(|(pod, container)| Unstable {
+            stability: judge(pod, container, waited, now),
+            pod,
+            container,
+        })
         .filter(|judged| judged.stability != Stability::Stable)
         .max_by_key(|unstable| unstable.stability)
 }
 
-fn judge(pod: &Value, container: Container<'_>, waited: Option<Waited>, now: SystemTime) -> Stability {
-    // The status of a workload follows that of its pods, so it can still count a container that has just ended.
-    let will_restart = pod["status"]["phase"] == "Running" && pod["spec"]["restartPolicy"] == "Always";
+fn judge(
+    pod: &Value,
+    container: Container<'_>,
+    waited: Option<Waited>,
+    now: SystemTime,
+) -> Stability {
+    // The status of a workload follows that of its pods, so it can still count a container that has
+    // just ended.
+    let will_restart =
+        pod["status"]["phase"] == "Running" && pod["spec"]["restartPolicy"] == "Always";
     if will_restart && !container.is_running() && container.trouble() == ContainerState::Failed {
         return Stability::OnTrial;
     }
@@ -74,8 +89,11 @@ fn judge(pod: &Value, container: Container<'_>, waited: Option<Waited>, now: Sys
     }
     let end = container.last_end().unwrap_or(&Value::Null);
     let Some((started, ended)) = time(&end["startedAt"]).zip(time(&end["finishedAt"])) else {
-        // The kubelet has removed the container that ended. Only the age of the pod can show that this was during the run.
-        let is_new = waited.is_some_and(|waited| time(&pod["metadata"]["creationTimestamp"]) >= Some(waited.changed));
+        // The kubelet has removed the container that ended. Only the age of the pod can show that
+        // this was during the run.
+        let is_new = waited.is_some_and(|waited| {
+            time(&pod["metadata"]["creationTimestamp"]) >= Some(waited.changed)
+        });
         return if is_new { Stability::Crashed } else { Stability::Stable };
     };
     let ran = ended.duration_since(started).unwrap_or_default();
@@ -88,7 +106,8 @@ fn judge(pod: &Value, container: Container<'_>, waited: Option<Waited>, now: Sys
     if runs < trial { Stability::OnTrial } else { Stability::Stable }
 }
 
-/// Reports whether a workload or Pod has a container that counts as ready as soon as it runs, even if it is about to crash.
+/// Reports whether a workload or Pod has a container that counts as ready as soon as it runs, even
+/// if it is about to crash.
 pub(crate) fn lacks_probe(workload: &Value) -> bool {
     let spec = &workload["spec"];
     let pod = if spec["template"].is_object() { &spec["template"]["spec"] } else { spec };
@@ -111,11 +130,22 @@ mod tests {
     }
 
     /// Judges a container that ran from `started` to `ended`, and has run again since then.
-    fn stability(spec: Value, [started, ended]: [u64; 2], ready: Option<u64>, now: u64) -> Stability {
-        let [started, ended] = [started, ended].map(|seconds| humantime::format_rfc3339(at(seconds)).to_string());
-        let status = json!({"name": "app", "restartCount": 1, "state": {"running": {"startedAt": ended}},
-            "lastState": {"terminated": {"startedAt": started, "finishedAt": ended}}});
-        let pod = json!({"spec": {"containers": [spec]}, "status": {"containerStatuses": [status]}});
+    fn stability(
+        spec: Value,
+        [started, ended]: [u64; 2],
+        ready: Option<u64>,
+        now: u64,
+    ) -> Stability {
+        let [started, ended] =
+            [started, ended].map(|seconds| humantime::format_rfc3339(at(seconds)).to_string());
+        let status = json!({
+            "name": "app",
+            "restartCount": 1,
+            "state": {"running": {"startedAt": ended}},
+            "lastState": {"terminated": {"startedAt": started, "finishedAt": ended}},
+        });
+        let pod =
+            json!({"spec": {"containers": [spec]}, "status": {"containerStatuses": [status]}});
         let waited = ready.map(|ready| Waited { changed: at(0), ready: at(ready) });
         judge(&pod, Container::all(&pod).next().unwrap(), waited, at(now))
     }
@@ -135,10 +165,18 @@ mod tests {
     #[test]
     fn container_that_has_just_ended_is_not_stable_unless_it_stays_ended() {
         let judged = |policy: &str, statuses: &str, exit_code: u8| {
-            let status = json!({"name": "app", "restartCount": 3, "state": {"terminated": {"exitCode": exit_code}}});
-            let pod = json!({"spec": {"restartPolicy": policy}, "status": {"phase": "Running", statuses: [status]}});
+            let status = json!({
+                "name": "app",
+                "restartCount": 3,
+                "state": {"terminated": {"exitCode": exit_code}},
+            });
+            let pod = json!({
+                "spec": {"restartPolicy": policy},
+                "status": {"phase": "Running", statuses: [status]},
+            });
             let container = Container::all(&pod).next().unwrap();
-            let in_run = judge(&pod, container, Some(Waited { changed: at(0), ready: at(1) }), at(50));
+            let in_run =
+                judge(&pod, container, Some(Waited { changed: at(0), ready: at(1) }), at(50));
             assert_eq!(judge(&pod, container, None, at(50)), in_run);
             in_run
         };
@@ -149,16 +187,30 @@ mod tests {
 
     #[test]
     fn one_restart_after_days_is_soon_forgotten() {
-        assert_eq!(stability(json!({"name": "app"}), [0, 500_000], None, 500_010), Stability::Stable);
+        assert_eq!(
+            stability(json!({"name": "app"}), [0, 500_000], None, 500_010),
+            Stability::Stable
+        );
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(56), ..ProptestConfig::default() })]
+        #![
+            proptest_config(
+                ProptestConfig { rng_seed: RngSeed::Fixed(56), ..ProptestConfig::default() }
+            )
+        ]
 
         #[test]
-        fn crash_loop_is_at_no_moment_stable(period in 0..600_u64, share in 0..=150_u64, ready in prop::option::of(0..900_u64)) {
+        fn crash_loop_is_at_no_moment_stable(
+            period in 0..600_u64,
+            share in 0..=150_u64,
+            ready in prop::option::of(0..900_u64),
+        ) {
             let now = period + period * share / 100;
-            prop_assert_ne!(stability(json!({"name": "app"}), [0, period], ready, now), Stability::Stable);
+            prop_assert_ne!(
+                stability(json!({"name": "app"}), [0, period], ready, now),
+                Stability::Stable,
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Rules per kind in CEL, in the shape of Flux's `healthCheckExprs`: the installation's own, and those in `rules.yaml`.
+//! Rules per kind in CEL, in the shape of Flux's `healthCheckExprs`: the installation's own, and
+//! those in `rules.yaml`.
 
 use std::{
     collections::HashMap,
@@ -18,13 +19,16 @@ use crate::plan::kind::group;
 /// Fields of an object that an expression can name.
 const VARIABLES: [&str; 6] = ["apiVersion", "kind", "metadata", "spec", "status", "data"];
 /// Names that CEL itself defines.
-const TYPES: [&str; 10] = ["bool", "bytes", "double", "int", "list", "map", "null_type", "string", "type", "uint"];
+const TYPES: [&str; 10] =
+    ["bool", "bytes", "double", "int", "list", "map", "null_type", "string", "type", "uint"];
 /// Prefixes of the functions of its libraries.
 const NAMESPACES: [&str; 4] = ["lists", "math", "optional", "strings"];
 
-const QUOTE_NEGATIONS: &str = "YAML reads a value that begins with `!` as a tag, so put such an expression in quotes";
+const QUOTE_NEGATIONS: &str =
+    "YAML reads a value that begins with `!` as a tag, so put such an expression in quotes";
 
-/// Read when the first custom resource is waited for. Each expression is compiled when it is first needed.
+/// Read when the first custom resource is waited for. Each expression is compiled when it is first
+/// needed.
 static SHIPPED: LazyLock<Vec<Rule>> =
     LazyLock::new(|| read(include_str!("rules.yaml")).expect("a test checks the shipped rules"));
 
@@ -79,10 +83,13 @@ impl HealthRules {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let own = read(text)?;
         for (at, rule) in own.iter().enumerate() {
-            let is_same =
-                |other: &Rule| other.kind == rule.kind && group(&other.api_version) == group(&rule.api_version);
+            let is_same = |other: &Rule| {
+                other.kind == rule.kind && group(&other.api_version) == group(&rule.api_version)
+            };
             let checked = match own[..at].iter().position(is_same) {
-                Some(first) => Err(format!("rule {} is for the same kind; versions do not count", first + 1)),
+                Some(first) => {
+                    Err(format!("rule {} is for the same kind; versions do not count", first + 1))
+                }
                 None if rule.current.is_none() => Err("`current` is missing".to_owned()),
                 None => rule.check(),
             };
@@ -98,7 +105,8 @@ impl HealthRules {
 
     /// Returns the rule for a kind. One that names the kind goes before one for its whole group.
     pub(super) fn find(&self, api_version: &str, kind: &str) -> Option<&Rule> {
-        let shipped = || (!self.omits_shipped && is_custom(api_version)).then(|| SHIPPED.as_slice());
+        let shipped =
+            || (!self.omits_shipped && is_custom(api_version)).then(|| SHIPPED.as_slice());
         best(&self.own, api_version, kind).or_else(|| best(shipped()?, api_version, kind))
     }
 }
@@ -116,30 +124,43 @@ fn read(text: &str) -> Result<Vec<Rule>, String> {
     const NOT_A_LIST: &str = "expected a list of rules, each with apiVersion, kind and current";
     let parse = |options| file::documents::<Value>(text, options);
     let documents =
-        parse(serde_saphyr::options! { with_snippet: false, reject_unsupported_tags: true }).map_err(|error| {
-            let has_tag = parse(serde_saphyr::options! { with_snippet: false }).is_ok();
-            let has_negation = text.split(':').any(|value| value.trim_start().starts_with('!'));
-            let advice = if has_tag || has_negation { format!("; {QUOTE_NEGATIONS}") } else { String::new() };
-            format!("not valid YAML: {error}{advice}")
-        })?;
-    let lists = documents.iter().map(|document| document.as_array().or(document["healthCheckExprs"].as_array()));
+        parse(serde_saphyr::options! { with_snippet: false, reject_unsupported_tags: true })
+            .map_err(|error| {
+                let has_tag = parse(serde_saphyr::options! { with_snippet: false }).is_ok();
+                let has_negation = text.split(':').any(|value| value.trim_start().starts_with('!'));
+                let advice = if has_tag || has_negation {
+                    format!("; {QUOTE_NEGATIONS}")
+                } else {
+                    String::new()
+                };
+                format!("not valid YAML: {error}{advice}")
+            })?;
+    let lists = documents
+        .iter()
+        .map(|document| document.as_array().or(document["healthCheckExprs"].as_array()));
     let lists: Vec<&Vec<Value>> = lists.collect::<Option<_>>().ok_or(NOT_A_LIST)?;
     if lists.is_empty() {
         return Err(NOT_A_LIST.into());
     }
-    let read = |(at, rule)| Rule::deserialize(rule).map_err(|error| format!("rule {}: {error}", at + 1));
+    let read =
+        |(at, rule)| Rule::deserialize(rule).map_err(|error| format!("rule {}: {error}", at + 1));
     lists.into_iter().flatten().enumerate().map(read).collect()
 }
 
 /// Refuses a kind that no object has, since its rule would never apply.
 fn check_kind(group: &str, kind: &str) -> Result<(), String> {
     if !kind.starts_with(char::is_uppercase) {
-        return Err("`kind` must be written as in a manifest, with a capital letter, such as Deployment".into());
+        return Err("`kind` must be written as in a manifest, with a capital letter, such as \
+                    Deployment"
+            .into());
     }
     if !kind.chars().all(|character| character.is_ascii_alphanumeric() || character == '-') {
-        return Err("`kind` must be the name of one kind, such as Deployment; its group belongs in `apiVersion`".into());
+        return Err("`kind` must be the name of one kind, such as Deployment; its group belongs \
+                    in `apiVersion`"
+            .into());
     }
-    let right_group = ["apps", "batch"].into_iter().find(|known| references::is_workload(known, kind));
+    let right_group =
+        ["apps", "batch"].into_iter().find(|known| references::is_workload(known, kind));
     match right_group.filter(|right| *right != group && !group.contains(['.', '*'])) {
         Some(right) => Err(format!("the apiVersion of {kind} is {right}/v1")),
         None => Ok(()),
@@ -153,7 +174,10 @@ impl Rule {
 
     fn check(&self) -> Result<(), String> {
         if !self.api_version.contains('/') && self.api_version != "v1" {
-            return Err(format!("apiVersion must be GROUP/VERSION, such as {}/v1", self.api_version));
+            return Err(format!(
+                "apiVersion must be GROUP/VERSION, such as {}/v1",
+                self.api_version
+            ));
         }
         if self.kind.as_deref() == Some("") {
             return Err("`kind` is empty; leave it out for all kinds of the group".into());
@@ -161,10 +185,15 @@ impl Rule {
         if let Some(kind) = &self.kind {
             check_kind(group(&self.api_version), kind)?;
         }
-        for (name, expression) in
-            [("inProgress", &self.in_progress), ("failed", &self.failed), ("current", &self.current)]
-        {
-            expression.as_ref().map_or(Ok(()), Expression::check).map_err(|why| format!("`{name}`: {why}"))?;
+        for (name, expression) in [
+            ("inProgress", &self.in_progress),
+            ("failed", &self.failed),
+            ("current", &self.current),
+        ] {
+            expression
+                .as_ref()
+                .map_or(Ok(()), Expression::check)
+                .map_err(|why| format!("`{name}`: {why}"))?;
         }
         Ok(())
     }
@@ -180,7 +209,8 @@ impl Rule {
             && self.current.as_ref().is_some_and(|expression| expression.source == "true")
     }
 
-    /// Judges an object. `general` is the result without this rule, which often has the better explanation.
+    /// Judges an object. `general` is the result without this rule, which often has the better
+    /// explanation.
     pub(super) fn judge(&self, object: &Value, general: ReadinessState) -> ReadinessState {
         let mut context = Context::with_env(ENV.clone());
         for name in VARIABLES.into_iter().filter(|name| !object[*name].is_null()) {
@@ -203,9 +233,10 @@ impl Rule {
             Ok(true) => ReadinessState::Ready,
             _ if status::is_silent(object) => ReadinessState::Silent,
             Ok(false) => ReadinessState::Progressing(why("is not met", current)),
-            Err(error) => {
-                ReadinessState::Unclear(format!("the health rule for {} cannot be evaluated: {error}", self.name()))
-            }
+            Err(error) => ReadinessState::Unclear(format!(
+                "the health rule for {} cannot be evaluated: {error}",
+                self.name()
+            )),
         }
     }
 }
@@ -227,21 +258,28 @@ impl Expression {
     fn program(&self) -> Result<&Program, String> {
         let compile = || {
             ENV.compile(&self.source).map_err(|errors| match errors.errors.first() {
-                Some(error) => format!("line {}, column {}: {}", error.pos.0, error.pos.1, error.msg),
+                Some(error) => {
+                    format!("line {}, column {}: {}", error.pos.0, error.pos.1, error.msg)
+                }
                 None => "not a CEL expression".to_owned(),
             })
         };
         self.program.get_or_init(compile).as_ref().map_err(String::clone)
     }
 
-    /// Finds the mistakes that would make the expression fail on every object. The library has no type checker.
+    /// Finds the mistakes that would make the expression fail on every object. The library has no
+    /// type checker.
     fn check(&self) -> Result<(), String> {
         let program = self.program()?;
         let references = program.references();
         let is_name = |name: &&str| name.starts_with(|first: char| first.is_ascii_alphabetic());
         let compact: String = self.source.split_whitespace().collect();
-        let is_bound = |name: &str| ["(", ","].iter().any(|before| compact.contains(&format!("{before}{name},")));
-        let is_known = |name: &str| VARIABLES.contains(&name) || TYPES.contains(&name) || NAMESPACES.contains(&name);
+        let is_bound = |name: &str| {
+            ["(", ","].iter().any(|before| compact.contains(&format!("{before}{name},")))
+        };
+        let is_known = |name: &str| {
+            VARIABLES.contains(&name) || TYPES.contains(&name) || NAMESPACES.contains(&name)
+        };
         if let Some(name) = references
             .variables()
             .into_iter()
@@ -251,7 +289,8 @@ impl Expression {
             return Err(format!("unknown variable `{name}`; there are {}", VARIABLES.join(", ")));
         }
         // A function can be added only if there is none of its name.
-        let is_free = |name: &str| Context::with_env(ENV.clone()).add_function(name, || true).is_ok();
+        let is_free =
+            |name: &str| Context::with_env(ENV.clone()).add_function(name, || true).is_ok();
         let is_unknown = |name: &&str| {
             !["or", "orValue"].contains(name)
                 && is_free(name)
@@ -274,19 +313,23 @@ impl Expression {
     }
 }
 
-/// Converts JSON as Kubernetes does. The library's own conversion makes numbers unsigned, which cannot be added to literals.
+/// Converts JSON as Kubernetes does. The library's own conversion makes numbers unsigned, which
+/// cannot be added to literals.
 fn convert(value: &Value) -> cel::Value {
     match value {
         Value::Null => cel::Value::Null,
         Value::Bool(value) => cel::Value::Bool(*value),
-        Value::Number(number) => {
-            number.as_i64().map_or_else(|| cel::Value::Float(number.as_f64().unwrap_or_default()), cel::Value::Int)
-        }
+        Value::Number(number) => number.as_i64().map_or_else(
+            || cel::Value::Float(number.as_f64().unwrap_or_default()),
+            cel::Value::Int,
+        ),
         Value::String(text) => text.as_str().into(),
         Value::Array(items) => items.iter().map(convert).collect::<Vec<_>>().into(),
-        Value::Object(fields) => {
-            fields.iter().map(|(name, value)| (name.clone(), convert(value))).collect::<HashMap<_, _>>().into()
-        }
+        Value::Object(fields) => fields
+            .iter()
+            .map(|(name, value)| (name.clone(), convert(value)))
+            .collect::<HashMap<_, _>>()
+            .into(),
     }
 }
 
@@ -317,31 +360,47 @@ mod tests {
             (rule("current: '1 + 1'"), "not true or false"),
             (rule("current: true").repeat(2), "rule 2 (A): rule 1 is for the same kind"),
             (rule("current: true").replace("/v1", ""), "GROUP/VERSION"),
-            ("- apiVersion: a.example/v1\n  current: true\n  inProgress: !has(status.a)".into(), "in quotes"),
+            (
+                "- apiVersion: a.example/v1\n  current: true\n  inProgress: !has(status.a)".into(),
+                "in quotes",
+            ),
             (rule("current: !status.busy && status.up"), "in quotes"),
             (rule("current: true").replace("kind: A", "kind: deployment"), "with a capital letter"),
-            (rule("current: true").replace("kind: A", "kind: A.a.example"), "its group belongs in `apiVersion`"),
+            (
+                rule("current: true").replace("kind: A", "kind: A.a.example"),
+                "its group belongs in `apiVersion`",
+            ),
             (rule("current: true").replace("kind: A", "kind: 'A, B'"), "the name of one kind"),
-            ("- {apiVersion: v1, kind: Deployment, current: true}".into(), "the apiVersion of Deployment is apps/v1"),
+            (
+                "- {apiVersion: v1, kind: Deployment, current: true}".into(),
+                "the apiVersion of Deployment is apps/v1",
+            ),
         ] {
-            let error = HealthRules::parse(&text).err().unwrap_or_else(|| panic!("{text} was accepted"));
+            let error =
+                HealthRules::parse(&text).err().unwrap_or_else(|| panic!("{text} was accepted"));
             assert!(error.contains(wanted), "{text}: {error}");
         }
     }
 
     #[test]
     fn usual_expressions_hold() {
-        let object =
-            serde_json::json!({"spec": {"size": 2}, "status": {"up": 3, "phase": "Up", "all": [{"type": "A"}]}});
+        let object = serde_json::json!({
+            "spec": {"size": 2},
+            "status": {"up": 3, "phase": "Up", "all": [{"type": "A"}]},
+        });
         for source in [
             "status.all.filter(e, e.type == 'A').all(e, has(e.type)) && size(status.all) == 1",
             "status.up == spec.size + 1 && string(status.up) == '3' && type(status.up) == int",
             "status.?missing.orValue('') == '' && status.?phase.hasValue()",
-            "status.phase.lowerAscii() in ['up'] && status.phase.matches('^U') && status.phase.startsWith('U')",
+            "status.phase.lowerAscii() in ['up'] && status.phase.matches('^U') && \
+             status.phase.startsWith('U')",
             "status.missing == 1 || status.all.exists_one(c, c.type.contains('A'))",
         ] {
-            let text = format!("healthCheckExprs: [{{apiVersion: a.example/v1, kind: A, current: \"{source}\"}}]");
-            let rules = HealthRules::parse(&text).unwrap_or_else(|error| panic!("{source}: {error}"));
+            let text = format!(
+                "healthCheckExprs: [{{apiVersion: a.example/v1, kind: A, current: \"{source}\"}}]"
+            );
+            let rules =
+                HealthRules::parse(&text).unwrap_or_else(|error| panic!("{source}: {error}"));
             assert_eq!(
                 rules.find("a.example/v2", "A").unwrap().judge(&object, ReadinessState::Silent),
                 ReadinessState::Ready,

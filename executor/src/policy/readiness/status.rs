@@ -22,19 +22,23 @@ pub(super) fn generation(object: &Value) -> i64 {
     object["metadata"]["generation"].as_i64().unwrap_or_default()
 }
 
-/// Returns the generation that a status or a condition is about. Some controllers write it as a string.
+/// Returns the generation that a status or a condition is about. Some controllers write it as a
+/// string.
 pub(super) fn observed(part: &Value) -> Option<i64> {
     let observed = &part["observedGeneration"];
     observed.as_i64().or_else(|| observed.as_str()?.parse().ok())
 }
 
-/// Reports whether a status or a condition is about a generation before `generation`. 0 stands for any generation.
+/// Reports whether a status or a condition is about a generation before `generation`. 0 stands for
+/// any generation.
 pub(super) fn is_behind(part: &Value, generation: i64) -> bool {
     generation > 0 && observed(part).is_some_and(|observed| observed < generation)
 }
 
 pub(super) fn unobserved(generation: i64) -> ReadinessState {
-    ReadinessState::Progressing(format!("its controller has not observed generation {generation} yet"))
+    ReadinessState::Progressing(format!(
+        "its controller has not observed generation {generation} yet"
+    ))
 }
 
 pub(super) fn is_silent(object: &Value) -> bool {
@@ -45,12 +49,14 @@ pub(super) fn conditions(object: &Value) -> &[Value] {
     list(&object["status"]["conditions"])
 }
 
-/// Returns a condition. Some controllers append conditions and never replace them, so the last one counts.
+/// Returns a condition. Some controllers append conditions and never replace them, so the last one
+/// counts.
 pub(super) fn condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
     conditions(object).iter().rfind(|condition| condition["type"] == kind)
 }
 
-/// Returns the parts of a status that have conditions of their own, such as a route's parents, with the name of their field.
+/// Returns the parts of a status that have conditions of their own, such as a route's parents, with
+/// the name of their field.
 pub(super) fn parts(object: &Value) -> impl Iterator<Item = (&str, &Value)> {
     let fields = object["status"].as_object().into_iter().flatten();
     let fields = fields.filter(|(name, _)| !name.to_ascii_lowercase().contains("history"));
@@ -64,7 +70,9 @@ pub(super) fn parts(object: &Value) -> impl Iterator<Item = (&str, &Value)> {
 /// Returns reason and message of a condition.
 pub(super) fn describe(condition: &Value) -> String {
     match (text(&condition["reason"]), text(&condition["message"])) {
-        ("", "") => format!("its condition {} is {}", text(&condition["type"]), text(&condition["status"])),
+        ("", "") => {
+            format!("its condition {} is {}", text(&condition["type"]), text(&condition["status"]))
+        }
         (only, "") | ("", only) => only.to_owned(),
         (reason, message) => format!("{reason}: {message}"),
     }

@@ -15,21 +15,27 @@ pub(super) enum Meaning {
     Final,
 }
 
-const GOOD: &str = "ready available healthy synced synchronized succeeded success successful successfully reconciled \
-    accepted programmed established installed deployed complete completed valid admitted bound provisioned applied \
-    resolved uptodate insync operational reachable online connected active issued released stable ok green";
+const GOOD: &str = "ready available healthy synced synchronized succeeded success successful \
+                    successfully reconciled accepted programmed established installed deployed \
+                    complete completed valid admitted bound provisioned applied resolved uptodate \
+                    insync operational reachable online connected active issued released stable \
+                    ok green";
 /// As a phase these mean that the object works. As a condition they may be false on one that does.
-const GOOD_PHASES: &str = "running serving listening up done finished enabled created current normal started exists \
-    published registered configured promoted passed live true";
-const STAGES: &str = "initialized scheduled created generated validated configured approved registered launched";
-const BUSY: &str = "pending progressing progress inprogress reconciling issuing creating updating upgrading provisioning \
-    initializing installing deploying starting restarting resizing migrating waiting deleting terminating queued";
-const BAD: &str = "degraded failed failure failures failing fail error errors errored unhealthy unavailable unready \
-    notready unreachable unschedulable unsynced unsuccessful unresolved unsupported outofsync conflicted conflict denied \
-    rejected missing blocked paused suspended hibernated hibernation stopped aborted expired offline disconnected lost \
-    exceeded timeout backoff";
-const BAD_PHASES: &str = "red yellow unknown inactive down disabled inconclusive terminated deleted cancelled canceled \
-    partial partially warning new false";
+const GOOD_PHASES: &str = "running serving listening up done finished enabled created current \
+                           normal started exists published registered configured promoted passed \
+                           live true";
+const STAGES: &str =
+    "initialized scheduled created generated validated configured approved registered launched";
+const BUSY: &str = "pending progressing progress inprogress reconciling issuing creating updating \
+                    upgrading provisioning initializing installing deploying starting restarting \
+                    resizing migrating waiting deleting terminating queued";
+const BAD: &str = "degraded failed failure failures failing fail error errors errored unhealthy \
+                   unavailable unready notready unreachable unschedulable unsynced unsuccessful \
+                   unresolved unsupported outofsync conflicted conflict denied rejected missing \
+                   blocked paused suspended hibernated hibernation stopped aborted expired \
+                   offline disconnected lost exceeded timeout backoff";
+const BAD_PHASES: &str = "red yellow unknown inactive down disabled inconclusive terminated \
+                          deleted cancelled canceled partial partially warning new false";
 const FINAL: &str = "stalled invalid unrecoverable";
 const FINAL_PHASES: &str = "failed failure aborted rejected denied";
 
@@ -42,7 +48,8 @@ impl Words {
         let letters: Vec<char> = text.chars().collect();
         for (at, letter) in letters.iter().enumerate() {
             let follows_lower = at > 0 && !letters[at - 1].is_uppercase();
-            let begins_word = follows_lower || letters.get(at + 1).is_some_and(|next| next.is_lowercase());
+            let begins_word =
+                follows_lower || letters.get(at + 1).is_some_and(|next| next.is_lowercase());
             if letter.is_uppercase() && begins_word {
                 spaced.push(' ');
             }
@@ -111,6 +118,8 @@ impl Words {
 
     /// Reports whether the text names an activity, as "Setting up primary" does.
     pub(super) fn names_activity(&self) -> bool {
-        self.0.iter().any(|word| word.ends_with("ing") && !GOOD_PHASES.split_whitespace().any(|good| good == word))
+        self.0.iter().any(|word| {
+            word.ends_with("ing") && !GOOD_PHASES.split_whitespace().any(|good| good == word)
+        })
     }
 }

@@ -1,9 +1,10 @@
 //! Classification of answers: refused, retry, or unknown. No other module classifies answers.
 //!
-//! Success is proven, never inferred (D9): only a 2xx response with the object that was sent counts, and `apply` checks
-//! that. The answers that come here did not prove success. A request is retried only if the same request may succeed,
-//! and only for as long as its class of trouble deserves. All requests that the engine sends are repeatable
-//! (server-side apply; a POST is only ever a dry run).
+//! Success is proven, never inferred (D9): only a 2xx response with the object that was sent
+//! counts, and `apply` checks that. The answers that come here did not prove success. A request is
+//! retried only if the same request may succeed, and only for as long as its class of trouble
+//! deserves. All requests that the engine sends are repeatable (server-side apply; a POST is only
+//! ever a dry run).
 
 mod adapter;
 mod discovery;
@@ -40,7 +41,8 @@ pub(crate) enum Verdict {
     Refused(Failure),
     /// Not done, or not known to be done, and worth retrying.
     Again { failure: Failure, after: Option<Duration>, retry_policy: RetryPolicy, lost: bool },
-    /// Unknown: a write that could not be checked, or a dry run whose result depends on another component.
+    /// Unknown: a write that could not be checked, or a dry run whose result depends on another
+    /// component.
     Unknown(Failure),
 }
 
@@ -48,13 +50,16 @@ impl Verdict {
     /// Returns the reason why success was not proven.
     pub(crate) fn failure(&self) -> &Failure {
         match self {
-            Self::Refused(failure) | Self::Again { failure, .. } | Self::Unknown(failure) => failure,
+            Self::Refused(failure) | Self::Again { failure, .. } | Self::Unknown(failure) => {
+                failure
+            }
         }
     }
 
     /// Replaces the message.
     pub(crate) fn with_message(mut self, message: String) -> Self {
-        let (Self::Refused(failure) | Self::Again { failure, .. } | Self::Unknown(failure)) = &mut self;
+        let (Self::Refused(failure) | Self::Again { failure, .. } | Self::Unknown(failure)) =
+            &mut self;
         failure.message = message;
         self
     }
@@ -76,7 +81,8 @@ pub(crate) struct Subject<'a> {
 }
 
 impl<'a> Subject<'a> {
-    /// Returns an object that is no component, so that the design provides neither its kind nor its namespace.
+    /// Returns an object that is no component, so that the design provides neither its kind nor its
+    /// namespace.
     pub(crate) fn new(
         cluster: &'a str,
         api_version: &'a str,
@@ -84,56 +90,80 @@ impl<'a> Subject<'a> {
         namespace: &'a str,
         name: &'a str,
     ) -> Self {
-        Self { cluster, api_version, kind, namespace, name, kind_in_design: false, namespace_in_design: false }
+        Self {
+            cluster,
+            api_version,
+            kind,
+            namespace,
+            name,
+            kind_in_design: false,
+            namespace_in_design: false,
+        }
     }
 }
 
 /// The advice at the end of the message about a conflict with another field manager.
-pub(crate) const RESOLVE_CONFLICT: &str = "set force_conflicts to take the fields over, or name the manager in take_over_managers; to \
-    leave a field to the other manager, such as an autoscaler, list it in the annotation switchyard.dev/ignore-fields";
+pub(crate) const RESOLVE_CONFLICT: &str = "set force_conflicts to take the fields over, or name \
+                                           the manager in take_over_managers; to leave a field to \
+                                           the other manager, such as an autoscaler, list it in \
+                                           the annotation switchyard.dev/ignore-fields";
 
 const fn retry_policy(seconds: u64, tries: u32) -> RetryPolicy {
     RetryPolicy { budget: Duration::from_secs(seconds), tries }
 }
 
-/// Overload and start-up are temporary, whether they affect a write, discovery or a conversion. Half a minute is what a
-/// person would wait before investigating.
+/// Overload and start-up are temporary, whether they affect a write, discovery or a conversion.
+/// Half a minute is what a person would wait before investigating.
 const OVERLOAD: RetryPolicy = retry_policy(30, 100);
-/// A kind that the design does not define may come from a controller (case 25), or be misspelled (case 26).
+/// A kind that the design does not define may come from a controller (case 25), or be misspelled
+/// (case 26).
 const UNKNOWN_KIND: RetryPolicy = retry_policy(4, 100);
 /// An API server that restarts is back within seconds.
 const UNREACHABLE: RetryPolicy = retry_policy(15, 100);
-/// A lost answer is worth five more requests: each shows whether the first was applied. A connection that breaks loses
-/// the answers to everything in flight on it, so a few breaks in a row say nothing about this request.
+/// A lost answer is worth five more requests: each shows whether the first was applied. A
+/// connection that breaks loses the answers to everything in flight on it, so a few breaks in a row
+/// say nothing about this request.
 const LOST: RetryPolicy = retry_policy(300, 6);
-/// Not worth retrying, but no proof either that an earlier attempt, whose answer was lost, was refused.
+/// Not worth retrying, but no proof either that an earlier attempt, whose answer was lost, was
+/// refused.
 const NEVER: RetryPolicy = retry_policy(0, 1);
-/// An object that this one refers to may be applied at the same time, such as a role and its binding (case 81).
+/// An object that this one refers to may be applied at the same time, such as a role and its
+/// binding (case 81).
 const MISSING_REFERENCE: RetryPolicy = retry_policy(10, 100);
 /// Work that a controller of the cluster does within seconds.
 const CONTROLLER: RetryPolicy = retry_policy(10, 100);
 /// Errors that do not show how long they last.
 const UNKNOWN_DURATION: RetryPolicy = retry_policy(10, 3);
 
-/// Returns the verdict on a 2xx response without the object (202, 204). A retry shows whether it was applied.
+/// Returns the verdict on a 2xx response without the object (202, 204). A retry shows whether it
+/// was applied.
 pub(crate) fn unproven(subject: &Subject<'_>, status: StatusCode) -> Verdict {
     let failure = Failure::new(
         Reason::UnexpectedAnswer,
-        format!("cluster {} answered {status} without the object, so success is not proven", subject.cluster),
+        format!(
+            "cluster {} answered {status} without the object, so success is not proven",
+            subject.cluster
+        ),
     );
     Verdict::Again { failure, after: None, retry_policy: retry_policy(30, 2), lost: true }
 }
 
-/// Returns the verdict on a refusal that follows an attempt whose answer was lost and whose result cannot be checked.
-/// The refusal says nothing about that attempt.
+/// Returns the verdict on a refusal that follows an attempt whose answer was lost and whose result
+/// cannot be checked. The refusal says nothing about that attempt.
 pub(crate) fn indeterminate(refused: Failure) -> Verdict {
-    let message = format!("an earlier attempt may have succeeded, but its answer was lost; then {}", refused.message);
+    let message = format!(
+        "an earlier attempt may have succeeded, but its answer was lost; then {}",
+        refused.message
+    );
     Verdict::Unknown(Failure { message, retryable: true, ..refused })
 }
 
 /// Returns the verdict on an object whose name does not form a URL path.
 pub(crate) fn no_path(error: &http::Error) -> Verdict {
-    Verdict::Refused(Failure::new(Reason::ManifestInvalid, format!("cannot build a URL path for the object: {error}")))
+    Verdict::Refused(Failure::new(
+        Reason::ManifestInvalid,
+        format!("cannot build a URL path for the object: {error}"),
+    ))
 }
 
 /// Returns the verdict on a successful response with something other than the object.
@@ -145,7 +175,11 @@ pub(crate) fn unexpected_response(subject: &Subject<'_>, what: &str) -> Verdict 
 /// Returns the verdict on a definition or namespace whose contents
 /// cannot be checked. It is not deleted, to put nothing at risk.
 pub(crate) fn contents_unknown(subject: &Subject<'_>, why: &str) -> Verdict {
-    let text = format!("{} is kept: cannot check what it holds outside the design: {}", name(subject), capped(why));
+    let text = format!(
+        "{} is kept: cannot check what it holds outside the design: {}",
+        name(subject),
+        capped(why)
+    );
     Verdict::Refused(Failure::new(Reason::ApiUnavailable, text))
 }
 
@@ -161,14 +195,21 @@ pub(crate) fn name(subject: &Subject<'_>) -> String {
 
 /// Returns the verdict on a conflict over an object that no longer exists.
 pub(crate) fn gone_meanwhile(conflict: Failure) -> Verdict {
-    Verdict::Again { failure: conflict, after: Some(Duration::ZERO), retry_policy: UNKNOWN_DURATION, lost: false }
+    Verdict::Again {
+        failure: conflict,
+        after: Some(Duration::ZERO),
+        retry_policy: UNKNOWN_DURATION,
+        lost: false,
+    }
 }
 
-/// Returns the verdict on a Service once the `pruned` ones that were in its way are gone. It is tried again for all of its `timeout`:
-/// a load balancer can take long to go, and giving up then would leave neither Service.
+/// Returns the verdict on a Service once the `pruned` ones that were in its way are gone. It is
+/// tried again for all of its `timeout`: a load balancer can take long to go, and giving up then
+/// would leave neither Service.
 pub(crate) fn room_made(subject: &Subject<'_>, pruned: &str, timeout: Duration) -> Verdict {
     let text = format!(
-        "{} is not written yet, and Service {pruned} has been pruned to free its node port or address",
+        "{} is not written yet, and Service {pruned} has been pruned to free its node port or \
+         address",
         name(subject)
     );
     let failure = Failure { retryable: true, ..Failure::new(Reason::Conflict, text) };
@@ -176,10 +217,12 @@ pub(crate) fn room_made(subject: &Subject<'_>, pruned: &str, timeout: Duration) 
     Verdict::Again { failure, after: Some(Duration::ZERO), retry_policy, lost: false }
 }
 
-/// Returns the verdict on a Service that was refused as invalid. If its node port or address is taken, it is tried again for about
-/// ten seconds: the API server frees both only after their former Service is gone, and giving up then would leave neither Service.
+/// Returns the verdict on a Service that was refused as invalid. If its node port or address is
+/// taken, it is tried again for about ten seconds: the API server frees both only after their
+/// former Service is gone, and giving up then would leave neither Service.
 ///
-/// The attempts are counted, not timed, because the first one may have spent most of `timeout` on deleting the former Service.
+/// The attempts are counted, not timed, because the first one may have spent most of `timeout` on
+/// deleting the former Service.
 pub(crate) fn invalid_service(refused: Failure, timeout: Duration) -> Verdict {
     if !refused.message.contains("is already allocated") {
         return Verdict::Refused(refused);
@@ -192,45 +235,62 @@ pub(crate) fn invalid_service(refused: Failure, timeout: Duration) -> Verdict {
     }
 }
 
-/// Returns the verdict on a conditional write to an object that somebody else has written since it was read.
+/// Returns the verdict on a conditional write to an object that somebody else has written since it
+/// was read.
 pub(crate) fn changed_meanwhile(subject: &Subject<'_>) -> Verdict {
-    let text = format!("{} keeps changing between the read and the write; run again", name(subject));
+    let text =
+        format!("{} keeps changing between the read and the write; run again", name(subject));
     let failure = Failure { retryable: true, ..Failure::new(Reason::Conflict, text) };
     Verdict::Again { failure, after: Some(Duration::ZERO), retry_policy: CONTROLLER, lost: false }
 }
 
-/// Returns the verdict on an object of another design, which `design` names in words. `differs` has the fields that differ from the manifest, if
-/// that was checked.
-pub(crate) fn owned_by_design(subject: &Subject<'_>, design: &str, differs: &[&str], conflict: Failure) -> Verdict {
+/// Returns the verdict on an object of another design, which `design` names in words. `differs` has
+/// the fields that differ from the manifest, if that was checked.
+pub(crate) fn owned_by_design(
+    subject: &Subject<'_>,
+    design: &str,
+    differs: &[&str],
+    conflict: Failure,
+) -> Verdict {
     let difference = match differs {
         [] => String::new(),
         fields => format!(" and differs from the manifest in {}", fields.join(", ")),
     };
     // The CRDs of a chart outlive its undeploy.
-    let undeploy = if subject.kind == "CustomResourceDefinition" { "" } else { " undeploy that design," };
+    let undeploy =
+        if subject.kind == "CustomResourceDefinition" { "" } else { " undeploy that design," };
     let text = format!(
-        "{} belongs to {design}{difference}; remove the component from one of the two designs,{undeploy} \
-         or set `existing` to EXISTING_TAKE_OVER",
+        "{} belongs to {design}{difference}; remove the component from one of the two \
+         designs,{undeploy} or set `existing` to EXISTING_TAKE_OVER",
         name(subject)
     );
-    Verdict::Refused(Failure { causes: conflict.causes, ..Failure::new(Reason::OwnedByDesign, text) })
+    Verdict::Refused(Failure {
+        causes: conflict.causes,
+        ..Failure::new(Reason::OwnedByDesign, text)
+    })
 }
 
-/// Returns the verdict on an existing object without a design's mark, if such objects are to be left alone.
+/// Returns the verdict on an existing object without a design's mark, if such objects are to be
+/// left alone.
 pub(crate) fn unowned(subject: &Subject<'_>) -> Verdict {
     let text = format!(
-        "{} already exists and carries no design's mark; delete it, or set `existing` to EXISTING_REFUSE to adopt it",
+        "{} already exists and carries no design's mark; delete it, or set `existing` to \
+         EXISTING_REFUSE to adopt it",
         name(subject)
     );
     Verdict::Refused(Failure::new(Reason::NotOurs, text))
 }
 
-/// Returns the verdict on an object that was applied while it is being deleted: it will be gone (case 42).
+/// Returns the verdict on an object that was applied while it is being deleted: it will be gone
+/// (case 42).
 pub(crate) fn being_deleted(subject: &Subject<'_>) -> Verdict {
     let Subject { cluster, kind, name, .. } = subject;
     let failure = Failure::new(
         Reason::BeingDeleted,
-        format!("{kind} {name} on cluster {cluster} is being deleted; wait until it is gone, then deploy again"),
+        format!(
+            "{kind} {name} on cluster {cluster} is being deleted; wait until it is gone, then \
+             deploy again"
+        ),
     );
     Verdict::Again { failure, after: None, retry_policy: OVERLOAD, lost: false }
 }
@@ -242,13 +302,19 @@ pub(crate) fn namespace_not_found(subject: &Subject<'_>) -> Verdict {
 
 fn no_namespace(Subject { cluster, namespace, .. }: &Subject<'_>) -> String {
     format!(
-        "namespace {namespace} not found on cluster {cluster}; create it, add it to the design, or set create_namespaces"
+        "namespace {namespace} not found on cluster {cluster}; create it, add it to the design, \
+         or set create_namespaces"
     )
 }
 
 /// Returns the verdict on an object whose missing namespace has been created in the meantime.
 pub(crate) fn namespace_created(missing: Failure) -> Verdict {
-    Verdict::Again { failure: missing, after: Some(Duration::ZERO), retry_policy: UNKNOWN_DURATION, lost: false }
+    Verdict::Again {
+        failure: missing,
+        after: Some(Duration::ZERO),
+        retry_policy: UNKNOWN_DURATION,
+        lost: false,
+    }
 }
 
 #[cfg(test)]
@@ -272,31 +338,47 @@ mod tests {
         let status = StatusCode::from_u16(code).unwrap();
         classify_response(
             &subject(),
-            &ErrorResponse { status, retry_after: None, priority_level: None, body: body.as_bytes() },
+            &ErrorResponse {
+                status,
+                retry_after: None,
+                priority_level: None,
+                body: body.as_bytes(),
+            },
             &Secrets::default(),
         )
     }
 
     pub(super) fn status(reason: &str, message: &str, details: &str) -> String {
-        format!(r#"{{"kind":"Status","reason":"{reason}","message":"{message}","details":{details}}}"#)
+        format!(
+            r#"{{"kind":"Status","reason":"{reason}","message":"{message}","details":{details}}}"#
+        )
     }
 
     #[track_caller]
     pub(super) fn assert_refused(verdict: &Verdict, reason: Reason) {
-        assert!(matches!(verdict, Verdict::Refused(failure) if failure.reason == reason), "{verdict:?}");
+        assert!(
+            matches!(verdict, Verdict::Refused(failure) if failure.reason == reason),
+            "{verdict:?}"
+        );
     }
 
     #[track_caller]
     pub(super) fn assert_again(verdict: &Verdict, wanted: Reason, was_lost: bool) {
-        let fits =
-            matches!(verdict, Verdict::Again { failure, lost, .. } if failure.reason == wanted && *lost == was_lost);
+        let fits = matches!(
+            verdict,
+            Verdict::Again { failure, lost, .. } if failure.reason == wanted && *lost == was_lost,
+        );
         assert!(fits, "{verdict:?}");
     }
 
     #[test]
     fn responses_that_may_follow_a_commit_are_lost() {
         assert_again(&judge(504, ""), Reason::Timeout, true);
-        assert_again(&judge(500, &status("", "etcdserver: request timed out", "{}")), Reason::Timeout, true);
+        assert_again(
+            &judge(500, &status("", "etcdserver: request timed out", "{}")),
+            Reason::Timeout,
+            true,
+        );
         assert_again(
             &classify_no_response(
                 &subject(),
@@ -315,21 +397,33 @@ mod tests {
             Reason::Unreachable,
             false,
         );
-        let untrusted = NoResponse::NotSent(Obstacle::Certificate, "invalid peer certificate".into());
-        assert_refused(&classify_no_response(&subject(), RequestEffect::Writes, &untrusted), Reason::Unreachable);
+        let untrusted =
+            NoResponse::NotSent(Obstacle::Certificate, "invalid peer certificate".into());
+        assert_refused(
+            &classify_no_response(&subject(), RequestEffect::Writes, &untrusted),
+            Reason::Unreachable,
+        );
         assert_again(&unproven(&subject(), StatusCode::NO_CONTENT), Reason::UnexpectedAnswer, true);
     }
 
     #[test]
     fn invalid_service_is_tried_again_only_if_its_port_or_address_is_taken() {
-        let verdict = |text| invalid_service(Failure::new(Reason::Invalid, text), Duration::from_secs(60));
-        assert_again(&verdict("Invalid value: 31357: provided port is already allocated"), Reason::Invalid, false);
+        let verdict =
+            |text| invalid_service(Failure::new(Reason::Invalid, text), Duration::from_secs(60));
+        assert_again(
+            &verdict("Invalid value: 31357: provided port is already allocated"),
+            Reason::Invalid,
+            false,
+        );
         assert_again(
             &verdict("failed to allocate IP 10.0.0.9: provided IP is already allocated"),
             Reason::Invalid,
             false,
         );
-        assert_refused(&verdict("Invalid value: 80: provided port is not in the valid range"), Reason::Invalid);
+        assert_refused(
+            &verdict("Invalid value: 80: provided port is not in the valid range"),
+            Reason::Invalid,
+        );
     }
 
     #[test]
@@ -338,15 +432,23 @@ mod tests {
         let wide = Subject { kind: "ClusterRole", namespace: "", ..subject() };
         assert_eq!(name(&wide), "ClusterRole web on cluster east");
         let missing = namespace_not_found(&subject());
-        assert!(missing.failure().message.starts_with("namespace shop not found on cluster east"), "{missing:?}");
+        assert!(
+            missing.failure().message.starts_with("namespace shop not found on cluster east"),
+            "{missing:?}"
+        );
     }
 
     #[test]
     fn refusal_after_a_lost_response_may_be_tried_again() {
         let refused = Failure::new(Reason::Invalid, "the object was refused");
-        let Verdict::Unknown(failure) = indeterminate(refused) else { panic!("the result is unknown") };
+        let Verdict::Unknown(failure) = indeterminate(refused) else {
+            panic!("the result is unknown")
+        };
         assert_eq!((failure.reason, failure.retryable), (Reason::Invalid, true));
-        assert!(failure.message.contains("may have succeeded") && failure.message.ends_with("the object was refused"));
+        assert!(
+            failure.message.contains("may have succeeded")
+                && failure.message.ends_with("the object was refused")
+        );
     }
 
     /// Case 266: temporary trouble gets the same patience before a write as in the answer to it.
@@ -359,6 +461,9 @@ mod tests {
         let overloaded = retry_policy(judge(503, ""));
         assert_eq!(retry_policy(discovery_failed(&subject(), "it answered 503")), overloaded);
         let conversion = "conversion webhook for a.b/v1, Kind=C failed: connection refused";
-        assert_eq!(retry_policy(judge(500, &status("InternalError", conversion, "{}"))), overloaded);
+        assert_eq!(
+            retry_policy(judge(500, &status("InternalError", conversion, "{}"))),
+            overloaded
+        );
     }
 }

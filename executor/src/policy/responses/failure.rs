@@ -7,8 +7,9 @@ const MAX_TEXT: usize = 4096;
 const MAX_CAUSES: usize = 20;
 const MAX_CAUSES_TEXT: usize = 4096;
 
-/// Defines the closed list of reasons. A row has the variant, the name in the contract, and whether the same plan may
-/// succeed later without a change to the design. The rows are generated from `FailureReason` in `codes.proto`.
+/// Defines the closed list of reasons. A row has the variant, the name in the contract, and whether
+/// the same plan may succeed later without a change to the design. The rows are generated from
+/// `FailureReason` in `codes.proto`.
 macro_rules! reasons {
     ($($reason:ident $name:literal $retryable:ident;)*) => {
         /// Reason of a failure. The closed list of `Failure.reason` in the contract.
@@ -106,7 +107,8 @@ impl Reason {
         matches!(self, Self::Throttled | Self::ApiUnavailable | Self::Timeout)
     }
 
-    /// Reports whether any version of a design would have failed: something does not respond, or the credentials are not enough.
+    /// Reports whether any version of a design would have failed: something does not respond, or
+    /// the credentials are not enough.
     pub(crate) fn is_of_surroundings(self) -> bool {
         self.is_overload()
             || matches!(
@@ -148,7 +150,12 @@ pub(crate) struct FailureCause {
 
 impl Failure {
     pub(crate) fn new(reason: Reason, message: impl Into<String>) -> Self {
-        Self { reason, message: message.into(), retryable: reason.is_retryable(), causes: Vec::new() }
+        Self {
+            reason,
+            message: message.into(),
+            retryable: reason.is_retryable(),
+            causes: Vec::new(),
+        }
     }
 
     /// Returns a failure that was reported earlier, without its causes.
@@ -159,14 +166,19 @@ impl Failure {
 }
 
 /// Returns the first causes, followed by the number of those left out.
-pub(crate) fn first_causes(mut causes: impl ExactSizeIterator<Item = FailureCause>) -> Vec<FailureCause> {
+pub(crate) fn first_causes(
+    mut causes: impl ExactSizeIterator<Item = FailureCause>,
+) -> Vec<FailureCause> {
     let mut first: Vec<FailureCause> = Vec::new();
     let mut size = 0;
     while first.len() < MAX_CAUSES
         && size < MAX_CAUSES_TEXT
         && let Some(cause) = causes.next()
     {
-        let cause = FailureCause { reason: switchyard_service::status::capped(&cause.reason, 128), ..cause };
+        let cause = FailureCause {
+            reason: switchyard_service::status::capped(&cause.reason, 128),
+            ..cause
+        };
         size += cause.field.len() + cause.reason.len() + cause.message.len();
         first.push(cause);
     }
@@ -177,7 +189,8 @@ pub(crate) fn first_causes(mut causes: impl ExactSizeIterator<Item = FailureCaus
     first
 }
 
-/// Cuts one of our own messages to the maximum length. Texts from outside go through `Secrets::render` instead.
+/// Cuts one of our own messages to the maximum length. Texts from outside go through
+/// `Secrets::render` instead.
 pub(crate) fn capped(text: &str) -> String {
     switchyard_service::status::capped(text.trim(), MAX_TEXT)
 }
@@ -195,8 +208,11 @@ mod tests {
     /// Case 248.
     #[test]
     fn first_causes_are_listed_and_the_others_counted() {
-        let cause =
-            |size: usize| FailureCause { field: "f".repeat(size), reason: "r".repeat(200), message: "m".repeat(size) };
+        let cause = |size: usize| FailureCause {
+            field: "f".repeat(size),
+            reason: "r".repeat(200),
+            message: "m".repeat(size),
+        };
         let first = |number: usize, size: usize| {
             let causes = first_causes((0..number).map(|_| cause(size)));
             assert!(causes.iter().all(|cause| cause.reason.len() <= 131), "{causes:?}");
@@ -214,10 +230,16 @@ mod tests {
         let reason = first_causes([cause(0)].into_iter())[0].reason.len();
         let exact = (MAX_CAUSES_TEXT / 4 - reason) / 2;
         let causes = (0..5).map(|ix| match ix {
-            0 => FailureCause { message: "m".repeat(MAX_CAUSES_TEXT - 4 * reason - 7 * exact), ..cause(exact) },
+            0 => FailureCause {
+                message: "m".repeat(MAX_CAUSES_TEXT - 4 * reason - 7 * exact),
+                ..cause(exact)
+            },
             _ => cause(exact),
         });
-        assert_eq!(first_causes(causes.collect::<Vec<_>>().into_iter()).last().unwrap().message, "and 1 more");
+        assert_eq!(
+            first_causes(causes.collect::<Vec<_>>().into_iter()).last().unwrap().message,
+            "and 1 more"
+        );
     }
 
     #[test]

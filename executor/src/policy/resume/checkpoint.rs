@@ -1,7 +1,7 @@
 //! Checkpoints: what a successor needs to know of a run beside its events.
 //!
-//! This is a stored format, which other versions of the executor read. Tags keep their meaning, and are only added. Steps and
-//! clusters are named by their positions in the plan.
+//! This is a stored format, which other versions of the executor read. Tags keep their meaning, and
+//! are only added. Steps and clusters are named by their positions in the plan.
 
 use std::sync::Arc;
 
@@ -17,7 +17,10 @@ use crate::{
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Envelope {
-    #[prost(oneof = "Checkpoint", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21")]
+    #[prost(
+        oneof = "Checkpoint",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
+    )]
     pub(super) checkpoint: Option<Checkpoint>,
 }
 
@@ -67,10 +70,12 @@ pub(crate) enum Checkpoint {
     /// Committed when a hook has succeeded, before its object may be deleted.
     #[prost(message, tag = "16")]
     HookDone(HookDone),
-    /// First checkpoint of a rollout's run: the cluster's record of the deployment as JSON, or `null`.
+    /// First checkpoint of a rollout's run: the cluster's record of the deployment as JSON, or
+    /// `null`.
     #[prost(string, tag = "17")]
     OfRollout(String),
-    /// The same for the record of the hooks, committed before such a run changes that. May hold secrets.
+    /// The same for the record of the hooks, committed before such a run changes that. May hold
+    /// secrets.
     #[prost(string, tag = "18")]
     FormerHooks(String),
     /// An event of the run whose steps this one prunes after, or rolls back.
@@ -79,7 +84,8 @@ pub(crate) enum Checkpoint {
     /// Why the inherited steps are rolled back.
     #[prost(string, tag = "20")]
     Reverts(String),
-    /// The rollback keeps bound claims. An executor that does not know this cannot continue the run, and so deletes none.
+    /// The rollback keeps bound claims. An executor that does not know this cannot continue the
+    /// run, and so deletes none.
     #[prost(message, tag = "21")]
     KeepsClaims(()),
 }
@@ -167,7 +173,8 @@ pub(crate) struct BeforeCall {
     pub(crate) taken_from: Option<String>,
 }
 
-/// The result of an adapter and those of its clusters. As events, only some of them may get committed.
+/// The result of an adapter and those of its clusters. As events, only some of them may get
+/// committed.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Called {
     #[prost(uint32, tag = "1")]
@@ -188,7 +195,8 @@ pub(crate) struct SnapshotCheckpoint {
     pub(crate) in_planned_version: Option<Bytes>,
 }
 
-/// Something that later deletions depend on. [`deletion`](crate::policy::deletion) defines the numbers in it.
+/// Something that later deletions depend on. [`deletion`](crate::policy::deletion) defines the
+/// numbers in it.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Fact {
     #[prost(uint32, tag = "1")]
@@ -273,7 +281,8 @@ pub(crate) trait Sink: Send + Sync {
     fn commit(&self, checkpoint: Bytes) -> BoxFuture<'_, bool>;
 }
 
-/// Records the checkpoints of a run. The default is for a run without a store, and does not even build them.
+/// Records the checkpoints of a run. The default is for a run without a store, and does not even
+/// build them.
 #[derive(Clone, Default)]
 pub(crate) struct Recorder(pub(crate) Option<Arc<dyn Sink>>);
 
@@ -286,10 +295,16 @@ impl Recorder {
     }
 
     /// Waits until a checkpoint is committed. If this fails, what it announces must not be done.
-    pub(crate) async fn commit(&self, checkpoint: impl FnOnce() -> Checkpoint) -> Result<(), Failure> {
+    pub(crate) async fn commit(
+        &self,
+        checkpoint: impl FnOnce() -> Checkpoint,
+    ) -> Result<(), Failure> {
         let Some(sink) = &self.0 else { return Ok(()) };
         let text = "not attempted: the executor can no longer record the run in its store";
-        sink.commit(encoded(checkpoint())).await.then_some(()).ok_or_else(|| Failure::new(Reason::Cancelled, text))
+        sink.commit(encoded(checkpoint()))
+            .await
+            .then_some(())
+            .ok_or_else(|| Failure::new(Reason::Cancelled, text))
     }
 }
 

@@ -1,7 +1,8 @@
 //! The checkpoints that the runs of a rollout begin with.
 //!
-//! A rollout prunes, or rolls back, long after the run that has deployed. A new run then inherits the record of that one up to its last
-//! step, and goes on as it would have. So there is one way to prune and one to roll back, and no step is carried out twice.
+//! A rollout prunes, or rolls back, long after the run that has deployed. A new run then inherits
+//! the record of that one up to its last step, and goes on as it would have. So there is one way to
+//! prune and one to roll back, and no step is carried out twice.
 
 use std::collections::HashMap;
 
@@ -41,14 +42,23 @@ pub(crate) fn keeping_claims() -> Bytes {
     encoded(Checkpoint::KeepsClaims(()))
 }
 
-/// Returns the checkpoints of a run that follows the one with this record. It rolls back if there is a reason for that.
-pub(crate) fn after(events: Vec<Event>, mut checkpoints: Vec<Bytes>, reverts: Option<String>) -> Vec<Bytes> {
+/// Returns the checkpoints of a run that follows the one with this record. It rolls back if there
+/// is a reason for that.
+pub(crate) fn after(
+    events: Vec<Event>,
+    mut checkpoints: Vec<Bytes>,
+    reverts: Option<String>,
+) -> Vec<Bytes> {
     checkpoints.retain(|checkpoint| match decoded(checkpoint) {
         Some(
-            Checkpoint::OfRollout(_) | Checkpoint::Searched(_) | Checkpoint::Stopped(_) | Checkpoint::RollingBack(_),
+            Checkpoint::OfRollout(_)
+            | Checkpoint::Searched(_)
+            | Checkpoint::Stopped(_)
+            | Checkpoint::RollingBack(_),
         ) => false,
-        // A rollout deploys without pruning, so that run has noted left-overs that stay and the objects that they need. A rollback
-        // drops these notes, or it could not delete such an object after creating it. It keeps only the facts about deleted objects.
+        // A rollout deploys without pruning, so that run has noted left-overs that stay and the
+        // objects that they need. A rollback drops these notes, or it could not delete such an
+        // object after creating it. It keeps only the facts about deleted objects.
         Some(Checkpoint::Fact(fact)) => reverts.is_none() || !fact.gone.is_empty(),
         Some(Checkpoint::Changed(_)) => reverts.is_some(),
         // A prune keeps the former objects too, to mask the former values of Secrets.
@@ -58,8 +68,11 @@ pub(crate) fn after(events: Vec<Event>, mut checkpoints: Vec<Bytes>, reverts: Op
         Event::StepResult(result) => result.rolled_back.is_empty(),
         other => matches!(other, Event::StepStarted(_) | Event::TargetResult(_)),
     });
-    let inherited = of_steps.map(|event| v1::ExecuteResponse { event: Some(event), ..Default::default() });
-    checkpoints.extend(inherited.map(|response| encoded(Checkpoint::Inherited(response.encode_to_vec().into()))));
+    let inherited =
+        of_steps.map(|event| v1::ExecuteResponse { event: Some(event), ..Default::default() });
+    checkpoints.extend(
+        inherited.map(|response| encoded(Checkpoint::Inherited(response.encode_to_vec().into()))),
+    );
     checkpoints.extend(reverts.map(|why| encoded(Checkpoint::Reverts(why))));
     checkpoints
 }

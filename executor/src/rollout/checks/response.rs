@@ -1,4 +1,5 @@
-//! Judges a response of Prometheus' query API (<https://prometheus.io/docs/prometheus/latest/querying/api/>) by the bounds of a check.
+//! Judges a response of Prometheus' query API
+//! (<https://prometheus.io/docs/prometheus/latest/querying/api/>) by the bounds of a check.
 
 use std::{collections::BTreeMap, time::SystemTime};
 
@@ -11,7 +12,8 @@ use switchyard_service::{checks::rounded, status::capped};
 
 use crate::mask::Unmasked;
 
-/// Longest text from a response that a message quotes, in bytes. Every event of the cluster repeats the message.
+/// Longest text from a response that a message quotes, in bytes. Every event of the cluster repeats
+/// the message.
 const MAX_QUOTED: usize = 320;
 
 /// The status and the body of a response, or why there is none.
@@ -65,14 +67,22 @@ pub(crate) fn judge(
     now: SystemTime,
 ) -> CheckResult {
     let quote = |text: &Unmasked| capped(&render(text), MAX_QUOTED);
-    let samples = response.map_err(QueryError::Unavailable).and_then(|(status, body)| samples(status, &body, &quote));
+    let samples = response
+        .map_err(QueryError::Unavailable)
+        .and_then(|(status, body)| samples(status, &body, &quote));
     let result = match samples {
         Ok(samples) => compare(check, &samples, &quote),
-        Err(QueryError::Unavailable(why)) => result(CheckState::Unavailable, format!("cannot be evaluated: {why}")),
+        Err(QueryError::Unavailable(why)) => {
+            result(CheckState::Unavailable, format!("cannot be evaluated: {why}"))
+        }
         Err(QueryError::Refused(why)) => result(CheckState::Refused, format!("is refused: {why}")),
     };
     let name = check.name.clone();
-    let message = if result.message.is_empty() { String::new() } else { format!("check {name} {}", result.message) };
+    let message = if result.message.is_empty() {
+        String::new()
+    } else {
+        format!("check {name} {}", result.message)
+    };
     CheckResult { name, message, time: Some(now.into()), ..result }
 }
 
@@ -81,19 +91,30 @@ fn result(state: CheckState, message: String) -> CheckResult {
     CheckResult { state: state.into(), message, ..CheckResult::default() }
 }
 
-fn samples(status: StatusCode, body: &[u8], quote: &dyn Fn(&Unmasked) -> String) -> Result<Vec<Sample>, QueryError> {
+fn samples(
+    status: StatusCode,
+    body: &[u8],
+    quote: &dyn Fn(&Unmasked) -> String,
+) -> Result<Vec<Sample>, QueryError> {
     let body: Body = serde_json::from_slice(body).unwrap_or_default();
     if !status.is_success() {
         return Err(error(status, &body, quote));
     }
-    let malformed =
-        || QueryError::Refused("the response is not that of a Prometheus; check `prometheus` in the fleet".into());
+    let malformed = || {
+        QueryError::Refused(
+            "the response is not that of a Prometheus; check `prometheus` in the fleet".into(),
+        )
+    };
     if body.status != "success" {
-        return Err(body.error.map_or_else(malformed, |error| QueryError::Unavailable(quote(&error))));
+        return Err(body
+            .error
+            .map_or_else(malformed, |error| QueryError::Unavailable(quote(&error))));
     }
     let data = body.data.ok_or_else(malformed)?;
     let series: Vec<Series> = match data.result_type.as_str() {
-        "vector" => serde_json::from_str::<Option<_>>(data.result.get()).map_err(|_| malformed())?.unwrap_or_default(),
+        "vector" => serde_json::from_str::<Option<_>>(data.result.get())
+            .map_err(|_| malformed())?
+            .unwrap_or_default(),
         "scalar" => {
             let value = serde_json::from_str(data.result.get()).map_err(|_| malformed())?;
             vec![Series { metric: BTreeMap::new(), value: Some(value) }]
@@ -105,22 +126,30 @@ fn samples(status: StatusCode, body: &[u8], quote: &dyn Fn(&Unmasked) -> String)
         }
         _ => return Err(QueryError::Refused("its result is no number".into())),
     };
-    // A ratio of partial data can be wrong in both directions. Some versions put remarks on the style of a query here too.
-    if let Some(warning) = body.warnings.iter().flatten().find(|warning| !warning.contains("PromQL info:")) {
-        return Err(QueryError::Unavailable(format!("its result may be partial: {}", quote(warning))));
+    // A ratio of partial data can be wrong in both directions. Some versions put remarks on the
+    // style of a query here too.
+    if let Some(warning) =
+        body.warnings.iter().flatten().find(|warning| !warning.contains("PromQL info:"))
+    {
+        return Err(QueryError::Unavailable(format!(
+            "its result may be partial: {}",
+            quote(warning)
+        )));
     }
     if body.is_partial {
         return Err(QueryError::Unavailable("its result is partial".into()));
     }
     let sample = |Series { metric, value }| {
-        let advice = "its result is a native histogram; use histogram_quantile() or histogram_count()";
+        let advice =
+            "its result is a native histogram; use histogram_quantile() or histogram_count()";
         let (_, number) = value.ok_or_else(|| QueryError::Refused(advice.into()))?;
         Ok(Sample { labels: metric, value: number.parse().map_err(|_| malformed())? })
     };
     series.into_iter().map(sample).collect()
 }
 
-/// Other bodies are not quoted. A caller could otherwise read any Service with the executor's credentials.
+/// Other bodies are not quoted. A caller could otherwise read any Service with the executor's
+/// credentials.
 fn error(status: StatusCode, body: &Body, quote: &dyn Fn(&Unmasked) -> String) -> QueryError {
     let why = match &body.error {
         Some(error) if body.status == "error" => format!("Prometheus says: {}", quote(error)),
@@ -135,14 +164,20 @@ fn error(status: StatusCode, body: &Body, quote: &dyn Fn(&Unmasked) -> String) -
         401 | 403 if body.kind == "Status" => {
             QueryError::Refused(format!("{why}; grant `get` on services/proxy for that Service"))
         }
-        401 | 403 => QueryError::Refused(format!("{why}; credentials go only to a `url` that --prometheus-config has")),
+        401 | 403 => QueryError::Refused(format!(
+            "{why}; credentials go only to a `url` that --prometheus-config has"
+        )),
         300..=399 | 404 => QueryError::Refused(format!("{why}; check `prometheus` in the fleet")),
         408 | 429 | 499.. => QueryError::Unavailable(why),
         _ => QueryError::Refused(why),
     }
 }
 
-fn compare(check: &PlannedCheck, samples: &[Sample], quote: &dyn Fn(&Unmasked) -> String) -> CheckResult {
+fn compare(
+    check: &PlannedCheck,
+    samples: &[Sample],
+    quote: &dyn Fn(&Unmasked) -> String,
+) -> CheckResult {
     let excess = |value: f64| {
         let above = check.max.map_or(f64::NEG_INFINITY, |max| value - max);
         let below = check.min.map_or(f64::NEG_INFINITY, |min| min - value);
@@ -152,14 +187,18 @@ fn compare(check: &PlannedCheck, samples: &[Sample], quote: &dyn Fn(&Unmasked) -
     let worst = numbers.max_by(|one, other| excess(one.value).total_cmp(&excess(other.value)));
     let judged = if let Some(sample) = worst.filter(|sample| excess(sample.value) > 0.0) {
         // Rounding must not bring the value that is shown within the bounds.
-        let shown = if excess(rounded(sample.value)) > 0.0 { rounded(sample.value) } else { sample.value };
+        let shown =
+            if excess(rounded(sample.value)) > 0.0 { rounded(sample.value) } else { sample.value };
         let bound = match check.max {
             Some(max) if sample.value > max => format!("above its max of {max}"),
             _ => format!("below its min of {}", check.min()),
         };
         result(CheckState::Failed, format!("is {shown}{}, {bound}", sample.place(quote)))
     } else if let Some(sample) = samples.iter().find(|sample| sample.value.is_nan()) {
-        no_data(check, format!("has no data: its value is NaN{}, as for 0 / 0", sample.place(quote)))
+        no_data(
+            check,
+            format!("has no data: its value is NaN{}, as for 0 / 0", sample.place(quote)),
+        )
     } else if samples.is_empty() {
         no_data(check, "has no data: its query finds no series".into())
     } else {
@@ -181,7 +220,11 @@ impl Sample {
     fn place(&self, quote: &dyn Fn(&Unmasked) -> String) -> String {
         let named = self.labels.iter().filter(|(key, _)| *key != "__name__");
         let labels: Vec<_> = named.map(|(key, value)| format!("{key}=\"{value}\"")).collect();
-        if labels.is_empty() { String::new() } else { format!(" for {{{}}}", quote(&labels.join(", ").into())) }
+        if labels.is_empty() {
+            String::new()
+        } else {
+            format!(" for {{{}}}", quote(&labels.join(", ").into()))
+        }
     }
 }
 
@@ -195,10 +238,20 @@ mod tests {
 
     fn judged(on_no_data: OnNoData, status: u16, body: &Value) -> CheckResult {
         let name = "errors".into();
-        let check =
-            PlannedCheck { name, min: Some(0.0), max: Some(0.5), on_no_data: on_no_data.into(), ..Default::default() };
+        let check = PlannedCheck {
+            name,
+            min: Some(0.0),
+            max: Some(0.5),
+            on_no_data: on_no_data.into(),
+            ..Default::default()
+        };
         let response = Ok((StatusCode::from_u16(status).unwrap(), body.to_string().into()));
-        judge(&check, response, &|text| Secrets::of_values(["planted-value"]).render(text), SystemTime::UNIX_EPOCH)
+        judge(
+            &check,
+            response,
+            &|text| Secrets::of_values(["planted-value"]).render(text),
+            SystemTime::UNIX_EPOCH,
+        )
     }
 
     fn success(result_type: &str, result: Value) -> Value {
@@ -206,7 +259,8 @@ mod tests {
     }
 
     fn vector(values: &[&str]) -> Value {
-        let series = |(ix, value)| json!({"metric": {"pod": format!("web-{ix}")}, "value": [1.5, value]});
+        let series =
+            |(ix, value)| json!({"metric": {"pod": format!("web-{ix}")}, "value": [1.5, value]});
         success("vector", values.iter().enumerate().map(series).collect())
     }
 
@@ -231,11 +285,19 @@ mod tests {
             (vector(&["+Inf"]), Failed, Some(f64::INFINITY), "above"),
             (vector(&["0.1", "NaN"]), NoData, Some(0.1), "NaN for {pod=\"web-1\"}"),
             (vector(&[]), NoData, None, "check errors has no data"),
-            (with(vector(&["0.1"]), "warnings", json!(["PromQL info: no counter"])), Passed, Some(0.1), ""),
+            (
+                with(vector(&["0.1"]), "warnings", json!(["PromQL info: no counter"])),
+                Passed,
+                Some(0.1),
+                "",
+            ),
         ] {
             let result = judged(OnNoData::Wait, 200, &body);
             assert_eq!((result.state(), result.value), (state, value), "{body}");
-            assert!(result.message.contains(message) && result.message.is_empty() == (state == Passed), "{result:?}");
+            assert!(
+                result.message.contains(message) && result.message.is_empty() == (state == Passed),
+                "{result:?}"
+            );
         }
         for body in [vector(&[]), vector(&["NaN"])] {
             assert_eq!(
@@ -269,12 +331,20 @@ mod tests {
             (200, vector(&["private"]), Refused, "not that of a Prometheus"),
             (200, success("matrix", json!([])), Refused, "rate()"),
             (200, success("string", json!([1, "1"])), Refused, "no number"),
-            (200, success("vector", json!([{"metric": {}, "histogram": [1, {}]}])), Refused, "histogram_quantile"),
+            (
+                200,
+                success("vector", json!([{"metric": {}, "histogram": [1, {}]}])),
+                Refused,
+                "histogram_quantile",
+            ),
         ] {
             for on_no_data in [OnNoData::Pass, OnNoData::Fail] {
                 let result = judged(on_no_data, code, &body);
                 assert_eq!((result.state(), result.value), (state, None), "{body}");
-                assert!(result.message.contains(message) && !result.message.contains("private"), "{result:?}");
+                assert!(
+                    result.message.contains(message) && !result.message.contains("private"),
+                    "{result:?}"
+                );
             }
         }
     }

@@ -1,4 +1,5 @@
-//! A notice as JSON, and as text for a chat. Receivers depend on the fields, so they may only be added to.
+//! A notice as JSON, and as text for a chat. Receivers depend on the fields, so they may only be
+//! added to.
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{self, RolloutState};
@@ -9,7 +10,8 @@ use switchyard_service::{
 
 use super::Notice;
 
-/// Number of causes in the text, and maximum size of a name and of a line in it, in bytes. Chats refuse or fold long messages.
+/// Number of causes in the text, and maximum size of a name and of a line in it, in bytes. Chats
+/// refuse or fold long messages.
 const CAUSES_IN_TEXT: usize = 3;
 const MAX_NAME: usize = 100;
 const MAX_LINE: usize = 300;
@@ -20,7 +22,13 @@ impl Notice {
         let info = &self.info;
         let cluster = |cluster: &v1::RolloutCluster| {
             let state = cluster.state().as_str_name();
-            json!({"name": cluster.name, "stage": cluster.stage, "state": state, "unknown": cluster.unknown, "cause": cluster.cause})
+            json!({
+                "name": cluster.name,
+                "stage": cluster.stage,
+                "state": state,
+                "unknown": cluster.unknown,
+                "cause": cluster.cause,
+            })
         };
         json!({
             "id": self.id,
@@ -45,27 +53,37 @@ impl Notice {
         })
     }
 
-    /// Whatever comes from users or clusters is shown as code, where a chat neither formats it nor mentions anybody.
+    /// Whatever comes from users or clusters is shown as code, where a chat neither formats it nor
+    /// mentions anybody.
     pub(crate) fn text(&self, flags: &str) -> String {
         let name = |text: &str| format!("`{}`", inert(&capped(text, MAX_NAME)));
         let stage = name(&self.info.stage);
         let happening = match self.info.state() {
             RolloutState::AwaitingApproval => format!("waits for the approval of stage {stage}"),
             RolloutState::Paused => format!("is paused in stage {stage}"),
-            RolloutState::RollingBack => format!("was stopped in stage {stage}, and is being rolled back"),
+            RolloutState::RollingBack => {
+                format!("was stopped in stage {stage}, and is being rolled back")
+            }
             RolloutState::Succeeded => "has succeeded".into(),
             RolloutState::Partial => "has passed all stages, with failures".into(),
             RolloutState::Refused => "was refused".into(),
             RolloutState::RolledBack => format!("has failed in stage {stage}, and was rolled back"),
-            RolloutState::Failed => format!("has failed in stage {stage}, and not every cluster was rolled back"),
-            RolloutState::Aborted => "was aborted".into(),
-            RolloutState::Unspecified | RolloutState::Checking | RolloutState::Running | RolloutState::Pruning => {
-                "is in progress".into()
+            RolloutState::Failed => {
+                format!("has failed in stage {stage}, and not every cluster was rolled back")
             }
+            RolloutState::Aborted => "was aborted".into(),
+            RolloutState::Unspecified
+            | RolloutState::Checking
+            | RolloutState::Running
+            | RolloutState::Pruning => "is in progress".into(),
         };
         // After an outage of the receiver, the chat's own time would be misleading.
-        let time = humantime::format_rfc3339_seconds(self.time).to_string().replace('T', " ").replace('Z', " UTC");
-        let mut text = format!("The rollout of {} {happening} ({time}).", name(&subject(&self.info)));
+        let time = humantime::format_rfc3339_seconds(self.time)
+            .to_string()
+            .replace('T', " ")
+            .replace('Z', " UTC");
+        let mut text =
+            format!("The rollout of {} {happening} ({time}).", name(&subject(&self.info)));
         text += &block(&self.reasons());
         if !self.commands.is_empty() {
             text += match self.info.state() {
@@ -84,7 +102,11 @@ impl Notice {
             lines.push(capped(&self.info.message, 2 * MAX_LINE));
         }
         let shown = &self.troubled[..self.troubled.len().min(CAUSES_IN_TEXT)];
-        lines.extend(shown.iter().map(|cluster| capped(&format!("{}: {}", cluster.name, cluster.cause), MAX_LINE)));
+        lines.extend(
+            shown
+                .iter()
+                .map(|cluster| capped(&format!("{}: {}", cluster.name, cluster.cause), MAX_LINE)),
+        );
         let further = self.troubled.len() - shown.len() + self.troubled_left_out;
         if further > 0 {
             lines.push(format!("and {further} more"));
@@ -93,7 +115,10 @@ impl Notice {
     }
 
     fn commands_with(&self, flags: &str) -> Vec<String> {
-        self.commands.iter().map(|command| format!("{command} {flags}").trim_end().to_owned()).collect()
+        self.commands
+            .iter()
+            .map(|command| format!("{command} {flags}").trim_end().to_owned())
+            .collect()
     }
 }
 
@@ -103,7 +128,8 @@ fn block(lines: &[String]) -> String {
     if lines.is_empty() { String::new() } else { format!("\n```\n{}\n```", lines.join("\n")) }
 }
 
-/// Replaces what would end the code, and `<`, which begins a mention or a link in Slack even there. Other chats would show `&lt;`.
+/// Replaces what would end the code, and `<`, which begins a mention or a link in Slack even there.
+/// Other chats would show `&lt;`.
 fn inert(text: &str) -> String {
     text.replace('`', "'").replace('<', "‹").replace(is_unsafe, " ")
 }
@@ -115,13 +141,20 @@ mod tests {
     use super::*;
     use crate::rollout::{Machine, notice::NoticeReader};
 
-    /// Returns the notice of a rollout whose twelve clusters have no plan. Its names and causes are this text.
+    /// Returns the notice of a rollout whose twelve clusters have no plan. Its names and causes are
+    /// this text.
     fn refusal(text: &str, dry_run: bool) -> Option<Notice> {
         let clusters: Vec<_> = (10..22).map(|number| format!("c{number}")).collect();
-        let unplanned: BTreeMap<_, _> = clusters.iter().map(|name| (name.clone(), text.to_owned())).collect();
+        let unplanned: BTreeMap<_, _> =
+            clusters.iter().map(|name| (name.clone(), text.to_owned())).collect();
         let settings = Some(v1::PlannedStage { name: text.into(), clusters, ..Default::default() });
         let design = Some(v1::DesignRef { name: text.into(), ..Default::default() });
-        let info = v1::RolloutInfo { rollout_id: "0a1b2c3d-4e5f".into(), design, dry_run, ..Default::default() };
+        let info = v1::RolloutInfo {
+            rollout_id: "0a1b2c3d-4e5f".into(),
+            design,
+            dry_run,
+            ..Default::default()
+        };
         let stages = vec![v1::RolloutStage { settings, ..Default::default() }];
         let (_, entries) = Machine::begin(info, stages, &unplanned, false, SystemTime::UNIX_EPOCH);
         NoticeReader::default().take(&entries)
@@ -132,7 +165,8 @@ mod tests {
         let wanted = [
             "The rollout of `x` was refused (1970-01-01 00:00:00 UTC).",
             "```",
-            "in the dry run, clusters c10, c11, c12, c13, c14 and 7 more could not be judged, and stage x allows no failure; nothing was changed",
+            "in the dry run, clusters c10, c11, c12, c13, c14 and 7 more could not be judged, and \
+             stage x allows no failure; nothing was changed",
             "c10: x",
             "c11: x",
             "c12: x",
@@ -152,12 +186,19 @@ mod tests {
 
     #[test]
     fn text_of_users_and_clusters_stays_in_code_and_short() {
-        let hostile = "@channel `\n```\n<!here> <https://x.test|click> \u{202e}\u{1b}[2J ".repeat(200);
+        let hostile =
+            "@channel `\n```\n<!here> <https://x.test|click> \u{202e}\u{1b}[2J ".repeat(200);
         let event = refusal(&hostile, false).unwrap().json("");
         let text = event["text"].as_str().unwrap();
         let outside_of_code: String = text.split('`').step_by(2).collect();
-        assert_eq!(outside_of_code, "The rollout of  was refused (1970-01-01 00:00:00 UTC).\n\nSee more with:\n");
-        assert!(!text.contains(['<', '\u{202e}', '\u{1b}']) && text.chars().count() < 2_000, "{text}");
+        assert_eq!(
+            outside_of_code,
+            "The rollout of  was refused (1970-01-01 00:00:00 UTC).\n\nSee more with:\n"
+        );
+        assert!(
+            !text.contains(['<', '\u{202e}', '\u{1b}']) && text.chars().count() < 2_000,
+            "{text}"
+        );
         assert_eq!(event["data"]["name"], hostile);
     }
 }

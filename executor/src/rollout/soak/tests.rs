@@ -8,12 +8,26 @@ use super::*;
 fn web(generation: u64, readiness: Readiness, pod: SoakPod) -> SoakObservation {
     let health = crate::policy::deployment::health::of_object(readiness);
     let label = "Deployment web".into();
-    let object = SoakObject { label, uid: "web".into(), generation, health, readiness, ..SoakObject::default() };
+    let object = SoakObject {
+        label,
+        uid: "web".into(),
+        generation,
+        health,
+        readiness,
+        ..SoakObject::default()
+    };
     SoakObservation { objects: vec![object], pods: vec![pod], ..SoakObservation::default() }
 }
 
 fn pod(name: &str, health: PodHealth, restarts: u64) -> SoakPod {
-    SoakPod { name: name.into(), uid: name.into(), parent: "web".into(), health, restarts, ..SoakPod::default() }
+    SoakPod {
+        name: name.into(),
+        uid: name.into(),
+        parent: "web".into(),
+        health,
+        restarts,
+        ..SoakPod::default()
+    }
 }
 
 fn well() -> SoakObservation {
@@ -32,7 +46,8 @@ fn with(change: impl FnOnce(&mut SoakObject)) -> SoakObservation {
 }
 
 fn new_soak() -> Soak {
-    let health_timeout = HealthTimeout { timeout: Duration::from_secs(60), extension: Some(Extension) };
+    let health_timeout =
+        HealthTimeout { timeout: Duration::from_secs(60), extension: Some(Extension) };
     Soak::new(Duration::from_secs(600), health_timeout, Duration::ZERO, None, Checks::default())
 }
 
@@ -75,7 +90,10 @@ fn only_time_between_two_healthy_looks_counts() {
 fn what_is_not_known_for_the_timeout_is_no_regression() {
     for seen in not_known() {
         let ending = soak(&[(0, Some(well())), (10, seen.clone()), (70, seen)]);
-        assert!(matches!(&ending, Err(SoakFailure::Unknown(why)) if why.contains("for 1m")), "{ending:?}");
+        assert!(
+            matches!(&ending, Err(SoakFailure::Unknown(why)) if why.contains("for 1m")),
+            "{ending:?}"
+        );
     }
 }
 
@@ -83,7 +101,9 @@ fn what_is_not_known_for_the_timeout_is_no_regression() {
 fn pod_that_is_on_its_way_gets_ten_minutes() {
     let mut starting = late(pod("web-2", PodHealth::NotReady, 0));
     starting.objects[0].is_on_its_way = true;
-    let until = |end: u64| soak(&Vec::from_iter((0..=end).step_by(10).map(|at| (at, Some(starting.clone())))));
+    let until = |end: u64| {
+        soak(&Vec::from_iter((0..=end).step_by(10).map(|at| (at, Some(starting.clone())))))
+    };
     assert_eq!(until(590), Ok(0));
     assert!(matches!(until(600), Err(SoakFailure::Unknown(_))));
 }
@@ -94,9 +114,15 @@ fn trouble_of_the_version_itself_is_a_regression() {
         (web(1, Readiness::Ready, pod("web-1", PodHealth::Ready, 4)), "has restarted"),
         (late(pod("web-2", PodHealth::NotReady, 1)), "has restarted"),
         (late(pod("web-1", PodHealth::NotReady, 3)), "is no longer ready"),
-        (web(1, Readiness::Ready, pod("web-1", PodHealth::Evicted("too large".into()), 0)), "was evicted: too large"),
+        (
+            web(1, Readiness::Ready, pod("web-1", PodHealth::Evicted("too large".into()), 0)),
+            "was evicted: too large",
+        ),
         (web(2, Readiness::Stalled, pod("web-1", PodHealth::Ready, 3)), "is not healthy"),
-        (with(|object| object.comparison = Some(Comparison::Undone("spec".into()))), "no longer has this version"),
+        (
+            with(|object| object.comparison = Some(Comparison::Undone("spec".into()))),
+            "no longer has this version",
+        ),
     ] {
         let ending = soak(&[(0, Some(well())), (10, Some(seen))]);
         assert!(
@@ -114,16 +140,22 @@ fn object_without_pods_gets_time_only_after_a_change_or_if_pods_are_hidden() {
         Some(SoakObservation { pods: Vec::new(), ..web(generation, readiness, SoakPod::default()) })
     };
     let after = |later: &[_]| soak(&[&[(0, bare(1, Readiness::Ready))], later].concat());
-    assert!(matches!(after(&[(10, bare(1, Readiness::Progressing))]), Err(SoakFailure::Regression(_))));
+    assert!(matches!(
+        after(&[(10, bare(1, Readiness::Progressing))]),
+        Err(SoakFailure::Regression(_))
+    ));
     assert_eq!(after(&[(10, bare(2, Readiness::Progressing))]), Ok(0));
     assert!(matches!(
         after(&[(5, bare(2, Readiness::Ready)), (9, bare(2, Readiness::Progressing))]),
         Err(SoakFailure::Regression(_))
     ));
-    let hidden =
-        bare(1, Readiness::Progressing).map(|seen| SoakObservation { closed_namespace: Some("shop".into()), ..seen });
+    let hidden = bare(1, Readiness::Progressing)
+        .map(|seen| SoakObservation { closed_namespace: Some("shop".into()), ..seen });
     assert_eq!(after(&[(10, hidden.clone())]), Ok(0));
-    assert!(matches!(after(&[(10, hidden.clone()), (70, hidden)]), Err(SoakFailure::Regression(_))));
+    assert!(matches!(
+        after(&[(10, hidden.clone()), (70, hidden)]),
+        Err(SoakFailure::Regression(_))
+    ));
 }
 
 #[test]
@@ -144,10 +176,14 @@ fn only_new_restarts_count_once_the_owner_of_a_pod_can_be_read() {
         ])
     };
     assert_eq!(then(3), Ok(10));
-    assert_eq!(then(4), Err(SoakFailure::Regression("a container of pod web-1 has restarted".into())));
+    assert_eq!(
+        then(4),
+        Err(SoakFailure::Regression("a container of pod web-1 has restarted".into()))
+    );
 }
 
-/// A soak of ten minutes with one check, which tolerates one failure and whose query reaches back for 90 seconds.
+/// A soak of ten minutes with one check, which tolerates one failure and whose query reaches back
+/// for 90 seconds.
 struct WithCheck {
     soak: Soak,
     start: Instant,
@@ -156,8 +192,16 @@ struct WithCheck {
 impl WithCheck {
     fn new(earlier: Vec<CheckResult>) -> Self {
         let after = Duration::from_secs(90).try_into().ok();
-        let check = PlannedCheck { query: "rate(a[90s])".into(), max_failures: 1, after, ..Default::default() };
-        Self { soak: Soak { checks: Checks::new(vec![check], earlier), ..new_soak() }, start: Instant::now() }
+        let check = PlannedCheck {
+            query: "rate(a[90s])".into(),
+            max_failures: 1,
+            after,
+            ..Default::default()
+        };
+        Self {
+            soak: Soak { checks: Checks::new(vec![check], earlier), ..new_soak() },
+            start: Instant::now(),
+        }
     }
 
     /// Takes a look each 10 seconds of a span. Without a state, the check has not begun.
@@ -169,8 +213,11 @@ impl WithCheck {
     ) -> Result<(), SoakFailure> {
         for at in seconds.step_by(10).map(Duration::from_secs) {
             let time = Some((std::time::UNIX_EPOCH + at).into());
-            let checks =
-                Vec::from_iter(state.map(|state| CheckResult { state: state.into(), time, ..Default::default() }));
+            let checks = Vec::from_iter(state.map(|state| CheckResult {
+                state: state.into(),
+                time,
+                ..Default::default()
+            }));
             self.soak.take(Ok(&SoakObservation { checks, ..seen.clone() }), self.start + at)?;
         }
         Ok(())
@@ -185,7 +232,10 @@ fn spike_counts_once_and_a_second_failure_is_a_regression_also_for_another_execu
     first.look(90..200, &well(), Some(CheckState::Passed)).unwrap();
     assert_eq!(first.soak.soaked.as_secs(), 100);
     let mut second = WithCheck::new(first.soak.checks.results);
-    assert!(matches!(second.look(200..210, &well(), Some(CheckState::Failed)), Err(SoakFailure::Regression(_))));
+    assert!(matches!(
+        second.look(200..210, &well(), Some(CheckState::Failed)),
+        Err(SoakFailure::Regression(_))
+    ));
 }
 
 #[test]
@@ -201,7 +251,10 @@ fn check_says_nothing_while_the_objects_are_not_known() {
     for seen in not_known().into_iter().flatten().chain([starting]) {
         let mut watched = WithCheck::new(Vec::new());
         watched.look(0..1, &well(), None).unwrap();
-        assert!(matches!(watched.look(10..700, &seen, Some(CheckState::Failed)), Err(SoakFailure::Unknown(_))));
+        assert!(matches!(
+            watched.look(10..700, &seen, Some(CheckState::Failed)),
+            Err(SoakFailure::Unknown(_))
+        ));
         assert_eq!(watched.soak.checks.results, []);
     }
 }
@@ -216,9 +269,14 @@ fn soak_does_not_end_before_its_check_has_been_evaluated() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(57), ..ProptestConfig::default() })]
+    #![
+        proptest_config(
+            ProptestConfig { rng_seed: RngSeed::Fixed(57), ..ProptestConfig::default() }
+        )
+    ]
 
-    /// Each step is a pause in seconds, and the look after it: a healthy one, or one of [`not_known`].
+    /// Each step is a pause in seconds, and the look after it: a healthy one, or one of
+    /// [`not_known`].
     #[test]
     fn time_that_is_not_known_never_counts_and_is_never_a_regression(
         steps in prop::collection::vec((1..30_u64, prop::option::of(0..not_known().len())), 1..60),
@@ -249,20 +307,29 @@ proptest! {
     fn only_time_with_passing_checks_counts_and_only_repeated_failures_are_a_regression(
         states in prop::collection::vec(prop_oneof![8 => Just(1), 1 => 2..=5], 1..120),
     ) {
-        let states: Vec<_> = states.into_iter().map(|state| CheckState::try_from(state).unwrap()).collect();
+        let states: Vec<_> = states.into_iter().map(
+            |state| CheckState::try_from(state).unwrap()
+        ).collect();
         let mut watched = WithCheck::new(Vec::new());
         for (ix, state) in states.iter().enumerate() {
             let at = 10 * ix as u64;
             let ending = watched.look(at..at + 1, &well(), Some(*state));
             let first_failure = states.iter().position(|state| *state == CheckState::Failed);
-            let is_repeated = *state == CheckState::Failed && first_failure.is_some_and(|first| ix >= first + 9);
+            let is_repeated = *state == CheckState::Failed && first_failure.is_some_and(
+                |first| ix >= first + 9
+            );
             prop_assert_eq!(matches!(ending, Err(SoakFailure::Regression(_))), is_repeated);
             if ending.is_err() {
                 break;
             }
-            let good_gaps = states[..=ix].windows(2).filter(|pair| *pair == [CheckState::Passed; 2]).count() as u64;
+            let good_gaps = states[..=ix].windows(2).filter(
+                |pair| *pair == [CheckState::Passed; 2]
+            ).count() as u64;
             prop_assert_eq!(watched.soak.soaked.as_secs(), 600.min(10 * good_gaps));
-            prop_assert_eq!(watched.soak.has_passed(), good_gaps >= 60 && *state == CheckState::Passed);
+            prop_assert_eq!(
+                watched.soak.has_passed(),
+                good_gaps >= 60 && *state == CheckState::Passed,
+            );
         }
     }
 }

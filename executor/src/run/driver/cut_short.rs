@@ -26,7 +26,8 @@ pub(super) struct CutShort {
 }
 
 impl CutShort {
-    /// Waits until the run is abandoned, and returns an indeterminate result: the attempt may still take effect (D8).
+    /// Waits until the run is abandoned, and returns an indeterminate result: the attempt may still
+    /// take effect (D8).
     pub(super) async fn attempt(&self) -> AttemptResult {
         self.abandoned.cancelled().await;
         let reason = match self.target {
@@ -34,8 +35,13 @@ impl CutShort {
             Target::Adapter(_) => Reason::AdapterTimeout,
         };
         let target = self.plan.describe(self.target);
-        let text = format!("the executor shut down before {target} answered; the change may have been made");
-        AttemptResult { sent: 1, ..AttemptResult::ended(Verdict::Unknown(Failure::new(reason, text))) }
+        let text = format!(
+            "the executor shut down before {target} answered; the change may have been made"
+        );
+        AttemptResult {
+            sent: 1,
+            ..AttemptResult::ended(Verdict::Unknown(Failure::new(reason, text)))
+        }
     }
 
     /// The same for the chart that a unit needs.
@@ -44,6 +50,10 @@ impl CutShort {
         let text = "the executor shut down while helm was running; its release may be left pending";
         let failure = || Failure::new(Reason::ChartPending, text);
         let clusters = self.plan.clusters_of(self.step, &self.target).iter();
-        clusters.map(|&cluster| PrerequisiteOutcome::failed(cluster, UnitOutcome::Indeterminate, failure())).collect()
+        clusters
+            .map(|&cluster| {
+                PrerequisiteOutcome::failed(cluster, UnitOutcome::Indeterminate, failure())
+            })
+            .collect()
     }
 }

@@ -12,7 +12,12 @@ use crate::{
 
 impl<F: Actions> Driver<F> {
     /// Runs the recorded hooks whose event has come, and reports each as it starts and ends.
-    pub(super) async fn hooks(&mut self, moment: Moment, controls: &mut mpsc::Receiver<Control>, journal: &Journal) {
+    pub(super) async fn hooks(
+        &mut self,
+        moment: Moment,
+        controls: &mut mpsc::Receiver<Control>,
+        journal: &Journal,
+    ) {
         let (sender, mut reports) = mpsc::unbounded_channel();
         let mut work = pin!(self.actions.clone().recorded_hooks(moment, self.stop.clone(), sender));
         let abandoned = self.abandoned.clone();
@@ -44,7 +49,9 @@ impl<F: Actions> Driver<F> {
                 biased;
                 warnings = &mut work => return self.account.hooks.warnings.extend(warnings),
                 // There is nothing left for a cancel to stop.
-                Some(control) = controls.recv() => if matches!(control, Control::Abandon) { return },
+                Some(control) = controls.recv() => {
+                    if matches!(control, Control::Abandon) { return }
+                }
             }
         }
     }

@@ -13,7 +13,8 @@ use crate::{
 };
 
 impl<F: Actions> Driver<F> {
-    /// Takes the last look if the run waits for readiness, and would otherwise succeed or say that it has rolled back.
+    /// Takes the last look if the run waits for readiness, and would otherwise succeed or say that
+    /// it has rolled back.
     pub(super) async fn last_look(
         &mut self,
         updated: &mut mpsc::UnboundedReceiver<Update>,
@@ -28,7 +29,8 @@ impl<F: Actions> Driver<F> {
         if !waits || !claims_readiness {
             return;
         }
-        let mut look = pin!(self.actions.clone().last_look(self.stop.clone(), self.updates.clone()));
+        let mut look =
+            pin!(self.actions.clone().last_look(self.stop.clone(), self.updates.clone()));
         let abandoned = self.abandoned.clone();
         loop {
             tokio::select! {
@@ -49,11 +51,19 @@ impl<F: Actions> Driver<F> {
 
     /// Reports that the last look waits for an object, unless that was just said.
     pub(super) fn recovering(&mut self, LostReadiness { step, cluster, ready }: LostReadiness) {
-        if self.recovering.get(&(step, cluster)).is_some_and(|reported| reported.elapsed() < REPORT_EVERY) {
+        if self
+            .recovering
+            .get(&(step, cluster))
+            .is_some_and(|reported| reported.elapsed() < REPORT_EVERY)
+        {
             return;
         }
         self.recovering.insert((step, cluster), Instant::now());
-        let waiting = Waiting { text: ready.note.unwrap_or_default(), readiness: ready.readiness, attempts: 0 };
+        let waiting = Waiting {
+            text: ready.note.unwrap_or_default(),
+            readiness: ready.readiness,
+            attempts: 0,
+        };
         self.account.waits(step, Target::Cluster(cluster), &waiting);
     }
 }

@@ -76,7 +76,8 @@ impl<F: Actions> Driver<F> {
         let now = Instant::now();
         let waits = self.units.iter().map(|(at, unit)| (at, &unit.wait)).chain(&self.preparing);
         let due = waits.filter(|(_, wait)| wait.reported + REPORT_EVERY <= now);
-        let mut due: Vec<ProgressQueueKey> = due.map(|(&(step, target), wait)| (wait.reported, step, target)).collect();
+        let mut due: Vec<ProgressQueueKey> =
+            due.map(|(&(step, target), wait)| (wait.reported, step, target)).collect();
         due.sort_unstable();
         due.truncate(AT_ONCE);
         for (_, step, target) in due {
@@ -87,7 +88,9 @@ impl<F: Actions> Driver<F> {
             } else if let Some(wait) = self.preparing.get_mut(&(step, target)) {
                 wait.reported = now;
                 let chart = self.plan.steps[step].chart.as_ref();
-                let url = chart.map(|chart| switchyard_proto::presentable(&chart.url)).unwrap_or_default();
+                let url = chart
+                    .map(|chart| switchyard_proto::presentable(&chart.url))
+                    .unwrap_or_default();
                 let text = format!("its chart {url}");
                 Waiting { text, readiness: v1::Readiness::Unspecified, attempts: 0 }
             } else {
@@ -99,22 +102,37 @@ impl<F: Actions> Driver<F> {
 }
 
 /// Describes what a unit waits for.
-fn waiting_for(plan: &Plan, step: StepIx, target: Target, unit: &RunningUnit) -> (String, v1::Readiness) {
+fn waiting_for(
+    plan: &Plan,
+    step: StepIx,
+    target: Target,
+    unit: &RunningUnit,
+) -> (String, v1::Readiness) {
     let unknown = v1::Readiness::Unspecified;
     match &unit.wait.phase {
         UnitActivity::Asked => (format!("an answer from {}", plan.describe(target)), unknown),
         UnitActivity::Paused => {
-            let why =
-                unit.end.last.as_ref().and_then(|last| last.as_ref().err()).map(|failure| failure.message.as_str());
+            let why = unit
+                .end
+                .last
+                .as_ref()
+                .and_then(|last| last.as_ref().err())
+                .map(|failure| failure.message.as_str());
             (format!("the next attempt: {}", why.unwrap_or_default()), unknown)
         }
-        UnitActivity::Waiting(Ready { readiness, note, .. }) => (note.clone().unwrap_or_default(), *readiness),
-        UnitActivity::Written if plan.steps[step].is_hook() => ("the hook to complete".into(), unknown),
+        UnitActivity::Waiting(Ready { readiness, note, .. }) => {
+            (note.clone().unwrap_or_default(), *readiness)
+        }
+        UnitActivity::Written if plan.steps[step].is_hook() => {
+            ("the hook to complete".into(), unknown)
+        }
         UnitActivity::Written if plan.operation == v1::Operation::Undeploy => {
             ("the object to be deleted".into(), unknown)
         }
         UnitActivity::Written => match plan.steps[step].first() {
-            Work::Direct(direct) if direct.head.is_crd() => ("the kind to be served".into(), unknown),
+            Work::Direct(direct) if direct.head.is_crd() => {
+                ("the kind to be served".into(), unknown)
+            }
             Work::Direct(_) | Work::Adapter(_) | Work::Hook(_) => {
                 ("the object to be ready".into(), v1::Readiness::Progressing)
             }

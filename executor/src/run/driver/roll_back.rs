@@ -1,8 +1,9 @@
 //! Reverts what a run has changed (L9), in three passes.
 //!
-//! Restoring is a deployment: a workload must not start again before its former settings are back. But a workload that cannot be
-//! restored has to keep its present settings. So the first pass finds out what will stay, the second restores in the order of the
-//! plan, and the third deletes in the inverse order and reports.
+//! Restoring is a deployment: a workload must not start again before its former settings are back.
+//! But a workload that cannot be restored has to keep its present settings. So the first pass finds
+//! out what will stay, the second restores in the order of the plan, and the third deletes in the
+//! inverse order and reports.
 
 use std::collections::{HashMap, HashSet};
 
@@ -34,7 +35,8 @@ use crate::{
 pub(super) struct Passes {
     /// The order of the first and the last pass.
     nodes: Vec<Node>,
-    /// Whether each step needs something that is restored, so that it matters beforehand whether the step stays.
+    /// Whether each step needs something that is restored, so that it matters beforehand whether
+    /// the step stays.
     needs_restored: Steps<bool>,
     /// Units that are not restored, because something stays that needs them.
     held: HashSet<(StepIx, Target)>,
@@ -78,7 +80,8 @@ impl<F: Actions> Driver<F> {
         self.begin(Stage::Checking, schedule);
     }
 
-    /// Begins to restore the objects that the run has changed. A failure holds nothing back, and no cluster waits for another.
+    /// Begins to restore the objects that the run has changed. A failure holds nothing back, and no
+    /// cluster waits for another.
     pub(super) fn begin_restoring(&mut self) {
         let in_order = |step| Node {
             targets: self.plan.targets(step),
@@ -87,22 +90,38 @@ impl<F: Actions> Driver<F> {
             ..Node::default()
         };
         let nodes: Vec<_> = self.plan.steps.iter().map(in_order).collect();
-        self.begin(Stage::Restoring, Schedule::new(RunMode::Execute, &nodes, &lanes(&self.plan, &self.limits)));
+        self.begin(
+            Stage::Restoring,
+            Schedule::new(RunMode::Execute, &nodes, &lanes(&self.plan, &self.limits)),
+        );
     }
 
     /// Begins to revert the rest, which is mostly to delete what the run has created.
     pub(super) fn begin_deleting(&mut self) {
-        self.begin(Stage::Deleting, Schedule::inverse(&self.passes.nodes, &lanes(&self.plan, &self.limits)));
+        self.begin(
+            Stage::Deleting,
+            Schedule::inverse(&self.passes.nodes, &lanes(&self.plan, &self.limits)),
+        );
     }
 
-    /// Begins to wait for what was restored, if the plan requires readiness. Returns whether it does.
+    /// Begins to wait for what was restored, if the plan requires readiness. Returns whether it
+    /// does.
     pub(super) fn begin_awaiting_restored(&mut self) -> bool {
         if !self.plan.options.require_ready {
             return false;
         }
-        let unordered = self.plan.steps.iter().map(|step| Node { targets: self.plan.targets(step), ..Node::default() });
-        let mut schedule = Schedule::inverse(&unordered.collect::<Vec<_>>(), &lanes(&self.plan, &self.limits));
-        resume::keep_deadlines(&mut schedule, &self.account.earlier, &self.account.earlier.awaiting_restored);
+        let unordered = self
+            .plan
+            .steps
+            .iter()
+            .map(|step| Node { targets: self.plan.targets(step), ..Node::default() });
+        let mut schedule =
+            Schedule::inverse(&unordered.collect::<Vec<_>>(), &lanes(&self.plan, &self.limits));
+        resume::keep_deadlines(
+            &mut schedule,
+            &self.account.earlier,
+            &self.account.earlier.awaiting_restored,
+        );
         self.begin(Stage::AwaitingRestored, schedule);
         true
     }
@@ -113,17 +132,23 @@ impl<F: Actions> Driver<F> {
         self.finished = false;
         self.stop = CancellationToken::new();
         self.timers.clear();
-        self.feed(if self.abandoned.is_cancelled() { ScheduleEvent::Cancel } else { ScheduleEvent::Begin });
+        self.feed(if self.abandoned.is_cancelled() {
+            ScheduleEvent::Cancel
+        } else {
+            ScheduleEvent::Begin
+        });
     }
 
-    /// Reports whether the run may have changed a unit, and no earlier owner has recorded its rollback.
+    /// Reports whether the run may have changed a unit, and no earlier owner has recorded its
+    /// rollback.
     fn is_to_revert(&self, step: StepIx, target: Target) -> bool {
         self.changed.contains(&(step, target)) && !self.account.earlier.reverted.contains_key(&step)
     }
 
     /// Returns how a unit is reverted; `None` if there is nothing left to do for it.
     fn reversal(&self, step: StepIx, target: Target) -> Option<Reversal> {
-        let is_open = self.is_to_revert(step, target) && !self.passes.ended.contains_key(&(step, target));
+        let is_open =
+            self.is_to_revert(step, target) && !self.passes.ended.contains_key(&(step, target));
         is_open.then(|| self.actions.reversal(step, target))
     }
 
@@ -133,26 +158,39 @@ impl<F: Actions> Driver<F> {
             Stage::Forward => Some(Errand::Attempt),
             Stage::Checking => match self.reversal(step, target)? {
                 Reversal::First => Some(Errand::Revert),
-                Reversal::Restore | Reversal::Last => self.passes.needs_restored[step].then_some(Errand::Check),
+                Reversal::Restore | Reversal::Last => {
+                    self.passes.needs_restored[step].then_some(Errand::Check)
+                }
             },
             Stage::Restoring => {
                 let is_free = !self.passes.held.contains(&(step, target));
-                (is_free && self.reversal(step, target)? == Reversal::Restore).then_some(Errand::Revert)
+                (is_free && self.reversal(step, target)? == Reversal::Restore)
+                    .then_some(Errand::Revert)
             }
             Stage::Deleting => self.reversal(step, target).map(|_| Errand::Revert),
-            Stage::AwaitingRestored => self.is_to_revert(step, target).then_some(Errand::AwaitRestored),
+            Stage::AwaitingRestored => {
+                self.is_to_revert(step, target).then_some(Errand::AwaitRestored)
+            }
         }
     }
 
-    /// Ends a unit that has no errand. If its rollback has failed before, what it needs has to stay.
+    /// Ends a unit that has no errand. If its rollback has failed before, what it needs has to
+    /// stay.
     pub(super) fn pass_over(&mut self, step: StepIx, target: Target) {
         let now = Instant::now();
         self.units.entry((step, target)).or_insert_with(|| RunningUnit::new(now));
-        let recorded =
-            self.account.earlier.reverted.get(&step).and_then(|results| results.get(&target)?.error.as_ref());
-        let failure = recorded.map(Failure::recorded).or_else(|| self.passes.ended.get(&(step, target))?.clone());
-        let attempt =
-            failure.map_or_else(AttemptResult::nothing_to_revert, |why| AttemptResult::ended(Verdict::Refused(why)));
+        let recorded = self
+            .account
+            .earlier
+            .reverted
+            .get(&step)
+            .and_then(|results| results.get(&target)?.error.as_ref());
+        let failure = recorded
+            .map(Failure::recorded)
+            .or_else(|| self.passes.ended.get(&(step, target))?.clone());
+        let attempt = failure.map_or_else(AttemptResult::nothing_to_revert, |why| {
+            AttemptResult::ended(Verdict::Refused(why))
+        });
         let nothing = Worked { attempt: Some(attempt), began: now, needs: Vec::new(), call: None };
         self.work(step, target, UnitWorkKind::Attempt, ready(nothing));
     }
@@ -167,7 +205,13 @@ impl<F: Actions> Driver<F> {
     }
 
     /// Takes the end of a unit in any pass of a rollback. `unit` is `None` if it was not attempted.
-    pub(super) fn unit_reverted(&mut self, step: StepIx, target: Target, outcome: UnitOutcome, unit: Option<UnitEnd>) {
+    pub(super) fn unit_reverted(
+        &mut self,
+        step: StepIx,
+        target: Target,
+        outcome: UnitOutcome,
+        unit: Option<UnitEnd>,
+    ) {
         let Some(errand) = self.errand(step, target) else { return };
         if errand == Errand::AwaitRestored {
             return self.account.rollback.unit_awaited(step, target, unit);
@@ -177,7 +221,9 @@ impl<F: Actions> Driver<F> {
             let failure = last.as_ref().err();
             let is_final = match errand {
                 // The deletion itself says better why an object stays.
-                Errand::Check => failure.is_some() && self.actions.reversal(step, target) == Reversal::Restore,
+                Errand::Check => {
+                    failure.is_some() && self.actions.reversal(step, target) == Reversal::Restore
+                }
                 // An object that the run has created may hold a port that this one had.
                 _ => failure.is_none_or(|failure| failure.reason != Reason::Invalid),
             };
@@ -192,7 +238,9 @@ impl<F: Actions> Driver<F> {
     pub(super) fn step_reverted(&mut self, step: StepIx, ending: StepOutcome) {
         match self.stage {
             Stage::Forward | Stage::Checking | Stage::Restoring => {}
-            Stage::Deleting if self.plan.options.require_ready => _ = self.reverted.insert(step, ending),
+            Stage::Deleting if self.plan.options.require_ready => {
+                _ = self.reverted.insert(step, ending)
+            }
             Stage::Deleting | Stage::AwaitingRestored => {
                 let ending = self.reverted.remove(&step).unwrap_or(ending);
                 let mut changed = self.plan.targets(&self.plan.steps[step]);

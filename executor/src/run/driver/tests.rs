@@ -15,13 +15,14 @@ use super::*;
 use crate::{
     actions::UnitSuccess,
     plan::{
-        DeployedVersion, DirectObject, ManifestHead, ManifestMetadata, Options, Step, Variants, Work,
-        outcome::RetryPolicy, target::ClusterIx,
+        DeployedVersion, DirectObject, ManifestHead, ManifestMetadata, Options, Step, Variants,
+        Work, outcome::RetryPolicy, target::ClusterIx,
     },
     run::{journal::JournalReader, report::RunIds},
 };
 
-/// Returns duration and result of an attempt, from component name, cluster number and attempt number.
+/// Returns duration and result of an attempt, from component name, cluster number and attempt
+/// number.
 type Script = Box<dyn Fn(&str, u16, u32) -> (Duration, Result<(), Verdict>) + Send + Sync>;
 
 struct Scripted {
@@ -33,7 +34,9 @@ struct Scripted {
 impl Actions for Scripted {
     async fn attempt(self: Arc<Self>, order: AttemptRequest) -> AttemptResult {
         let name = self.plan.steps[order.step].component.name.clone();
-        let Target::Cluster(ClusterIx(cluster)) = order.target else { panic!("there are no adapters here") };
+        let Target::Cluster(ClusterIx(cluster)) = order.target else {
+            panic!("there are no adapters here")
+        };
         self.started.lock().unwrap().push((name.clone(), cluster));
         assert_ne!(name, "panics", "as the test wants it");
         let (takes, result) = (self.script)(&name, cluster, order.attempt);
@@ -43,12 +46,22 @@ impl Actions for Scripted {
     }
 
     /// Fails after 100 s; panics if the chart's URL is `panics`.
-    async fn prepare(self: Arc<Self>, step: StepIx, target: Target, stop: CancellationToken) -> Needs {
-        let chart = self.plan.steps[step].chart.clone().expect("only steps with a chart are prepared");
+    async fn prepare(
+        self: Arc<Self>,
+        step: StepIx,
+        target: Target,
+        stop: CancellationToken,
+    ) -> Needs {
+        let chart =
+            self.plan.steps[step].chart.clone().expect("only steps with a chart are prepared");
         assert_ne!(chart.url, "panics", "as the test wants it");
         let needs = |outcome| {
             let need = |&cluster| {
-                PrerequisiteOutcome::failed(cluster, outcome, Failure::new(Reason::ChartFailed, "as the test wants it"))
+                PrerequisiteOutcome::failed(
+                    cluster,
+                    outcome,
+                    Failure::new(Reason::ChartFailed, "as the test wants it"),
+                )
             };
             self.plan.clusters_of(step, &target).iter().map(need).collect()
         };
@@ -64,7 +77,9 @@ impl Actions for Scripted {
 
     async fn roll_back(self: Arc<Self>, order: AttemptRequest) -> AttemptResult {
         let name = self.plan.steps[order.step].component.name.clone();
-        let Target::Cluster(ClusterIx(cluster)) = order.target else { panic!("there are no adapters here") };
+        let Target::Cluster(ClusterIx(cluster)) = order.target else {
+            panic!("there are no adapters here")
+        };
         let (takes, result) = (self.script)(&format!("undo {name}"), cluster, order.attempt);
         self.started.lock().unwrap().push((format!("undo {name}"), cluster));
         sleep(takes).await;
@@ -76,17 +91,24 @@ impl Actions for Scripted {
         Vec::new()
     }
 
-    async fn left_overs(self: Arc<Self>, _: v1::Verdict, _: CancellationToken) -> crate::actions::LeftOverResults {
+    async fn left_overs(
+        self: Arc<Self>,
+        _: v1::Verdict,
+        _: CancellationToken,
+    ) -> crate::actions::LeftOverResults {
         crate::actions::LeftOverResults::default()
     }
 }
 
-/// Parses a plan such as `db; cache; api -> db, cache`. Each step is on both clusters, and comes after its dependencies.
+/// Parses a plan such as `db; cache; api -> db, cache`. Each step is on both clusters, and comes
+/// after its dependencies.
 fn plan(text: &str) -> Arc<Plan> {
     let mut steps: Vec<Step> = Vec::new();
     for line in text.split(';').map(str::trim).filter(|line| !line.is_empty()) {
         let (name, dependencies) = line.split_once("->").unwrap_or((line, ""));
-        let position = |name: &str| steps.iter().position(|step| step.component.name == name).expect("comes earlier");
+        let position = |name: &str| {
+            steps.iter().position(|step| step.component.name == name).expect("comes earlier")
+        };
         let depends_on = dependencies.split(',').map(str::trim).filter(|name| !name.is_empty());
         let depends_on = depends_on.map(|name| StepIx(position(name) as u32)).collect();
         let head = ManifestHead {
@@ -164,7 +186,8 @@ fn plan(text: &str) -> Arc<Plan> {
 /// Returns the plan with a chart for the step `name`.
 fn with_chart(plan: Arc<Plan>, name: &str, url: &str) -> Arc<Plan> {
     let mut plan = Arc::into_inner(plan).expect("nobody else has it");
-    let step = plan.steps.iter_mut().find(|step| step.component.name == name).expect("the step is there");
+    let step =
+        plan.steps.iter_mut().find(|step| step.component.name == name).expect("the step is there");
     step.chart = Some(v1::Chart { url: url.into(), ..Default::default() });
     Arc::new(plan)
 }
@@ -194,19 +217,30 @@ async fn read(mut reader: JournalReader) -> Seen {
             assert!(summary.is_none(), "nothing follows the summary");
             let message = event.message().unwrap();
             match message.event.unwrap() {
-                Entry::StepProgress(step_progress) => progress.push((message.time.unwrap(), step_progress)),
+                Entry::StepProgress(step_progress) => {
+                    progress.push((message.time.unwrap(), step_progress))
+                }
                 Entry::StepResult(result) => {
                     let name = result.component.as_ref().unwrap().name.clone();
                     order.push(name.clone());
                     let is_second = !result.rolled_back.is_empty();
-                    assert_eq!(results.insert(name, result).is_some(), is_second, "one result a step, and one more");
+                    assert_eq!(
+                        results.insert(name, result).is_some(),
+                        is_second,
+                        "one result a step, and one more"
+                    );
                 }
                 Entry::Summary(run_summary) => summary = Some(run_summary),
                 _ => {}
             }
         }
     }
-    Seen { progress, results, order, summary: summary.expect("a run that started ends with a summary") }
+    Seen {
+        progress,
+        results,
+        order,
+        summary: summary.expect("a run that started ends with a summary"),
+    }
 }
 
 async fn carry_out(
@@ -224,7 +258,11 @@ async fn carry_out_within(
     script: impl Fn(&str, u16, u32) -> (Duration, Result<(), Verdict>) + Send + Sync + 'static,
     cancel_after: Option<Duration>,
 ) -> (Seen, Vec<(String, u16)>) {
-    let actions = Arc::new(Scripted { plan: plan.clone(), script: Box::new(script), started: Mutex::default() });
+    let actions = Arc::new(Scripted {
+        plan: plan.clone(),
+        script: Box::new(script),
+        started: Mutex::default(),
+    });
     let journal = Journal::new(Budget::new(0).share(0));
     let ids = RunIds { run_id: "run".into(), trace_id: String::new() };
     let (control, controls) = mpsc::channel(1024);
@@ -232,13 +270,20 @@ async fn carry_out_within(
         let control = control.clone();
         tokio::spawn(async move {
             sleep(after).await;
-            control.send(Control::Cancel { by: v1::CancelledBy::Caller, reason: "enough".into() }).await.ok();
+            control
+                .send(Control::Cancel { by: v1::CancelledBy::Caller, reason: "enough".into() })
+                .await
+                .ok();
         });
     }
     let limits = plan.clusters.iter().map(|_| Limit::Fixed(bound)).collect();
-    run(RunReport::new(plan, ids, journal.clone(), Arc::default()), actions.clone(), limits, controls, async |_| {
-        Vec::new()
-    })
+    run(
+        RunReport::new(plan, ids, journal.clone(), Arc::default()),
+        actions.clone(),
+        limits,
+        controls,
+        async |_| Vec::new(),
+    )
     .await;
     journal.close();
     let started = actions.started.lock().unwrap().clone();
@@ -247,7 +292,9 @@ async fn carry_out_within(
 
 /// Returns the state of the run, and then that of each cluster.
 fn states(seen: &Seen) -> Vec<State> {
-    std::iter::once(seen.summary.state()).chain(seen.summary.clusters.iter().map(v1::ClusterState::state)).collect()
+    std::iter::once(seen.summary.state())
+        .chain(seen.summary.clusters.iter().map(v1::ClusterState::state))
+        .collect()
 }
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -265,8 +312,9 @@ fn throttled() -> Verdict {
 #[tokio::test(start_paused = true)]
 async fn failure_withholds_its_dependents_on_every_cluster_and_nobody_else() {
     let plan = plan("db; cache; api -> db; web -> api; jobs -> cache");
-    let script =
-        |name: &str, cluster: u16, _| (SECOND, if name == "db" && cluster == 1 { Err(refused()) } else { Ok(()) });
+    let script = |name: &str, cluster: u16, _| {
+        (SECOND, if name == "db" && cluster == 1 { Err(refused()) } else { Ok(()) })
+    };
     let (seen, started) = carry_out(plan, script, None).await;
     let outcome = |name: &str| seen.results[name].outcome();
     assert_eq!(outcome("db"), Outcome::Failed);
@@ -278,20 +326,23 @@ async fn failure_withholds_its_dependents_on_every_cluster_and_nobody_else() {
     let withheld = seen.results["web"].withheld.as_ref().unwrap();
     assert_eq!((withheld.component.as_str(), withheld.root_component.as_str()), ("api", "db"));
     assert_eq!(withheld.root_error.as_ref().unwrap().message, "no good");
-    let targets: Vec<_> = seen.results["db"].targets.iter().map(v1::TargetResult::outcome).collect();
+    let targets: Vec<_> =
+        seen.results["db"].targets.iter().map(v1::TargetResult::outcome).collect();
     assert_eq!(targets, [Outcome::Succeeded, Outcome::Failed]);
     assert_eq!(seen.summary.verdict(), RunVerdict::Partial);
     assert_eq!(seen.summary.rows.len(), 5);
     assert_eq!(seen.summary.counts["withheld"], 2);
     // Case 272: a row names where its component was fulfilled, and nothing else.
-    let fulfilled: Vec<_> = seen.summary.rows.iter().map(|row| row.fulfilled_by.join(",")).collect();
+    let fulfilled: Vec<_> =
+        seen.summary.rows.iter().map(|row| row.fulfilled_by.join(",")).collect();
     assert_eq!(fulfilled, ["east", "east,west", "", "", "east,west"]);
     assert!(seen.summary.complete);
 }
 
 #[tokio::test(start_paused = true)]
 async fn panic_in_an_attempt_is_that_steps_failure() {
-    let (seen, _) = carry_out(plan("panics; other; after -> panics"), |_, _, _| (SECOND, Ok(())), None).await;
+    let (seen, _) =
+        carry_out(plan("panics; other; after -> panics"), |_, _, _| (SECOND, Ok(())), None).await;
     assert_eq!(seen.results["panics"].outcome(), Outcome::Failed);
     assert_eq!(seen.results["panics"].targets[0].error.as_ref().unwrap().reason, "INTERNAL");
     assert_eq!(seen.results["after"].outcome(), Outcome::Withheld);
@@ -300,7 +351,8 @@ async fn panic_in_an_attempt_is_that_steps_failure() {
 
 #[tokio::test(start_paused = true)]
 async fn throttled_step_comes_through_and_counts_its_attempts() {
-    let script = |_: &str, _, attempt| (SECOND, if attempt < 3 { Err(throttled()) } else { Ok(()) });
+    let script =
+        |_: &str, _, attempt| (SECOND, if attempt < 3 { Err(throttled()) } else { Ok(()) });
     let (seen, _) = carry_out(plan("a"), script, None).await;
     assert_eq!(seen.results["a"].outcome(), Outcome::Succeeded);
     assert_eq!(seen.results["a"].targets[0].attempts, 3);
@@ -334,10 +386,12 @@ async fn what_a_component_needs_delays_it_alone_and_withholds_nothing() {
     let (seen, started) = carry_out(plan, |_: &str, _, _| (SECOND, Ok(())), None).await;
     assert!(seen.results.values().all(|result| result.outcome() == Outcome::Succeeded));
     assert_eq!(seen.order, ["c", "a", "b"]);
-    let needs: Vec<_> = seen.results["a"].prerequisites.iter().map(v1::PrerequisiteResult::outcome).collect();
+    let needs: Vec<_> =
+        seen.results["a"].prerequisites.iter().map(v1::PrerequisiteResult::outcome).collect();
     assert_eq!(needs, [Outcome::Failed, Outcome::Failed]);
     assert!(seen.results["b"].prerequisites.is_empty());
-    // Case 271: a failed chart of a component that succeeded is in the summary, and does not change the verdict.
+    // Case 271: a failed chart of a component that succeeded is in the summary, and does not change
+    // the verdict.
     assert_eq!(seen.summary.rows[0].prerequisites, seen.results["a"].prerequisites);
     assert!(seen.summary.rows[1].prerequisites.is_empty());
     assert_eq!(seen.summary.verdict(), RunVerdict::Succeeded);
@@ -353,7 +407,8 @@ async fn cancel_cuts_short_what_is_done_before_a_component_and_waits_for_its_end
     let (seen, started) = carry_out(plan, |_: &str, _, _| (SECOND, Ok(())), Some(SECOND)).await;
     assert_eq!(started, []);
     assert_eq!(seen.results["a"].outcome(), Outcome::Cancelled);
-    let needs: Vec<_> = seen.results["a"].prerequisites.iter().map(v1::PrerequisiteResult::outcome).collect();
+    let needs: Vec<_> =
+        seen.results["a"].prerequisites.iter().map(v1::PrerequisiteResult::outcome).collect();
     assert_eq!(needs, [Outcome::Cancelled, Outcome::Cancelled]);
     assert_eq!(seen.results["b"].outcome(), Outcome::Cancelled);
     assert_eq!(seen.summary.elapsed.unwrap().seconds, 2);
@@ -418,19 +473,28 @@ async fn what_is_waited_for_is_reported_now_and_then() {
     };
     let (seen, _) = carry_out(plan("slow; busy; quick"), script, None).await;
     let of = |step: &str| {
-        let of_step = seen.progress.iter().filter(move |(_, progress)| progress.step_id == format!("id-{step}"));
+        let of_step = seen
+            .progress
+            .iter()
+            .filter(move |(_, progress)| progress.step_id == format!("id-{step}"));
         of_step
-            .map(|(_, progress)| (progress.waiting_for.clone(), progress.attempts, progress.readiness()))
+            .map(|(_, progress)| {
+                (progress.waiting_for.clone(), progress.attempts, progress.readiness())
+            })
             .collect::<Vec<_>>()
     };
-    let awaiting_response = ("an answer from cluster east".to_owned(), 1, v1::Readiness::Unspecified);
+    let awaiting_response =
+        ("an answer from cluster east".to_owned(), 1, v1::Readiness::Unspecified);
     assert_eq!(of("slow"), vec![awaiting_response; 3]);
-    assert!(of("busy").iter().any(|(text, attempts, _)| text.contains("busy") && *attempts > 1), "{:?}", of("busy"));
+    assert!(
+        of("busy").iter().any(|(text, attempts, _)| text.contains("busy") && *attempts > 1),
+        "{:?}",
+        of("busy")
+    );
     assert_eq!(of("quick"), []);
     assert!(
-        seen.progress
-            .iter()
-            .all(|(_, progress)| progress.target == Some(v1::step_progress::Target::Cluster("east".into())))
+        seen.progress.iter().all(|(_, progress)| progress.target
+            == Some(v1::step_progress::Target::Cluster("east".into())))
     );
 }
 
@@ -460,31 +524,40 @@ async fn what_a_component_needs_is_reported_while_it_is_seen_to() {
     assert_eq!(seen.progress.len(), 2 * (100 / 5 - 1), "{:?}", seen.progress.len());
 }
 
-/// L9: what was changed goes back, dependents first, on every cluster. A component stays on the cluster where its dependent cannot be
-/// reverted.
+/// L9: what was changed goes back, dependents first, on every cluster. A component stays on the
+/// cluster where its dependent cannot be reverted.
 #[tokio::test(start_paused = true)]
 async fn failed_run_is_rolled_back_dependents_first() {
-    let plan = with_options(plan("a; b -> a; c -> b; d -> a; bad -> c, d; never -> bad"), |options| {
-        options.on_failure = v1::OnFailure::RollBack;
-    });
+    let plan =
+        with_options(plan("a; b -> a; c -> b; d -> a; bad -> c, d; never -> bad"), |options| {
+            options.on_failure = v1::OnFailure::RollBack;
+        });
     let script = |name: &str, cluster: u16, attempt| match (name, cluster, attempt) {
         ("bad", 1, _) | ("undo d", 0, _) => (SECOND, Err(refused())),
         ("undo c", _, 1) => (SECOND, Err(throttled())),
         _ => (SECOND, Ok(())),
     };
     let (seen, started) = carry_out(plan, script, None).await;
-    let undone = started.iter().filter_map(|(name, cluster)| Some((name.strip_prefix("undo ")?, *cluster)));
+    let undone =
+        started.iter().filter_map(|(name, cluster)| Some((name.strip_prefix("undo ")?, *cluster)));
     let undone: Vec<_> = undone.collect();
-    let at = |wanted: &str| undone.iter().position(|(name, _)| *name == wanted).unwrap_or(usize::MAX);
+    let at =
+        |wanted: &str| undone.iter().position(|(name, _)| *name == wanted).unwrap_or(usize::MAX);
     assert!(at("bad") < at("c") && at("c") < at("b") && at("bad") < at("d"), "{undone:?}");
-    assert!(undone.contains(&("a", 1)) && !undone.contains(&("a", 0)), "d depends on it, and stays on east");
+    assert!(
+        undone.contains(&("a", 1)) && !undone.contains(&("a", 0)),
+        "d depends on it, and stays on east"
+    );
     assert_eq!(states(&seen), [State::PartlyChanged, State::PartlyChanged, State::RolledBack]);
     let outcomes = ["a", "b", "c", "d", "bad", "never"].map(|name| seen.results[name].outcome());
     let succeeded = Outcome::Succeeded;
     let back = Outcome::RolledBack;
     assert_eq!(outcomes, [succeeded, back, back, succeeded, Outcome::Failed, Outcome::Withheld]);
     let because: Vec<_> = seen.summary.rows.iter().map(|row| row.because.as_str()).collect();
-    assert_eq!(because[0], "not rolled back, because d, which depends on it, was not rolled back either");
+    assert_eq!(
+        because[0],
+        "not rolled back, because d, which depends on it, was not rolled back either"
+    );
     assert_eq!(because[1], "rolled back, because bad did not succeed");
     assert_eq!(because[3], "could not be rolled back: no good");
     assert_eq!(seen.summary.rows[3].fulfilled_by, ["east"]);
@@ -495,7 +568,9 @@ async fn failed_run_is_rolled_back_dependents_first() {
 /// L9: a cancel alone is no failure, and one that comes during the rollback does not interrupt it.
 #[tokio::test(start_paused = true)]
 async fn cancel_neither_causes_nor_interrupts_a_rollback() {
-    let rolls_back = |text: &str| with_options(plan(text), |options| options.on_failure = v1::OnFailure::RollBack);
+    let rolls_back = |text: &str| {
+        with_options(plan(text), |options| options.on_failure = v1::OnFailure::RollBack)
+    };
     let busy = |_: &str, _, _| (SECOND, Err(throttled()));
     let (seen, started) = carry_out(rolls_back("a; b -> a"), busy, Some(SECOND / 2)).await;
     assert_eq!(seen.summary.cancelled_by(), v1::CancelledBy::Caller);
@@ -503,18 +578,27 @@ async fn cancel_neither_causes_nor_interrupts_a_rollback() {
 
     let script = |name: &str, _, _| (SECOND, if name == "bad" { Err(refused()) } else { Ok(()) });
     let (seen, _) = carry_out(rolls_back("a; b -> a; bad -> b"), script, Some(4 * SECOND)).await;
-    assert_eq!((seen.results["a"].outcome(), seen.results["b"].outcome()), (Outcome::RolledBack, Outcome::RolledBack));
+    assert_eq!(
+        (seen.results["a"].outcome(), seen.results["b"].outcome()),
+        (Outcome::RolledBack, Outcome::RolledBack)
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn cancel_rolls_back_if_the_plan_asks_for_it() {
-    let options =
-        |options: &mut Options| (options.on_failure, options.roll_back_on_cancel) = (v1::OnFailure::RollBack, true);
+    let options = |options: &mut Options| {
+        (options.on_failure, options.roll_back_on_cancel) = (v1::OnFailure::RollBack, true)
+    };
     let script = |_: &str, _, _| (SECOND, Ok(()));
-    let (seen, _) = carry_out(with_options(plan("a; b -> a; c -> b"), options), script, Some(SECOND * 3 / 2)).await;
+    let (seen, _) =
+        carry_out(with_options(plan("a; b -> a; c -> b"), options), script, Some(SECOND * 3 / 2))
+            .await;
     let outcomes = ["a", "b", "c"].map(|name| seen.results[name].outcome());
     assert_eq!(outcomes, [Outcome::RolledBack, Outcome::RolledBack, Outcome::Cancelled]);
-    assert_eq!((seen.summary.cancelled_by(), states(&seen)), (v1::CancelledBy::Caller, vec![State::RolledBack; 3]));
+    assert_eq!(
+        (seen.summary.cancelled_by(), states(&seen)),
+        (v1::CancelledBy::Caller, vec![State::RolledBack; 3])
+    );
 
     // Nothing is left to cancel.
     let (seen, _) = carry_out(with_options(plan("a"), options), script, Some(2 * SECOND)).await;

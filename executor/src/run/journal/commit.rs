@@ -1,5 +1,6 @@
-//! The journal of a stored run. Its events reach readers after their commit, so that a sequence number that anybody has seen never
-//! gets another meaning. Checkpoints go with them: what a successor needs to know and the events do not tell.
+//! The journal of a stored run. Its events reach readers after their commit, so that a sequence
+//! number that anybody has seen never gets another meaning. Checkpoints go with them: what a
+//! successor needs to know and the events do not tell.
 
 use std::sync::Arc;
 
@@ -42,11 +43,18 @@ pub(crate) struct Uncommitted {
 }
 
 impl Journal {
-    /// Creates the journal of a stored run, of which `events` and this many checkpoints are committed already.
-    pub(crate) fn stored(share: Share, events: Vec<Kept<ExecuteResponse>>, checkpoints: u64) -> Arc<Self> {
+    /// Creates the journal of a stored run, of which `events` and this many checkpoints are
+    /// committed already.
+    pub(crate) fn stored(
+        share: Share,
+        events: Vec<Kept<ExecuteResponse>>,
+        checkpoints: u64,
+    ) -> Arc<Self> {
         let journal = Self::new(share);
         let length = events.len();
-        journal.progress.send_modify(|progress| (progress.length, progress.checkpoints) = (length, checkpoints));
+        journal.progress.send_modify(|progress| {
+            (progress.length, progress.checkpoints) = (length, checkpoints)
+        });
         let mut own = journal.events();
         own.share.take_anyway(events.iter().map(|event| event.encoded_len() + OVERHEAD).sum());
         own.kept = events;
@@ -68,12 +76,16 @@ impl Journal {
     async fn checkpoint(&self, checkpoint: Bytes) -> Result<(), Lost> {
         let Some(count) = self.add(checkpoint) else { return Ok(()) };
         self.hurry();
-        self.progress.subscribe().wait_for(|progress| progress.checkpoints >= count || progress.closed).await.ok();
+        self.progress
+            .subscribe()
+            .wait_for(|progress| progress.checkpoints >= count || progress.closed)
+            .await
+            .ok();
         self.lost().map_or(Ok(()), Err)
     }
 
-    /// Adds a checkpoint, which is committed no later than any event after it. Returns the number of checkpoints; `None` if the
-    /// run is not stored.
+    /// Adds a checkpoint, which is committed no later than any event after it. Returns the number
+    /// of checkpoints; `None` if the run is not stored.
     fn add(&self, checkpoint: Bytes) -> Option<u64> {
         let mut events = self.events();
         let pending = events.pending.as_mut()?;
@@ -90,7 +102,9 @@ impl Journal {
         self.hurry();
         self.progress
             .subscribe()
-            .wait_for(|progress| (progress.length >= length && progress.checkpoints >= noted) || progress.closed)
+            .wait_for(|progress| {
+                (progress.length >= length && progress.checkpoints >= noted) || progress.closed
+            })
             .await
             .ok();
     }
@@ -110,10 +124,12 @@ impl Journal {
         self.awaited.notified().await;
     }
 
-    /// Waits until there is something to commit, and takes it. Call [`committed`](Self::committed) before the next call.
+    /// Waits until there is something to commit, and takes it. Call [`committed`](Self::committed)
+    /// before the next call.
     pub(crate) async fn uncommitted(&self) -> Uncommitted {
         loop {
-            // Whoever waits by now is served by this commit, and must not cut the pause after it short.
+            // Whoever waits by now is served by this commit, and must not cut the pause after it
+            // short.
             self.awaited.notified().now_or_never();
             if let Some(uncommitted) = self.take() {
                 return uncommitted;
@@ -128,12 +144,14 @@ impl Journal {
         let progress = *self.progress.borrow();
         // The summary goes with the end, or a successor would add a second one.
         let length = events.kept.len() - if pending.ends { 0 } else { events.summaries };
-        (length > progress.length || !pending.checkpoints.is_empty() || pending.ends).then(|| Uncommitted {
-            first_sequence: progress.length as u64 + 1,
-            events: events.kept[progress.length..length].to_vec(),
-            first_checkpoint: progress.checkpoints,
-            checkpoints: std::mem::take(&mut pending.checkpoints),
-            ends: pending.ends,
+        (length > progress.length || !pending.checkpoints.is_empty() || pending.ends).then(|| {
+            Uncommitted {
+                first_sequence: progress.length as u64 + 1,
+                events: events.kept[progress.length..length].to_vec(),
+                first_checkpoint: progress.checkpoints,
+                checkpoints: std::mem::take(&mut pending.checkpoints),
+                ends: pending.ends,
+            }
         })
     }
 

@@ -4,7 +4,8 @@ use prost::Message;
 use switchyard_proto::v1::{self, execute_response::Event};
 use switchyard_service::status::capped;
 
-/// Maximum size of an event, in bytes: well below the 4 MiB that gRPC clients accept by default (case 249).
+/// Maximum size of an event, in bytes: well below the 4 MiB that gRPC clients accept by default
+/// (case 249).
 pub(crate) const MAX_EVENT: usize = 2 * 1024 * 1024;
 /// Longest copy of a text that another event has in full, in bytes.
 const MAX_REPEATED: usize = 256;
@@ -35,7 +36,8 @@ pub(crate) fn listed(names: &[String], most: usize) -> Vec<String> {
     listed
 }
 
-/// Cuts an event to [`MAX_EVENT`]. Repeated texts are cut first, then details, then results of what succeeded.
+/// Cuts an event to [`MAX_EVENT`]. Repeated texts are cut first, then details, then results of what
+/// succeeded.
 pub(crate) fn fit(event: Event) -> Event {
     let mut event = brief(event);
     match &mut event {
@@ -79,9 +81,9 @@ pub(crate) fn brief(mut event: Event) -> Event {
         }
     }
     match &mut event {
-        Event::TargetResult(target) | Event::RecordedHook(target) | Event::NoLongerReady(target) => {
-            brief_target(target)
-        }
+        Event::TargetResult(target)
+        | Event::RecordedHook(target)
+        | Event::NoLongerReady(target) => brief_target(target),
         Event::StepResult(result) => {
             shorten(&mut result.error, MAX_REPEATED);
             result.targets.iter_mut().for_each(brief_target);
@@ -120,7 +122,8 @@ mod tests {
     }
 
     fn target(number: usize, outcome: v1::Outcome) -> v1::TargetResult {
-        let causes = (0..20).map(|_| v1::Cause { message: text(1000), ..Default::default() }).collect();
+        let causes =
+            (0..20).map(|_| v1::Cause { message: text(1000), ..Default::default() }).collect();
         // With a long diff for each of 10,000 targets, the test would take gigabytes.
         let differences = if outcome == v1::Outcome::Failed { 200 } else { 2 };
         v1::TargetResult {
@@ -134,7 +137,12 @@ mod tests {
             }),
             warnings: (0..5).map(|_| text(4000)).collect(),
             diff: (0..differences)
-                .map(|_| v1::FieldDiff { path: text(100), before: text(1000), after: text(1000), ..Default::default() })
+                .map(|_| v1::FieldDiff {
+                    path: text(100),
+                    before: text(1000),
+                    after: text(1000),
+                    ..Default::default()
+                })
                 .collect(),
             ..Default::default()
         }
@@ -151,24 +159,33 @@ mod tests {
         };
         let failed = |event: &Event| match event {
             Event::StepResult(result) => {
-                let failed = result.targets.iter().filter(|target| target.outcome() == v1::Outcome::Failed);
-                failed.map(|target| target.error.as_ref().unwrap().message.len()).collect::<Vec<_>>()
+                let failed =
+                    result.targets.iter().filter(|target| target.outcome() == v1::Outcome::Failed);
+                failed
+                    .map(|target| target.error.as_ref().unwrap().message.len())
+                    .collect::<Vec<_>>()
             }
             _ => Vec::new(),
         };
         let result = |number| {
-            fit(Event::StepResult(v1::StepResult { targets: targets(number).collect(), ..Default::default() }))
+            fit(Event::StepResult(v1::StepResult {
+                targets: targets(number).collect(),
+                ..Default::default()
+            }))
         };
         assert_eq!(failed(&result(1_000)), [MAX_REPEATED; 10]);
         // Failed targets are kept before others.
         assert_eq!(failed(&result(10_000)), [MAX_REPEATED; 100]);
-        let clusters =
-            (0..10_000).map(|_| v1::ClusterInfo { name: text(253), server: text(255), version: text(20) }).collect();
+        let clusters = (0..10_000)
+            .map(|_| v1::ClusterInfo { name: text(253), server: text(255), version: text(20) })
+            .collect();
         let warnings = (0..10_000).map(|_| text(500)).collect();
-        let started = fit(Event::RunStarted(v1::RunStarted { clusters, warnings, ..Default::default() }));
+        let started =
+            fit(Event::RunStarted(v1::RunStarted { clusters, warnings, ..Default::default() }));
         let one = fit(Event::TargetResult(target(1, v1::Outcome::Failed)));
         for event in [result(10_000), started, one] {
-            let size = v1::ExecuteResponse { event: Some(event), ..Default::default() }.encoded_len();
+            let size =
+                v1::ExecuteResponse { event: Some(event), ..Default::default() }.encoded_len();
             assert!(size <= MAX_EVENT, "{size}");
         }
     }

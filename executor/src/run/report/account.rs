@@ -1,4 +1,5 @@
-//! The account of one run: records what happens, and writes it to the journal as messages of the contract.
+//! The account of one run: records what happens, and writes it to the journal as messages of the
+//! contract.
 
 mod lost_readiness;
 mod resumed;
@@ -101,7 +102,8 @@ pub(crate) struct Waiting {
 struct RunningStep {
     began: Instant,
     span: Span,
-    /// Results by cluster. The result of an adapter has no cluster, and so comes before those of the clusters it acted on.
+    /// Results by cluster. The result of an adapter has no cluster, and so comes before those of
+    /// the clusters it acted on.
     targets: Vec<(Option<ClusterIx>, v1::TargetResult)>,
     needs: Needs,
     /// Size of the diffs of its targets so far, in bytes.
@@ -143,7 +145,8 @@ pub(crate) struct RunReport {
     writers: HashMap<(Target, String), StepIx>,
     /// Size of all `StepProgress` events so far, in bytes.
     progress_bytes: usize,
-    /// Whether a unit that was cancelled is indeterminate, because an earlier owner may have written it.
+    /// Whether a unit that was cancelled is indeterminate, because an earlier owner may have
+    /// written it.
     has_indeterminate_unit: bool,
     /// The first step that fails the run because its object has ceased to be ready.
     first_no_longer_ready: Option<StepIx>,
@@ -156,7 +159,12 @@ pub(crate) struct RunReport {
 
 impl RunReport {
     /// Creates the account of a run that begins or continues now.
-    pub(crate) fn new(plan: Arc<Plan>, ids: RunIds, journal: Arc<Journal>, earlier: Arc<ResumeState>) -> Self {
+    pub(crate) fn new(
+        plan: Arc<Plan>,
+        ids: RunIds,
+        journal: Arc<Journal>,
+        earlier: Arc<ResumeState>,
+    ) -> Self {
         Self {
             recorder: journal.recorder(),
             began: (Instant::now(), earlier.age(SystemTime::now())),
@@ -202,7 +210,8 @@ impl RunReport {
     pub(crate) fn needed(&mut self, step: StepIx, target: Target, needs: Needs) {
         if !needs.is_empty() {
             self.recorder.note(|| {
-                let results = needs.iter().map(|need| prerequisite(&self.plan, step, need)).collect();
+                let results =
+                    needs.iter().map(|need| prerequisite(&self.plan, step, need)).collect();
                 Checkpoint::Charts(checkpoint::ChartsCheckpoint {
                     unit: checkpoint::CheckpointUnit::new(step, target),
                     results,
@@ -219,7 +228,9 @@ impl RunReport {
         }
         let target = match named(&self.plan, target) {
             v1::target_result::Target::Cluster(name) => step_progress::Target::Cluster(name),
-            v1::target_result::Target::AdapterAddress(address) => step_progress::Target::AdapterAddress(address),
+            v1::target_result::Target::AdapterAddress(address) => {
+                step_progress::Target::AdapterAddress(address)
+            }
         };
         let progress = v1::StepProgress {
             step_id: self.plan.steps[step].id.clone(),
@@ -237,7 +248,12 @@ impl RunReport {
         self.recorder.note(|| {
             let after = self.journal.appended();
             let by_first_owner = !self.earlier.is_resumed;
-            Checkpoint::Stopped(checkpoint::Stopped { by: by.into(), reason: reason.clone(), after, by_first_owner })
+            Checkpoint::Stopped(checkpoint::Stopped {
+                by: by.into(),
+                reason: reason.clone(),
+                after,
+                by_first_owner,
+            })
         });
         self.cancel(by, reason);
     }
@@ -264,11 +280,20 @@ impl RunReport {
 
     /// Logs that the run no longer waits for work in flight.
     pub(crate) fn abandoned(&self) {
-        tracing::warn!({ attributes::RUN_ID } = self.ids.run_id, "no longer waiting for work in flight");
+        tracing::warn!(
+            { attributes::RUN_ID } = self.ids.run_id,
+            "no longer waiting for work in flight"
+        );
     }
 
     /// Records the result of a unit. `unit` is `None` if it was never attempted.
-    pub(crate) fn unit_ended(&mut self, step: StepIx, target: Target, outcome: UnitOutcome, mut unit: Option<UnitEnd>) {
+    pub(crate) fn unit_ended(
+        &mut self,
+        step: StepIx,
+        target: Target,
+        outcome: UnitOutcome,
+        mut unit: Option<UnitEnd>,
+    ) {
         let call = unit.as_mut().and_then(|unit| unit.call.take());
         let results = match unit {
             Some(mut unit) => {
@@ -277,23 +302,37 @@ impl RunReport {
             }
             None => {
                 let (outcome, why) = match self.indeterminate_failure(step, target) {
-                    Some(indeterminate_failure) => (v1::Outcome::Indeterminate, Some(indeterminate_failure)),
+                    Some(indeterminate_failure) => {
+                        (v1::Outcome::Indeterminate, Some(indeterminate_failure))
+                    }
                     None => (outcome.into(), self.causes.not_attempted()),
                 };
                 let result = target_result(&self.plan, step, target, outcome);
-                vec![(target.cluster(), v1::TargetResult { error: why.as_ref().map(failure), ..result })]
+                vec![(
+                    target.cluster(),
+                    v1::TargetResult { error: why.as_ref().map(failure), ..result },
+                )]
             }
         };
         self.show_problems(step, outcome == UnitOutcome::NotReady, &results, call);
         if let Target::Adapter(_) = target {
             let results = || results.iter().map(|(_, result)| result.clone()).collect();
-            self.recorder.note(|| Checkpoint::Called(checkpoint::Called { step: step.0, results: results() }));
+            self.recorder.note(|| {
+                Checkpoint::Called(checkpoint::Called { step: step.0, results: results() })
+            });
         }
         self.add_results(step, target, outcome, results, 0);
     }
 
-    /// Shows in the trace and the log what has failed in a unit. `call` is the span of its last write, if that did not succeed.
-    fn show_problems(&mut self, step: StepIx, is_late: bool, results: &Results, call: Option<Span>) {
+    /// Shows in the trace and the log what has failed in a unit. `call` is the span of its last
+    /// write, if that did not succeed.
+    fn show_problems(
+        &mut self,
+        step: StepIx,
+        is_late: bool,
+        results: &Results,
+        call: Option<Span>,
+    ) {
         let Self { plan, open, spans, ids, .. } = self;
         let open = open.get_mut(&step).expect("a step is open while it is worked on");
         for (position, (_, result)) in results.iter().enumerate() {
@@ -304,7 +343,8 @@ impl RunReport {
             }
             // What the check of an adapter's work has found is in the failure of the adapter too.
             if !plan.compares && (position == 0 || is_late) {
-                let what = if is_late { "component is not ready" } else { "component did not succeed" };
+                let what =
+                    if is_late { "component is not ready" } else { "component did not succeed" };
                 open.span.in_scope(|| problem.log(&ids.run_id, &plan.steps[step], result, what));
             }
             open.problem.get_or_insert(problem);
@@ -319,16 +359,24 @@ impl RunReport {
         match &mut unit.last {
             Some(Ok(_)) if unit.hook.is_some() => {}
             Some(Ok(done)) => {
-                let first = done.object.as_ref().map_or(step, |object| self.first_writer(step, target, &object.uid));
+                let first = done
+                    .object
+                    .as_ref()
+                    .map_or(step, |object| self.first_writer(step, target, &object.uid));
                 if first != step {
                     let other = &self.plan.steps[first].component.name;
-                    unit.warnings.push(format!("this is the same object as that of component {other}; both write it"));
+                    unit.warnings.push(format!(
+                        "this is the same object as that of component {other}; both write it"
+                    ));
                 }
             }
             Some(Err(why)) => {
                 self.causes.set_retryable(why);
                 if unit.sent > 1 {
-                    why.message.push_str(&format!("; given up after {} attempts in {:.1?}", unit.sent, unit.elapsed));
+                    why.message.push_str(&format!(
+                        "; given up after {} attempts in {:.1?}",
+                        unit.sent, unit.elapsed
+                    ));
                 }
             }
             None => {}
@@ -337,19 +385,34 @@ impl RunReport {
 
     /// Notes that a step has written an object, and returns the first step that has.
     fn first_writer(&mut self, step: StepIx, target: Target, uid: &str) -> StepIx {
-        if uid.is_empty() { step } else { *self.writers.entry((target, uid.to_owned())).or_insert(step) }
+        if uid.is_empty() {
+            step
+        } else {
+            *self.writers.entry((target, uid.to_owned())).or_insert(step)
+        }
     }
 
-    /// Takes the results of a unit, from this owner or an earlier one. The first `sent` are in the journal already.
-    fn add_results(&mut self, step: StepIx, target: Target, outcome: UnitOutcome, results: Results, sent: usize) {
+    /// Takes the results of a unit, from this owner or an earlier one. The first `sent` are in the
+    /// journal already.
+    fn add_results(
+        &mut self,
+        step: StepIx,
+        target: Target,
+        outcome: UnitOutcome,
+        results: Results,
+        sent: usize,
+    ) {
         let own = &results[0].1;
         self.hooks.note(&self.plan.steps[step].component.name, own);
-        let is_indeterminate = outcome == UnitOutcome::Cancelled && own.outcome() == v1::Outcome::Indeterminate;
+        let is_indeterminate =
+            outcome == UnitOutcome::Cancelled && own.outcome() == v1::Outcome::Indeterminate;
         self.has_indeterminate_unit |= is_indeterminate;
         if outcome == UnitOutcome::NotReady {
             self.causes.not_ready(step, target, &results);
         }
-        if let Some(error) = own.error.as_ref().filter(|_| outcome != UnitOutcome::Cancelled || is_indeterminate) {
+        if let Some(error) =
+            own.error.as_ref().filter(|_| outcome != UnitOutcome::Cancelled || is_indeterminate)
+        {
             self.causes.failed(step, error);
         }
         for (position, (at, result)) in results.into_iter().enumerate() {
@@ -360,8 +423,14 @@ impl RunReport {
         }
     }
 
-    /// Records the result of a step. `would_be_withheld` is set in a dry run if a real run would have withheld the step.
-    pub(crate) fn step_ended(&mut self, ix: StepIx, mut ending: StepOutcome, would_be_withheld: Option<Hold>) {
+    /// Records the result of a step. `would_be_withheld` is set in a dry run if a real run would
+    /// have withheld the step.
+    pub(crate) fn step_ended(
+        &mut self,
+        ix: StepIx,
+        mut ending: StepOutcome,
+        would_be_withheld: Option<Hold>,
+    ) {
         if ending == StepOutcome::Cancelled {
             self.end_indeterminate_units(ix);
             let mut targets = self.open.get(&ix).into_iter().flat_map(|open| &open.targets);
@@ -384,14 +453,19 @@ impl RunReport {
         };
         let mut because = match ending {
             StepOutcome::Succeeded => String::new(),
-            StepOutcome::Failed | StepOutcome::Indeterminate | StepOutcome::NotReady => {
-                self.causes.failure_of(ix).map(|failure| failure.message.clone()).unwrap_or_default()
+            StepOutcome::Failed | StepOutcome::Indeterminate | StepOutcome::NotReady => self
+                .causes
+                .failure_of(ix)
+                .map(|failure| failure.message.clone())
+                .unwrap_or_default(),
+            StepOutcome::Cancelled => {
+                self.causes.not_attempted().map(|why| why.message).unwrap_or_default()
             }
-            StepOutcome::Cancelled => self.causes.not_attempted().map(|why| why.message).unwrap_or_default(),
             StepOutcome::Withheld(hold) => {
                 let (withheld, because) = self.causes.withheld(hold);
                 result.withheld = Some(withheld);
-                let caveat = "; the run's earlier executor may have carried it out before that failure";
+                let caveat =
+                    "; the run's earlier executor may have carried it out before that failure";
                 if self.is_indeterminate(ix) { because + caveat } else { because }
             }
         };
@@ -399,14 +473,18 @@ impl RunReport {
         // In the order of the plan, not of arrival.
         open.iter_mut().for_each(|open| open.targets.sort_by_key(|(at, _)| *at));
         let targets = open.as_ref().map_or(&[][..], |open| &open.targets);
-        self.states.step_ended(&plan, ix, targets, |target| earlier.indeterminate.contains(&(ix, target)));
+        self.states
+            .step_ended(&plan, ix, targets, |target| earlier.indeterminate.contains(&(ix, target)));
         match open {
             Some(mut open) => {
                 result.elapsed = duration(open.began.elapsed());
                 result.targets = open.targets.into_iter().map(|(_, target)| target).collect();
                 open.needs.sort_by_key(|need| need.cluster);
-                result.prerequisites =
-                    open.needs.into_iter().map(|need| self.prerequisite(ix, need, outcome)).collect();
+                result.prerequisites = open
+                    .needs
+                    .into_iter()
+                    .map(|need| self.prerequisite(ix, need, outcome))
+                    .collect();
                 if outcome != v1::Outcome::Succeeded {
                     because.extend(result.prerequisites.iter().filter_map(missing));
                 }
@@ -460,32 +538,40 @@ impl RunReport {
             self.causes.set_retryable(&mut failed.failure);
         }
         let result = prerequisite(&self.plan, step, &need);
-        // The failure of a chart does not affect the verdict, so it counts only beside that of its component.
+        // The failure of a chart does not affect the verdict, so it counts only beside that of its
+        // component.
         if result.error.is_none() || of_step != v1::Outcome::Succeeded {
-            self.states.add(need.cluster, WorkResult::of(result.outcome(), result.change(), result.error.as_ref()));
+            self.states.add(
+                need.cluster,
+                WorkResult::of(result.outcome(), result.change(), result.error.as_ref()),
+            );
         }
         result
     }
 
-    /// Returns the failure of a step, unless that only says that the run was stopped or has lost its lock.
+    /// Returns the failure of a step, unless that only says that the run was stopped or has lost
+    /// its lock.
     fn own_failure(&self, step: StepIx) -> Option<StepIx> {
         self.causes.failure_of(step).filter(|why| why.reason != Reason::Cancelled).map(|_| step)
     }
 
-    /// Returns the step because of which the run has to be rolled back, if it has to: the one that has `failed` or, after a stop
-    /// that counts as a failure, the first that has not reached its goal.
+    /// Returns the step because of which the run has to be rolled back, if it has to: the one that
+    /// has `failed` or, after a stop that counts as a failure, the first that has not reached its
+    /// goal.
     pub(crate) fn cause_of_rollback(&self, failed: Option<StepIx>) -> Option<StepIx> {
-        let failed = if self.plan.rolls_back() { self.first_no_longer_ready.or(failed) } else { None };
+        let failed =
+            if self.plan.rolls_back() { self.first_no_longer_ready.or(failed) } else { None };
         let failed = failed.and_then(|step| self.own_failure(step));
         let is_short = |row: &StepSummary| {
-            row.outcome != v1::Outcome::Succeeded || (self.plan.options.require_ready && is_not_ready(row.readiness))
+            row.outcome != v1::Outcome::Succeeded
+                || (self.plan.options.require_ready && is_not_ready(row.readiness))
         };
-        let stop = self
-            .causes
-            .stop
-            .as_ref()
-            .filter(|stop| self.plan.rolls_back_after(stop.by) || self.earlier.given_up.is_some());
-        let short = || stop.and_then(|_| self.ended.position(|row| row.as_ref().is_some_and(is_short)));
+        let stop =
+            self.causes.stop.as_ref().filter(|stop| {
+                self.plan.rolls_back_after(stop.by) || self.earlier.given_up.is_some()
+            });
+        let short =
+            || stop.and_then(|_| self.ended.position(|row| row.as_ref().is_some_and(is_short)));
         self.earlier.rolling_back.or(failed).or_else(short)
     }
 
@@ -501,12 +587,20 @@ impl RunReport {
         tracing::info!({ attributes::RUN_ID } = self.ids.run_id, component, "rolling the run back");
     }
 
-    /// Records the result of reverting a step, and sends the step's result again. `changed` are the targets that the run
-    /// may have changed, in order.
+    /// Records the result of reverting a step, and sends the step's result again. `changed` are the
+    /// targets that the run may have changed, in order.
     pub(crate) fn step_reverted(&mut self, step: StepIx, ending: StepOutcome, changed: &[Target]) {
         self.rollback.complete(step, ending, changed);
-        self.states.step_reverted(&self.plan, step, changed, self.rollback.results(step), self.earlier.is_of_rollout);
-        if let Some(result) = self.ended[step].as_mut().and_then(|row| self.rollback.step_reverted(step, row)) {
+        self.states.step_reverted(
+            &self.plan,
+            step,
+            changed,
+            self.rollback.results(step),
+            self.earlier.is_of_rollout,
+        );
+        if let Some(result) =
+            self.ended[step].as_mut().and_then(|row| self.rollback.step_reverted(step, row))
+        {
             self.journal.append(Event::StepResult(result));
         }
     }
@@ -521,7 +615,8 @@ impl RunReport {
             HookReport::Output(output) => return self.output(output),
         };
         if let Some(Err(verdict)) = report.end.as_ref().map(|(attempt, _)| &attempt.result) {
-            let problem = Problem::on_cluster(&self.plan.clusters[report.cluster], verdict.failure());
+            let problem =
+                Problem::on_cluster(&self.plan.clusters[report.cluster], verdict.failure());
             self.spans.note(&format!("hook {}", report.object.name), &problem);
         }
         self.hooks.report(&self.plan, report, &self.journal);
@@ -537,7 +632,8 @@ impl RunReport {
     pub(crate) fn search_ended(&mut self) {
         self.pruned_earlier(self.left_overs.is_complete());
         let LeftOverSummary { is_searched, warnings, .. } = &self.left_overs;
-        let searched = || checkpoint::Searched { is_done: *is_searched, warnings: warnings.clone() };
+        let searched =
+            || checkpoint::Searched { is_done: *is_searched, warnings: warnings.clone() };
         self.recorder.note(|| Checkpoint::Searched(searched()));
     }
 
@@ -549,13 +645,15 @@ impl RunReport {
             stopped_by: self.causes.stop.as_ref().map(|stop| stop.by),
             // A run that only rolls back has neither failed nor deployed its plan.
             cancelled_indeterminate: self.has_indeterminate_unit || self.earlier.reverts.is_some(),
-            lacks_readiness: self.plan.options.require_ready && rows().any(|row| is_not_ready(row.readiness)),
+            lacks_readiness: self.plan.options.require_ready
+                && rows().any(|row| is_not_ready(row.readiness)),
             prune: self.left_overs.prune(&self.plan),
             gives_up: self.earlier.given_up.is_some(),
         }
     }
 
-    /// Returns the steps that an adapter was called for on each cluster, and whether it has acknowledged them there.
+    /// Returns the steps that an adapter was called for on each cluster, and whether it has
+    /// acknowledged them there.
     pub(crate) fn adapter_calls(&self) -> Clusters<Vec<(StepIx, bool)>> {
         self.states.adapter_calls.clone()
     }
@@ -565,16 +663,24 @@ impl RunReport {
         let (work_results, run) = self.work_results(verdict::decide(self.facts()));
         work_results
             .iter()
-            .map(
-                |work_result| if self.plan.tests() { Default::default() } else { state::of_cluster(*work_result, run) },
-            )
+            .map(|work_result| {
+                if self.plan.tests() {
+                    Default::default()
+                } else {
+                    state::of_cluster(*work_result, run)
+                }
+            })
             .collect()
     }
 
-    fn work_results(&self, verdict: v1::Verdict) -> (Clusters<Option<WorkResult>>, state::RunFacts) {
+    fn work_results(
+        &self,
+        verdict: v1::Verdict,
+    ) -> (Clusters<Option<WorkResult>>, state::RunFacts) {
         let plan = &self.plan;
         let has_succeeded = verdict == v1::Verdict::Succeeded;
-        let pending = (self.left_overs.prune(plan) == PruneStatus::Pending && !has_succeeded).then(WorkResult::default);
+        let pending = (self.left_overs.prune(plan) == PruneStatus::Pending && !has_succeeded)
+            .then(WorkResult::default);
         let of_left_overs = plan.clusters.iter_enumerated().flat_map(|(at, name)| {
             self.left_overs
                 .work_results
@@ -592,28 +698,60 @@ impl RunReport {
         (self.states.work_results(plan, of_left_overs.chain(self.hooks.work_results())), run)
     }
 
-    /// Writes the summary, which is the last event. Every step must have ended. `is_first_run` means that the design had no
-    /// Lease on any cluster.
-    pub(crate) fn run_ended(self, verdict: v1::Verdict, is_first_run: bool, more_warnings: Vec<String>) -> Finished {
+    /// Writes the summary, which is the last event. Every step must have ended. `is_first_run`
+    /// means that the design had no Lease on any cluster.
+    pub(crate) fn run_ended(
+        self,
+        verdict: v1::Verdict,
+        is_first_run: bool,
+        more_warnings: Vec<String>,
+    ) -> Finished {
         let VerdictFacts { steps: counts, stopped_by, .. } = self.facts();
         let elapsed = self.elapsed();
         let (work_results, run) = self.work_results(verdict);
-        self.spans.run_ended(verdict, self.causes.stop.as_ref().map(|stop| (stop.by, stop.reason.as_str())));
-        let Self { plan, journal, earlier, ids, ended, left_overs, hooks, causes, rollback, .. } = self;
+        self.spans.run_ended(
+            verdict,
+            self.causes.stop.as_ref().map(|stop| (stop.by, stop.reason.as_str())),
+        );
+        let Self {
+            plan, journal, earlier, ids, ended, left_overs, hooks, causes, rollback, ..
+        } = self;
         let cancel_reason = causes.stop.map(|stop| stop.reason).unwrap_or_default();
         let LeftOverSummary { total, kept, is_searched, mut warnings, .. } = left_overs;
         warnings.splice(..0, hooks.into_warnings(run.is_rolled_back));
         warnings.extend(more_warnings);
         warnings.extend(plan.warning_about_waves());
-        let (state, clusters) = ClusterStateCollector::decide(&plan, &work_results, run, &rollback.not_ready);
+        let (state, clusters) =
+            ClusterStateCollector::decide(&plan, &work_results, run, &rollback.not_ready);
         // A prune or an undeploy does not rely on the absence of a Lease, which may have been lost.
-        let may_have_left_overs = !(is_first_run || earlier.is_first_run) || plan.prunes() || plan.undeploys();
-        if may_have_left_overs && !is_searched && earlier.reverts.is_none() && plan.options.prune != v1::Prune::Never {
-            warnings.push("the run failed or was stopped before the search for left-overs, so some may remain".into());
+        let may_have_left_overs =
+            !(is_first_run || earlier.is_first_run) || plan.prunes() || plan.undeploys();
+        if may_have_left_overs
+            && !is_searched
+            && earlier.reverts.is_none()
+            && plan.options.prune != v1::Prune::Never
+        {
+            warnings.push(
+                "the run failed or was stopped before the search for left-overs, so some may \
+                 remain"
+                    .into(),
+            );
         }
-        let finished = Finished { verdict, state, counts, cancelled_by: stopped_by.unwrap_or_default(), elapsed };
-        let of_run =
-            v1::RunSummary { left_overs: total, kept, warnings, clusters, cancel_reason, ..finished.summary(ids) };
+        let finished = Finished {
+            verdict,
+            state,
+            counts,
+            cancelled_by: stopped_by.unwrap_or_default(),
+            elapsed,
+        };
+        let of_run = v1::RunSummary {
+            left_overs: total,
+            kept,
+            warnings,
+            clusters,
+            cancel_reason,
+            ..finished.summary(ids)
+        };
         let rows = ended.into_iter().map(|row| row.expect("every step has ended")).collect();
         for message in summary::summary(&plan, &rows, of_run) {
             journal.append(Event::Summary(message));

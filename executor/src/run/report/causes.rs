@@ -20,7 +20,8 @@ use crate::{
 /// The causes of what went wrong in a run.
 pub(super) struct Causes {
     plan: Arc<Plan>,
-    /// The first failure of each step, without its causes: the results of withheld steps repeat only the message.
+    /// The first failure of each step, without its causes: the results of withheld steps repeat
+    /// only the message.
     failures: HashMap<StepIx, Failure>,
     /// `None` unless the run was cancelled, or stopped by a failure.
     pub(super) stop: Option<RunCancellation>,
@@ -53,7 +54,8 @@ impl Causes {
     pub(super) fn not_ready(&mut self, step: StepIx, target: Target, results: &Results) {
         let late = results.iter().find(|(_, result)| is_not_ready(result.readiness()));
         let at = late.and_then(|(cluster, _)| *cluster).map_or(target, Target::Cluster);
-        let note = late.and_then(|(_, result)| result.warnings.last()).map_or("not ready", String::as_str);
+        let note =
+            late.and_then(|(_, result)| result.warnings.last()).map_or("not ready", String::as_str);
         let text = format!("on {}: {note}", self.plan.describe(at));
         self.failures.entry(step).or_insert(Failure::new(Reason::NotReady, text));
     }
@@ -78,11 +80,15 @@ impl Causes {
         }
     }
 
-    /// Returns the failure for an object without a result, which an earlier owner may have applied, removed or deleted.
+    /// Returns the failure for an object without a result, which an earlier owner may have applied,
+    /// removed or deleted.
     pub(super) fn indeterminate(&self, did: &str) -> Failure {
         let why = self.lost.as_ref().or(self.stop.as_ref().map(|stop| &stop.reason));
         let why = why.map(|why| format!("; {why}")).unwrap_or_default();
-        Failure::new(Reason::AnswerLost, format!("an executor that recorded no result for it may have {did} it{why}"))
+        Failure::new(
+            Reason::AnswerLost,
+            format!("an executor that recorded no result for it may have {did} it{why}"),
+        )
     }
 
     /// Returns what happened to a step that held others back, for a sentence about it.
@@ -108,8 +114,13 @@ impl Causes {
         });
         let did_not = self.did_not(root);
         let text = root_error.as_ref().map_or("", |why| &why.message);
-        let through = if by == root { String::new() } else { format!("was withheld because {root_component} ") };
-        let because = format!("withheld: it depends on {component}, which {through}{did_not}: {text}");
+        let through = if by == root {
+            String::new()
+        } else {
+            format!("was withheld because {root_component} ")
+        };
+        let because =
+            format!("withheld: it depends on {component}, which {through}{did_not}: {text}");
         (v1::Withheld { step_id, component, root_step_id, root_component, root_error }, because)
     }
 }

@@ -1,4 +1,5 @@
-//! Reports the hooks that are no steps of the plan, and what a run has to say about all of its hooks.
+//! Reports the hooks that are no steps of the plan, and what a run has to say about all of its
+//! hooks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,7 +59,9 @@ impl HookSummary {
         };
         result.set_outcome(match &attempt.result {
             Ok(_) => v1::Outcome::Succeeded,
-            Err(Verdict::Unknown(_) | Verdict::Again { lost: true, .. }) => v1::Outcome::Indeterminate,
+            Err(Verdict::Unknown(_) | Verdict::Again { lost: true, .. }) => {
+                v1::Outcome::Indeterminate
+            }
             Err(verdict) if verdict.failure().reason == Reason::Cancelled => v1::Outcome::Cancelled,
             Err(_) => v1::Outcome::Failed,
         });
@@ -67,7 +70,8 @@ impl HookSummary {
         let warnings = attempt.warnings;
         let changed = attempt.changed;
         let hook = attempt.hook;
-        UnitEnd { sent, elapsed, warnings, last, changed, hook, ..UnitEnd::default() }.fill(&mut result);
+        UnitEnd { sent, elapsed, warnings, last, changed, hook, ..UnitEnd::default() }
+            .fill(&mut result);
         self.running.remove(&cluster);
         self.count(plan, cluster, &result);
         journal.append(Event::RecordedHook(result));
@@ -85,14 +89,18 @@ impl HookSummary {
     }
 
     fn count(&mut self, plan: &Plan, at: ClusterIx, result: &v1::TargetResult) {
-        // The hooks of a rollback achieve nothing of the plan, and a cluster is not rolled back unless they succeed.
+        // The hooks of a rollback achieve nothing of the plan, and a cluster is not rolled back
+        // unless they succeed.
         let work_result = WorkResult::of(result.outcome(), result.change(), result.error.as_ref());
         match (plan.deploys(), result.outcome()) {
             (true, v1::Outcome::Succeeded) => {}
             (true, outcome) => self.ended.push((
                 at,
                 outcome,
-                WorkResult { effect: work_result.effect.max(ClusterEffect::Changed), ..work_result },
+                WorkResult {
+                    effect: work_result.effect.max(ClusterEffect::Changed),
+                    ..work_result
+                },
             )),
             (false, outcome) => self.ended.push((at, outcome, work_result)),
         }
@@ -122,8 +130,12 @@ impl HookSummary {
     pub(super) fn into_warnings(mut self, is_rolled_back: bool) -> Vec<String> {
         if is_rolled_back && !self.ran.is_empty() {
             let names = Vec::from_iter(self.ran).join(", ");
-            self.warnings
-                .insert(0, capped(&format!("a rollback does not undo what hooks have done; these have run: {names}")));
+            self.warnings.insert(
+                0,
+                capped(&format!(
+                    "a rollback does not undo what hooks have done; these have run: {names}"
+                )),
+            );
         }
         self.warnings
     }

@@ -1,4 +1,5 @@
-//! Reports and counts what stays of a design: objects that the plan no longer has, and those that an undeploy keeps.
+//! Reports and counts what stays of a design: objects that the plan no longer has, and those that
+//! an undeploy keeps.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -9,7 +10,10 @@ use crate::{
     actions::{LeftOver, LeftOverResult, LeftOverResults},
     kubernetes::objects::lease::KindInventory,
     plan::Plan,
-    policy::{deletion::KeepDecision, deployment::RemainingObjects, responses::failure::Failure, resume::ResumeState},
+    policy::{
+        deletion::KeepDecision, deployment::RemainingObjects, responses::failure::Failure,
+        resume::ResumeState,
+    },
     run::{journal::Journal, state::WorkResult, verdict::PruneStatus},
 };
 
@@ -22,7 +26,8 @@ pub(crate) struct LeftOverSummary {
     pub(super) kept: u32,
     /// Those that still exist, and the objects of the plan that an undeploy has kept.
     left: usize,
-    /// Objects of the design that were deployed with another default namespace, and how many of them count in `left`.
+    /// Objects of the design that were deployed with another default namespace, and how many of
+    /// them count in `left`.
     of_copies: usize,
     left_of_copies: usize,
     /// Those that should have been removed, but were not.
@@ -77,8 +82,8 @@ impl LeftOverSummary {
         }
     }
 
-    /// Reports those that an earlier owner was about to delete, and that no search has found since. They are gone if a search
-    /// was complete, and else in `doubt`.
+    /// Reports those that an earlier owner was about to delete, and that no search has found since.
+    /// They are gone if a search was complete, and else in `doubt`.
     pub(super) fn pruned_earlier(
         &mut self,
         pruning: &[v1::LeftOver],
@@ -142,12 +147,15 @@ impl LeftOverSummary {
     /// Remembers a left-over, and reports whether no owner of the run has reported it before.
     fn is_new(&mut self, left_over: &v1::LeftOver) -> bool {
         let uid = || left_over.object.as_ref().map(|object| object.uid.clone()).unwrap_or_default();
-        self.reported.as_mut().is_none_or(|reported| reported.insert((left_over.cluster.clone(), uid())))
+        self.reported
+            .as_mut()
+            .is_none_or(|reported| reported.insert((left_over.cluster.clone(), uid())))
     }
 
     fn count(&mut self, left_over: &v1::LeftOver, is_of_others: bool) {
         self.total += 1;
-        let work_result = WorkResult::of(left_over.outcome(), left_over.change(), left_over.error.as_ref());
+        let work_result =
+            WorkResult::of(left_over.outcome(), left_over.change(), left_over.error.as_ref());
         self.work_results
             .entry(left_over.cluster.clone())
             .and_modify(|known| *known = known.and(work_result))

@@ -78,10 +78,15 @@ impl Rollback {
         }
     }
 
-    /// Records that the rest is not reverted, because the run is not continued, for `reason`. Returns whether there is a rest.
+    /// Records that the rest is not reverted, because the run is not continued, for `reason`.
+    /// Returns whether there is a rest.
     pub(super) fn break_off(&mut self, reason: &str) -> bool {
         let earlier = self.earlier.clone();
-        let rest: Vec<_> = earlier.changed.iter().filter(|(step, _)| !earlier.reverted.contains_key(step)).collect();
+        let rest: Vec<_> = earlier
+            .changed
+            .iter()
+            .filter(|(step, _)| !earlier.reverted.contains_key(step))
+            .collect();
         for &&(step, target) in &rest {
             let mut result = self.not_reverted(step, target, reason);
             if earlier.rolling_back.is_some() {
@@ -104,18 +109,34 @@ impl Rollback {
     pub(crate) fn unit_kept(&mut self, step: StepIx, target: Target, by: StepIx) {
         let by = &self.plan.steps[by];
         let needs = if by.depends_on.contains(&step) { "depends on" } else { "uses" };
-        let why = format!("{}, which {needs} it, was not rolled back either", repeated(&by.component.name));
+        let why = format!(
+            "{}, which {needs} it, was not rolled back either",
+            repeated(&by.component.name)
+        );
         let mut result = self.not_reverted(step, target, &why);
         let mut first_results = self.first.get(&step).into_iter().flat_map(|first| &first.targets);
-        if self.earlier.is_of_rollout && first_results.any(|first| first.change() == v1::Change::Created) {
-            let message = format!("it is needed by the component {}, which stays", repeated(&by.component.name));
-            result.kept = Some(kept_object(&KeepDecision::new(v1::KeepReason::StillNeeded, message)));
+        if self.earlier.is_of_rollout
+            && first_results.any(|first| first.change() == v1::Change::Created)
+        {
+            let message = format!(
+                "it is needed by the component {}, which stays",
+                repeated(&by.component.name)
+            );
+            result.kept =
+                Some(kept_object(&KeepDecision::new(v1::KeepReason::StillNeeded, message)));
         }
         self.targets.entry(step).or_default().insert(target, result);
     }
 
-    /// Records the result of reverting a unit that the run may have changed. `unit` is `None` if that was not attempted.
-    pub(crate) fn unit_reverted(&mut self, step: StepIx, target: Target, outcome: UnitOutcome, unit: Option<UnitEnd>) {
+    /// Records the result of reverting a unit that the run may have changed. `unit` is `None` if
+    /// that was not attempted.
+    pub(crate) fn unit_reverted(
+        &mut self,
+        step: StepIx,
+        target: Target,
+        outcome: UnitOutcome,
+        unit: Option<UnitEnd>,
+    ) {
         let Some(UnitEnd { sent, elapsed, warnings, last, kept, call, span, .. }) = unit else {
             let result = self.not_reverted(step, target, SHUTTING_DOWN);
             self.targets.entry(step).or_default().entry(target).or_insert(result);
@@ -143,7 +164,12 @@ impl Rollback {
             None => {}
         }
         if let Some(problem) = Problem::of(&self.plan, &result, false) {
-            problem.log(&self.run_id, &self.plan.steps[step], &result, "component was not rolled back");
+            problem.log(
+                &self.run_id,
+                &self.plan.steps[step],
+                &result,
+                "component was not rolled back",
+            );
             problem.mark_call(call.as_ref());
             span.iter().for_each(|span| problem.mark(span, ""));
         }
@@ -152,7 +178,10 @@ impl Rollback {
 
     /// Records the readiness of what was restored. `unit` is `None` if the wait did not begin.
     pub(crate) fn unit_awaited(&mut self, step: StepIx, target: Target, unit: Option<UnitEnd>) {
-        let Some(result) = self.targets.get_mut(&step).and_then(|results| results.get_mut(&target)) else { return };
+        let Some(result) = self.targets.get_mut(&step).and_then(|results| results.get_mut(&target))
+        else {
+            return;
+        };
         let UnitEnd { last, span, .. } = unit.unwrap_or_default();
         match last {
             Some(Ok(done)) => set_readiness(result, done.readiness),
@@ -162,8 +191,15 @@ impl Rollback {
             }
             None => {}
         }
-        if let Some(problem) = Problem::of(&self.plan, result, true).filter(|_| is_not_ready(result.readiness())) {
-            problem.log(&self.run_id, &self.plan.steps[step], result, "component is not ready after the rollback");
+        if let Some(problem) =
+            Problem::of(&self.plan, result, true).filter(|_| is_not_ready(result.readiness()))
+        {
+            problem.log(
+                &self.run_id,
+                &self.plan.steps[step],
+                result,
+                "component is not ready after the rollback",
+            );
             span.iter().for_each(|span| problem.mark(span, ""));
         }
     }
@@ -173,18 +209,29 @@ impl Rollback {
         let why = Failure::new(Reason::Cancelled, format!("not rolled back, because {why}"));
         let error = Some(failure(&why));
         let elapsed = duration(Duration::ZERO);
-        v1::TargetResult { error, elapsed, ..target_result(&self.plan, step, target, v1::Outcome::Cancelled) }
+        v1::TargetResult {
+            error,
+            elapsed,
+            ..target_result(&self.plan, step, target, v1::Outcome::Cancelled)
+        }
     }
 
     /// Gives a result to each of the `changed` targets of a step whose rollback has never begun.
     pub(super) fn complete(&mut self, ix: StepIx, ending: StepOutcome, changed: &[Target]) {
         if ending == StepOutcome::Cancelled && !self.earlier.reverted.contains_key(&ix) {
-            changed.iter().for_each(|&target| self.unit_reverted(ix, target, UnitOutcome::Cancelled, None));
+            changed
+                .iter()
+                .for_each(|&target| self.unit_reverted(ix, target, UnitOutcome::Cancelled, None));
         }
     }
 
-    /// Records the result of reverting a step in its row, and returns the step's result if that is to be sent again.
-    pub(super) fn step_reverted(&mut self, ix: StepIx, ended: &mut StepSummary) -> Option<v1::StepResult> {
+    /// Records the result of reverting a step in its row, and returns the step's result if that is
+    /// to be sent again.
+    pub(super) fn step_reverted(
+        &mut self,
+        ix: StepIx,
+        ended: &mut StepSummary,
+    ) -> Option<v1::StepResult> {
         let plan = self.plan.clone();
         let targets = self.targets.remove(&ix).unwrap_or_default();
         let is_recorded = self.earlier.reverted.contains_key(&ix);
@@ -208,17 +255,25 @@ impl Rollback {
         let not_ready = targets.iter().filter(|(_, result)| is_not_ready(result.readiness()));
         self.not_ready.extend(not_ready.filter_map(|(target, _)| target.cluster()));
         if let Some(late) = targets.values().find(|target| is_not_ready(target.readiness())) {
-            notes.push(format!("after the rollback: {}", late.warnings.last().map_or("not ready", String::as_str)));
+            notes.push(format!(
+                "after the rollback: {}",
+                late.warnings.last().map_or("not ready", String::as_str)
+            ));
         }
         let is_new = |need: &&v1::PrerequisiteResult| {
-            matches!(need.change(), v1::Change::Created | v1::Change::Configured) && need.error.is_none()
+            matches!(need.change(), v1::Change::Created | v1::Change::Configured)
+                && need.error.is_none()
         };
         if let Some(need) = result.prerequisites.iter().find(is_new) {
             notes.push(format!("its chart on cluster {} was not rolled back", need.cluster));
         }
-        let because = [std::mem::take(&mut ended.because)].into_iter().chain(notes).filter(|text| !text.is_empty());
+        let because = [std::mem::take(&mut ended.because)]
+            .into_iter()
+            .chain(notes)
+            .filter(|text| !text.is_empty());
         ended.because = because.collect::<Vec<_>>().join("; ");
-        let reverted = targets.iter().filter(|(_, result)| result.outcome() == v1::Outcome::Succeeded);
+        let reverted =
+            targets.iter().filter(|(_, result)| result.outcome() == v1::Outcome::Succeeded);
         for cluster in reverted.filter_map(|(target, _)| target.cluster()) {
             ended.fulfilled_by.retain(|name| *name != plan.clusters[cluster]);
         }

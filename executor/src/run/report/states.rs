@@ -26,7 +26,8 @@ pub(super) struct ClusterStateCollector {
     revertible: HashMap<StepIx, Vec<WorkResult>>,
     /// All others of each cluster together.
     settled: Clusters<Option<WorkResult>>,
-    /// The steps of adapters that were attempted, and whether only the adapter's word shows that they have succeeded.
+    /// The steps of adapters that were attempted, and whether only the adapter's word shows that
+    /// they have succeeded.
     pub(super) adapter_calls: Clusters<Vec<(StepIx, bool)>>,
 }
 
@@ -40,11 +41,12 @@ impl ClusterStateCollector {
     }
 
     pub(super) fn add(&mut self, at: ClusterIx, work_result: WorkResult) {
-        self.settled[at] = Some(self.settled[at].map_or(work_result, |known| known.and(work_result)));
+        self.settled[at] =
+            Some(self.settled[at].map_or(work_result, |known| known.and(work_result)));
     }
 
-    /// Takes the results of a step, sorted by their clusters. Without a result, it is unknown whether it was carried out if it
-    /// `is_in_doubt` there.
+    /// Takes the results of a step, sorted by their clusters. Without a result, it is unknown
+    /// whether it was carried out if it `is_in_doubt` there.
     pub(super) fn step_ended(
         &mut self,
         plan: &Plan,
@@ -53,21 +55,34 @@ impl ClusterStateCollector {
         is_indeterminate: impl Fn(Target) -> bool,
     ) {
         let step = &plan.steps[ix];
-        let find = |at| results.binary_search_by_key(&at, |(at, _)| *at).ok().map(|position| &results[position].1);
+        let find = |at| {
+            results
+                .binary_search_by_key(&at, |(at, _)| *at)
+                .ok()
+                .map(|position| &results[position].1)
+        };
         let has_succeeded = |result: &&v1::TargetResult| result.outcome() == v1::Outcome::Succeeded;
         let work_result = |&at: &ClusterIx| {
-            // What an adapter did on a cluster is known from the check there. If that cannot tell, the adapter's answer counts.
+            // What an adapter did on a cluster is known from the check there. If that cannot tell,
+            // the adapter's answer counts.
             let there = find(Some(at));
-            let was_passed_over = |result: &&v1::TargetResult| result.outcome() == v1::Outcome::Cancelled;
-            let result =
-                there.filter(|result| has_succeeded(result) || was_passed_over(result)).or(find(None)).or(there);
+            let was_passed_over =
+                |result: &&v1::TargetResult| result.outcome() == v1::Outcome::Cancelled;
+            let result = there
+                .filter(|result| has_succeeded(result) || was_passed_over(result))
+                .or(find(None))
+                .or(there);
             let Some(result) = result else {
-                let effect =
-                    if is_indeterminate(target(plan, step, at)) { ClusterEffect::Unknown } else { ClusterEffect::None };
+                let effect = if is_indeterminate(target(plan, step, at)) {
+                    ClusterEffect::Unknown
+                } else {
+                    ClusterEffect::None
+                };
                 return WorkResult { is_reached: false, effect };
             };
             let is_late = plan.options.require_ready && is_not_ready(result.readiness());
-            let work_result = WorkResult::of(result.outcome(), result.change(), result.error.as_ref());
+            let work_result =
+                WorkResult::of(result.outcome(), result.change(), result.error.as_ref());
             WorkResult { is_reached: has_succeeded(&result) && !is_late, ..work_result }
         };
         if let Some(of_adapter) = find(None) {
@@ -80,7 +95,10 @@ impl ClusterStateCollector {
         if plan.rolls_back() {
             self.revertible.insert(ix, work_results.collect());
         } else {
-            step.clusters().iter().zip(work_results).for_each(|(&at, work_result)| self.add(at, work_result));
+            step.clusters()
+                .iter()
+                .zip(work_results)
+                .for_each(|(&at, work_result)| self.add(at, work_result));
         }
     }
 
@@ -93,7 +111,8 @@ impl ClusterStateCollector {
         }
     }
 
-    /// Takes the results of reverting a step. On those of the `changed` targets that have none, there was nothing to revert.
+    /// Takes the results of reverting a step. On those of the `changed` targets that have none,
+    /// there was nothing to revert.
     pub(super) fn step_reverted(
         &mut self,
         plan: &Plan,
@@ -103,12 +122,15 @@ impl ClusterStateCollector {
         is_of_rollout: bool,
     ) {
         let step = &plan.steps[ix];
-        for (&at, work_result) in step.clusters().iter().zip(self.revertible.get_mut(&ix).into_iter().flatten()) {
+        for (&at, work_result) in
+            step.clusters().iter().zip(self.revertible.get_mut(&ix).into_iter().flatten())
+        {
             let target = target(plan, step, at);
             let result = results.and_then(|results| results.get(&target));
             // What a hook did stays, and does not keep a cluster from counting as rolled back.
             let is_of_hook = step.is_hook() && work_result.effect == ClusterEffect::Changed;
-            // Nor does a new object that is kept. A rollout would otherwise wait for ever for it to go.
+            // Nor does a new object that is kept. A rollout would otherwise wait for ever for it to
+            // go.
             if is_of_rollout && result.is_some_and(|result| result.kept.is_some()) {
                 *work_result = WorkResult { is_reached: false, effect: ClusterEffect::Reverted };
             } else if result.is_some() || changed.binary_search(&target).is_ok() || is_of_hook {
@@ -123,10 +145,15 @@ impl ClusterStateCollector {
         plan: &Plan,
         more: impl Iterator<Item = (ClusterIx, WorkResult)>,
     ) -> Clusters<Option<WorkResult>> {
-        let mut all =
-            Self { revertible: HashMap::new(), settled: self.settled.clone(), adapter_calls: Clusters::new() };
-        let revertible =
-            self.revertible.iter().flat_map(|(ix, work_results)| plan.steps[*ix].clusters().iter().zip(work_results));
+        let mut all = Self {
+            revertible: HashMap::new(),
+            settled: self.settled.clone(),
+            adapter_calls: Clusters::new(),
+        };
+        let revertible = self
+            .revertible
+            .iter()
+            .flat_map(|(ix, work_results)| plan.steps[*ix].clusters().iter().zip(work_results));
         revertible
             .map(|(at, work_result)| (*at, *work_result))
             .chain(more)
@@ -134,8 +161,8 @@ impl ClusterStateCollector {
         all.settled
     }
 
-    /// Returns the state of the run, and those of its clusters. On those that are `not_ready`, a rollback has not brought the former
-    /// version back to work.
+    /// Returns the state of the run, and those of its clusters. On those that are `not_ready`, a
+    /// rollback has not brought the former version back to work.
     pub(super) fn decide(
         plan: &Plan,
         work_results: &Clusters<Option<WorkResult>>,
@@ -154,7 +181,8 @@ impl ClusterStateCollector {
         if clusters.iter().map(Message::encoded_len).sum::<usize>() > MAX_STATES {
             let mut counts = HashMap::<i32, usize>::new();
             clusters.iter().for_each(|cluster| *counts.entry(cluster.state).or_default() += 1);
-            clusters.sort_by_key(|cluster| (!cluster.not_ready_after_rollback, counts[&cluster.state]));
+            clusters
+                .sort_by_key(|cluster| (!cluster.not_ready_after_rollback, counts[&cluster.state]));
             keep_within(&mut clusters, MAX_STATES);
         }
         (state::of_run(&work_results.raw, run), clusters)

@@ -15,7 +15,8 @@ use crate::{
     run::journal::fit::{MAX_LISTED, keep_within, listed, shorten},
 };
 
-/// Maximum size of the rows in a summary message, in bytes. Leaves room for the other fields of the last message.
+/// Maximum size of the rows in a summary message, in bytes. Leaves room for the other fields of the
+/// last message.
 const MAX_MESSAGE: usize = 1024 * 1024;
 /// Longest reason in a row of the summary, in bytes.
 const MAX_BECAUSE: usize = 2048;
@@ -48,7 +49,13 @@ pub(super) struct StepSummary {
 }
 
 impl StepSummary {
-    pub(super) fn new(plan: &Plan, step: &Step, result: &v1::StepResult, because: String, at: Duration) -> Self {
+    pub(super) fn new(
+        plan: &Plan,
+        step: &Step,
+        result: &v1::StepResult,
+        because: String,
+        at: Duration,
+    ) -> Self {
         let standings = result.targets.iter().map(v1::TargetResult::standing);
         Self {
             outcome: result.outcome(),
@@ -57,16 +64,22 @@ impl StepSummary {
             readiness: readiness(result),
             prerequisites: result.prerequisites.clone(),
             targets_failed: targets_failed(result),
-            standings: standings.filter(|standing| *standing != v1::Standing::Unspecified).collect(),
+            standings: standings
+                .filter(|standing| *standing != v1::Standing::Unspecified)
+                .collect(),
             warnings: result.targets.iter().map(|target| target.warnings.len()).sum(),
             at,
         }
     }
 }
 
-/// Returns the summary in as many messages as needed. `of_run` has the fields that do not come from the steps. They go into the
-/// last message, which has `complete` set.
-pub(super) fn summary(plan: &Plan, ended: &Steps<StepSummary>, of_run: v1::RunSummary) -> Vec<v1::RunSummary> {
+/// Returns the summary in as many messages as needed. `of_run` has the fields that do not come from
+/// the steps. They go into the last message, which has `complete` set.
+pub(super) fn summary(
+    plan: &Plan,
+    ended: &Steps<StepSummary>,
+    of_run: v1::RunSummary,
+) -> Vec<v1::RunSummary> {
     let mut messages = Vec::new();
     let mut rows = Vec::new();
     let mut size = 0;
@@ -89,7 +102,13 @@ pub(super) fn summary(plan: &Plan, ended: &Steps<StepSummary>, of_run: v1::RunSu
             let run_id = of_run.run_id.clone();
             let trace_id = of_run.trace_id.clone();
             let rows = std::mem::take(&mut rows);
-            messages.push(v1::RunSummary { run_id, trace_id, elapsed: of_run.elapsed, rows, ..Default::default() });
+            messages.push(v1::RunSummary {
+                run_id,
+                trace_id,
+                elapsed: of_run.elapsed,
+                rows,
+                ..Default::default()
+            });
             size = row.encoded_len();
         }
         rows.push(row);
@@ -98,7 +117,9 @@ pub(super) fn summary(plan: &Plan, ended: &Steps<StepSummary>, of_run: v1::RunSu
         rows,
         warnings: listed(&of_run.warnings, MAX_WARNINGS),
         counts: counted(ended.iter().map(|row| outcome_name(row.outcome))),
-        standings: counted(ended.iter().flat_map(|row| &row.standings).map(|standing| standing_name(*standing))),
+        standings: counted(
+            ended.iter().flat_map(|row| &row.standings).map(|standing| standing_name(*standing)),
+        ),
         critical_path: critical_path(plan, ended),
         not_ready: ended.iter().filter(|row| is_not_ready(row.readiness)).count() as u32,
         complete: true,
@@ -114,8 +135,8 @@ fn counted(names: impl Iterator<Item = &'static str>) -> HashMap<String, u32> {
     counts.into_iter().map(|(name, count)| (name.to_owned(), count)).collect()
 }
 
-/// Returns where a step was fulfilled: the clusters on which it succeeded, or the adapter's address, whichever clusters the adapter
-/// wrote to.
+/// Returns where a step was fulfilled: the clusters on which it succeeded, or the adapter's
+/// address, whichever clusters the adapter wrote to.
 fn fulfilled_by(plan: &Plan, step: &Step, result: &v1::StepResult) -> Vec<String> {
     match step.first() {
         Work::Adapter(adapter) if result.outcome() == v1::Outcome::Succeeded => {
@@ -123,7 +144,8 @@ fn fulfilled_by(plan: &Plan, step: &Step, result: &v1::StepResult) -> Vec<String
         }
         Work::Adapter(_) => Vec::new(),
         Work::Direct(_) | Work::Hook(_) => {
-            let succeeded = result.targets.iter().filter(|target| target.outcome() == v1::Outcome::Succeeded);
+            let succeeded =
+                result.targets.iter().filter(|target| target.outcome() == v1::Outcome::Succeeded);
             let clusters = succeeded.filter_map(|target| match &target.target {
                 Some(v1::target_result::Target::Cluster(cluster)) => Some(cluster.clone()),
                 _ => None,
@@ -135,12 +157,14 @@ fn fulfilled_by(plan: &Plan, step: &Step, result: &v1::StepResult) -> Vec<String
 
 /// Returns the targets on which a step was tried and did not succeed.
 fn targets_failed(result: &v1::StepResult) -> Vec<String> {
-    let failed =
-        |target: &&v1::TargetResult| matches!(target.outcome(), v1::Outcome::Failed | v1::Outcome::Indeterminate);
+    let failed = |target: &&v1::TargetResult| {
+        matches!(target.outcome(), v1::Outcome::Failed | v1::Outcome::Indeterminate)
+    };
     let name = |target: &v1::TargetResult| match &target.target {
-        Some(v1::target_result::Target::Cluster(name) | v1::target_result::Target::AdapterAddress(name)) => {
-            Some(name.clone())
-        }
+        Some(
+            v1::target_result::Target::Cluster(name)
+            | v1::target_result::Target::AdapterAddress(name),
+        ) => Some(name.clone()),
         None => None,
     };
     result.targets.iter().filter(failed).filter_map(name).collect()
@@ -158,10 +182,11 @@ fn readiness(result: &v1::StepResult) -> v1::Readiness {
     result.targets.iter().map(v1::TargetResult::readiness).max_by_key(rank).unwrap_or_default()
 }
 
-/// Returns the chain of steps that took longest: starts at the step that ended last, and follows from each step the one that it
-/// waited for last.
+/// Returns the chain of steps that took longest: starts at the step that ended last, and follows
+/// from each step the one that it waited for last.
 fn critical_path(plan: &Plan, ended: &Steps<StepSummary>) -> Vec<String> {
-    let latest = |steps: &mut dyn Iterator<Item = StepIx>| steps.max_by_key(|ix| (ended[*ix].at, *ix));
+    let latest =
+        |steps: &mut dyn Iterator<Item = StepIx>| steps.max_by_key(|ix| (ended[*ix].at, *ix));
     let mut chain = Vec::new();
     let mut next = latest(&mut plan.steps.keys());
     while let Some(ix) = next {
@@ -180,7 +205,8 @@ fn critical_path(plan: &Plan, ended: &Steps<StepSummary>) -> Vec<String> {
     chain
 }
 
-/// Returns the prerequisites that fit into a row of the summary, with short messages. If there are too many, failures come first.
+/// Returns the prerequisites that fit into a row of the summary, with short messages. If there are
+/// too many, failures come first.
 fn briefly_needed(needs: &[v1::PrerequisiteResult]) -> Vec<v1::PrerequisiteResult> {
     let mut needs = needs.to_vec();
     needs.iter_mut().for_each(|need| shorten(&mut need.error, MAX_BECAUSE));

@@ -1,4 +1,5 @@
-//! Log lines and spans for the results of targets and steps. All texts come from results, in which secrets are masked already.
+//! Log lines and spans for the results of targets and steps. All texts come from results, in which
+//! secrets are masked already.
 
 use std::{
     collections::HashMap,
@@ -35,17 +36,19 @@ pub(super) struct Problem {
 }
 
 impl Problem {
-    /// Returns what has failed in a result. An object that is not ready counts if it `must_be_ready`. A difference that a comparison
-    /// finds is no failure, and neither is what a dry run cannot determine.
+    /// Returns what has failed in a result. An object that is not ready counts if it
+    /// `must_be_ready`. A difference that a comparison finds is no failure, and neither is what a
+    /// dry run cannot determine.
     pub(super) fn of(plan: &Plan, result: &v1::TargetResult, must_be_ready: bool) -> Option<Self> {
         let of = |error: &v1::Failure| (error.reason.clone(), error.message.clone());
         let (reason, message) = match result.outcome() {
             v1::Outcome::Failed if plan.compares => of(result.would_fail.as_ref()?),
             v1::Outcome::Indeterminate if plan.dry_run && !plan.compares => return None,
             v1::Outcome::Failed | v1::Outcome::Indeterminate => of(result.error.as_ref()?),
-            v1::Outcome::Succeeded if must_be_ready && is_not_ready(result.readiness()) => {
-                (Reason::NotReady.as_str().into(), result.warnings.last().cloned().unwrap_or_default())
-            }
+            v1::Outcome::Succeeded if must_be_ready && is_not_ready(result.readiness()) => (
+                Reason::NotReady.as_str().into(),
+                result.warnings.last().cloned().unwrap_or_default(),
+            ),
             _ => return None,
         };
         Some(Self { reason, message, target: result.target.clone() })
@@ -89,7 +92,13 @@ impl Problem {
     }
 
     /// Logs a warning (case 324). `what` describes the event.
-    pub(super) fn log(&self, run_id: &str, step: &Step, result: &v1::TargetResult, what: &'static str) {
+    pub(super) fn log(
+        &self,
+        run_id: &str,
+        step: &Step,
+        result: &v1::TargetResult,
+        what: &'static str,
+    ) {
         let (cluster, adapter) = self.place();
         tracing::warn!(
             { attributes::RUN_ID } = run_id,
@@ -108,7 +117,10 @@ impl Problem {
 
 /// Counts a step that has this outcome now.
 pub(super) fn count(step: &Step, outcome: v1::Outcome) {
-    metrics::step_ended(outcome_name(outcome), if step.route() == v1::Route::Adapter { "adapter" } else { "direct" });
+    metrics::step_ended(
+        outcome_name(outcome),
+        if step.route() == v1::Route::Adapter { "adapter" } else { "direct" },
+    );
 }
 
 /// Creates a span about an object, with the fields that [`Problem::mark`] sets.
@@ -148,7 +160,8 @@ impl Spans {
         Self { plan, names: OnceLock::new(), roots: HashMap::new(), first: None }
     }
 
-    /// Returns the name of a step's component, with as much of kind and namespace as tells it from the others.
+    /// Returns the name of a step's component, with as much of kind and namespace as tells it from
+    /// the others.
     fn name(&self, step: &Step) -> String {
         let keys = |v1::Component { name, kind, .. }: &v1::Component| {
             [(name.clone(), None), (name.clone(), Some(kind.clone()))]
@@ -165,29 +178,47 @@ impl Spans {
         let v1::Component { name, kind, .. } = &step.component;
         match (keys(&step.component).map(|key| names[&key]), step.first().object_or_hook()) {
             ([1, _], _) => name.clone(),
-            ([_, same], Some(object)) if same > 1 => format!("{}/{name} ({kind})", self.plan.namespace_of(object)),
+            ([_, same], Some(object)) if same > 1 => {
+                format!("{}/{name} ({kind})", self.plan.namespace_of(object))
+            }
             _ => format!("{name} ({kind})"),
         }
     }
 
     /// Creates the span of a step.
     pub(super) fn of_step(&self, step: &Step) -> Span {
-        let span = span!("step", format!("step {}", self.name(step)), step.component.name, step.component.kind);
+        let span = span!(
+            "step",
+            format!("step {}", self.name(step)),
+            step.component.name,
+            step.component.kind
+        );
         span.record(attributes::STEP_ID, &step.id);
         span
     }
 
     /// Creates the span for work on one target during a rollback. `verb` says which.
-    pub(super) fn of_rollback(&self, verb: &str, step: &Step, target: plan::target::Target, because: &str) -> Span {
+    pub(super) fn of_rollback(
+        &self,
+        verb: &str,
+        step: &Step,
+        target: plan::target::Target,
+        because: &str,
+    ) -> Span {
         let (Target::Cluster(on) | Target::AdapterAddress(on)) = super::named(&self.plan, target);
-        let span =
-            span!("rollback", format!("{verb} {} on {on}", self.name(step)), step.component.name, step.component.kind);
+        let span = span!(
+            "rollback",
+            format!("{verb} {} on {on}", self.name(step)),
+            step.component.name,
+            step.component.kind
+        );
         span.record(attributes::STEP_ID, &step.id).record(attributes::BECAUSE, because);
         span.record(attributes::CLUSTER, target.cluster().map(|_| on));
         span
     }
 
-    /// Notes that a step has failed on a target. The step's span names only one target, so each of several gets a span below it.
+    /// Notes that a step has failed on a target. The step's span names only one target, so each of
+    /// several gets a span below it.
     pub(super) fn failed(&mut self, ix: StepIx, span: &Span, problem: &Problem) {
         if span.is_disabled() {
             return;
@@ -200,7 +231,8 @@ impl Spans {
         self.note(&name, problem);
         if step.clusters().len() > 1 {
             let shown = format!("{name} on {}: {}", problem.place_name(), problem.reason);
-            let below = span.in_scope(|| span!("failure", shown, step.component.name, step.component.kind));
+            let below =
+                span.in_scope(|| span!("failure", shown, step.component.name, step.component.kind));
             problem.mark(below.record(attributes::STEP_ID, &step.id), "");
         }
     }
@@ -227,16 +259,26 @@ impl Spans {
         span.record(attributes::OUTCOME, outcome_name(outcome));
         match problem {
             Some(problem) => problem.mark(span, because),
-            None => _ = span.record(attributes::BECAUSE, attributes::non_empty(&capped(because, LONGEST))),
+            None => {
+                _ = span
+                    .record(attributes::BECAUSE, attributes::non_empty(&capped(because, LONGEST)))
+            }
         }
         if outcome != v1::Outcome::Succeeded {
             self.roots.extend(telemetry::place_of(span).map(|place| (ix, place)));
         }
     }
 
-    /// Records an empty span for a step that was not attempted, with a link to the step because of which it was withheld (case 325).
-    /// These are no events of the run's span, since a span can have only 128.
-    pub(super) fn not_attempted(&mut self, ix: StepIx, outcome: v1::Outcome, because: &str, root: Option<StepIx>) {
+    /// Records an empty span for a step that was not attempted, with a link to the step because of
+    /// which it was withheld (case 325). These are no events of the run's span, since a span can
+    /// have only 128.
+    pub(super) fn not_attempted(
+        &mut self,
+        ix: StepIx,
+        outcome: v1::Outcome,
+        because: &str,
+        root: Option<StepIx>,
+    ) {
         let span = self.of_step(&self.plan.steps[ix]);
         if let Some(place) = root.and_then(|root| self.roots.get(&root)) {
             place.link(&span);
@@ -245,23 +287,35 @@ impl Spans {
         span.in_scope(|| ());
     }
 
-    /// Records a left-over that should have been deleted and was not. Only an attempt that has failed gets a span.
+    /// Records a left-over that should have been deleted and was not. Only an attempt that has
+    /// failed gets a span.
     pub(super) fn left_over(&mut self, LeftOver { cluster, object, fate, .. }: &LeftOver) {
         let LeftOverResult::Failed(outcome, failure) = fate else { return };
         let problem = Problem::on_cluster(&self.plan.clusters[*cluster], failure);
         let name = format!("prune {} ({})", object.name, object.kind);
         if *outcome != v1::Outcome::Cancelled {
-            problem.mark(&span!("prune", format!("{name} on {}", problem.place_name()), object.name, object.kind), "");
+            problem.mark(
+                &span!(
+                    "prune",
+                    format!("{name} on {}", problem.place_name()),
+                    object.name,
+                    object.kind
+                ),
+                "",
+            );
         }
         self.note(&name, &problem);
     }
 
-    /// Records in the run's span, which is the current one, why the run has not succeeded. A cancel by its caller is no error.
+    /// Records in the run's span, which is the current one, why the run has not succeeded. A cancel
+    /// by its caller is no error.
     pub(super) fn run_ended(&self, verdict: v1::Verdict, stop: Option<(v1::CancelledBy, &str)>) {
         let span = Span::current();
         span.record(attributes::BECAUSE, stop.map(|(_, reason)| reason));
-        let first =
-            self.first.as_ref().filter(|(problem, _)| stop.is_none() || problem.reason != Reason::Cancelled.as_str());
+        let first = self
+            .first
+            .as_ref()
+            .filter(|(problem, _)| stop.is_none() || problem.reason != Reason::Cancelled.as_str());
         let (reason, text) = match (first, stop) {
             _ if verdict == v1::Verdict::Succeeded => return,
             (Some((problem, text)), _) => (problem.reason.as_str(), text.as_str()),

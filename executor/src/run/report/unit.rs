@@ -44,11 +44,18 @@ pub(crate) struct UnitEnd {
 }
 
 impl UnitEnd {
-    pub(super) fn into_results(mut self, plan: &Plan, step: StepIx, target: Target, outcome: v1::Outcome) -> Results {
+    pub(super) fn into_results(
+        mut self,
+        plan: &Plan,
+        step: StepIx,
+        target: Target,
+        outcome: v1::Outcome,
+    ) -> Results {
         let mut own = target_result(plan, step, target, outcome);
         let checked = std::mem::take(&mut self.checked);
         self.fill(&mut own);
-        let checked = checked.into_iter().map(|seen| (Some(seen.cluster), of_checked(plan, step, seen)));
+        let checked =
+            checked.into_iter().map(|seen| (Some(seen.cluster), of_checked(plan, step, seen)));
         std::iter::once((target.cluster(), own)).chain(checked).collect()
     }
 
@@ -80,7 +87,12 @@ fn of_checked(plan: &Plan, step: StepIx, seen: ClusterCheckResult) -> v1::Target
         error: seen.failure.as_ref().map(failure),
         object: seen.object.map(object),
         kept: seen.kept.as_deref().map(kept_object),
-        evidence: if seen.failure.is_none() { v1::Evidence::Read } else { v1::Evidence::Unspecified }.into(),
+        evidence: if seen.failure.is_none() {
+            v1::Evidence::Read
+        } else {
+            v1::Evidence::Unspecified
+        }
+        .into(),
         ..target_result(plan, step, Target::Cluster(seen.cluster), seen.outcome.into())
     };
     set_readiness(&mut result, seen.readiness);
@@ -142,7 +154,8 @@ pub(crate) fn object_status(status: ObjectStatus) -> v1::ObjectStatus {
     const MANAGERS: usize = 5;
     const FIELDS: usize = 10;
     let change = |(owner, mut fields): (FieldOwner, Vec<String>)| {
-        let fields_left_out = u32::try_from(fields.len().saturating_sub(FIELDS)).unwrap_or(u32::MAX);
+        let fields_left_out =
+            u32::try_from(fields.len().saturating_sub(FIELDS)).unwrap_or(u32::MAX);
         fields.truncate(FIELDS);
         v1::ForeignChange { owner: Some(field_owner(owner)), fields, fields_left_out }
     };

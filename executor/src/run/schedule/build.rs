@@ -10,8 +10,9 @@ use crate::plan::{
 };
 
 impl Schedule {
-    /// Creates a schedule of `nodes`, which come in an order that respects their edges. `lanes` holds for each target
-    /// the bound of writes in flight, and the time a unit may take from its first start to its end.
+    /// Creates a schedule of `nodes`, which come in an order that respects their edges. `lanes`
+    /// holds for each target the bound of writes in flight, and the time a unit may take from its
+    /// first start to its end.
     pub(crate) fn new(mode: RunMode, nodes: &[Node], lanes: &Targets<(usize, Duration)>) -> Self {
         let mut schedule = Self::without_edges(mode, nodes, lanes);
         for (later, node) in numbered(nodes) {
@@ -19,7 +20,9 @@ impl Schedule {
             let step = &mut schedule.steps[later];
             if mode == RunMode::Execute {
                 step.waits = needed().count() as u32;
-                node.depends_on.iter().for_each(|&earlier| schedule.steps[earlier].dependents.push(later));
+                node.depends_on
+                    .iter()
+                    .for_each(|&earlier| schedule.steps[earlier].dependents.push(later));
                 node.uses.iter().for_each(|&earlier| schedule.steps[earlier].users.push(later));
             } else {
                 step.depends_on = needed().collect();
@@ -30,15 +33,22 @@ impl Schedule {
                 }
             }
             let crosses = |one, other| !node.is_ordered_by_cluster || involves_adapter(one, other);
-            node.runs_after.iter().for_each(|&earlier| schedule.follow(earlier, later, Edge::End, crosses));
-            node.after_write.iter().for_each(|&earlier| schedule.follow(earlier, later, Edge::Write, crosses));
+            node.runs_after
+                .iter()
+                .for_each(|&earlier| schedule.follow(earlier, later, Edge::End, crosses));
+            node.after_write
+                .iter()
+                .for_each(|&earlier| schedule.follow(earlier, later, Edge::Write, crosses));
         }
-        schedule
-            .ranked(numbered(nodes).rev().flat_map(|(later, node)| before(node).map(move |earlier| (earlier, later))))
+        schedule.ranked(
+            numbered(nodes)
+                .rev()
+                .flat_map(|(later, node)| before(node).map(move |earlier| (earlier, later))),
+        )
     }
 
-    /// Creates a schedule that goes through the same nodes in the inverse order: what depends on a step, or uses it, comes before it.
-    /// No cluster waits for another, and nothing is prepared.
+    /// Creates a schedule that goes through the same nodes in the inverse order: what depends on a
+    /// step, or uses it, comes before it. No cluster waits for another, and nothing is prepared.
     pub(crate) fn inverse(nodes: &[Node], lanes: &Targets<(usize, Duration)>) -> Self {
         let mut schedule = Self::without_edges(RunMode::Execute, nodes, lanes);
         schedule.steps.iter_mut().for_each(|step| step.is_prepared = false);
@@ -121,9 +131,15 @@ impl Schedule {
         }
     }
 
-    /// Makes each unit of `later` wait for that of `earlier` on the same target. If there is none, it waits for those on the targets
-    /// that `crosses` accepts beside its own.
-    fn follow(&mut self, earlier: StepIx, later: StepIx, edge: Edge, crosses: impl Fn(Target, Target) -> bool) {
+    /// Makes each unit of `later` wait for that of `earlier` on the same target. If there is none,
+    /// it waits for those on the targets that `crosses` accepts beside its own.
+    fn follow(
+        &mut self,
+        earlier: StepIx,
+        later: StepIx,
+        edge: Edge,
+        crosses: impl Fn(Target, Target) -> bool,
+    ) {
         let earlier = self.steps[earlier].units.clone();
         let units = &mut self.units;
         for follower in self.steps[later].units.clone() {
@@ -139,19 +155,24 @@ impl Schedule {
         }
     }
 
-    /// Sets heights and phases. `edges` lead from the earlier to the later step, and those from a step come before those to it.
+    /// Sets heights and phases. `edges` lead from the earlier to the later step, and those from a
+    /// step come before those to it.
     ///
-    /// A step moves up to the earliest phase of what waits for it, so phases and edges never wait for each other.
+    /// A step moves up to the earliest phase of what waits for it, so phases and edges never wait
+    /// for each other.
     fn ranked(mut self, edges: impl Iterator<Item = (StepIx, StepIx)>) -> Self {
         let mut latest: Steps<_> = self.steps.iter().map(|step| step.phase).collect();
         for (earlier, later) in edges {
-            self.steps[earlier].height = self.steps[earlier].height.max(self.steps[later].height + 1);
+            self.steps[earlier].height =
+                self.steps[earlier].height.max(self.steps[later].height + 1);
             latest[earlier] = latest[earlier].into_iter().chain(latest[later]).min();
         }
         for (step, latest) in self.steps.iter_mut().zip(latest) {
             step.phase = step.phase.and(latest);
             let Some(phase) = step.phase else { continue };
-            step.units.clone().for_each(|unit| self.lanes[self.units[unit as usize].target].phases.add(phase, unit));
+            step.units.clone().for_each(|unit| {
+                self.lanes[self.units[unit as usize].target].phases.add(phase, unit)
+            });
         }
         for lane in self.lanes.clusters.iter().chain(&self.lanes.adapters) {
             lane.phases.waiting().for_each(|unit| self.units[unit as usize].waits += 1);
@@ -170,5 +191,8 @@ fn numbered(nodes: &[Node]) -> impl DoubleEndedIterator<Item = (StepIx, &Node)> 
 
 /// Returns all steps that a node waits for, first those that it depends on or uses.
 fn before(node: &Node) -> impl Iterator<Item = StepIx> {
-    [&node.depends_on, &node.uses, &node.runs_after, &node.after_write].into_iter().flatten().copied()
+    [&node.depends_on, &node.uses, &node.runs_after, &node.after_write]
+        .into_iter()
+        .flatten()
+        .copied()
 }

@@ -3,7 +3,8 @@
 use super::*;
 use crate::plan::{Node, target::ClusterIx};
 
-/// Layers of ten steps. Each step depends on three steps of the previous layer and has two clusters.
+/// Layers of ten steps. Each step depends on three steps of the previous layer and has two
+/// clusters.
 const STEPS: u32 = 2_000;
 const CLUSTERS: [Target; 2] = [Target::Cluster(ClusterIx(0)), Target::Cluster(ClusterIx(1))];
 
@@ -17,7 +18,11 @@ fn layered() -> Vec<Node> {
         _ => (0..3).map(|k| StepIx(number / 10 * 10 - 10 + (number + k * 3) % 10)).collect(),
     };
     (0..STEPS)
-        .map(|number| Node { targets: CLUSTERS.to_vec(), depends_on: before(number), ..Node::default() })
+        .map(|number| Node {
+            targets: CLUSTERS.to_vec(),
+            depends_on: before(number),
+            ..Node::default()
+        })
         .collect()
 }
 

@@ -27,8 +27,8 @@ impl Phases {
         self.0.values().skip(1).flat_map(|members| members.units.iter().copied())
     }
 
-    /// Records that a unit has ended, and returns the units whose phase begins now. A unit that is withheld or cancelled may end
-    /// before its phase has begun.
+    /// Records that a unit has ended, and returns the units whose phase begins now. A unit that is
+    /// withheld or cancelled may end before its phase has begun.
     pub(super) fn ended(&mut self, phase: DeletionPhase) -> Vec<u32> {
         let Some(members) = self.0.get_mut(&phase) else { return Vec::new() };
         members.open -= 1;

@@ -86,7 +86,11 @@ fn end(step: u32, target: Target, end: AttemptOutcome) -> ScheduleEvent {
 }
 
 fn again(after: Option<Duration>, lost: bool) -> AttemptOutcome {
-    AttemptOutcome::Again { after, retry_policy: RetryPolicy { budget: Duration::from_secs(30), tries: 3 }, lost }
+    AttemptOutcome::Again {
+        after,
+        retry_policy: RetryPolicy { budget: Duration::from_secs(30), tries: 3 },
+        lost,
+    }
 }
 
 #[test]
@@ -98,10 +102,14 @@ fn empty_plan_finishes_at_once() {
 #[test]
 fn dependent_starts_when_its_dependency_succeeded_on_every_cluster() {
     let now = Instant::now();
-    let mut schedule = schedule(&[node(&[EAST, WEST], &[], &[]), node(&[EAST, WEST], &[0], &[])], 8);
+    let mut schedule =
+        schedule(&[node(&[EAST, WEST], &[], &[]), node(&[EAST, WEST], &[0], &[])], 8);
     assert_eq!(started(&schedule.handle(ScheduleEvent::Begin, now)), [(0, 0), (0, 1)]);
     assert_eq!(started(&schedule.handle(end(0, EAST, AttemptOutcome::Succeeded), now)), []);
-    assert_eq!(started(&schedule.handle(end(0, WEST, AttemptOutcome::Succeeded), now)), [(1, 0), (1, 1)]);
+    assert_eq!(
+        started(&schedule.handle(end(0, WEST, AttemptOutcome::Succeeded), now)),
+        [(1, 0), (1, 1)]
+    );
 }
 
 #[test]
@@ -110,10 +118,17 @@ fn target_is_busy_while_something_is_in_flight_and_full_at_its_limit() {
     let alone = || node(&[EAST], &[], &[]);
     let mut schedule = schedule(&[alone(), alone(), alone()], 2);
     let _ = schedule.handle(ScheduleEvent::Begin, now);
-    let state =
-        |schedule: &Schedule, target| (schedule.limit(target), schedule.is_busy(target), schedule.is_full(target));
-    assert_eq!((state(&schedule, EAST), state(&schedule, WEST)), ((2, true, true), (2, false, false)));
-    assert_eq!(started(&schedule.handle(ScheduleEvent::Limit { target: EAST, limit: 4 }, now)), [(2, 0)]);
+    let state = |schedule: &Schedule, target| {
+        (schedule.limit(target), schedule.is_busy(target), schedule.is_full(target))
+    };
+    assert_eq!(
+        (state(&schedule, EAST), state(&schedule, WEST)),
+        ((2, true, true), (2, false, false))
+    );
+    assert_eq!(
+        started(&schedule.handle(ScheduleEvent::Limit { target: EAST, limit: 4 }, now)),
+        [(2, 0)]
+    );
     assert_eq!(state(&schedule, EAST), (4, true, false));
     (0..3).for_each(|step| drop(schedule.handle(end(step, EAST, AttemptOutcome::Succeeded), now)));
     assert_eq!(state(&schedule, EAST), (4, false, false));
@@ -122,10 +137,12 @@ fn target_is_busy_while_something_is_in_flight_and_full_at_its_limit() {
 #[test]
 fn later_steps_see_how_an_earlier_one_stands_on_their_own_cluster() {
     let now = Instant::now();
-    let mut schedule = schedule(&[node(&[EAST, WEST], &[], &[]), node(&[EAST, WEST], &[], &[0])], 8);
+    let mut schedule =
+        schedule(&[node(&[EAST, WEST], &[], &[]), node(&[EAST, WEST], &[], &[0])], 8);
     let _ = schedule.handle(ScheduleEvent::Begin, now);
     let _ = schedule.handle(end(0, WEST, AttemptOutcome::Failed), now);
-    let predecessor_state = |schedule: &Schedule, target| schedule.predecessor_state(StepIx(0), target);
+    let predecessor_state =
+        |schedule: &Schedule, target| schedule.predecessor_state(StepIx(0), target);
     assert_eq!(
         (predecessor_state(&schedule, EAST), predecessor_state(&schedule, WEST)),
         (PredecessorState::Sound, PredecessorState::Failed)
@@ -137,18 +154,24 @@ fn later_steps_see_how_an_earlier_one_stands_on_their_own_cluster() {
     );
 }
 
-/// An attempt gets half of the remaining time, so that another one can follow, or all of it if half is too short for an attempt.
+/// An attempt gets half of the remaining time, so that another one can follow, or all of it if half
+/// is too short for an attempt.
 #[test]
 fn attempt_leaves_time_for_another_one_unless_there_is_too_little() {
     let now = Instant::now();
     let deadlines = |commands: &[Command]| {
         commands.iter().find_map(|command| match command {
-            Command::Start { response_deadline, deadline, .. } => Some((*response_deadline - now, *deadline - now)),
+            Command::Start { response_deadline, deadline, .. } => {
+                Some((*response_deadline - now, *deadline - now))
+            }
             _ => None,
         })
     };
     let mut schedule = schedule(&[node(&[EAST], &[], &[])], 1);
-    assert_eq!(deadlines(&schedule.handle(ScheduleEvent::Begin, now)), Some((TIMEOUT / 2, TIMEOUT)));
+    assert_eq!(
+        deadlines(&schedule.handle(ScheduleEvent::Begin, now)),
+        Some((TIMEOUT / 2, TIMEOUT))
+    );
     let _ = schedule.handle(end(0, EAST, again(Some(Duration::ZERO), false)), now);
     let late = now + TIMEOUT * 13 / 16;
     let woken = schedule.handle(ScheduleEvent::Woken { step: StepIx(0), target: EAST }, late);
@@ -158,7 +181,8 @@ fn attempt_leaves_time_for_another_one_unless_there_is_too_little() {
 #[test]
 fn undeclared_order_holds_cluster_by_cluster() {
     let now = Instant::now();
-    let mut schedule = schedule(&[node(&[EAST, WEST], &[], &[]), node(&[EAST, WEST], &[], &[0])], 8);
+    let mut schedule =
+        schedule(&[node(&[EAST, WEST], &[], &[]), node(&[EAST, WEST], &[], &[0])], 8);
     let _ = schedule.handle(ScheduleEvent::Begin, now);
     assert_eq!(started(&schedule.handle(end(0, EAST, AttemptOutcome::Succeeded), now)), [(1, 0)]);
 }
@@ -174,10 +198,12 @@ fn undeclared_order_never_withholds() {
 /// Case 252: a unit that is retried does not run out of time behind more urgent ones.
 #[test]
 fn who_was_throttled_is_tried_before_what_is_new() {
-    // a; b; c; d; e -> b; f -> e. With room for one, a waits beside e, which has a longer chain behind it.
+    // a; b; c; d; e -> b; f -> e. With room for one, a waits beside e, which has a longer chain
+    // behind it.
     let now = Instant::now();
     let alone = || node(&[EAST], &[], &[]);
-    let nodes = [alone(), alone(), alone(), alone(), node(&[EAST], &[1], &[]), node(&[EAST], &[4], &[])];
+    let nodes =
+        [alone(), alone(), alone(), alone(), node(&[EAST], &[1], &[]), node(&[EAST], &[4], &[])];
     let mut schedule = schedule(&nodes, 8);
     let _ = schedule.handle(ScheduleEvent::Begin, now);
     let _ = schedule.handle(end(0, EAST, again(Some(Duration::ZERO), false)), now);
@@ -202,7 +228,10 @@ fn diamond_with_one_failure_withholds_at_once_and_names_the_root() {
     ];
     let mut schedule = schedule(&nodes, 8);
     let _ = schedule.handle(ScheduleEvent::Begin, now);
-    assert_eq!(started(&schedule.handle(end(0, EAST, AttemptOutcome::Succeeded), now)), [(1, 0), (2, 0)]);
+    assert_eq!(
+        started(&schedule.handle(end(0, EAST, AttemptOutcome::Succeeded), now)),
+        [(1, 0), (2, 0)]
+    );
     assert_eq!(
         settled(&schedule.handle(end(2, EAST, AttemptOutcome::Failed), now)),
         [
@@ -219,11 +248,18 @@ fn diamond_with_one_failure_withholds_at_once_and_names_the_root() {
 #[test]
 fn failure_on_one_cluster_withholds_on_every_cluster_and_the_step_goes_on_elsewhere() {
     let now = Instant::now();
-    let mut schedule = schedule(&[node(&[EAST, WEST], &[], &[]), node(&[EAST, WEST], &[0], &[])], 8);
+    let mut schedule =
+        schedule(&[node(&[EAST, WEST], &[], &[]), node(&[EAST, WEST], &[0], &[])], 8);
     let _ = schedule.handle(ScheduleEvent::Begin, now);
     let withheld = StepOutcome::Withheld(Hold { by: StepIx(0), root: StepIx(0) });
-    assert_eq!(settled(&schedule.handle(end(0, EAST, AttemptOutcome::Failed), now)), [(1, withheld)]);
-    assert_eq!(settled(&schedule.handle(end(0, WEST, AttemptOutcome::Succeeded), now)), [(0, StepOutcome::Failed)]);
+    assert_eq!(
+        settled(&schedule.handle(end(0, EAST, AttemptOutcome::Failed), now)),
+        [(1, withheld)]
+    );
+    assert_eq!(
+        settled(&schedule.handle(end(0, WEST, AttemptOutcome::Succeeded), now)),
+        [(0, StepOutcome::Failed)]
+    );
 }
 
 /// D20: steps after a failing one are tried too, and are settled
@@ -261,9 +297,15 @@ fn what_is_not_ready_holds_back_its_dependents_and_counts_as_applied() {
     let _ = schedule.handle(ScheduleEvent::Begin, now);
     let commands = schedule.handle(end(0, EAST, AttemptOutcome::NotReady), now);
     let hold = Hold { by: StepIx(0), root: StepIx(0) };
-    assert_eq!((settled(&commands), started(&commands)), (vec![(1, StepOutcome::Withheld(hold))], vec![(2, 0)]));
+    assert_eq!(
+        (settled(&commands), started(&commands)),
+        (vec![(1, StepOutcome::Withheld(hold))], vec![(2, 0)])
+    );
     assert_eq!(schedule.predecessor_state(StepIx(0), EAST), PredecessorState::Sound);
-    assert_eq!(settled(&schedule.handle(end(0, WEST, AttemptOutcome::Succeeded), now)), [(0, StepOutcome::NotReady)]);
+    assert_eq!(
+        settled(&schedule.handle(end(0, WEST, AttemptOutcome::Succeeded), now)),
+        [(0, StepOutcome::NotReady)]
+    );
     assert_eq!(schedule.failed(), Some(StepIx(0)));
 }
 
@@ -285,7 +327,10 @@ fn run_that_stops_on_failure_starts_nothing_more_and_records_what_is_in_flight()
     assert!(commands.contains(&Command::Stop { failed: StepIx(0) }));
     assert_eq!((started(&commands), preparing(&commands)), (vec![], vec![]));
     let withheld = StepOutcome::Withheld(Hold { by: StepIx(0), root: StepIx(0) });
-    assert_eq!(settled(&commands), [(0, StepOutcome::Failed), (1, withheld), (3, StepOutcome::Cancelled)]);
+    assert_eq!(
+        settled(&commands),
+        [(0, StepOutcome::Failed), (1, withheld), (3, StepOutcome::Cancelled)]
+    );
     let last = schedule.handle(end(2, WEST, AttemptOutcome::Succeeded), now);
     assert_eq!(settled(&last), [(2, StepOutcome::Cancelled)]);
     assert_eq!(last.last(), Some(&Command::Finish));
@@ -296,7 +341,12 @@ fn run_that_stops_on_failure_starts_nothing_more_and_records_what_is_in_flight()
 fn inverse_schedule_begins_with_the_dependents() {
     // a; b -> a; c -> b; d, after a.
     let now = Instant::now();
-    let nodes = [node(&[EAST], &[], &[]), node(&[EAST], &[0], &[]), node(&[EAST], &[1], &[]), node(&[EAST], &[], &[0])];
+    let nodes = [
+        node(&[EAST], &[], &[]),
+        node(&[EAST], &[0], &[]),
+        node(&[EAST], &[1], &[]),
+        node(&[EAST], &[], &[0]),
+    ];
     let inverse = || Schedule::inverse(&nodes, &both((8, TIMEOUT)));
     let mut schedule = inverse();
     assert_eq!(started(&schedule.handle(ScheduleEvent::Begin, now)), [(2, 0), (3, 0)]);
@@ -307,9 +357,15 @@ fn inverse_schedule_begins_with_the_dependents() {
     let mut schedule = inverse();
     let _ = schedule.handle(ScheduleEvent::Begin, now);
     let commands = schedule.handle(end(2, EAST, AttemptOutcome::Failed), now);
-    assert!(commands.contains(&Command::Keep { step: StepIx(1), target: EAST, by: StepIx(2) }), "{commands:?}");
+    assert!(
+        commands.contains(&Command::Keep { step: StepIx(1), target: EAST, by: StepIx(2) }),
+        "{commands:?}"
+    );
     let commands = schedule.handle(end(3, EAST, AttemptOutcome::Succeeded), now);
-    assert!(commands.contains(&Command::Keep { step: StepIx(0), target: EAST, by: StepIx(1) }), "{commands:?}");
+    assert!(
+        commands.contains(&Command::Keep { step: StepIx(0), target: EAST, by: StepIx(1) }),
+        "{commands:?}"
+    );
     assert_eq!((started(&commands), commands.last()), (vec![], Some(&Command::Finish)));
 }
 
@@ -340,12 +396,18 @@ fn retry_ends_with_the_tries_or_the_budget() {
         assert!(matches!(commands[..], [Command::Pause { .. }]));
         let _ = schedule.handle(ScheduleEvent::Woken { step: StepIx(0), target: EAST }, now);
     }
-    assert_eq!(settled(&schedule.handle(end(0, EAST, again(None, false)), now)), [(0, StepOutcome::Failed)]);
+    assert_eq!(
+        settled(&schedule.handle(end(0, EAST, again(None, false)), now)),
+        [(0, StepOutcome::Failed)]
+    );
 
     let mut schedule = super::tests::schedule(&[node(&[EAST], &[], &[])], 1);
     let _ = schedule.handle(ScheduleEvent::Begin, now);
     let hour = Some(Duration::from_secs(3600));
-    assert_eq!(settled(&schedule.handle(end(0, EAST, again(hour, false)), now)), [(0, StepOutcome::Failed)]);
+    assert_eq!(
+        settled(&schedule.handle(end(0, EAST, again(hour, false)), now)),
+        [(0, StepOutcome::Failed)]
+    );
 }
 
 #[test]
@@ -375,7 +437,10 @@ fn unit_whose_time_went_by_while_it_waited_for_its_place_is_not_started_again() 
     let commands = schedule.handle(end(0, EAST, again(Some(Duration::from_secs(1)), false)), soon);
     assert_eq!(started(&commands), [(1, 0)]);
     // The other unit uses up the time of the first.
-    let _ = schedule.handle(ScheduleEvent::Woken { step: StepIx(0), target: EAST }, now + Duration::from_secs(2));
+    let _ = schedule.handle(
+        ScheduleEvent::Woken { step: StepIx(0), target: EAST },
+        now + Duration::from_secs(2),
+    );
     let commands = schedule.handle(end(1, EAST, AttemptOutcome::Succeeded), now + TIMEOUT);
     assert_eq!(settled(&commands), [(1, StepOutcome::Succeeded), (0, StepOutcome::Failed)]);
     assert_eq!(started(&commands), [(2, 0)]);
@@ -389,7 +454,9 @@ fn last_attempt_has_the_least_time_that_one_needs() {
     let retry_policy = RetryPolicy { budget: 2 * TIMEOUT, tries: 100 };
     let retry = |after| AttemptOutcome::Again { after, retry_policy, lost: false };
     let in_time = Some(TIMEOUT - least);
-    for (after, may) in [(in_time, true), (in_time.map(|after| after + Duration::from_millis(1)), false)] {
+    for (after, may) in
+        [(in_time, true), (in_time.map(|after| after + Duration::from_millis(1)), false)]
+    {
         let mut schedule = schedule(&[node(&[EAST], &[], &[])], 1);
         let _ = schedule.handle(ScheduleEvent::Begin, now);
         let commands = schedule.handle(end(0, EAST, retry(after)), now);
@@ -397,10 +464,15 @@ fn last_attempt_has_the_least_time_that_one_needs() {
         if may {
             let last = now + TIMEOUT - least;
             assert_eq!(
-                started(&schedule.handle(ScheduleEvent::Woken { step: StepIx(0), target: EAST }, last)),
+                started(
+                    &schedule.handle(ScheduleEvent::Woken { step: StepIx(0), target: EAST }, last)
+                ),
                 [(0, 0)]
             );
-            assert_eq!(settled(&schedule.handle(end(0, EAST, retry(None)), last)), [(0, StepOutcome::Failed)]);
+            assert_eq!(
+                settled(&schedule.handle(end(0, EAST, retry(None)), last)),
+                [(0, StepOutcome::Failed)]
+            );
         }
     }
     // With twice that time left, another attempt may follow.
@@ -410,7 +482,10 @@ fn last_attempt_has_the_least_time_that_one_needs() {
     let late = now + TIMEOUT - 2 * least;
     let woken = schedule.handle(ScheduleEvent::Woken { step: StepIx(0), target: EAST }, late);
     assert!(
-        matches!(woken[..], [Command::Start { response_deadline, .. }] if response_deadline == late + least),
+        matches!(
+            woken[..],
+            [Command::Start { response_deadline, .. }] if response_deadline == late + least,
+        ),
         "{woken:?}"
     );
 }
@@ -420,7 +495,10 @@ fn unit_that_was_tried_and_waits_for_its_place_has_failed_when_the_run_is_cancel
     let now = Instant::now();
     let mut schedule = schedule(&[node(&[EAST], &[], &[]), node(&[EAST], &[], &[])], 1);
     let _ = schedule.handle(ScheduleEvent::Begin, now);
-    assert_eq!(started(&schedule.handle(end(0, EAST, again(Some(Duration::ZERO), false)), now)), [(1, 0)]);
+    assert_eq!(
+        started(&schedule.handle(end(0, EAST, again(Some(Duration::ZERO), false)), now)),
+        [(1, 0)]
+    );
     let _ = schedule.handle(ScheduleEvent::Woken { step: StepIx(0), target: EAST }, now);
     assert_eq!(settled(&schedule.handle(ScheduleEvent::Cancel, now)), [(0, StepOutcome::Failed)]);
 }
@@ -430,8 +508,14 @@ fn pauses_double_and_differ_between_steps() {
     for (attempts, base) in [(1, 100), (2, 200), (3, 400), (6, 3_200), (7, 5_000), (100, 5_000)] {
         let base = Duration::from_millis(base);
         let pauses: BTreeSet<_> = (0..100).map(|step| backoff(StepIx(step), attempts)).collect();
-        assert!(pauses.iter().all(|pause| (base..base * 5 / 4).contains(pause)), "{attempts}: {pauses:?}");
-        assert!(pauses.len() > 50 && pauses.last() > Some(&(base * 6 / 5)), "{attempts}: {pauses:?}");
+        assert!(
+            pauses.iter().all(|pause| (base..base * 5 / 4).contains(pause)),
+            "{attempts}: {pauses:?}"
+        );
+        assert!(
+            pauses.len() > 50 && pauses.last() > Some(&(base * 6 / 5)),
+            "{attempts}: {pauses:?}"
+        );
     }
 }
 
@@ -440,20 +524,27 @@ fn trouble_of_one_kind_does_not_use_up_the_tries_of_another() {
     let now = Instant::now();
     let mut schedule = schedule(&[node(&[EAST], &[], &[])], 1);
     let retry_policy = RetryPolicy { budget: Duration::from_secs(30), tries: 100 };
-    let throttled = || AttemptOutcome::Again { after: None, retry_policy: retry_policy, lost: false };
+    let throttled =
+        || AttemptOutcome::Again { after: None, retry_policy: retry_policy, lost: false };
     let _ = schedule.handle(ScheduleEvent::Begin, now);
     for attempt in [throttled(), throttled(), throttled(), again(None, true), again(None, true)] {
         let commands = schedule.handle(end(0, EAST, attempt), now);
         assert!(matches!(commands[..], [Command::Pause { .. }]), "{commands:?}");
         let _ = schedule.handle(ScheduleEvent::Woken { step: StepIx(0), target: EAST }, now);
     }
-    assert_eq!(settled(&schedule.handle(end(0, EAST, again(None, true)), now)), [(0, StepOutcome::Indeterminate)]);
+    assert_eq!(
+        settled(&schedule.handle(end(0, EAST, again(None, true)), now)),
+        [(0, StepOutcome::Indeterminate)]
+    );
 
     let mut schedule = super::tests::schedule(&[node(&[EAST], &[], &[])], 1);
     let _ = schedule.handle(ScheduleEvent::Begin, now);
     let late = now + TIMEOUT - Duration::from_millis(50);
     // The step's timeout applies whatever the patience.
-    assert_eq!(settled(&schedule.handle(end(0, EAST, throttled()), late)), [(0, StepOutcome::Failed)]);
+    assert_eq!(
+        settled(&schedule.handle(end(0, EAST, throttled()), late)),
+        [(0, StepOutcome::Failed)]
+    );
 }
 
 #[test]
@@ -469,7 +560,10 @@ fn lost_response_makes_a_unit_that_is_given_up_indeterminate() {
 #[test]
 fn cancel_lets_writes_end_and_starts_nothing() {
     let now = Instant::now();
-    let mut schedule = schedule(&[node(&[EAST, WEST], &[], &[]), node(&[EAST], &[], &[]), node(&[EAST], &[0], &[])], 1);
+    let mut schedule = schedule(
+        &[node(&[EAST, WEST], &[], &[]), node(&[EAST], &[], &[]), node(&[EAST], &[0], &[])],
+        1,
+    );
     assert_eq!(started(&schedule.handle(ScheduleEvent::Begin, now)), [(0, 0), (0, 1)]);
     assert_eq!(
         settled(&schedule.handle(ScheduleEvent::Cancel, now)),
@@ -484,7 +578,8 @@ fn cancel_lets_writes_end_and_starts_nothing() {
 #[test]
 fn unit_is_prepared_when_nothing_holds_it_back_and_starts_after_that() {
     let now = Instant::now();
-    let mut schedule = schedule(&[node(&[EAST], &[], &[]), prepared_node(&[EAST, WEST], &[0], &[])], 8);
+    let mut schedule =
+        schedule(&[node(&[EAST], &[], &[]), prepared_node(&[EAST, WEST], &[0], &[])], 8);
     assert_eq!(preparing(&schedule.handle(ScheduleEvent::Begin, now)), []);
     let commands = schedule.handle(end(0, EAST, AttemptOutcome::Succeeded), now);
     assert_eq!((preparing(&commands), started(&commands)), (vec![(1, 0), (1, 1)], vec![]));
@@ -502,7 +597,10 @@ fn preparing_takes_no_place_and_none_of_the_steps_time() {
     let late = now + 10 * TIMEOUT;
     let commands = schedule.handle(prepared(0, EAST), late);
     assert!(
-        matches!(commands[..], [Command::Start { deadline, attempt: 1, .. }] if deadline == late + TIMEOUT),
+        matches!(
+            commands[..],
+            [Command::Start { deadline, attempt: 1, .. }] if deadline == late + TIMEOUT,
+        ),
         "{commands:?}"
     );
 }
@@ -523,7 +621,10 @@ fn cancelled_run_waits_until_preparations_are_over() {
     let nodes = [prepared_node(&[EAST, WEST], &[], &[]), prepared_node(&[EAST], &[0], &[])];
     let mut schedule = schedule(&nodes, 1);
     let _ = schedule.handle(ScheduleEvent::Begin, now);
-    assert_eq!(settled(&schedule.handle(ScheduleEvent::Cancel, now)), [(1, StepOutcome::Cancelled)]);
+    assert_eq!(
+        settled(&schedule.handle(ScheduleEvent::Cancel, now)),
+        [(1, StepOutcome::Cancelled)]
+    );
     assert_eq!(schedule.handle(prepared(0, EAST), now).len(), 1);
     let last = schedule.handle(prepared(0, WEST), now);
     assert_eq!(settled(&last), [(0, StepOutcome::Cancelled)]);
@@ -590,7 +691,10 @@ fn inverted(nodes: &[Node]) -> Vec<Node> {
 
 impl World {
     fn schedule(&self) -> Schedule {
-        let lanes = Targets { clusters: vec![(self.limit, TIMEOUT); 4].into(), adapters: Vec::new().into() };
+        let lanes = Targets {
+            clusters: vec![(self.limit, TIMEOUT); 4].into(),
+            adapters: Vec::new().into(),
+        };
         let schedule = match &self.of_inverse {
             Some(nodes) => Schedule::inverse(nodes, &lanes),
             None => Schedule::new(self.mode, &self.nodes, &lanes),
@@ -601,14 +705,17 @@ impl World {
     /// Steps that must succeed before this one.
     fn dependencies(&self, step: StepIx) -> &[StepIx] {
         match self.mode {
-            RunMode::Execute if self.of_inverse.is_none() => &self.nodes[step.0 as usize].depends_on,
+            RunMode::Execute if self.of_inverse.is_none() => {
+                &self.nodes[step.0 as usize].depends_on
+            }
             _ => &[],
         }
     }
 
     /// In the inverse order: the steps that must succeed on the same target before this one.
     fn needing(&self, step: StepIx, target: Target) -> impl Iterator<Item = &StepIx> {
-        let steps = self.of_inverse.iter().flat_map(move |_| &self.nodes[step.0 as usize].depends_on);
+        let steps =
+            self.of_inverse.iter().flat_map(move |_| &self.nodes[step.0 as usize].depends_on);
         steps.filter(move |dependency| self.nodes[dependency.0 as usize].targets.contains(&target))
     }
 
@@ -643,14 +750,18 @@ fn world() -> impl Strategy<Value = World> {
                 if ix == 0 {
                     return Vec::new();
                 }
-                let picked: BTreeSet<_> = set.into_iter().map(|index| StepIx(index.index(ix) as u32)).collect();
+                let picked: BTreeSet<_> =
+                    set.into_iter().map(|index| StepIx(index.index(ix) as u32)).collect();
                 picked.into_iter().collect()
             };
             steps
                 .into_iter()
                 .enumerate()
                 .map(|(ix, (clusters, depends_on, runs_after, is_prepared))| Node {
-                    targets: clusters.into_iter().map(|cluster| Target::Cluster(ClusterIx(cluster))).collect(),
+                    targets: clusters
+                        .into_iter()
+                        .map(|cluster| Target::Cluster(ClusterIx(cluster)))
+                        .collect(),
                     depends_on: pick(depends_on, ix),
                     runs_after: pick(runs_after, ix),
                     is_prepared,
@@ -663,8 +774,17 @@ fn world() -> impl Strategy<Value = World> {
     let fate = prop::collection::vec(any::<u8>(), 1..64);
     (mode, nodes, 1usize..4, fate, prop::option::of(0usize..40), any::<bool>()).prop_map(
         |(mode, nodes, limit, fate, cancel_at, stops)| {
-            let (nodes, of_inverse) = if mode.is_some() { (nodes, None) } else { (inverted(&nodes), Some(nodes)) };
-            World { mode: mode.unwrap_or(RunMode::Execute), nodes, limit, fate, cancel_at, stops, of_inverse }
+            let (nodes, of_inverse) =
+                if mode.is_some() { (nodes, None) } else { (inverted(&nodes), Some(nodes)) };
+            World {
+                mode: mode.unwrap_or(RunMode::Execute),
+                nodes,
+                limit,
+                fate,
+                cancel_at,
+                stops,
+                of_inverse,
+            }
         },
     )
 }
@@ -672,10 +792,11 @@ fn world() -> impl Strategy<Value = World> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
-    /// Dependencies succeed first, then preparations end; the limit holds; each step has one ending; the run always
-    /// finishes, once and last; it can be cancelled in any state. A rehearsal withholds nothing and reports for each
-    /// step what would have held it back (D20). A run that stops on failure does so at the first step that holds others
-    /// back (L9). The inverse order obeys the same laws, on each cluster by itself.
+    /// Dependencies succeed first, then preparations end; the limit holds; each step has one
+    /// ending; the run always finishes, once and last; it can be cancelled in any state. A
+    /// rehearsal withholds nothing and reports for each step what would have held it back (D20). A
+    /// run that stops on failure does so at the first step that holds others back (L9). The inverse
+    /// order obeys the same laws, on each cluster by itself.
     #[test]
     fn laws_hold_in_every_run(world in world()) {
         let mut schedule = world.schedule();
@@ -719,21 +840,34 @@ proptest! {
                             prop_assert_eq!(endings.get(dependency), Some(&StepOutcome::Succeeded));
                         }
                         for needing in world.needing(step, target) {
-                            prop_assert_eq!(concluded.get(&(*needing, target)), Some(&UnitOutcome::Succeeded));
+                            prop_assert_eq!(
+                                concluded.get(&(*needing, target)),
+                                Some(&UnitOutcome::Succeeded),
+                            );
                         }
                         for earlier in world.earlier(step) {
                             let targets = &world.nodes[earlier.0 as usize].targets;
                             let is_over = |at: &Target| concluded.contains_key(&(*earlier, *at));
                             let there = targets.contains(&target);
                             let over = endings.contains_key(earlier)
-                                || if there { is_over(&target) } else { world.of_inverse.is_some() || targets.iter().all(is_over) };
-                            prop_assert!(over, "{:?} on {:?} started before {:?} ended", step, target, earlier);
+                                || if there { is_over(&target) } else {
+                                    world.of_inverse.is_some() || targets.iter().all(is_over)
+                                };
+                            prop_assert!(
+                                over,
+                                "{:?} on {:?} started before {:?} ended",
+                                step,
+                                target,
+                                earlier,
+                            );
                         }
                         prop_assert!(!endings.contains_key(&step));
                         attempted.insert(step);
                         running.push((step, target));
                         in_flight.insert((step, target), true);
-                        let busy = in_flight.iter().filter(|((_, at), holds)| *at == target && **holds).count();
+                        let busy = in_flight.iter().filter(
+                            |((_, at), holds)| *at == target && **holds
+                        ).count();
                         prop_assert!(busy <= world.limit);
                     }
                     Command::Pause { step, target, until } => {
@@ -741,35 +875,56 @@ proptest! {
                         pausing.push((step, target, until));
                     }
                     Command::Keep { step, target, by } => {
-                        prop_assert!(world.needing(step, target).any(|needing_step| *needing_step == by));
+                        prop_assert!(
+                            world.needing(step, target).any(|needing_step| *needing_step == by)
+                        );
                         prop_assert!(concluded[&(by, target)] != UnitOutcome::Succeeded);
                     }
                     Command::Conclude { step, target, outcome } => {
                         prop_assert!(concluded.insert((step, target), outcome).is_none());
                         pausing.retain(|(paused, at, _)| (*paused, *at) != (step, target));
                         let is_cancelled = cancelled || matches!(event, ScheduleEvent::Cancel);
-                        let is_refused = matches!(event, ScheduleEvent::Ended { end: AttemptOutcome::Failed, .. });
-                        if outcome.holds_back() && (!is_cancelled || is_refused) && first_failed.is_none() {
+                        let is_refused = matches!(
+                            event,
+                            ScheduleEvent::Ended { end: AttemptOutcome::Failed, .. },
+                        );
+                        if outcome.holds_back() && (
+                            !is_cancelled || is_refused
+                        ) && first_failed.is_none() {
                             first_failed = Some(step);
                             must_stop = world.stops && world.mode == RunMode::Execute && !is_cancelled;
                         }
                     }
                     Command::Stop { failed } => {
-                        prop_assert_eq!((Some(failed), must_stop, has_stopped), (first_failed, true, false));
+                        prop_assert_eq!(
+                            (Some(failed), must_stop, has_stopped),
+                            (first_failed, true, false),
+                        );
                         has_stopped = true;
                         cancelled = true;
                     }
                     Command::Settle { step, ending, would_be_withheld } => {
-                        prop_assert!(!preparing.iter().any(|(unit, _)| *unit == step), "it is still being prepared");
+                        prop_assert!(
+                            !preparing.iter().any(|(unit, _)| *unit == step),
+                            "it is still being prepared",
+                        );
                         prop_assert!(endings.insert(step, ending).is_none());
                         held.extend(would_be_withheld.map(|hold| (step, hold.root)));
                         if !cancelled && !matches!(event, ScheduleEvent::Cancel) {
                             let failed = |step| has_failed(&concluded, step);
-                            let held_by = |by: &StepIx| held.get(by).copied().or_else(|| failed(*by).then_some(*by));
+                            let held_by = |by: &StepIx| held.get(by).copied().or_else(
+                                || failed(*by).then_some(*by)
+                            );
                             let mut behind = world.dry_run_dependencies(step).iter();
-                            let expected = behind.find_map(|&by| held_by(&by).map(|root| Hold { by, root }));
+                            let expected = behind.find_map(
+                                |&by| held_by(&by).map(|root| Hold { by, root })
+                            );
                             prop_assert_eq!(would_be_withheld, expected);
-                            prop_assert!(world.dry_run_dependencies(step).iter().all(|by| endings.contains_key(by)));
+                            prop_assert!(
+                                world.dry_run_dependencies(step).iter().all(
+                                    |by| endings.contains_key(by)
+                                )
+                            );
                         }
                         match ending {
                             StepOutcome::Withheld(Hold { by, root }) => {
@@ -777,15 +932,23 @@ proptest! {
                                 prop_assert!(!attempted.contains(&step));
                                 prop_assert!(world.nodes[step.0 as usize].depends_on.contains(&by));
                                 let failed =
-                                    concluded.iter().any(|((at, _), outcome)| *at == root && outcome.holds_back());
-                                prop_assert!(failed, "the root of a withheld chain has failed by itself");
+                                    concluded.iter().any(
+                                        |((at, _), outcome)| *at == root && outcome.holds_back()
+                                    );
+                                prop_assert!(failed, "the root of a withheld chain has failed by \
+                                                      itself");
                             }
                             StepOutcome::Succeeded => {
                                 for &target in &world.nodes[step.0 as usize].targets {
-                                    prop_assert_eq!(concluded.get(&(step, target)), Some(&UnitOutcome::Succeeded));
+                                    prop_assert_eq!(
+                                        concluded.get(&(step, target)),
+                                        Some(&UnitOutcome::Succeeded),
+                                    );
                                 }
                             }
-                            StepOutcome::Cancelled => prop_assert!(cancelled || matches!(event, ScheduleEvent::Cancel)),
+                            StepOutcome::Cancelled => prop_assert!(
+                                cancelled || matches!(event, ScheduleEvent::Cancel)
+                            ),
                             StepOutcome::NotReady | StepOutcome::Failed | StepOutcome::Indeterminate => {}
                         }
                     }
@@ -801,13 +964,16 @@ proptest! {
                 continue;
             }
             let choice = fate.next().expect("a cycle does not end");
-            if !preparing.is_empty() && (choice % 3 == 0 || (running.is_empty() && pausing.is_empty())) {
+            if !preparing.is_empty() && (
+                choice % 3 == 0 || (running.is_empty() && pausing.is_empty())
+            ) {
                 let (step, target) = preparing.remove(choice as usize % preparing.len());
                 event = ScheduleEvent::Prepared { step, target };
                 continue;
             }
             if running.is_empty() || (choice % 5 == 0 && !pausing.is_empty()) {
-                prop_assert!(!pausing.is_empty(), "nothing runs, nothing waits, and the run has not ended");
+                prop_assert!(!pausing.is_empty(), "nothing runs, nothing waits, and the run has \
+                                                   not ended");
                 let (step, target, until) = pausing.remove(choice as usize % pausing.len());
                 now = now.max(until);
                 event = ScheduleEvent::Woken { step, target };

@@ -6,13 +6,15 @@ use switchyard_service::file::lossy_text;
 
 /// Reports whether others than its owner have access to the file. libpq ignores it then.
 pub(super) fn is_exposed(file: &Path) -> bool {
-    fs::metadata(file).is_ok_and(|metadata| metadata.is_file() && metadata.permissions().mode() & 0o077 != 0)
+    fs::metadata(file)
+        .is_ok_and(|metadata| metadata.is_file() && metadata.permissions().mode() & 0o077 != 0)
 }
 
 /// Returns the password of the first line that matches host, port, database and user.
 pub(super) fn password(file: &Path, wanted: [&str; 4]) -> Option<String> {
     if is_exposed(file) {
-        tracing::warn!(file = %file.display(), "the password file is ignored, because others have access to it; give it mode 0600");
+        tracing::warn!(file = %file.display(), "the password file is ignored, because others have \
+                                                access to it; give it mode 0600");
         return None;
     }
     if !file.is_file() {

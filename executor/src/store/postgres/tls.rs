@@ -1,4 +1,5 @@
-//! TLS to PostgreSQL, with libpq's modes and files. The files are read for each connection, so renewed ones need no restart.
+//! TLS to PostgreSQL, with libpq's modes and files. The files are read for each connection, so
+//! renewed ones need no restart.
 
 use std::{io::ErrorKind, path::PathBuf, sync::Arc};
 
@@ -74,13 +75,26 @@ impl Tls {
             (_, Some(SYSTEM)) => return Err("sslrootcert=system needs sslmode=verify-full".into()),
             (mode, _) => mode.unwrap_or(PostgresTlsMode::Prefer),
         };
-        // Direct negotiation only saves a round trip, so the usual one serves as well. libpq refuses it with a mode that allows plaintext.
-        let is_direct = parameters.choice("sslnegotiation", &[("postgres", false), ("direct", true)])? == Some(true);
-        if is_direct && matches!(mode, PostgresTlsMode::Disable | PostgresTlsMode::Allow | PostgresTlsMode::Prefer) {
-            return Err("sslnegotiation=direct needs sslmode=require, verify-ca or verify-full".into());
+        // Direct negotiation only saves a round trip, so the usual one serves as well. libpq
+        // refuses it with a mode that allows plaintext.
+        let is_direct = parameters
+            .choice("sslnegotiation", &[("postgres", false), ("direct", true)])?
+            == Some(true);
+        if is_direct
+            && matches!(
+                mode,
+                PostgresTlsMode::Disable | PostgresTlsMode::Allow | PostgresTlsMode::Prefer
+            )
+        {
+            return Err(
+                "sslnegotiation=direct needs sslmode=require, verify-ca or verify-full".into()
+            );
         }
-        let file =
-            |parameter, by_default| File { parameter, named: parameters.get(parameter).map(String::from), by_default };
+        let file = |parameter, by_default| File {
+            parameter,
+            named: parameters.get(parameter).map(String::from),
+            by_default,
+        };
         Ok(Self {
             mode,
             versions: versions(parameters)?,
@@ -112,15 +126,21 @@ impl Tls {
             checks_name: self.mode == PostgresTlsMode::VerifyFull,
             algorithms: provider.signature_verification_algorithms,
         };
-        let builder = ClientConfig::builder_with_provider(provider.clone()).with_protocol_versions(self.versions);
+        let builder = ClientConfig::builder_with_provider(provider.clone())
+            .with_protocol_versions(self.versions);
         let builder = builder.map_err(|error| error.to_string())?.dangerous();
-        let mut config = builder.with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth();
+        let mut config =
+            builder.with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth();
         config.enable_sni = self.sends_name;
         if is_used && let Some(chain) = self.certificate.certificates()? {
             let key = self.key.read()?.and_then(|text| PrivateKeyDer::from_pem_slice(&text).ok());
             let key = key.and_then(|key| provider.key_provider.load_private_key(key).ok());
-            let key = key.ok_or("sslkey must name the key of sslcert, in PEM form and not encrypted; it can be RSA, ECDSA with P-256 or P-384, or Ed25519")?;
-            config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key)));
+            let key = key.ok_or(
+                "sslkey must name the key of sslcert, in PEM form and not encrypted; it can be \
+                 RSA, ECDSA with P-256 or P-384, or Ed25519",
+            )?;
+            config.client_auth_cert_resolver =
+                Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key)));
         }
         Ok(config)
     }
@@ -130,19 +150,25 @@ impl Tls {
         let is_system = self.authorities.named.as_deref() == Some(SYSTEM);
         match (if is_system { None } else { self.authorities.certificates()? }, self.mode) {
             (Some(_), _) if in_home("root.crl").is_some_and(|list| list.exists()) => {
-                Err("~/.postgresql/root.crl exists, and lists of revoked certificates are not supported".into())
-            }
-            (None, PostgresTlsMode::VerifyFull) => Ok(Some(rustls_native_certs::load_native_certs().certs)),
-            (None, PostgresTlsMode::VerifyCa) => {
-                Err("sslmode=verify-ca needs sslrootcert, because anybody can get a certificate of a public authority"
+                Err("~/.postgresql/root.crl exists, and lists of revoked certificates are not \
+                     supported"
                     .into())
             }
+            (None, PostgresTlsMode::VerifyFull) => {
+                Ok(Some(rustls_native_certs::load_native_certs().certs))
+            }
+            (None, PostgresTlsMode::VerifyCa) => Err("sslmode=verify-ca needs sslrootcert, \
+                                                      because anybody can get a certificate of a \
+                                                      public authority"
+                .into()),
             (trusted, _) => Ok(trusted),
         }
     }
 }
 
-fn versions(parameters: &Parameters) -> Result<&'static [&'static SupportedProtocolVersion], String> {
+fn versions(
+    parameters: &Parameters,
+) -> Result<&'static [&'static SupportedProtocolVersion], String> {
     let names = [("TLSv1", 0), ("TLSv1.1", 1), ("TLSv1.2", 2), ("TLSv1.3", 3)];
     let lowest = parameters.choice("ssl_min_protocol_version", &names)?.unwrap_or(2);
     let highest = parameters.choice("ssl_max_protocol_version", &names)?.unwrap_or(3);
@@ -150,7 +176,9 @@ fn versions(parameters: &Parameters) -> Result<&'static [&'static SupportedProto
         (..=2, 3) => Ok(rustls::ALL_VERSIONS),
         (..=2, 2) => Ok(ONLY_TLS12),
         (_, 3) => Ok(ONLY_TLS13),
-        _ => Err("ssl_max_protocol_version must be TLSv1.2 or TLSv1.3, and not below ssl_min_protocol_version".into()),
+        _ => Err("ssl_max_protocol_version must be TLSv1.2 or TLSv1.3, and not below \
+                  ssl_min_protocol_version"
+            .into()),
     }
 }
 
@@ -163,20 +191,28 @@ impl File {
     fn read(&self) -> Result<Option<Vec<u8>>, String> {
         let path = match &self.named {
             // Released programs take the content in place of a path.
-            Some(text) if text.trim_start().starts_with("-----BEGIN") => return Ok(Some(text.clone().into())),
+            Some(text) if text.trim_start().starts_with("-----BEGIN") => {
+                return Ok(Some(text.clone().into()));
+            }
             Some(path) => Some(path.into()),
             None => in_home(self.by_default).filter(|path| path.exists()),
         };
-        let unread = |why: ErrorKind| format!("the file of {} cannot be read ({why})", self.parameter);
-        path.map(|path: PathBuf| lossy_text(&path).map(String::into_bytes).map_err(|error| unread(error.kind())))
-            .transpose()
+        let unread =
+            |why: ErrorKind| format!("the file of {} cannot be read ({why})", self.parameter);
+        path.map(|path: PathBuf| {
+            lossy_text(&path).map(String::into_bytes).map_err(|error| unread(error.kind()))
+        })
+        .transpose()
     }
 
     fn certificates(&self) -> Result<Option<Vec<CertificateDer<'static>>>, String> {
         let Some(text) = self.read()? else { return Ok(None) };
-        let all =
-            CertificateDer::pem_slice_iter(&text).collect::<Result<Vec<_>, _>>().ok().filter(|all| !all.is_empty());
-        all.map(Some).ok_or_else(|| format!("the file of {} has no certificate in PEM form", self.parameter))
+        let all = CertificateDer::pem_slice_iter(&text)
+            .collect::<Result<Vec<_>, _>>()
+            .ok()
+            .filter(|all| !all.is_empty());
+        all.map(Some)
+            .ok_or_else(|| format!("the file of {} has no certificate in PEM form", self.parameter))
     }
 }
 
@@ -197,16 +233,23 @@ impl ServerCertVerifier for Verifier {
         let Some(trusted) = &self.trusted else { return Ok(ServerCertVerified::assertion()) };
         let fields = parse(certificate)?;
         if fields.version() != X509Version::V3 {
-            let text =
-                "only certificates of X.509 version 3 can be verified; give the server one with a subjectAltName";
+            let text = "only certificates of X.509 version 3 can be verified; give the server one \
+                        with a subjectAltName";
             return Err(Error::General(text.into()));
         }
         let parsed = ParsedCertificate::try_from(certificate)?;
-        let is_its_own_authority = fields.subject() == fields.issuer() && trusted.contains(certificate);
+        let is_its_own_authority =
+            fields.subject() == fields.issuer() && trusted.contains(certificate);
         if !(is_its_own_authority && fields.validity().is_valid()) {
             let mut roots = RootCertStore::empty();
             roots.add_parsable_certificates(trusted.iter().cloned());
-            verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, now, self.algorithms.all)?;
+            verify_server_cert_signed_by_trust_anchor(
+                &parsed,
+                &roots,
+                intermediates,
+                now,
+                self.algorithms.all,
+            )?;
         }
         if self.checks_name {
             verify_server_name(&parsed, name)?;
@@ -222,11 +265,14 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<HandshakeSignatureValid, Error> {
         let fields = parse(certificate)?;
         let key = &fields.public_key().subject_public_key.data;
-        let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
+        let of_scheme =
+            self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
         let is_valid = of_scheme
             .flat_map(|(_, all)| *all)
             .any(|algorithm| algorithm.verify_signature(key, message, signed.signature()).is_ok());
-        is_valid.then(HandshakeSignatureValid::assertion).ok_or(CertificateError::BadSignature.into())
+        is_valid
+            .then(HandshakeSignatureValid::assertion)
+            .ok_or(CertificateError::BadSignature.into())
     }
 
     fn verify_tls13_signature(

@@ -1,4 +1,5 @@
-//! Reads a URL and the `PG*` variables as libpq does. No error repeats a value: in a URL with a mistake, the password can be anywhere.
+//! Reads a URL and the `PG*` variables as libpq does. No error repeats a value: in a URL with a
+//! mistake, the password can be anywhere.
 
 use std::{collections::BTreeMap, str::FromStr};
 
@@ -36,8 +37,8 @@ const KNOWN: [(&str, &str); 39] = [
     // Accepted only with a value that asks for an ordinary connection.
     ("replication", ""),
     ("min_protocol_version", ""),
-    // Without effect: text is always UTF-8, hosts are tried in their order, and neither compression, GSSAPI, encrypted keys nor later
-    // versions of the protocol are used.
+    // Without effect: text is always UTF-8, hosts are tried in their order, and neither
+    // compression, GSSAPI, encrypted keys nor later versions of the protocol are used.
     ("client_encoding", ""),
     ("load_balance_hosts", ""),
     ("sslcompression", ""),
@@ -47,7 +48,8 @@ const KNOWN: [(&str, &str); 39] = [
     ("sslpassword", ""),
     ("sslkeylogfile", ""),
     ("max_protocol_version", ""),
-    // Not one of libpq's. Released programs accept it; it has no effect, since no statement is kept prepared.
+    // Not one of libpq's. Released programs accept it; it has no effect, since no statement is kept
+    // prepared.
     ("statement-cache-capacity", ""),
 ];
 
@@ -65,23 +67,29 @@ const REFUSED: [(&str, &str); 6] = [
 pub(super) struct Parameters(BTreeMap<&'static str, String>);
 
 pub(super) fn malformed() -> String {
-    "write postgres://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=MODE, with special characters in the password \
-     percent-encoded (%2F for /, %3F for ?, %23 for #, %40 for @, %26 for &)"
+    "write postgres://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=MODE, with special characters in \
+     the password percent-encoded (%2F for /, %3F for ?, %23 for #, %40 for @, %26 for &)"
         .to_owned()
 }
 
 fn unsupported(name: &str) -> String {
-    format!("{name} is not supported, and ignoring it could make the connection less safe; remove it")
+    format!(
+        "{name} is not supported, and ignoring it could make the connection less safe; remove it"
+    )
 }
 
 fn decode(text: &str) -> Result<String, String> {
-    let decoded = percent_decode_str(text).decode_utf8().ok().filter(|decoded| !decoded.contains('\0'));
+    let decoded =
+        percent_decode_str(text).decode_utf8().ok().filter(|decoded| !decoded.contains('\0'));
     decoded.map(String::from).ok_or_else(malformed)
 }
 
 impl Parameters {
     /// Reads what follows `postgres://`. `variable` gives what the URL leaves out.
-    pub(super) fn parse(rest: &str, variable: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
+    pub(super) fn parse(
+        rest: &str,
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> Result<Self, String> {
         let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (authority, database) = address.split_once('/').unwrap_or((address, ""));
         let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
@@ -95,11 +103,16 @@ impl Parameters {
             return Err(malformed());
         }
         let split: Option<(Vec<_>, Vec<_>)> = hosts.split(',').map(host_and_port).collect();
-        let (hosts, ports) = split.map(|(hosts, ports)| (hosts.join(","), ports.join(","))).ok_or_else(malformed)?;
+        let (hosts, ports) =
+            split.map(|(hosts, ports)| (hosts.join(","), ports.join(","))).ok_or_else(malformed)?;
         let mut all = BTreeMap::new();
-        for (name, value) in
-            [("user", user), ("password", password), ("host", &hosts), ("port", &ports), ("dbname", database)]
-        {
+        for (name, value) in [
+            ("user", user),
+            ("password", password),
+            ("host", &hosts),
+            ("port", &ports),
+            ("dbname", database),
+        ] {
             all.extend(Some((name, decode(value)?)).filter(|_| !value.is_empty()));
         }
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
@@ -109,7 +122,8 @@ impl Parameters {
         if let Some((_, name)) = REFUSED.iter().find(|(_, name)| is_set(name).is_some()) {
             return Err(unsupported(&format!("the variable {name}")));
         }
-        let mut defaults: BTreeMap<_, _> = KNOWN.iter().filter_map(|(name, its)| Some((*name, is_set(its)?))).collect();
+        let mut defaults: BTreeMap<_, _> =
+            KNOWN.iter().filter_map(|(name, its)| Some((*name, is_set(its)?))).collect();
         if is_set("PGREQUIRESSL").is_some_and(|value| value.starts_with('1')) {
             defaults.entry("sslmode").or_insert_with(|| "require".into());
         }
@@ -131,9 +145,16 @@ impl Parameters {
             .transpose()
     }
 
-    pub(super) fn choice<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>, String> {
+    pub(super) fn choice<T: Copy>(
+        &self,
+        name: &str,
+        choices: &[(&str, T)],
+    ) -> Result<Option<T>, String> {
         let Some(value) = self.0.get(name) else { return Ok(None) };
-        let found = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(value)).map(|(_, choice)| Some(*choice));
+        let found = choices
+            .iter()
+            .find(|(word, _)| word.eq_ignore_ascii_case(value))
+            .map(|(_, choice)| Some(*choice));
         let words: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
         found.ok_or_else(|| format!("{name} must be one of {}", words.join(", ")))
     }
@@ -157,7 +178,8 @@ fn of_query(parameter: &str) -> Result<(&'static str, String), String> {
         return Err(unsupported(name));
     }
     let names = KNOWN.map(|(name, _)| name);
-    let unknown = || format!("it has an unknown parameter; the known ones are {}", names.join(", "));
+    let unknown =
+        || format!("it has an unknown parameter; the known ones are {}", names.join(", "));
     match names.into_iter().find(|known| *known == name).ok_or_else(unknown)? {
         // Released programs read a + as a space. Here no server would take it for anything else.
         "options" => Ok(("options", decode(&value.replace("-c+", "-c ").replace("+-", " -"))?)),

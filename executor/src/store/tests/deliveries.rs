@@ -10,8 +10,11 @@ const WEBHOOK: Subscriber = [1; 16];
 
 /// Stores a rollout that has ended with its first row.
 async fn store_ended(store: &Store, id: &str) {
-    let info =
-        v1::RolloutInfo { rollout_id: id.into(), finished: Some(SystemTime::now().into()), ..Default::default() };
+    let info = v1::RolloutInfo {
+        rollout_id: id.into(),
+        finished: Some(SystemTime::now().into()),
+        ..Default::default()
+    };
     let first = RolloutCommit {
         entries: Vec::new(),
         info,
@@ -21,13 +24,24 @@ async fn store_ended(store: &Store, id: &str) {
         begun: Vec::new(),
         subscribers: vec![WEBHOOK],
     };
-    let new =
-        NewRollout { request_id: String::new(), parts: Vec::new(), design: id.into(), reserves: [].into(), first };
+    let new = NewRollout {
+        request_id: String::new(),
+        parts: Vec::new(),
+        design: id.into(),
+        reserves: [].into(),
+        first,
+    };
     store.create_rollout(&new).await.unwrap().unwrap();
 }
 
 async fn due(store: &Store) -> Vec<String> {
-    store.due_deliveries(WEBHOOK).await.unwrap().into_iter().map(|delivery| delivery.rollout.id).collect()
+    store
+        .due_deliveries(WEBHOOK)
+        .await
+        .unwrap()
+        .into_iter()
+        .map(|delivery| delivery.rollout.id)
+        .collect()
 }
 
 #[tokio::test]
@@ -59,10 +73,17 @@ async fn rollout_outlasts_the_retention_while_it_has_events_to_send() {
         store_ended(&store, id).await;
     }
     store.end_delivery(&store.due_deliveries(WEBHOOK).await.unwrap()[0]).await.unwrap();
-    sql(&store, &format!("UPDATE rollouts SET finished = finished - {} WHERE id = 'old'", millis(MAX_AGE))).await;
+    sql(
+        &store,
+        &format!("UPDATE rollouts SET finished = finished - {} WHERE id = 'old'", millis(MAX_AGE)),
+    )
+    .await;
 
     store.expire(OVER).await.unwrap();
 
     assert_eq!(due(&store).await, ["due"]);
-    assert_eq!([count(&store, "rollouts").await, count(&store, "webhook_deliveries").await], [1, 1]);
+    assert_eq!(
+        [count(&store, "rollouts").await, count(&store, "webhook_deliveries").await],
+        [1, 1]
+    );
 }

@@ -2,8 +2,19 @@
 
 use super::*;
 
-async fn ids(store: &Store, request: &v1::ListRunsRequest, visible: Option<&Visible>, most: usize) -> Vec<String> {
-    store.list(request, visible, u64::MAX, most).await.unwrap().into_iter().map(|(_, run)| run.run_id).collect()
+async fn ids(
+    store: &Store,
+    request: &v1::ListRunsRequest,
+    visible: Option<&Visible>,
+    most: usize,
+) -> Vec<String> {
+    store
+        .list(request, visible, u64::MAX, most)
+        .await
+        .unwrap()
+        .into_iter()
+        .map(|(_, run)| run.run_id)
+        .collect()
 }
 
 #[tokio::test]
@@ -17,7 +28,8 @@ async fn names_prefixes_and_permissions_also_find_the_runs_of_earlier_programs()
         let name = format!("d{}", number % 5);
         run.info.design = Some(v1::DesignRef { id, name, ..Default::default() });
         run.info.caller = format!("u{}", number % 7);
-        run.contexts = [number % 11, number % 13].map(|context_number| format!("c{context_number}")).into();
+        run.contexts =
+            [number % 11, number % 13].map(|context_number| format!("c{context_number}")).into();
         if number % 2 == 0 {
             start(&store, &run).await;
         } else {
@@ -25,15 +37,19 @@ async fn names_prefixes_and_permissions_also_find_the_runs_of_earlier_programs()
         }
         all.insert(0, run);
     }
-    let some =
-        Visible { caller: "u1".into(), contexts: (0..9).map(|context_number| format!("c{context_number}")).collect() };
+    let some = Visible {
+        caller: "u1".into(),
+        contexts: (0..9).map(|context_number| format!("c{context_number}")).collect(),
+    };
     for choice in 0..3 * 5 * 2 * 2 {
         let name = ["", "d1", "d4"][choice % 3];
         let prefix = ["", "a", "a1", "%", "a\0"][choice / 3 % 5];
         let visible = [None, Some(&some)][choice / 15 % 2];
         let skipped = [0_usize, 100][choice / 30];
-        let before_run_id =
-            skipped.checked_sub(1).map(|position| all[position].info.run_id.clone()).unwrap_or_default();
+        let before_run_id = skipped
+            .checked_sub(1)
+            .map(|position| all[position].info.run_id.clone())
+            .unwrap_or_default();
         let request = v1::ListRunsRequest {
             name: name.into(),
             run_id_prefix: prefix.into(),
@@ -41,9 +57,13 @@ async fn names_prefixes_and_permissions_also_find_the_runs_of_earlier_programs()
             ..Default::default()
         };
         let wanted = all[skipped..].iter().filter(|NewRun { info, contexts, .. }| {
-            info.design.as_ref().is_some_and(|design| ["", &design.id, &design.name].contains(&name))
+            info.design
+                .as_ref()
+                .is_some_and(|design| ["", &design.id, &design.name].contains(&name))
                 && info.run_id.starts_with(prefix)
-                && visible.is_none_or(|visible| visible.caller == info.caller || contexts.is_subset(&visible.contexts))
+                && visible.is_none_or(|visible| {
+                    visible.caller == info.caller || contexts.is_subset(&visible.contexts)
+                })
         });
         let wanted: Vec<_> = wanted.take(20).map(|run| run.info.run_id.clone()).collect();
         assert_eq!(ids(&store, &request, visible, 20).await, wanted, "{choice}");
@@ -57,17 +77,25 @@ async fn as_schema_2(store: &Store, number: i64, run: &NewRun) {
     let info = hex::encode(run.info.encode_to_vec());
     let mut session = store.database.transaction().await.unwrap();
     let sql = format!(
-        "INSERT OR IGNORE INTO plans VALUES (1, x'00', 0, 0); INSERT INTO runs (id, plan, expires) VALUES ('{id}', 1, 0); \
-         INSERT INTO run_infos VALUES ({number}, x'{info}')"
+        "INSERT OR IGNORE INTO plans VALUES (1, x'00', 0, 0); INSERT INTO runs (id, plan, \
+         expires) VALUES ('{id}', 1, 0); INSERT INTO run_infos VALUES ({number}, x'{info}')"
     );
     session.script(&sql).await.unwrap();
-    let filters = [index::design(&run.info.design.as_ref().unwrap().id), index::caller(&run.info.caller)];
-    index::insert(&mut session, "run_filters (run, digest)", &filters.map(|digest| (number, digest))).await.unwrap();
+    let filters =
+        [index::design(&run.info.design.as_ref().unwrap().id), index::caller(&run.info.caller)];
+    index::insert(
+        &mut session,
+        "run_filters (run, digest)",
+        &filters.map(|digest| (number, digest)),
+    )
+    .await
+    .unwrap();
     contexts::record(&mut session, number, &run.contexts).await.unwrap();
     session.commit().await.unwrap();
 }
 
-/// Each run is its kind, its clusters as bits, its namespace, its plan, and whether everything expires after it.
+/// Each run is its kind, its clusters as bits, its namespace, its plan, and whether everything
+/// expires after it.
 async fn compare_retention(runs: Vec<(&str, u8, u8, u8, bool)>) {
     let files = Files::new();
     let store = files.open().await;
@@ -75,12 +103,18 @@ async fn compare_retention(runs: Vec<(&str, u8, u8, u8, bool)>) {
     for (number, (kind, clusters, namespace, plan, expires)) in runs.into_iter().enumerate() {
         let mut run = new_run(&number.to_string());
         run.info.design = Some(v1::DesignRef { id: "web".into(), ..Default::default() });
-        run.info.clusters = [1, 2].iter().filter(|bit| clusters & **bit != 0).map(u8::to_string).collect();
-        run.info.set_operation(if kind == "undeploy" { v1::Operation::Undeploy } else { v1::Operation::Deploy });
+        run.info.clusters =
+            [1, 2].iter().filter(|bit| clusters & **bit != 0).map(u8::to_string).collect();
+        run.info.set_operation(if kind == "undeploy" {
+            v1::Operation::Undeploy
+        } else {
+            v1::Operation::Deploy
+        });
         run.info.dry_run = kind == "dry";
         run.header.partial = kind == "partial";
         run.plan.steps = vec![plan].into();
-        run.header.options = Some(v1::RunOptions { default_namespace: namespace.to_string(), ..Default::default() });
+        run.header.options =
+            Some(v1::RunOptions { default_namespace: namespace.to_string(), ..Default::default() });
         let verdict = if kind == "failed" { v1::Verdict::Failed } else { v1::Verdict::Succeeded };
         store.append(&start(&store, &run).await, &ending(batch(1, 1), verdict)).await.unwrap();
         for cluster in run.info.clusters.iter().filter(|_| kind.ends_with("deploy")) {
@@ -92,7 +126,10 @@ async fn compare_retention(runs: Vec<(&str, u8, u8, u8, bool)>) {
         if expires {
             store.expire(OVER).await.unwrap();
             let wanted: BTreeSet<_> = kept.values().flatten().map(|(_, id)| id.clone()).collect();
-            assert_eq!(BTreeSet::from_iter(ids(&store, &Default::default(), None, 100).await), wanted);
+            assert_eq!(
+                BTreeSet::from_iter(ids(&store, &Default::default(), None, 100).await),
+                wanted
+            );
             for (plan, id) in kept.values().flatten() {
                 assert_eq!(store.plan(id).await.unwrap().unwrap().steps, vec![*plan]);
             }
@@ -101,18 +138,32 @@ async fn compare_retention(runs: Vec<(&str, u8, u8, u8, bool)>) {
 }
 
 proptest! {
-    #![proptest_config(Config { cases: 12, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() })]
+    #![
+        proptest_config(
+            Config {
+                cases: 12,
+                rng_seed: RngSeed::Fixed(1),
+                failure_persistence: None,
+                ..Config::default()
+            }
+        )
+    ]
 
     #[test]
     fn each_deployment_keeps_its_last_three_good_plans_until_it_is_undeployed(
         runs in prop::collection::vec(
             (
-                prop_oneof![2 => Just("deploy"), 1 => prop::sample::select(vec!["undeploy", "failed", "dry", "partial"])],
+                prop_oneof![
+                    2 => Just("deploy"),
+                    1 => prop::sample::select(vec!["undeploy", "failed", "dry", "partial"]),
+                ],
                 1..4_u8, 0..2_u8, 0..6_u8, prop::bool::weighted(0.2),
             ),
             40,
         ),
     ) {
-        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(compare_retention(runs));
+        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(
+            compare_retention(runs)
+        );
     }
 }

@@ -12,7 +12,8 @@ use super::{
 
 /// Opens the store with a key file whose keys consist of these bytes.
 async fn with_keys(files: &Files, keys: &[u8]) -> Result<Store, Error> {
-    let text: String = keys.iter().map(|byte| BASE64_STANDARD.encode([*byte; 32]) + "\r\n\n").collect();
+    let text: String =
+        keys.iter().map(|byte| BASE64_STANDARD.encode([*byte; 32]) + "\r\n\n").collect();
     fs::write(files.path("keys"), format!("# A comment.\n{text}")).unwrap();
     Store::open(&files.url(), Some(&files.path("keys"))).await
 }
@@ -20,13 +21,19 @@ async fn with_keys(files: &Files, keys: &[u8]) -> Result<Store, Error> {
 #[track_caller]
 fn assert_config<T>(result: Result<T, Error>, part: &str) {
     let error = result.err();
-    assert!(matches!(&error, Some(Error::Config(text)) if text.contains(part)), "{part}: {error:?}");
+    assert!(
+        matches!(&error, Some(Error::Config(text)) if text.contains(part)),
+        "{part}: {error:?}"
+    );
 }
 
 #[track_caller]
 fn assert_unreadable<T>(result: Result<T, Error>, part: &str) {
     let error = result.err();
-    assert!(matches!(&error, Some(Error::Unreadable(text)) if text.contains(part)), "{part}: {error:?}");
+    assert!(
+        matches!(&error, Some(Error::Unreadable(text)) if text.contains(part)),
+        "{part}: {error:?}"
+    );
 }
 
 #[tokio::test]
@@ -50,7 +57,10 @@ async fn many_open_a_new_store_at_once_and_each_run_is_claimed_once() {
 
     let mode = |name: &str| fs::metadata(files.path(name)).unwrap().permissions().mode() & 0o777;
     assert_eq!([mode("new"), mode("new/folder")], [0o700; 2]);
-    assert_eq!(["", ".key", "-wal", "-shm"].map(|end| mode(&format!("new/folder/runs.db{end}"))), [0o600; 4]);
+    assert_eq!(
+        ["", ".key", "-wal", "-shm"].map(|end| mode(&format!("new/folder/runs.db{end}"))),
+        [0o600; 4]
+    );
 }
 
 #[tokio::test]
@@ -100,7 +110,10 @@ fn nothing_shows_the_password_of_a_url() {
     ];
     for url in invalid {
         let error = Location::parse(url).err();
-        assert!(matches!(&error, Some(Error::Config(text)) if !text.contains("secret")), "{url}: {error:?}");
+        assert!(
+            matches!(&error, Some(Error::Config(text)) if !text.contains("secret")),
+            "{url}: {error:?}"
+        );
     }
 }
 
@@ -112,7 +125,9 @@ async fn a_key_is_rotated_in_three_steps() {
     let behind = with_keys(&files, &[1, 2]).await.unwrap();
     let ahead = with_keys(&files, &[2, 1]).await.unwrap();
     finish(&ahead, &new_run("new")).await;
-    assert!(behind.plan("new").await.unwrap().is_some() && ahead.plan("old").await.unwrap().is_some());
+    assert!(
+        behind.plan("new").await.unwrap().is_some() && ahead.plan("old").await.unwrap().is_some()
+    );
 
     let store = with_keys(&files, &[2]).await.unwrap();
     assert_eq!(store.plan("new").await.unwrap().unwrap().steps, "planted steps");
@@ -144,7 +159,11 @@ async fn an_unusable_key_file_is_refused_and_never_replaced() {
 async fn a_newer_schema_is_accepted_if_it_only_adds() {
     let files = Files::new();
     let store = files.open().await;
-    sql(&store, "ALTER TABLE runs ADD COLUMN added TEXT; INSERT INTO switchyard_schema VALUES (100, 1)").await;
+    sql(
+        &store,
+        "ALTER TABLE runs ADD COLUMN added TEXT; INSERT INTO switchyard_schema VALUES (100, 1)",
+    )
+    .await;
     finish(&files.open().await, &new_run("a")).await;
     sql(&store, "INSERT INTO switchyard_schema VALUES (101, 101)").await;
     assert_config(Store::open(&files.url(), None).await, "schema version 101");
@@ -166,7 +185,10 @@ async fn a_file_that_is_no_store_is_left_as_it_is() {
         assert!(fs::read(&file).unwrap() == damaged);
     }
     assert_config(Store::open(&format!("{}/below", files.url()), None).await, "cannot be created");
-    assert_config(Store::open(&format!("sqlite://{}", files.0.path().display()), None).await, "cannot be created");
+    assert_config(
+        Store::open(&format!("sqlite://{}", files.0.path().display()), None).await,
+        "cannot be created",
+    );
 }
 
 #[tokio::test]
@@ -179,8 +201,8 @@ async fn a_value_that_is_moved_cut_or_missing_is_unreadable() {
             store.append(&claim, &batch(sequence, 1)).await.unwrap();
         }
     }
-    let moved = "UPDATE run_parts SET encrypted = (SELECT encrypted FROM run_parts WHERE run = 2 AND kind = 'header') \
-                 WHERE run = 1 AND kind = 'header'";
+    let moved = "UPDATE run_parts SET encrypted = (SELECT encrypted FROM run_parts WHERE run = 2 \
+                 AND kind = 'header') WHERE run = 1 AND kind = 'header'";
     sql(&store, moved).await;
     assert_unreadable(store.get("a").await, "header of run a");
     sql(&store, "DELETE FROM run_parts WHERE run = 1 AND position = 2").await;
@@ -199,9 +221,15 @@ async fn a_full_disk_fails_a_whole_batch_and_loses_nothing() {
     store.append(&claim, &batch(1, 1)).await.unwrap();
     // The limit is that of the one connection, and goes with it.
     sql(&store, "PRAGMA max_page_count = 128").await;
-    let large = CommitBatch { events: (2..6).map(|sequence| event(sequence, 300_000)).collect(), ..batch(2, 0) };
+    let large = CommitBatch {
+        events: (2..6).map(|sequence| event(sequence, 300_000)).collect(),
+        ..batch(2, 0)
+    };
     let error = store.append(&claim, &large).await.unwrap_err();
-    assert!(matches!(&error, Error::Unavailable(text) if text.contains("free some space")), "{error:?}");
+    assert!(
+        matches!(&error, Error::Unavailable(text) if text.contains("free some space")),
+        "{error:?}"
+    );
     assert_eq!(store.progress("a").await.unwrap().events, batch(1, 1).events);
     assert_eq!(count(&store, "run_parts WHERE kind = 'events'").await, 1);
     store.append(&claim, &large).await.unwrap();

@@ -2,7 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::{DIRECTIVE, MergeWarning, Merging, PatchError, SET_ORDER, SchemaPosition, deletes, mistake};
+use super::{
+    DIRECTIVE, MergeWarning, Merging, PatchError, SET_ORDER, SchemaPosition, deletes, mistake,
+};
 use crate::document::{Node, Value};
 use crate::fleet::image::Reference;
 use crate::graph::Slips;
@@ -29,17 +31,24 @@ struct Index {
 impl Matched {
     fn at(place: SchemaPosition<'_>, list: &[Node<'_>]) -> Self {
         match place.schema {
-            Some(schema) if schema.has_strategy("merge") => schema.merge_key().map_or(Self::ByValue, Self::ByKey),
+            Some(schema) if schema.has_strategy("merge") => {
+                schema.merge_key().map_or(Self::ByValue, Self::ByKey)
+            }
             Some(_) => Self::Never,
             None => {
                 let as_in_pods = Self::by_name_of(place);
                 // A custom resource may have a list of this name with other items.
-                if list.iter().all(|item| as_in_pods.identity(item).is_some()) { as_in_pods } else { Self::Never }
+                if list.iter().all(|item| as_in_pods.identity(item).is_some()) {
+                    as_in_pods
+                } else {
+                    Self::Never
+                }
             }
         }
     }
 
-    /// Recognises the lists of a pod or a Service in a custom resource, for which kubectl has no such patches.
+    /// Recognises the lists of a pod or a Service in a custom resource, for which kubectl has no
+    /// such patches.
     fn by_name_of(SchemaPosition { parent, name, .. }: SchemaPosition<'_>) -> Self {
         Self::ByKey(match (parent, name) {
             (_, "containers" | "initContainers" | "env" | "volumes")
@@ -78,16 +87,19 @@ impl Index {
         }
     }
 
-    /// Returns the position of the item that one of a patch stands for. Those that are deleted are null.
+    /// Returns the position of the item that one of a patch stands for. Those that are deleted are
+    /// null.
     fn find(&self, item: &Node<'_>, list: &[Node<'_>]) -> Option<usize> {
         fn protocol<'n>(item: &'n Node<'_>) -> Option<&'n str> {
             item.get(&["protocol"])?.as_str()
         }
-        // A port can be listed for each of three protocols. kubectl would turn the first into another protocol, and so close it.
+        // A port can be listed for each of three protocols. kubectl would turn the first into
+        // another protocol, and so close it.
         let same = self.positions.get(self.matched.identity(item)?)?.iter().copied().take(3);
         let mut same = same.filter(|&position| !list[position].is_null());
         let wanted = protocol(item).unwrap_or("TCP");
-        let exact = same.clone().find(|&position| protocol(&list[position]).unwrap_or("TCP") == wanted);
+        let exact =
+            same.clone().find(|&position| protocol(&list[position]).unwrap_or("TCP") == wanted);
         if protocol(item).is_some() { exact } else { exact.or(same.next()) }
     }
 }
@@ -102,7 +114,8 @@ impl Merging {
     ) -> Result<(), PatchError> {
         let name = place.name;
         let matched = Matched::at(place, list);
-        let (directives, items): (Vec<_>, Vec<_>) = patch.iter().partition(|item| item.get(&[DIRECTIVE]).is_some());
+        let (directives, items): (Vec<_>, Vec<_>) =
+            patch.iter().partition(|item| item.get(&[DIRECTIVE]).is_some());
         let mut index = Index::new(matched, list);
         let mut is_replaced = matched == Matched::Never || patch.is_empty();
         for directive in directives {
@@ -112,15 +125,24 @@ impl Merging {
                 _ if deletes(directive) => self.delete(list, &index, directive, name)?,
                 // kubectl would drop this item, and all of the object's.
                 _ => {
-                    let forms = "`delete` beside the key of an item, or `replace` in an item of its own";
-                    return mistake(directive.at, format!("in a list, `{DIRECTIVE}` is only for {forms}"));
+                    let forms =
+                        "`delete` beside the key of an item, or `replace` in an item of its own";
+                    return mistake(
+                        directive.at,
+                        format!("in a list, `{DIRECTIVE}` is only for {forms}"),
+                    );
                 }
             }
         }
         if is_replaced || list.is_empty() {
             list.clear();
             for item in items {
-                self.value(list.push_mut(Node::new(item.at, Value::Null)), item, None, place.item())?;
+                self.value(
+                    list.push_mut(Node::new(item.at, Value::Null)),
+                    item,
+                    None,
+                    place.item(),
+                )?;
             }
             return Ok(());
         }
@@ -137,33 +159,50 @@ impl Merging {
             named.push(position);
         }
         if ["containers", "initContainers"].contains(&name) {
-            self.warnings.extend(container_warning(list, known, &named, place).map(MergeWarning::Container));
+            self.warnings
+                .extend(container_warning(list, known, &named, place).map(MergeWarning::Container));
         }
-        let ordered: Vec<_> = order.into_iter().flatten().filter_map(|item| index.find(item, list)).collect();
+        let ordered: Vec<_> =
+            order.into_iter().flatten().filter_map(|item| index.find(item, list)).collect();
         arrange(list, known, ordered.into_iter().chain(named));
         Ok(())
     }
 
     /// Sets the items to null that `item` stands for.
-    fn delete(&mut self, list: &mut [Node<'_>], index: &Index, item: &Node<'_>, name: &str) -> Result<(), PatchError> {
+    fn delete(
+        &mut self,
+        list: &mut [Node<'_>],
+        index: &Index,
+        item: &Node<'_>,
+        name: &str,
+    ) -> Result<(), PatchError> {
         if !matches!(index.matched, Matched::ByKey(_)) {
             let advice = "write the items that it shall have";
             return mistake(
                 item.at,
-                format!("the items of {} have no key by which to delete one; {advice}", quoted(name)),
+                format!(
+                    "the items of {} have no key by which to delete one; {advice}",
+                    quoted(name)
+                ),
             );
         }
         needs_identity(index.matched, item, name)?;
         let Some(first) = index.find(item, list) else {
-            let message = format!("{} has no such item to delete; correct or remove this one", quoted(name));
+            let message =
+                format!("{} has no such item to delete; correct or remove this one", quoted(name));
             self.warnings.push(MergeWarning::NothingDeleted(PatchError { at: item.at, message }));
             return Ok(());
         };
-        let protocol = |item: &Node<'_>| item.get(&["protocol"]).and_then(Node::as_str).map(str::to_owned);
+        let protocol =
+            |item: &Node<'_>| item.get(&["protocol"]).and_then(Node::as_str).map(str::to_owned);
         let deleted = protocol(&list[first]);
         // A variable may be listed twice.
-        for &position in
-            index.matched.identity(item).and_then(|identity| index.positions.get(identity)).into_iter().flatten()
+        for &position in index
+            .matched
+            .identity(item)
+            .and_then(|identity| index.positions.get(identity))
+            .into_iter()
+            .flatten()
         {
             if protocol(&list[position]) == deleted {
                 list[position].value = Value::Null;
@@ -176,15 +215,19 @@ impl Merging {
 fn needs_identity(matched: Matched, item: &Node<'_>, name: &str) -> Result<(), PatchError> {
     match matched {
         _ if matched.identity(item).is_some() => Ok(()),
-        Matched::ByKey(key) => {
-            mistake(item.at, format!("each item of `{name}` needs its `{key}`, by which it is merged"))
+        Matched::ByKey(key) => mistake(
+            item.at,
+            format!("each item of `{name}` needs its `{key}`, by which it is merged"),
+        ),
+        Matched::ByValue | Matched::Never => {
+            mistake(item.at, format!("each item of `{name}` must be a string"))
         }
-        Matched::ByValue | Matched::Never => mistake(item.at, format!("each item of `{name}` must be a string")),
     }
 }
 
-/// Puts the items that a patch has `named` into its order, and removes those that are null. The list had the first `known` items
-/// before. Each of these that is not named goes before the next named one that it was before, so new items come as early as they can.
+/// Puts the items that a patch has `named` into its order, and removes those that are null. The
+/// list had the first `known` items before. Each of these that is not named goes before the next
+/// named one that it was before, so new items come as early as they can.
 fn arrange(list: &mut Vec<Node<'_>>, known: usize, named: impl Iterator<Item = usize>) {
     let mut seen = HashSet::new();
     let named: Vec<_> = named.filter(|position| seen.insert(*position)).collect();
@@ -198,7 +241,12 @@ fn arrange(list: &mut Vec<Node<'_>>, known: usize, named: impl Iterator<Item = u
     }
     positions.extend(others);
     let mut items: Vec<_> = list.drain(..).map(Some).collect();
-    list.extend(positions.into_iter().filter_map(|position| items[position].take()).filter(|item| !item.is_null()));
+    list.extend(
+        positions
+            .into_iter()
+            .filter_map(|position| items[position].take())
+            .filter(|item| !item.is_null()),
+    );
 }
 
 /// Applies `$setElementOrder` to a list that the patch does not change otherwise.
@@ -209,7 +257,10 @@ pub(super) fn reorder(
 ) -> Result<(), PatchError> {
     let matched = Matched::at(place, list);
     if let (Matched::Never, Some(first)) = (matched, order.first()) {
-        return mistake(first.at, format!("`{SET_ORDER}` is only for a list that is merged; write the list itself"));
+        return mistake(
+            first.at,
+            format!("`{SET_ORDER}` is only for a list that is merged; write the list itself"),
+        );
     }
     let index = Index::new(matched, list);
     let named: Vec<_> = order.iter().filter_map(|item| index.find(item, list)).collect();
@@ -219,11 +270,13 @@ pub(super) fn reorder(
 }
 
 pub(super) fn delete_values(list: &mut Vec<Node<'_>>, values: &[Node<'_>]) {
-    let values: HashSet<_> = values.iter().filter_map(|value| Matched::ByValue.identity(value)).collect();
+    let values: HashSet<_> =
+        values.iter().filter_map(|value| Matched::ByValue.identity(value)).collect();
     list.retain(|item| Matched::ByValue.identity(item).is_none_or(|value| !values.contains(value)));
 }
 
-/// Finds a new container, one after the first `known`, that was most likely meant to be one of those.
+/// Finds a new container, one after the first `known`, that was most likely meant to be one of
+/// those.
 fn container_warning(
     list: &[Node<'_>],
     known: usize,
@@ -234,25 +287,37 @@ fn container_warning(
         container.get(&[key]).and_then(Node::as_str).unwrap_or_default()
     }
     let is_untouched = |position: &usize| !named.contains(position) && !list[*position].is_null();
-    let others: Vec<_> = (0..known.min(MOST_CONTAINERS)).filter(is_untouched).map(|position| &list[position]).collect();
+    let others: Vec<_> = (0..known.min(MOST_CONTAINERS))
+        .filter(is_untouched)
+        .map(|position| &list[position])
+        .collect();
     let names: Vec<_> = others.iter().map(|other| text(other, "name")).collect();
     list[known..].iter().take(MOST_CONTAINERS).find_map(|new| {
         let name = text(new, "name");
         let image = Reference::parse(text(new, "image")).name;
-        let has_same_image =
-            |other: &&&Node<'_>| !image.is_empty() && Reference::parse(text(other, "image")).name == image;
+        let has_same_image = |other: &&&Node<'_>| {
+            !image.is_empty() && Reference::parse(text(other, "image")).name == image
+        };
         let by_image = || others.iter().find(has_same_image).map(|other| text(other, "name"));
         let has_own_command = ["command", "args"].into_iter().any(|key| new.get(&[key]).is_some());
         let why = match Slips::new(names.clone()).find(name).or_else(by_image) {
             Some(meant) if image.is_empty() => format!("did you mean {}?", quoted(meant)),
             Some(meant) if !has_own_command => {
-                format!("did you mean {}? If not, list that one in the patch too, with only its name", quoted(meant))
+                format!(
+                    "did you mean {}? If not, list that one in the patch too, with only its name",
+                    quoted(meant)
+                )
             }
             // The operator of a custom resource may fill the image in.
-            None if image.is_empty() && place.schema.is_some() => "correct the name, or give it an `image`".into(),
+            None if image.is_empty() && place.schema.is_some() => {
+                "correct the name, or give it an `image`".into()
+            }
             _ => return None,
         };
-        let message = format!("the patch adds the container {}, which the object does not have; {why}", quoted(name));
+        let message = format!(
+            "the patch adds the container {}, which the object does not have; {why}",
+            quoted(name)
+        );
         Some(PatchError { at: new.at, message })
     })
 }

@@ -6,15 +6,21 @@ use super::*;
 use crate::document::{self, Limits, Text};
 
 /// Returns the result, and the messages of the doubts.
-fn merged_as(schema: Option<BuiltIn>, object: &str, patch: &str) -> Result<(Json, Vec<String>), String> {
+fn merged_as(
+    schema: Option<BuiltIn>,
+    object: &str,
+    patch: &str,
+) -> Result<(Json, Vec<String>), String> {
     let [mut object, patch] = [object, patch].map(|text| {
         let node = document::read(Text::new(text), &Limits::default()).0.unwrap();
         node.owned(&|at| at).as_map().unwrap().clone()
     });
     let warnings = merge(&mut object, &patch, schema).map_err(|mistake| mistake.message)?;
-    let messages = warnings
-        .into_iter()
-        .map(|(MergeWarning::NothingDeleted(warning) | MergeWarning::Container(warning))| warning.message);
+    let messages = warnings.into_iter().map(
+        |(MergeWarning::NothingDeleted(warning) | MergeWarning::Container(warning))| {
+            warning.message
+        },
+    );
     Ok((serde_json::from_str(&document::map_to_json(&object)).unwrap(), messages.collect()))
 }
 
@@ -31,10 +37,18 @@ fn lists_that_kubectl_would_get_wrong_or_does_not_know() {
             "spec: {ports: [{port: 53, name: t}]}",
             "spec: {ports: [{port: 53, protocol: UDP}, {port: 53, name: t}]}",
         ),
-        (dns, "spec: {ports: [{port: 53, protocol: UDP, $patch: delete}]}", "spec: {ports: [{port: 53}]}"),
+        (
+            dns,
+            "spec: {ports: [{port: 53, protocol: UDP, $patch: delete}]}",
+            "spec: {ports: [{port: 53}]}",
+        ),
         (dns, "spec: {ports: []}", "spec: {ports: []}"),
         ("env: [A=1]", "env: [B=2]", "env: [B=2]"),
-        ("env: [{name: A}]", "env: [{name: A}, {name: B, value: $(A)}]", "env: [{name: A}, {name: B, value: $(A)}]"),
+        (
+            "env: [{name: A}]",
+            "env: [{name: A}, {name: B, value: $(A)}]",
+            "env: [{name: A}, {name: B, value: $(A)}]",
+        ),
         ("a: 1", "b: {$patch: replace, $ref: c}", "{a: 1, b: {$ref: c}}"),
     ] {
         assert_eq!(merged(object, patch), merged(wanted, "{}"), "{patch}");
@@ -72,9 +86,11 @@ fn container_that_was_meant_to_be_another_gets_a_warning_and_a_sidecar_does_not(
 }
 
 fn maps() -> impl Strategy<Value = Json> {
-    let leaf = prop::sample::select(vec![json!(null), json!(1), json!("a"), json!([1, 2]), json!([3])]);
-    let value = leaf
-        .prop_recursive(3, 20, 3, |inner| prop::collection::btree_map("[abc]", inner, 0..3).prop_map(|map| json!(map)));
+    let leaf =
+        prop::sample::select(vec![json!(null), json!(1), json!("a"), json!([1, 2]), json!([3])]);
+    let value = leaf.prop_recursive(3, 20, 3, |inner| {
+        prop::collection::btree_map("[abc]", inner, 0..3).prop_map(|map| json!(map))
+    });
     prop::collection::btree_map("[abc]", value, 0..3).prop_map(|map| json!(map))
 }
 
@@ -82,16 +98,29 @@ fn holds(result: &Json, object: &Json, patch: &Json) -> bool {
     ["a", "b", "c"].into_iter().all(|key| match patch.get(key) {
         None => result.get(key) == object.get(key),
         Some(Json::Null) => result.get(key).is_none(),
-        Some(inner @ Json::Object(_)) => result[key].is_object() && holds(&result[key], &object[key], inner),
+        Some(inner @ Json::Object(_)) => {
+            result[key].is_object() && holds(&result[key], &object[key], inner)
+        }
         Some(value) => result[key] == *value,
     })
 }
 
 proptest! {
-    #![proptest_config(Config { cases: 1_000, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Config::default() })]
+    #![
+        proptest_config(
+            Config {
+                cases: 1_000,
+                rng_seed: RngSeed::Fixed(1),
+                failure_persistence: None,
+                ..Config::default()
+            }
+        )
+    ]
 
     #[test]
     fn what_a_patch_names_is_set_or_gone_and_all_else_stays(object in maps(), patch in maps()) {
-        prop_assert!(holds(&merged(&object.to_string(), &patch.to_string()).unwrap(), &object, &patch));
+        prop_assert!(
+            holds(&merged(&object.to_string(), &patch.to_string()).unwrap(), &object, &patch)
+        );
     }
 }

@@ -16,21 +16,32 @@ use crate::problem::{quoted, shortened};
 const MAX_FILES: usize = 1_000;
 
 impl Common {
-    /// Reads the patches and images of a request. If the budget is spent, the result is meaningless.
-    pub(crate) fn read(files: &[v1::File], images: &[v1::Image], budget: &Budget) -> Result<Arc<Self>, Invalid> {
+    /// Reads the patches and images of a request. If the budget is spent, the result is
+    /// meaningless.
+    pub(crate) fn read(
+        files: &[v1::File],
+        images: &[v1::Image],
+        budget: &Budget,
+    ) -> Result<Arc<Self>, Invalid> {
         let mut common = Self::default();
         // Positions of the images, which are in no file.
         let of_request = FleetReader::new("", &[], At::PATCHES, budget);
-        let refuse = |field: String, why| of_request.fleet.invalid(vec![problem(field, At::PATCHES, why)]);
-        if files.len() > MAX_FILES || files.iter().map(|file| file.content.len()).sum::<usize>() > MAX_BYTES {
-            let why =
-                format!("there are too many patches; the limits are {MAX_FILES} files, and {MAX_BYTES} bytes together");
+        let refuse =
+            |field: String, why| of_request.fleet.invalid(vec![problem(field, At::PATCHES, why)]);
+        if files.len() > MAX_FILES
+            || files.iter().map(|file| file.content.len()).sum::<usize>() > MAX_BYTES
+        {
+            let why = format!(
+                "there are too many patches; the limits are {MAX_FILES} files, and {MAX_BYTES} \
+                 bytes together"
+            );
             return Err(refuse("patches".into(), why));
         }
         common.files.push(of_request.fleet.file.clone());
         let mut start = At::PATCHES.offset() + 1;
         for file in files {
-            let name = if file.name.len() > MAX_TEXT { shortened(&file.name) } else { file.name.clone() };
+            let name =
+                if file.name.len() > MAX_TEXT { shortened(&file.name) } else { file.name.clone() };
             let mut reader = FleetReader::new(&name, &file.content, At::new(start), budget);
             common.changes.extend(reader.patch_file());
             reader.fleet.check(reader.problems)?;
@@ -47,7 +58,12 @@ impl Common {
 }
 
 fn of_image(image: v1::Image, field: String, at: At) -> OverrideChange {
-    OverrideChange { bytes: prost::Message::encoded_len(&image), what: What::Image(image), field, at }
+    OverrideChange {
+        bytes: prost::Message::encoded_len(&image),
+        what: What::Image(image),
+        field,
+        at,
+    }
 }
 
 impl FleetReader<'_> {
@@ -76,8 +92,11 @@ impl FleetReader<'_> {
 
     pub(super) fn patch(&mut self, whole: &FleetField<'_>) -> Option<OverrideChange> {
         if whole.0.get(&["op"]).is_some() {
-            return self
-                .refuse(whole, "a JSON patch is not supported; write the fields to set in `merge`, beside a `target`");
+            return self.refuse(
+                whole,
+                "a JSON patch is not supported; write the fields to set in `merge`, beside a \
+                 `target`",
+            );
         }
         let is_manifest = whole.0.get(&["kind"]).is_some();
         let known = self.problems.len();
@@ -91,11 +110,14 @@ impl FleetReader<'_> {
         if self.problems.len() > known {
             return None;
         }
-        let incomplete = "a patch needs `merge`, and `target` or `labelSelector`, as in {target: Deployment/web, merge: {spec: \
-                          {replicas: 6}}}; or it is a part of a manifest, with `kind` and `metadata.name`";
+        let incomplete = "a patch needs `merge`, and `target` or `labelSelector`, as in {target: \
+                          Deployment/web, merge: {spec: {replicas: 6}}}; or it is a part of a \
+                          manifest, with `kind` and `metadata.name`";
         let (merge, path) = merge.or_else(|| self.refuse(whole, incomplete))?;
         let at = target.as_ref().or(labels.as_ref()).map_or(merge.at, |field| field.0.at);
-        let merge = merge.as_str().map_or_else(|| Some(merge.clone()), |text| self.document(text, merge.at))?;
+        let merge = merge
+            .as_str()
+            .map_or_else(|| Some(merge.clone()), |text| self.document(text, merge.at))?;
         let mut target = match &target {
             Some(field) => self.target(field)?,
             None if labels.is_some() => PatchTarget::default(),
@@ -106,12 +128,19 @@ impl FleetReader<'_> {
             target.labels = field.0.as_str().map(str::to_owned);
         }
         let bytes = merge.bytes();
-        let Value::Map(merge) = merge.value else { return self.wrong(&(&merge, path), "a map of the fields to set") };
+        let Value::Map(merge) = merge.value else {
+            return self.wrong(&(&merge, path), "a map of the fields to set");
+        };
         match Patch::new(target, merge) {
-            Ok(patch) => {
-                Some(OverrideChange { what: What::Patch(Box::new(patch)), field: whole.1.to_string(), at, bytes })
+            Ok(patch) => Some(OverrideChange {
+                what: What::Patch(Box::new(patch)),
+                field: whole.1.to_string(),
+                at,
+                bytes,
+            }),
+            Err(PatchError { at, message }) => {
+                self.refuse(&(&Node::new(at, Value::Null), path), message)
             }
-            Err(PatchError { at, message }) => self.refuse(&(&Node::new(at, Value::Null), path), message),
         }
     }
 
@@ -121,17 +150,25 @@ impl FleetReader<'_> {
             return self.wrong(field, forms);
         }
         let text = self.text(field, MAX_TEXT)?;
-        PatchTarget::parse(text).or_else(|| self.refuse(field, format!("{} is no object; write {forms}", quoted(text))))
+        PatchTarget::parse(text)
+            .or_else(|| self.refuse(field, format!("{} is no object; write {forms}", quoted(text))))
     }
 
     /// Reads a list as in a kustomization, or a map from names to images.
     pub(super) fn images(&mut self, images: Option<FleetField<'_>>) -> Vec<OverrideChange> {
-        let Some((map, path)) = images.as_ref().and_then(|(node, path)| Some((node.as_map()?, path))) else {
-            return self.items(images, usize::MAX).iter().filter_map(|item| self.image(item)).collect();
+        let Some((map, path)) =
+            images.as_ref().and_then(|(node, path)| Some((node.as_map()?, path)))
+        else {
+            return self
+                .items(images, usize::MAX)
+                .iter()
+                .filter_map(|item| self.image(item))
+                .collect();
         };
         let short = map.iter().filter_map(|entry| {
             let field = (&entry.node, path.clone().key(&entry.key));
-            let image = image::parse_image(&format!("{}={}", entry.key, self.text(&field, MAX_TEXT)?));
+            let image =
+                image::parse_image(&format!("{}={}", entry.key, self.text(&field, MAX_TEXT)?));
             self.checked_image(&field, image)
         });
         short.collect()
@@ -153,11 +190,16 @@ impl FleetReader<'_> {
         if self.problems.len() > known {
             return None;
         }
-        let image = v1::Image { name: name?, new_name: new_name?, new_tag: new_tag?, digest: digest? };
+        let image =
+            v1::Image { name: name?, new_name: new_name?, new_tag: new_tag?, digest: digest? };
         self.checked_image(whole, image::check(&image).map(|()| image))
     }
 
-    fn checked_image(&mut self, field: &FleetField<'_>, image: Result<v1::Image, String>) -> Option<OverrideChange> {
+    fn checked_image(
+        &mut self,
+        field: &FleetField<'_>,
+        image: Result<v1::Image, String>,
+    ) -> Option<OverrideChange> {
         match image {
             Ok(image) => Some(of_image(image, field.1.to_string(), field.0.at)),
             Err(why) => self.refuse(field, why),

@@ -10,16 +10,20 @@ use crate::fleet::stage::StageCheck;
 use crate::problem::quoted;
 
 const KEYS: [&str; 7] = ["name", "query", "min", "max", "onNoData", "maxFailures", "after"];
-/// Number of failures that a check tolerates by default, so that a single spike takes no rollout back.
+/// Number of failures that a check tolerates by default, so that a single spike takes no rollout
+/// back.
 const MAX_FAILURES: u32 = 1;
 
 impl FleetReader<'_> {
     pub(super) fn prometheus(&mut self, whole: &FleetField<'_>) -> Option<Prometheus> {
         let known = self.problems.len();
         let [service, url] = self.fields(whole, ["service", "url"])?;
-        let mut text = |field: &Option<FleetField<'_>>| Some(self.text(field.as_ref()?, MAX_TEXT)?.to_owned());
-        let prometheus =
-            Prometheus { service: text(&service).unwrap_or_default(), url: text(&url).unwrap_or_default() };
+        let mut text =
+            |field: &Option<FleetField<'_>>| Some(self.text(field.as_ref()?, MAX_TEXT)?.to_owned());
+        let prometheus = Prometheus {
+            service: text(&service).unwrap_or_default(),
+            url: text(&url).unwrap_or_default(),
+        };
         if self.problems.len() == known
             && let Err(why) = Address::of(&prometheus)
         {
@@ -29,12 +33,17 @@ impl FleetReader<'_> {
     }
 
     /// `members` are the positions of the entries that the stage has.
-    pub(super) fn checks(&mut self, list: Option<FleetField<'_>>, members: &[usize]) -> Vec<StageCheck> {
+    pub(super) fn checks(
+        &mut self,
+        list: Option<FleetField<'_>>,
+        members: &[usize],
+    ) -> Vec<StageCheck> {
         let items = self.items(list, MAX_CHECKS);
         if let Some(first) = items.first()
             && self.fleet.prometheus.is_none()
         {
-            let advice = "add `prometheus: {service: \"monitoring/prometheus:9090\"}` beside `stages`";
+            let advice =
+                "add `prometheus: {service: \"monitoring/prometheus:9090\"}` beside `stages`";
             self.refuse::<()>(first, format!("a check needs a Prometheus; {advice}"));
         }
         let mut checks = Vec::new();
@@ -44,15 +53,25 @@ impl FleetReader<'_> {
         checks
     }
 
-    fn check(&mut self, whole: &FleetField<'_>, earlier: &[StageCheck], members: &[usize]) -> Option<StageCheck> {
+    fn check(
+        &mut self,
+        whole: &FleetField<'_>,
+        earlier: &[StageCheck],
+        members: &[usize],
+    ) -> Option<StageCheck> {
         let known = self.problems.len();
         let [name, query, min, max, on_no_data, max_failures, after] = self.fields(whole, KEYS)?;
         self.refuse_empty_values(whole, &KEYS);
         let mut settings = PlannedCheck {
             min: min.as_ref().and_then(|field| self.bound(field)),
             max: max.and_then(|field| self.bound(&field)),
-            on_no_data: on_no_data.and_then(|field| self.on_no_data(&field)).unwrap_or(OnNoData::Wait).into(),
-            max_failures: max_failures.and_then(|field| self.max_failures(&field)).unwrap_or(MAX_FAILURES),
+            on_no_data: on_no_data
+                .and_then(|field| self.on_no_data(&field))
+                .unwrap_or(OnNoData::Wait)
+                .into(),
+            max_failures: max_failures
+                .and_then(|field| self.max_failures(&field))
+                .unwrap_or(MAX_FAILURES),
             ..PlannedCheck::default()
         };
         let after = after.and_then(|field| self.duration(&field, "after"));
@@ -64,12 +83,16 @@ impl FleetReader<'_> {
             self.refuse::<()>(min.as_ref().unwrap_or(whole), why);
         }
         let Some((name, query)) = name.zip(query) else {
-            return self.refuse(whole, "a check needs `name` and `query`, as in {name: up, query: min(up), min: 1}");
+            return self.refuse(
+                whole,
+                "a check needs `name` and `query`, as in {name: up, query: min(up), min: 1}",
+            );
         };
         let is_taken = |name: &str| earlier.iter().any(|check| check.settings.name == name);
         settings.name = self.name(&name, "check", is_taken).unwrap_or_default();
         settings.query = self.text(&query, MAX_QUERY)?.trim().to_owned();
-        let parsed = Query::parse(&settings.query).map_or_else(|why| self.refuse(&query, why), Some)?;
+        let parsed =
+            Query::parse(&settings.query).map_or_else(|why| self.refuse(&query, why), Some)?;
         let labels: Vec<_> = parsed.labels().map(str::to_owned).collect();
         self.require_labels(&query, &labels, members)?;
         let after = after.or_else(|| self.default_after(&query, parsed.longest_range))?;
@@ -78,19 +101,36 @@ impl FleetReader<'_> {
     }
 
     /// By default a check waits until its query no longer reaches back to the former version.
-    fn default_after(&mut self, query: &FleetField<'_>, longest_range: Option<Duration>) -> Option<Duration> {
+    fn default_after(
+        &mut self,
+        query: &FleetField<'_>,
+        longest_range: Option<Duration>,
+    ) -> Option<Duration> {
         longest_range.filter(|range| *range <= switchyard_proto::LONGEST_SOAK).or_else(|| {
             let advice = "write it as in [5m], or say with `after` when the check begins";
-            self.refuse(query, format!("a range of the query is no duration of at most 30 days; {advice}"))
+            self.refuse(
+                query,
+                format!("a range of the query is no duration of at most 30 days; {advice}"),
+            )
         })
     }
 
-    fn require_labels(&mut self, query: &FleetField<'_>, labels: &[String], members: &[usize]) -> Option<()> {
+    fn require_labels(
+        &mut self,
+        query: &FleetField<'_>,
+        labels: &[String],
+        members: &[usize],
+    ) -> Option<()> {
         for key in labels {
-            if let Some(without) = members.iter().find(|ix| !self.fleet.entries[**ix].labels.contains_key(key)) {
+            if let Some(without) =
+                members.iter().find(|ix| !self.fleet.entries[**ix].labels.contains_key(key))
+            {
                 let cluster = quoted(&self.fleet.entries[*without].name);
                 let advice = "correct the query, or add the label in `clusters`";
-                return self.refuse(query, format!("cluster {cluster} has no label {}; {advice}", quoted(key)));
+                return self.refuse(
+                    query,
+                    format!("cluster {cluster} has no label {}; {advice}", quoted(key)),
+                );
             }
         }
         Some(())
@@ -98,14 +138,15 @@ impl FleetReader<'_> {
 
     fn bound(&mut self, field: &FleetField<'_>) -> Option<f64> {
         let bound = scalar(field).parse().ok().filter(|bound: &f64| bound.is_finite());
-        bound.or_else(|| self.refuse(field, "a bound must be a number without a unit, such as 0.01 for 1%"))
+        bound.or_else(|| {
+            self.refuse(field, "a bound must be a number without a unit, such as 0.01 for 1%")
+        })
     }
 
     fn max_failures(&mut self, field: &FleetField<'_>) -> Option<u32> {
-        scalar(field)
-            .parse()
-            .ok()
-            .or_else(|| self.refuse(field, "`maxFailures` of a check must be a whole number from 0"))
+        scalar(field).parse().ok().or_else(|| {
+            self.refuse(field, "`maxFailures` of a check must be a whole number from 0")
+        })
     }
 
     fn on_no_data(&mut self, field: &FleetField<'_>) -> Option<OnNoData> {
@@ -113,7 +154,10 @@ impl FleetReader<'_> {
             "wait" => Some(OnNoData::Wait),
             "pass" => Some(OnNoData::Pass),
             "fail" => Some(OnNoData::Fail),
-            other => self.refuse(field, format!("`onNoData` is {}; write wait, pass or fail", quoted(other))),
+            other => self.refuse(
+                field,
+                format!("`onNoData` is {}; write wait, pass or fail", quoted(other)),
+            ),
         }
     }
 }

@@ -8,7 +8,9 @@ use crate::fleet::selector::Selector;
 use crate::fleet::{ClusterEntry, problem};
 use crate::problem::quoted;
 
-pub(super) const NEEDS_QUOTES: &str = "YAML takes a `!` or `*` at the start of a selector for its own; put the selector in quotes, as in `select: \"!canary\"`";
+pub(super) const NEEDS_QUOTES: &str = "YAML takes a `!` or `*` at the start of a selector for its \
+                                       own; put the selector in quotes, as in `select: \
+                                       \"!canary\"`";
 
 /// The positions of the entries that have a label, by its key and its value.
 pub(super) type Labels = HashMap<String, HashMap<String, Vec<usize>>>;
@@ -25,7 +27,11 @@ pub(super) fn labels_of(entries: &[ClusterEntry]) -> Labels {
 
 impl FleetReader<'_> {
     /// Returns the positions of the entries that a selector matches, at least one.
-    pub(super) fn select(&mut self, field: &FleetField<'_>, labels: Option<&Labels>) -> Option<Vec<usize>> {
+    pub(super) fn select(
+        &mut self,
+        field: &FleetField<'_>,
+        labels: Option<&Labels>,
+    ) -> Option<Vec<usize>> {
         if field.0.as_str() == Some("*") {
             return labels.map(|_| (0..self.fleet.entries.len()).collect());
         }
@@ -33,30 +39,52 @@ impl FleetReader<'_> {
         // With `!=`, a misspelled key would select every cluster.
         let labels = labels?;
         if let Some(key) = selector.keys().find(|key| !labels.contains_key(*key)) {
-            let why = format!("no cluster has the label {}; correct it, or add it to `clusters`", quoted(key));
+            let why = format!(
+                "no cluster has the label {}; correct it, or add it to `clusters`",
+                quoted(key)
+            );
             return self.refuse(field, why);
         }
-        // Trying every entry would make the time grow with the square of their number if each has an override.
+        // Trying every entry would make the time grow with the square of their number if each has
+        // an override.
         let candidates: BTreeSet<_> = match selector.required() {
-            Some((key, values)) => {
-                values.iter().filter_map(|value| labels[key].get(*value)).flatten().copied().collect()
-            }
+            Some((key, values)) => values
+                .iter()
+                .filter_map(|value| labels[key].get(*value))
+                .flatten()
+                .copied()
+                .collect(),
             None => (0..self.fleet.entries.len()).collect(),
         };
-        let matches = |entry: &ClusterEntry| selector.matches(|key| entry.labels.get(key).map(String::as_str));
-        let selected: Vec<_> =
-            candidates.into_iter().filter(|&position| matches(&self.fleet.entries[position])).collect();
+        let matches = |entry: &ClusterEntry| {
+            selector.matches(|key| entry.labels.get(key).map(String::as_str))
+        };
+        let selected: Vec<_> = candidates
+            .into_iter()
+            .filter(|&position| matches(&self.fleet.entries[position]))
+            .collect();
         if selected.is_empty() {
             let text = quoted(field.0.as_str().unwrap_or_default());
-            return self.refuse(field, format!("{text} matches no cluster; compare it with the labels in `clusters`"));
+            return self.refuse(
+                field,
+                format!("{text} matches no cluster; compare it with the labels in `clusters`"),
+            );
         }
         self.warn_of_unknown_values(field, &selector, labels);
         Some(selected)
     }
 
-    /// Notes a value that no cluster has. Misspelled after `!=`, it selects the very clusters that it should exclude.
-    fn warn_of_unknown_values(&mut self, (node, path): &FleetField<'_>, selector: &Selector<'_>, labels: &Labels) {
-        let Some((key, value)) = selector.values().find(|(key, value)| !labels[*key].contains_key(*value)) else {
+    /// Notes a value that no cluster has. Misspelled after `!=`, it selects the very clusters that
+    /// it should exclude.
+    fn warn_of_unknown_values(
+        &mut self,
+        (node, path): &FleetField<'_>,
+        selector: &Selector<'_>,
+        labels: &Labels,
+    ) {
+        let Some((key, value)) =
+            selector.values().find(|(key, value)| !labels[*key].contains_key(*value))
+        else {
             return;
         };
         if self.fleet.warnings.len() < MAX_PROBLEMS {
@@ -81,21 +109,30 @@ impl FleetReader<'_> {
             return self.refuse(field, NEEDS_QUOTES);
         }
         if let Some(map) = field.0.as_map() {
-            let labels = map.get("matchLabels").and_then(Node::as_map).unwrap_or(map).iter().take(5);
-            let parts: Vec<_> =
-                labels.filter_map(|label| Some(format!("{}={}", label.key, label.node.as_str()?))).collect();
+            let labels =
+                map.get("matchLabels").and_then(Node::as_map).unwrap_or(map).iter().take(5);
+            let parts: Vec<_> = labels
+                .filter_map(|label| Some(format!("{}={}", label.key, label.node.as_str()?)))
+                .collect();
             let example = if parts.is_empty() { "region=us".into() } else { parts.join(",") };
-            return self.wrong(field, &format!("a selector as for kubectl, such as {}", quoted(&example)));
+            return self
+                .wrong(field, &format!("a selector as for kubectl, such as {}", quoted(&example)));
         }
         let text = self.text(field, MAX_TEXT)?;
-        let forms =
-            "write key=value, key!=value, key in (a,b), key notin (a,b), key or !key, with commas between several";
+        let forms = "write key=value, key!=value, key in (a,b), key notin (a,b), key or !key, \
+                     with commas between several";
         let is_cut = text.contains('(') && !text.contains(')');
-        let advice = if is_cut { "within `{}`, YAML ends a value at a comma, so put it in quotes" } else { forms };
-        Selector::parse(text).or_else(|| self.refuse(field, format!("{} is not a selector; {advice}", quoted(text))))
+        let advice = if is_cut {
+            "within `{}`, YAML ends a value at a comma, so put it in quotes"
+        } else {
+            forms
+        };
+        Selector::parse(text)
+            .or_else(|| self.refuse(field, format!("{} is not a selector; {advice}", quoted(text))))
     }
 
-    /// Reports whether a position is in a selector whose first character YAML has taken for a tag or an alias.
+    /// Reports whether a position is in a selector whose first character YAML has taken for a tag
+    /// or an alias.
     pub(super) fn is_unquoted_selector(&self, at: At) -> bool {
         let file = &self.fleet.file;
         let offset = at.offset() - file.start.offset();
@@ -105,7 +142,9 @@ impl FleetReader<'_> {
         let line = near.rsplit('\n').next().unwrap_or_default();
         let Some((key, value)) = line.rsplit_once(": ") else { return false };
         let whole_value = file.text[offset - value.len()..].trim_start();
-        let is_alias = whole_value.strip_prefix('*').is_some_and(|rest| rest.starts_with(char::is_alphanumeric));
+        let is_alias = whole_value
+            .strip_prefix('*')
+            .is_some_and(|rest| rest.starts_with(char::is_alphanumeric));
         ["select", "labelSelector"].iter().any(|name| key.ends_with(name))
             && whole_value.starts_with(['!', '*'])
             && !whole_value.starts_with("!!")

@@ -8,8 +8,17 @@ use crate::document::Value;
 use crate::fleet::stage::{Amount, Stage};
 use crate::problem::quoted;
 
-const KEYS: [&str; 9] =
-    ["name", "select", "atOnce", "maxFailures", "soak", "runTests", "approval", "separateApprover", "checks"];
+const KEYS: [&str; 9] = [
+    "name",
+    "select",
+    "atOnce",
+    "maxFailures",
+    "soak",
+    "runTests",
+    "approval",
+    "separateApprover",
+    "checks",
+];
 
 impl FleetReader<'_> {
     /// `labels` is `None` if they are not known.
@@ -21,12 +30,17 @@ impl FleetReader<'_> {
     ) -> Option<()> {
         let all = self.items(stages.clone().filter(|field| !field.0.is_null()), MAX_STAGES);
         // Without stages, all clusters would get the version at once.
-        if let Some(field) =
-            stages.as_ref().or(on_failure.as_ref()).filter(|_| all.is_empty() && self.problems.is_empty())
+        if let Some(field) = stages
+            .as_ref()
+            .or(on_failure.as_ref())
+            .filter(|_| all.is_empty() && self.problems.is_empty())
         {
             return self.refuse(
                 field,
-                format!("there is no stage; add one, as in `stages: [{{name: all}}]`, or remove `{}`", field.1),
+                format!(
+                    "there is no stage; add one, as in `stages: [{{name: all}}]`, or remove `{}`",
+                    field.1
+                ),
             );
         }
         for stage in all {
@@ -39,7 +53,10 @@ impl FleetReader<'_> {
             "rollBackAll" => OnStageFailure::RollBackAll,
             other => self.refuse(
                 &field,
-                format!("`onFailure` is {}; write pause, rollBackStage or rollBackAll", quoted(other)),
+                format!(
+                    "`onFailure` is {}; write pause, rollBackStage or rollBackAll",
+                    quoted(other)
+                ),
             )?,
         };
         Some(())
@@ -53,8 +70,10 @@ impl FleetReader<'_> {
         // Such a stage must not take all clusters, or later stages would be blamed for having none.
         let may_have_misspelled_select = select.is_none() && self.problems.len() > known;
         let labels = if may_have_misspelled_select { None } else { labels };
-        let name = name.or_else(|| self.refuse(whole, "a stage needs a `name`, such as `name: canary`"));
-        let earlier: Vec<_> = self.fleet.stages.iter().map(|stage| stage.settings.name.clone()).collect();
+        let name =
+            name.or_else(|| self.refuse(whole, "a stage needs a `name`, such as `name: canary`"));
+        let earlier: Vec<_> =
+            self.fleet.stages.iter().map(|stage| stage.settings.name.clone()).collect();
         let is_taken = |name: &str| earlier.iter().any(|other| other == name);
         let settings = PlannedStage {
             name: name.and_then(|field| self.name(&field, "stage", is_taken)).unwrap_or_default(),
@@ -67,15 +86,18 @@ impl FleetReader<'_> {
         if let Some(field) = separate.filter(|_| settings.separate_approver && !settings.approval) {
             self.refuse::<()>(&field, "`separateApprover` needs `approval: true`");
         }
-        let at_once = at_once.and_then(|field| self.amount(&field, 1)).unwrap_or(Amount::Percent(100));
-        let max_failures = max_failures.and_then(|field| self.amount(&field, 0)).unwrap_or(Amount::Number(0));
+        let at_once =
+            at_once.and_then(|field| self.amount(&field, 1)).unwrap_or(Amount::Percent(100));
+        let max_failures =
+            max_failures.and_then(|field| self.amount(&field, 0)).unwrap_or(Amount::Number(0));
         let members = self.members(whole, select.as_ref(), labels).unwrap_or_default();
         let checks = self.checks(checks, &members);
         self.fleet.stages.push(Stage { settings, at_once, max_failures, checks });
         Some(())
     }
 
-    /// Gives the next stage the entries that it selects and no earlier stage has, and returns their positions.
+    /// Gives the next stage the entries that it selects and no earlier stage has, and returns their
+    /// positions.
     fn members(
         &mut self,
         whole: &FleetField<'_>,
@@ -88,22 +110,35 @@ impl FleetReader<'_> {
             None => labels.map(|_| (0..self.fleet.entries.len()).collect())?,
         };
         selected.retain(|ix| *self.fleet.entries[*ix].stage.get_or_insert(position) == position);
-        let taken = "earlier stages have all clusters that this one selects; move it up, or narrow their selectors";
-        if selected.is_empty() { self.refuse(select.unwrap_or(whole), taken) } else { Some(selected) }
+        let taken = "earlier stages have all clusters that this one selects; move it up, or \
+                     narrow their selectors";
+        if selected.is_empty() {
+            self.refuse(select.unwrap_or(whole), taken)
+        } else {
+            Some(selected)
+        }
     }
 
     fn amount(&mut self, field: &FleetField<'_>, least: u32) -> Option<Amount> {
         Amount::parse(&scalar(field)).filter(|amount| amount.of(100) >= least).or_else(|| {
             self.refuse(
                 field,
-                format!("`{}` must be a whole number from {least}, or a percentage from {least}% to 100%", field.1),
+                format!(
+                    "`{}` must be a whole number from {least}, or a percentage from {least}% to \
+                     100%",
+                    field.1
+                ),
             )
         })
     }
 
     fn flag(&mut self, field: Option<&FleetField<'_>>) -> bool {
         field.and_then(|field| {
-            if let Value::Bool(flag) = field.0.value { Some(flag) } else { self.wrong(field, "true or false") }
+            if let Value::Bool(flag) = field.0.value {
+                Some(flag)
+            } else {
+                self.wrong(field, "true or false")
+            }
         }) == Some(true)
     }
 }

@@ -25,10 +25,18 @@ use crate::support::{self, LIMIT, in_a_process};
 const ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 const EXPORTED: &str = "HttpClient.ExportSucceeded";
 
-/// Starts a collector that answers with `statuses` in turn and then with 200. Returns its URL and the requests.
-async fn collector(statuses: &[u16], tls: Option<ServerConfig>) -> (String, mpsc::UnboundedReceiver<Request<Bytes>>) {
+/// Starts a collector that answers with `statuses` in turn and then with 200. Returns its URL and
+/// the requests.
+async fn collector(
+    statuses: &[u16],
+    tls: Option<ServerConfig>,
+) -> (String, mpsc::UnboundedReceiver<Request<Bytes>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("{}://{}", if tls.is_some() { "https" } else { "http" }, listener.local_addr().unwrap());
+    let url = format!(
+        "{}://{}",
+        if tls.is_some() { "https" } else { "http" },
+        listener.local_addr().unwrap()
+    );
     let (received, requests) = mpsc::unbounded_channel();
     let statuses = Arc::new(std::sync::Mutex::new(Vec::from(statuses).into_iter()));
     let service = service_fn(move |request: Request<Incoming>| {
@@ -36,8 +44,12 @@ async fn collector(statuses: &[u16], tls: Option<ServerConfig>) -> (String, mpsc
         let status = statuses.lock().unwrap().next().unwrap_or(200);
         async move {
             let (head, body) = request.into_parts();
-            received.send(Request::from_parts(head, body.collect().await.unwrap().to_bytes())).unwrap();
-            Ok::<_, Infallible>(Response::builder().status(status).body(Empty::<Bytes>::new()).unwrap())
+            received
+                .send(Request::from_parts(head, body.collect().await.unwrap().to_bytes()))
+                .unwrap();
+            Ok::<_, Infallible>(
+                Response::builder().status(status).body(Empty::<Bytes>::new()).unwrap(),
+            )
         }
     });
     let tls = tls.map(|config| TlsAcceptor::from(Arc::new(config)));
@@ -50,7 +62,9 @@ async fn collector(statuses: &[u16], tls: Option<ServerConfig>) -> (String, mpsc
                 },
                 None => Either::Right(stream),
             };
-            tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service.clone()));
+            tokio::spawn(
+                http1::Builder::new().serve_connection(TokioIo::new(stream), service.clone()),
+            );
         }
     });
     (url, requests)
@@ -67,8 +81,13 @@ fn environment(variables: &[(&'static str, &str)]) -> Vec<(&'static str, String)
 
 /// Runs a program that has one span until its log has `wanted`. Returns the log.
 async fn log_until(wanted: &str, variables: &[(&'static str, &str)]) -> String {
-    let command = support::command("export::child_that_waits_for_its_input", environment(variables));
-    let mut child = tokio::process::Command::from(command).stdin(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let command =
+        support::command("export::child_that_waits_for_its_input", environment(variables));
+    let mut child = tokio::process::Command::from(command)
+        .stdin(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
     let mut stderr = BufReader::new(child.stderr.take().unwrap());
     let mut log = String::new();
     while !log.contains(wanted) {
@@ -82,7 +101,8 @@ async fn log_until(wanted: &str, variables: &[(&'static str, &str)]) -> String {
 }
 
 fn span_names(request: &Request<Bytes>) -> Vec<String> {
-    let resources = ExportTraceServiceRequest::decode(request.body().clone()).unwrap().resource_spans;
+    let resources =
+        ExportTraceServiceRequest::decode(request.body().clone()).unwrap().resource_spans;
     resources
         .into_iter()
         .flat_map(|resource| resource.scope_spans)
@@ -121,7 +141,9 @@ async fn variables_for_traces_override_the_general_ones() {
     assert!(!log.contains("hunter2"), "{log}");
     let request = requests.try_recv().unwrap();
     assert_eq!(request.uri(), "/mine");
-    for (name, value) in [("authorization", "Bearer hunter2"), ("tenant", "a"), ("content-encoding", "gzip")] {
+    for (name, value) in
+        [("authorization", "Bearer hunter2"), ("tenant", "a"), ("content-encoding", "gzip")]
+    {
         assert_eq!(request.headers()[name], value);
     }
     assert!(request.body().starts_with(b"\x1f\x8b"), "gzip");
@@ -143,21 +165,33 @@ async fn collector_that_is_down_or_silent_is_reported_and_holds_up_nobody() {
     // A port that is bound and does not listen cannot be taken by another test.
     let down = TcpSocket::new_v4().unwrap();
     down.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let log = log_until("no response", &[(ENDPOINT, &format!("http://{}", down.local_addr().unwrap()))]).await;
+    let log =
+        log_until("no response", &[(ENDPOINT, &format!("http://{}", down.local_addr().unwrap()))])
+            .await;
     assert!(log.lines().any(|line| line.contains("WARN") && line.contains("refused")), "{log}");
 
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
-    log_until("deadline has elapsed", &[(ENDPOINT, &url), ("OTEL_EXPORTER_OTLP_TIMEOUT", "100")]).await;
-    let output =
-        timeout(LIMIT, in_a_process("export::child_on_one_thread", environment(&[(ENDPOINT, &url)]))).await.unwrap();
-    assert!(output.status.success() && String::from_utf8_lossy(&output.stderr).contains("last spans"), "{output:?}");
+    log_until("deadline has elapsed", &[(ENDPOINT, &url), ("OTEL_EXPORTER_OTLP_TIMEOUT", "100")])
+        .await;
+    let output = timeout(
+        LIMIT,
+        in_a_process("export::child_on_one_thread", environment(&[(ENDPOINT, &url)])),
+    )
+    .await
+    .unwrap();
+    assert!(
+        output.status.success() && String::from_utf8_lossy(&output.stderr).contains("last spans"),
+        "{output:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn password_in_the_endpoint_is_refused_and_not_logged() {
     let (url, mut requests) = collector(&[], None).await;
-    let log = log_until("has a user or a password", &[(ENDPOINT, &url.replace("//", "//me:hunter2@"))]).await;
+    let log =
+        log_until("has a user or a password", &[(ENDPOINT, &url.replace("//", "//me:hunter2@"))])
+            .await;
     assert!(!log.contains("hunter2") && requests.try_recv().is_err(), "{log}");
 }
 
@@ -178,7 +212,9 @@ async fn https_verifies_the_collector_and_presents_a_client_certificate() {
     let mut clients = RootCertStore::empty();
     clients.add(client.cert.der().clone()).unwrap();
     let tls = ServerConfig::builder()
-        .with_client_cert_verifier(WebPkiClientVerifier::builder(Arc::new(clients)).build().unwrap())
+        .with_client_cert_verifier(
+            WebPkiClientVerifier::builder(Arc::new(clients)).build().unwrap(),
+        )
         .with_single_cert(
             vec![server.cert.der().clone()],
             PrivateKeyDer::Pkcs8(server.signing_key.serialize_der().into()),
@@ -199,8 +235,13 @@ async fn https_verifies_the_collector_and_presents_a_client_certificate() {
         ];
         log_until(wanted, &variables).await;
         let received = requests.try_recv().ok().map(|request| span_names(&request));
-        assert_eq!(received, (wanted == EXPORTED).then(|| vec!["work".to_owned()]), "{variable}: {wanted}");
+        assert_eq!(
+            received,
+            (wanted == EXPORTED).then(|| vec!["work".to_owned()]),
+            "{variable}: {wanted}"
+        );
     }
-    let half = [(ENDPOINT, &*url), ("SSL_CERT_FILE", &authority), ("OTEL_EXPORTER_OTLP_CLIENT_KEY", &key)];
+    let half =
+        [(ENDPOINT, &*url), ("SSL_CERT_FILE", &authority), ("OTEL_EXPORTER_OTLP_CLIENT_KEY", &key)];
     log_until("set both the client certificate and its key", &half).await;
 }

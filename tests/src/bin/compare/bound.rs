@@ -1,4 +1,5 @@
-//! Number of writes that the executor keeps in flight, over time: with a healthy, a throttled and a restarted API server.
+//! Number of writes that the executor keeps in flight, over time: with a healthy, a throttled and a
+//! restarted API server.
 
 use std::{path::Path, time::Duration};
 
@@ -45,7 +46,9 @@ impl Trouble {
         let begins = CALM.as_secs();
         match self {
             Self::None => "Healthy API server".to_owned(),
-            Self::Throttled => format!("Throttled from {begins} s to {} s", (CALM + THROTTLED).as_secs()),
+            Self::Throttled => {
+                format!("Throttled from {begins} s to {} s", (CALM + THROTTLED).as_secs())
+            }
             Self::Restarted => format!("Killed and restarted at {begins} s"),
         }
     }
@@ -70,7 +73,11 @@ pub(super) async fn watch(baseline: &Path) -> anyhow::Result<Seen> {
         let proxy = Proxy::before(cluster).await?;
         let kubeconfig = proxy.kubeconfig().to_string();
         let place = Place {
-            clusters: vec![(cluster.name().to_owned(), folder.write("kubeconfig", &kubeconfig)?, kubeconfig)],
+            clusters: vec![(
+                cluster.name().to_owned(),
+                folder.write("kubeconfig", &kubeconfig)?,
+                kubeconfig,
+            )],
             baseline,
             in_flight: IN_FLIGHT,
             tools: &tools,
@@ -79,7 +86,8 @@ pub(super) async fn watch(baseline: &Path) -> anyhow::Result<Seen> {
             planner: &planner_url,
             planner_pid,
         };
-        let points = one(trouble, cluster, &proxy, &place).await.with_context(|| trouble.title())?;
+        let points =
+            one(trouble, cluster, &proxy, &place).await.with_context(|| trouble.title())?;
         let most = points.iter().map(|point| point.1).fold(0.0, f64::max);
         let end = points.last().map_or(0.0, |point| point.0);
         eprintln!("{}: at most {most} in flight, done after {end:.1} s", trouble.title());
@@ -89,7 +97,12 @@ pub(super) async fn watch(baseline: &Path) -> anyhow::Result<Seen> {
     Ok(Seen(seen))
 }
 
-async fn one(trouble: Trouble, cluster: &Cluster, proxy: &Proxy, place: &Place<'_>) -> anyhow::Result<Vec<(f64, f64)>> {
+async fn one(
+    trouble: Trouble,
+    cluster: &Cluster,
+    proxy: &Proxy,
+    place: &Place<'_>,
+) -> anyhow::Result<Vec<(f64, f64)>> {
     let admin = cluster.client().await?;
     let work = Work { namespace: "bound".to_owned(), objects: COMPONENTS, shape: Shape::Flat };
     work.prepare(&admin).await?;
@@ -105,7 +118,9 @@ async fn one(trouble: Trouble, cluster: &Cluster, proxy: &Proxy, place: &Place<'
             tokio::select! {
                 spent = &mut run => { spent?; break }
                 done = &mut disturb, if !disturbed => { done?; disturbed = true }
-                _ = tick.tick() => points.push((began.elapsed().as_secs_f64(), proxy.in_flight() as f64)),
+                _ = tick.tick() => {
+                    points.push((began.elapsed().as_secs_f64(), proxy.in_flight() as f64))
+                }
             }
         }
     }
@@ -119,7 +134,8 @@ async fn disturb(trouble: Trouble, cluster: &Cluster, proxy: &Proxy) -> anyhow::
     match trouble {
         Trouble::None => {}
         Trouble::Throttled => {
-            let refusal = Canned::refusal(429, "TooManyRequests", "too many requests", json!({})).retry_after(1);
+            let refusal = Canned::refusal(429, "TooManyRequests", "too many requests", json!({}))
+                .retry_after(1);
             proxy.add(Rule::patch("/configmaps/", Fault::Crowd(ROOM, refusal)));
             tokio::time::sleep(THROTTLED).await;
             proxy.clear();

@@ -1,8 +1,11 @@
-//! What authentication costs, as counts: reviews for each repeated call, and refusals beside a caller that is at its limit.
+//! What authentication costs, as counts: reviews for each repeated call, and refusals beside a
+//! caller that is at its limit.
 
 use anyhow::ensure;
 use serde_json::json;
-use switchyard_proto::v1::{self, ExecutorServiceGetCapabilitiesRequest, GetRunRequest, ListRunsRequest};
+use switchyard_proto::v1::{
+    self, ExecutorServiceGetCapabilitiesRequest, GetRunRequest, ListRunsRequest,
+};
 use switchyard_service::status::{Reason, reason_of};
 use switchyard_tests::{
     client::{self, Client, Execution},
@@ -76,26 +79,49 @@ impl Bench {
         let planner = self.start(Program::Planner.prepare()).await?;
         let executor = self.start(Program::Executor.prepare()).await?;
         let [a, b] = self.clients(&planner, &executor).await?;
-        let design = Work { namespace: "default".to_owned(), objects: 1, shape: Shape::Fan }.design();
-        let mut table = Table::new(&["call", "reviews, first call", &format!("reviews, next {} calls", self.calls)]);
-        let plan = async || Ok(a.plan(client::deploy(design.as_str(), &["main"])).await.map(drop)?);
+        let design =
+            Work { namespace: "default".to_owned(), objects: 1, shape: Shape::Fan }.design();
+        let mut table = Table::new(&[
+            "call",
+            "reviews, first call",
+            &format!("reviews, next {} calls", self.calls),
+        ]);
+        let plan =
+            async || Ok(a.plan(client::deploy(design.as_str(), &["main"])).await.map(drop)?);
         table.row(self.count("Plan", plan).await?);
-        table.row(self.count("Execute", async || succeeds(open(&a, "repeated").await?).await).await?);
-        let list = async || Ok(b.executor().list_runs(ListRunsRequest::default()).await?.into_inner().runs);
+        table.row(
+            self.count("Execute", async || succeeds(open(&a, "repeated").await?).await).await?,
+        );
+        let list = async || {
+            Ok(b.executor().list_runs(ListRunsRequest::default()).await?.into_inner().runs)
+        };
         table.row(self.count("ListRuns, another caller", async || list().await.map(drop)).await?);
         let runs: Vec<v1::RunInfo> = list().await?;
         ensure!(!runs.is_empty(), "the other caller sees no run");
-        let get =
-            async || Ok(b.executor().get_run(GetRunRequest { run_id: runs[0].run_id.clone() }).await.map(drop)?);
+        let get = async || {
+            Ok(b.executor()
+                .get_run(GetRunRequest { run_id: runs[0].run_id.clone() })
+                .await
+                .map(drop)?)
+        };
         table.row(self.count("GetRun, that caller", get).await?);
-        let ask =
-            async || Ok(a.executor().get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await.map(drop)?);
+        let ask = async || {
+            Ok(a.executor()
+                .get_capabilities(ExecutorServiceGetCapabilitiesRequest {})
+                .await
+                .map(drop)?)
+        };
         table.row(self.count("GetCapabilities", ask).await?);
         Ok(table.markdown())
     }
 
-    /// Returns a row with the requests to the auth cluster for the first call, and for all later ones.
-    async fn count(&self, name: &str, call: impl AsyncFn() -> anyhow::Result<()>) -> anyhow::Result<Vec<String>> {
+    /// Returns a row with the requests to the auth cluster for the first call, and for all later
+    /// ones.
+    async fn count(
+        &self,
+        name: &str,
+        call: impl AsyncFn() -> anyhow::Result<()>,
+    ) -> anyhow::Result<Vec<String>> {
         let mut row = vec![name.to_owned()];
         // The pause is longer than the denial of a call is reused.
         for (calls, pause) in [(1, 0), (self.calls, 6)] {
@@ -109,9 +135,15 @@ impl Bench {
         Ok(row)
     }
 
-    /// One caller starts runs that do not end, as many as it can. The other deploys after each further attempt of the first.
+    /// One caller starts runs that do not end, as many as it can. The other deploys after each
+    /// further attempt of the first.
     async fn refusals(&self) -> anyhow::Result<String> {
-        let mut table = Table::new(&["--max-runs-per-caller", "calls of each", "busy caller refused", "other refused"]);
+        let mut table = Table::new(&[
+            "--max-runs-per-caller",
+            "calls of each",
+            "busy caller refused",
+            "other refused",
+        ]);
         for limit in [None, Some(SLOTS / 2)] {
             let executor = Program::Executor.prepare().arg(format!("--max-runs={SLOTS}"));
             let flags = limit.map(|limit| format!("--max-runs-per-caller={limit}"));
@@ -141,7 +173,11 @@ impl Bench {
                 execution.finish().await?;
             }
             let limit = limit.map_or("none".to_owned(), |limit| limit.to_string());
-            table.row([limit].into_iter().chain([self.calls, refused[0], refused[1]].map(|count| count.to_string())));
+            table.row(
+                [limit]
+                    .into_iter()
+                    .chain([self.calls, refused[0], refused[1]].map(|count| count.to_string())),
+            );
         }
         Ok(table.markdown())
     }
@@ -149,7 +185,11 @@ impl Bench {
 
 /// Starts to deploy a design with one ConfigMap. Both have this name.
 async fn open(client: &Client, name: &str) -> Result<Execution, Status> {
-    let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "default"}});
+    let object = json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": name, "namespace": "default"},
+    });
     let draft = Draft::on(&["main"]).design(name).apply(name, &[], &object);
     let mut execution = client.execute(draft.seal(), Vec::new()).await?;
     execution.next().await?;
@@ -158,7 +198,11 @@ async fn open(client: &Client, name: &str) -> Result<Execution, Status> {
 
 async fn succeeds(execution: Execution) -> anyhow::Result<()> {
     let outcome = execution.finish().await?;
-    ensure!(outcome.verdict() == v1::Verdict::Succeeded, "a run did not succeed: {:?}", outcome.summary);
+    ensure!(
+        outcome.verdict() == v1::Verdict::Succeeded,
+        "a run did not succeed: {:?}",
+        outcome.summary
+    );
     Ok(())
 }
 

@@ -23,7 +23,8 @@ pub(crate) struct Args {
     /// Folders of charts, with their dependencies. They are installed with their default values.
     #[arg(required = true)]
     charts: Vec<PathBuf>,
-    /// Number of rounds. Each has one install and five unchanged deployments for each chart and tool.
+    /// Number of rounds. Each has one install and five unchanged deployments for each chart and
+    /// tool.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
 }
@@ -39,19 +40,31 @@ struct Times {
 
 /// Measures, and writes `charts.md` into `out`. Returns the table.
 pub(super) async fn measure(args: &Args, out: &Path) -> anyhow::Result<String> {
-    let head = ["chart", "install s", "helm install s", "unchanged s", "helm upgrade s", "helm template s", "PATCHes"];
+    let head = [
+        "chart",
+        "install s",
+        "helm install s",
+        "unchanged s",
+        "helm upgrade s",
+        "helm template s",
+        "PATCHes",
+    ];
     let mut table = Table::new(&head);
     for chart in &args.charts {
         let mut times: [Times; 2] = Default::default();
         for round in 0..usize::from(args.rounds) {
             for who in [round % 2, 1 - round % 2] {
-                turn(chart, who == 0, &mut times[who]).await.with_context(|| chart.display().to_string())?;
+                turn(chart, who == 0, &mut times[who])
+                    .await
+                    .with_context(|| chart.display().to_string())?;
             }
         }
         let [ours, helm] = times;
-        let median =
-            |times: Vec<f64>| Spread::of(times).map(|spread| format!("{:.3}", spread.median)).unwrap_or_default();
-        let medians = [ours.install, helm.install, ours.unchanged, helm.unchanged, ours.template].map(median);
+        let median = |times: Vec<f64>| {
+            Spread::of(times).map(|spread| format!("{:.3}", spread.median)).unwrap_or_default()
+        };
+        let medians =
+            [ours.install, helm.install, ours.unchanged, helm.unchanged, ours.template].map(median);
         let name = chart.file_name().unwrap_or_default().display().to_string();
         table.row([name].into_iter().chain(medians).chain([ours.patches.to_string()]));
     }
@@ -77,7 +90,11 @@ async fn turn(chart: &Path, is_ours: bool, times: &mut Times) -> anyhow::Result<
         apps::until_idle(&control_plane).await;
         let start = Instant::now();
         let output = process.output()?;
-        ensure!(output.status.success(), "{process:?} failed: {}", String::from_utf8_lossy(&output.stderr));
+        ensure!(
+            output.status.success(),
+            "{process:?} failed: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         anyhow::Ok(start.elapsed().as_secs_f64())
     };
     // No pod runs here, so a hook would never end.
@@ -95,6 +112,8 @@ async fn turn(chart: &Path, is_ours: bool, times: &mut Times) -> anyhow::Result<
             times.template.push(time(helm, "template --include-crds app").await?);
         }
     }
-    times.patches = times.patches.max((apps::patches(control_plane.first()).await? - before) / UNCHANGED as f64);
+    times.patches = times
+        .patches
+        .max((apps::patches(control_plane.first()).await? - before) / UNCHANGED as f64);
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! What it costs an executor to watch many clusters in their soak, each with three checks at one shared Prometheus.
+//! What it costs an executor to watch many clusters in their soak, each with three checks at one
+//! shared Prometheus.
 
 use std::{
     convert::Infallible,
@@ -33,7 +34,8 @@ use super::{
 
 /// Time that the stub of Prometheus takes for a query.
 const QUERY_TIME: Duration = Duration::from_millis(20);
-/// Time that is measured. Each cluster commits its progress once in it, since that is a tenth of the soak.
+/// Time that is measured. Each cluster commits its progress once in it, since that is a tenth of
+/// the soak.
 const MEASURED: Duration = Duration::from_secs(60);
 /// Time in which all clusters must have begun their soak.
 const START: Duration = Duration::from_secs(400);
@@ -62,19 +64,27 @@ pub(super) async fn measure(&Args { clusters, objects }: &Args) -> anyhow::Resul
     let queries = Arc::<Queries>::default();
     let url = format!("http://{}", prometheus(queries.clone())?);
     let folder = Folder::new("checks")?;
-    let executor = Program::Executor.prepare().arg(format!("--store=sqlite://{}/runs.db", folder.path().display()));
-    let executor =
-        executor.arg("--prometheus-config").arg(folder.write("servers.yaml", &json!([{"url": url}]).to_string())?);
+    let executor = Program::Executor
+        .prepare()
+        .arg(format!("--store=sqlite://{}/runs.db", folder.path().display()));
+    let executor = executor
+        .arg("--prometheus-config")
+        .arg(folder.write("servers.yaml", &json!([{"url": url}]).to_string())?);
     let mut executor = executor.start_serving().await?;
     let planner = Program::Planner.prepare().start().await?;
     let client = Client::connect(&planner.url(), &executor.url()).await?;
     let servers = NullServers::keeping()?;
 
     let names: Vec<_> = (0..clusters).map(|number| format!("c{number}")).collect();
-    let request =
-        v1::PlanRequest { name: "shop".into(), clusters: names.clone(), ..client::deploy(manifests(objects), &[]) };
+    let request = v1::PlanRequest {
+        name: "shop".into(),
+        clusters: names.clone(),
+        ..client::deploy(manifests(objects), &[])
+    };
     let mut parts = rollout::plan(&client, request, &fleet(&url)).await?;
-    let access = |name: &String| Part::Cluster(client::kubeconfig(name, servers.kubeconfig(name, servers.address())));
+    let access = |name: &String| {
+        Part::Cluster(client::kubeconfig(name, servers.kubeconfig(name, servers.address())))
+    };
     parts.extend(names.iter().map(access));
     let rollout_id = Rollout::start(&client, parts).await?.id;
     let soaking = async || {
@@ -92,7 +102,10 @@ pub(super) async fn measure(&Args { clusters, objects }: &Args) -> anyhow::Resul
     };
     let deadline = Instant::now() + START;
     while soaking().await? < names.len() {
-        ensure!(Instant::now() < deadline, "not all clusters have begun their soak within {START:?}");
+        ensure!(
+            Instant::now() < deadline,
+            "not all clusters have begun their soak within {START:?}"
+        );
         sleep(Duration::from_secs(2)).await;
     }
 
@@ -103,8 +116,13 @@ pub(super) async fn measure(&Args { clusters, objects }: &Args) -> anyhow::Resul
     sleep(MEASURED).await;
     let cpu = Clock::of(&[pid]).since(&clock_before);
     let sent = queries.all.load(Relaxed) - queries_before;
-    let mut table =
-        Table::new(&["clusters in their soak", "share of one core", "queries a second", "most at once", "peak MB"]);
+    let mut table = Table::new(&[
+        "clusters in their soak",
+        "share of one core",
+        "queries a second",
+        "most at once",
+        "peak MB",
+    ]);
     table.row([
         soaking().await?.to_string(),
         format!("{:.3}", cpu.div_duration_f64(MEASURED)),
@@ -118,25 +136,43 @@ pub(super) async fn measure(&Args { clusters, objects }: &Args) -> anyhow::Resul
 fn manifests(config_maps: u16) -> String {
     let config_map = |number| {
         let metadata = json!({"name": format!("map-{number}")});
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"text": "a"}})
+        json!({
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": metadata,
+            "data": {"text": "a"},
+        })
     };
-    let container = json!({"name": "web", "image": "shop:1", "readinessProbe": {"tcpSocket": {"port": 80}}});
-    let pod =
-        json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}, "spec": {"containers": [container]}});
+    let container =
+        json!({"name": "web", "image": "shop:1", "readinessProbe": {"tcpSocket": {"port": 80}}});
+    let pod = json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": "web"},
+        "spec": {"containers": [container]},
+    });
     (0..config_maps).map(config_map).chain([pod]).map(|object| format!("---\n{object}\n")).collect()
 }
 
 fn fleet(url: &str) -> String {
-    let check =
-        |name| json!({"name": name, "query": format!("max({name}{{cluster=\"${{{{ cluster.name }}}}\"}})"), "max": 1});
-    let stage = json!({"name": "all", "soak": "10m", "checks": (["errors", "latency", "queue"].map(check))});
+    let check = |name| {
+        json!({
+            "name": name,
+            "query": format!("max({name}{{cluster=\"${{{{ cluster.name }}}}\"}})"),
+            "max": 1,
+        })
+    };
+    let stage = json!({
+        "name": "all",
+        "soak": "10m",
+        "checks": (["errors", "latency", "queue"].map(check)),
+    });
     json!({"clusters": [{"name": "*"}], "prometheus": {"url": url}, "stages": [stage]}).to_string()
 }
 
 /// Starts a server that answers every query with one good value, and returns its address.
 fn prometheus(queries: Arc<Queries>) -> anyhow::Result<SocketAddr> {
-    const BODY: &str =
-        r#"{"status":"success","data":{"resultType":"vector","result":[{"metric":{},"value":[1,"0.5"]}]}}"#;
+    const BODY: &str = r#"{"status":"success","data":{"resultType":"vector","result":[{"metric":{},"value":[1,"0.5"]}]}}"#;
     let serve = move |stream| {
         let queries = queries.clone();
         let handler = service_fn(move |_| {
@@ -146,7 +182,9 @@ fn prometheus(queries: Arc<Queries>) -> anyhow::Result<SocketAddr> {
                 queries.peak.fetch_max(queries.in_flight.fetch_add(1, Relaxed) + 1, Relaxed);
                 sleep(QUERY_TIME).await;
                 queries.in_flight.fetch_sub(1, Relaxed);
-                Ok::<_, Infallible>(http::Response::new(Full::new(Bytes::from_static(BODY.as_bytes()))))
+                Ok::<_, Infallible>(http::Response::new(Full::new(Bytes::from_static(
+                    BODY.as_bytes(),
+                ))))
             }
         });
         async move {

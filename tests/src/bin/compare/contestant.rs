@@ -85,9 +85,13 @@ impl Contestant {
         }
     }
 
-    /// Reports whether these are default settings. They are slow by design, so they are measured with few objects.
+    /// Reports whether these are default settings. They are slow by design, so they are measured
+    /// with few objects.
     pub(crate) fn is_default_setting(self) -> bool {
-        matches!(self, Self::KubectlDefault | Self::HelmDefault | Self::FluxDefault | Self::CliUtilsDefault)
+        matches!(
+            self,
+            Self::KubectlDefault | Self::HelmDefault | Self::FluxDefault | Self::CliUtilsDefault
+        )
     }
 
     /// Returns the third-party program that it needs.

@@ -1,5 +1,5 @@
-//! Time to finish by distance of the API server. The floor takes the bound of writes in flight that a sweep finds best for the
-//! distance; Switchyard has to find it.
+//! Time to finish by distance of the API server. The floor takes the bound of writes in flight that
+//! a sweep finds best for the distance; Switchyard has to find it.
 
 use std::{fmt::Write as _, net::SocketAddr, path::Path, time::Duration};
 
@@ -60,7 +60,11 @@ pub(super) async fn measure(rounds: usize, baseline: &Path) -> anyhow::Result<St
                 }
             };
             let mut place = Place {
-                clusters: vec![(server.to_owned(), folder.write("kubeconfig", &kubeconfig)?, kubeconfig)],
+                clusters: vec![(
+                    server.to_owned(),
+                    folder.write("kubeconfig", &kubeconfig)?,
+                    kubeconfig,
+                )],
                 baseline,
                 in_flight: BOUNDS[0],
                 tools: &tools,
@@ -74,7 +78,9 @@ pub(super) async fn measure(rounds: usize, baseline: &Path) -> anyhow::Result<St
             for in_flight in BOUNDS {
                 place.in_flight = in_flight;
                 let seconds = time(Contestant::Floor, COMPONENTS, cluster, &place, "sweep").await?;
-                eprintln!("{server} {away} ms away: floor with {in_flight} in flight: {seconds:.2} s");
+                eprintln!(
+                    "{server} {away} ms away: floor with {in_flight} in flight: {seconds:.2} s"
+                );
                 if seconds < best {
                     best = seconds;
                     bound = in_flight;
@@ -83,11 +89,17 @@ pub(super) async fn measure(rounds: usize, baseline: &Path) -> anyhow::Result<St
             place.in_flight = bound;
             let mut row = Row { server, away, bound, baseline: Vec::new(), switchyard: Vec::new() };
             for round in 0..rounds {
-                let both = [(Contestant::Floor, &mut row.baseline), (Contestant::Switchyard, &mut row.switchyard)];
+                let both = [
+                    (Contestant::Floor, &mut row.baseline),
+                    (Contestant::Switchyard, &mut row.switchyard),
+                ];
                 for (who, times) in super::scaling::turned(both, round) {
                     let one = time(who, 1, cluster, &place, "one").await?;
                     let all = time(who, COMPONENTS, cluster, &place, "all").await?;
-                    eprintln!("{server} {away} ms away, round {}: {who}: {one:.2} and {all:.2} s", round + 1);
+                    eprintln!(
+                        "{server} {away} ms away, round {}: {who}: {one:.2} and {all:.2} s",
+                        round + 1
+                    );
                     times.push([one, all]);
                 }
             }
@@ -113,7 +125,8 @@ async fn time(
         cluster.collect_garbage().await?;
     }
     let mut entrant = Entrant::enter(who, place).await?;
-    let spent = entrant.apply(&work, place, false).await.with_context(|| format!("{who} failed"))?;
+    let spent =
+        entrant.apply(&work, place, false).await.with_context(|| format!("{who} failed"))?;
     entrant.stop().await;
     if let Some(cluster) = cluster {
         let admin = cluster.client().await?;
@@ -141,7 +154,10 @@ fn text(rows: &[Row], rounds: usize) -> String {
                 .map_or("–".to_owned(), |spread| format!("{:.2}", spread.median))
         };
         let ratio = |figure: fn(&[f64; 2]) -> f64| {
-            let ratios = baseline.iter().zip(switchyard).map(|(baseline, ours)| figure(baseline) / figure(ours));
+            let ratios = baseline
+                .iter()
+                .zip(switchyard)
+                .map(|(baseline, ours)| figure(baseline) / figure(ours));
             Spread::of(ratios).map_or("–".to_owned(), |spread| format!("{:.2}", spread.median))
         };
         table.row([

@@ -36,15 +36,32 @@ fn workload(namespace: &str, name: &str) -> [Value; 4] {
         "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}},
         "readinessProbe": {"httpGet": {"path": "/ready", "port": "http"}},
     });
-    let template =
-        json!({"metadata": {"labels": labels}, "spec": {"serviceAccountName": name, "containers": [container]}});
-    let service = json!({"clusterIP": "None", "selector": labels, "ports": [{"port": 80, "targetPort": "http"}]});
-    let deployment = json!({"replicas": 2, "selector": {"matchLabels": labels}, "template": template});
+    let template = json!({
+        "metadata": {"labels": labels},
+        "spec": {"serviceAccountName": name, "containers": [container]},
+    });
+    let service = json!({
+        "clusterIP": "None",
+        "selector": labels,
+        "ports": [{"port": 80, "targetPort": "http"}],
+    });
+    let deployment =
+        json!({"replicas": 2, "selector": {"matchLabels": labels}, "template": template});
     [
         json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": metadata}),
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"MODE": "production"}}),
+        json!({
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": metadata,
+            "data": {"MODE": "production"},
+        }),
         json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": service}),
-        json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": deployment}),
+        json!({
+            "apiVersion": "apps/v1",
+            "kind": "Deployment",
+            "metadata": metadata,
+            "spec": deployment,
+        }),
     ]
 }
 
@@ -70,14 +87,23 @@ pub(super) async fn measure(args: &Args, out: &Path) -> anyhow::Result<String> {
     fs::create_dir(&files)?;
     for number in 0..args.deployments {
         let name = format!("team-{number}");
-        let objects = (0..WORKLOADS).flat_map(|position| workload(&name, &format!("app-{position}")));
+        let objects =
+            (0..WORKLOADS).flat_map(|position| workload(&name, &format!("app-{position}")));
         let file = files.join(format!("{name}.yaml"));
         fs::write(&file, objects.map(|object| format!("---\n{object}\n")).collect::<String>())?;
-        bench.run(&format!("deploy {name} -n {name} --create-namespace --yes --store none"), Some(&file)).await?;
+        bench
+            .run(
+                &format!("deploy {name} -n {name} --create-namespace --yes --store none"),
+                Some(&file),
+            )
+            .await?;
     }
     let diff_all = async || {
         let (time, output) = bench.run("diff --all", None).await?;
-        ensure!(output.contains(&format!(": {} unchanged", args.deployments)), "deployments are missing:\n{output}");
+        ensure!(
+            output.contains(&format!(": {} unchanged", args.deployments)),
+            "deployments are missing:\n{output}"
+        );
         Ok(time)
     };
     let mut ours = Vec::new();
@@ -92,10 +118,17 @@ pub(super) async fn measure(args: &Args, out: &Path) -> anyhow::Result<String> {
     bench.home.write("kubeconfig", &proxy.kubeconfig().to_string())?;
     diff_all().await?;
 
-    let median = |times| Spread::of(times).map(|spread| spread.median).context("there are no rounds");
+    let median =
+        |times| Spread::of(times).map(|spread| spread.median).context("there are no rounds");
     let ours = median(ours)?;
     let theirs = median(theirs)?;
-    let mut table = Table::new(&["diff --all ms", "kubectl diff ms", "ratio", "requests", "writes and dry runs"]);
+    let mut table = Table::new(&[
+        "diff --all ms",
+        "kubectl diff ms",
+        "ratio",
+        "requests",
+        "writes and dry runs",
+    ]);
     table.row([
         format!("{ours:.0}"),
         format!("{theirs:.0}"),

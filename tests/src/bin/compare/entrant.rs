@@ -47,7 +47,8 @@ pub(super) struct Place<'a> {
 /// Resources that applying took.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Spent {
-    /// Seconds from the first request to the last answer; for programs that do not report this, from start to exit.
+    /// Seconds from the first request to the last answer; for programs that do not report this,
+    /// from start to exit.
     pub(super) seconds: f64,
     /// Processor time of the client; of Switchyard, the executor's.
     pub(super) cpu: Duration,
@@ -63,8 +64,8 @@ pub(super) struct Spent {
     pub(super) clusters: BTreeMap<String, f64>,
     /// Times of the run's phases; only for Switchyard.
     pub(super) phases: Option<Phases>,
-    /// Times in the executor between the end of a write and the start of the next one that depends on it, in seconds; only for
-    /// chains with traces.
+    /// Times in the executor between the end of a write and the start of the next one that depends
+    /// on it, in seconds; only for chains with traces.
     pub(super) between: Vec<f64>,
 }
 
@@ -104,7 +105,12 @@ impl Entrant {
     }
 
     /// Applies the work. `again` means that all objects exist already.
-    pub(super) async fn apply(&mut self, work: &Work, place: &Place<'_>, again: bool) -> anyhow::Result<Spent> {
+    pub(super) async fn apply(
+        &mut self,
+        work: &Work,
+        place: &Place<'_>,
+        again: bool,
+    ) -> anyhow::Result<Spent> {
         match self {
             Self::Program(who) => {
                 let command = command(*who, work, place, again)?;
@@ -114,8 +120,13 @@ impl Entrant {
         }
     }
 
-    /// Applies the work for a caller that reads no event before the run has ended. Returns the executor's peak memory in bytes.
-    pub(super) async fn apply_unread(&mut self, work: &Work, place: &Place<'_>) -> anyhow::Result<u64> {
+    /// Applies the work for a caller that reads no event before the run has ended. Returns the
+    /// executor's peak memory in bytes.
+    pub(super) async fn apply_unread(
+        &mut self,
+        work: &Work,
+        place: &Place<'_>,
+    ) -> anyhow::Result<u64> {
         match self {
             Self::Program(who) => bail!("{who} sends no events to read"),
             Self::Switchyard(services) => services.apply_unread(work, place).await,
@@ -131,13 +142,19 @@ impl Entrant {
 }
 
 impl Services {
-    async fn apply(&mut self, work: &Work, place: &Place<'_>, again: bool) -> anyhow::Result<Spent> {
+    async fn apply(
+        &mut self,
+        work: &Work,
+        place: &Place<'_>,
+        again: bool,
+    ) -> anyhow::Result<Spent> {
         let pid = self.executor.process().id();
         usage::forget_peak(pid);
         let idle = usage::peak(pid);
         let clocks = || (Clock::of(&[pid]), Clock::of(&[place.planner_pid]));
         let before = clocks();
-        let Deployed { seconds, trace_id, clusters, phases } = deploy(&self.client, work, place, again).await?;
+        let Deployed { seconds, trace_id, clusters, phases } =
+            deploy(&self.client, work, place, again).await?;
         let after = clocks();
         let mut spent = Spent {
             seconds,
@@ -151,7 +168,8 @@ impl Services {
         };
         if self.traced {
             let jaeger = place.jaeger.context("there is no Jaeger")?;
-            // Objects that exist already are not written (L4), so there are only the spans of steps.
+            // Objects that exist already are not written (L4), so there are only the spans of
+            // steps.
             let writes = if again { 0 } else { place.clusters.len() };
             let expected = work.objects * (1 + writes);
             let spans = spans(jaeger, &trace_id, expected).await?;
@@ -171,7 +189,9 @@ impl Services {
         let events = self.client.execute(plan, access).await?;
         // On a connection of its own, because unread events fill the other one.
         let watcher = Client::connect(place.planner, &self.executor.url()).await?.executor();
-        tokio::time::timeout(LIMIT, until_ended(watcher)).await.context("the run did not end")??;
+        tokio::time::timeout(LIMIT, until_ended(watcher))
+            .await
+            .context("the run did not end")??;
         let peak = usage::peak(pid);
         let outcome = events.finish().await?;
         ensure!(
@@ -181,7 +201,10 @@ impl Services {
         );
         let results = outcome.targets().count();
         let expected = work.objects * place.clusters.len();
-        ensure!(results == expected, "only {results} of {expected} results were kept for the caller");
+        ensure!(
+            results == expected,
+            "only {results} of {expected} results were kept for the caller"
+        );
         Ok(peak)
     }
 }
@@ -189,7 +212,11 @@ impl Services {
 /// Returns the request for the planner, and the clusters' credentials for the executor.
 fn request(work: &Work, place: &Place<'_>) -> (v1::PlanRequest, Vec<v1::ClusterAccess>) {
     let names: Vec<&str> = place.clusters.iter().map(|(name, ..)| name.as_str()).collect();
-    let access = place.clusters.iter().map(|(name, _, text)| client::kubeconfig(name, text.as_str())).collect();
+    let access = place
+        .clusters
+        .iter()
+        .map(|(name, _, text)| client::kubeconfig(name, text.as_str()))
+        .collect();
     (client::deploy(work.design(), &names), access)
 }
 
@@ -205,7 +232,12 @@ async fn until_ended(mut executor: client::Executor) -> anyhow::Result<()> {
     }
 }
 
-fn command(who: Contestant, work: &Work, place: &Place<'_>, again: bool) -> anyhow::Result<Command> {
+fn command(
+    who: Contestant,
+    work: &Work,
+    place: &Place<'_>,
+    again: bool,
+) -> anyhow::Result<Command> {
     let objects = place.folder.write("objects.json", &work.lines())?;
     let (_, kubeconfig, _) = &place.clusters[0];
     let tool = |tool: Tool| place.tools.command(tool);
@@ -213,7 +245,10 @@ fn command(who: Contestant, work: &Work, place: &Place<'_>, again: bool) -> anyh
     let mut command = match who {
         Contestant::Floor => {
             let mut command = Command::new(place.baseline);
-            command.arg(&objects).arg(place.in_flight.to_string()).args(place.clusters.iter().map(|(_, file, _)| file));
+            command
+                .arg(&objects)
+                .arg(place.in_flight.to_string())
+                .args(place.clusters.iter().map(|(_, file, _)| file));
             command
         }
         Contestant::Kubectl | Contestant::KubectlDefault => {
@@ -227,7 +262,10 @@ fn command(who: Contestant, work: &Work, place: &Place<'_>, again: bool) -> anyh
         Contestant::Helm | Contestant::HelmDefault => {
             let chart = place.folder.path().join("chart");
             std::fs::create_dir_all(chart.join("templates"))?;
-            std::fs::write(chart.join("Chart.yaml"), "apiVersion: v2\nname: comparison\nversion: 0.0.1\n")?;
+            std::fs::write(
+                chart.join("Chart.yaml"),
+                "apiVersion: v2\nname: comparison\nversion: 0.0.1\n",
+            )?;
             std::fs::write(chart.join("templates/objects.yaml"), work.template())?;
             let mut command = tool(Tool::Helm)?;
             command.arg(if again { "upgrade" } else { "install" }).arg("comparison").arg(chart);
@@ -272,9 +310,14 @@ async fn run(who: Contestant, command: &Command, folder: &Folder) -> anyhow::Res
     Ok(Spent { seconds: seconds.unwrap_or(spent.seconds), ..spent })
 }
 
-/// Runs a program from start to exit, with its output in the file `log`. Its peak memory is read every `look`; it only grows,
-/// so only growth after the last look can be missed.
-pub(super) async fn whole_process(name: &str, command: &Command, log: &Path, look: Duration) -> anyhow::Result<Spent> {
+/// Runs a program from start to exit, with its output in the file `log`. Its peak memory is read
+/// every `look`; it only grows, so only growth after the last look can be missed.
+pub(super) async fn whole_process(
+    name: &str,
+    command: &Command,
+    log: &Path,
+    look: Duration,
+) -> anyhow::Result<Spent> {
     std::fs::write(log, "")?;
     let began = Instant::now();
     let process = Process::start(name, command, log)?;
@@ -286,7 +329,8 @@ pub(super) async fn whole_process(name: &str, command: &Command, log: &Path, loo
     let ended = loop {
         tokio::select! {
             ended = &mut ending => break ended?,
-            // Not the largest value so far, because the process starts as a shell and then becomes the program.
+            // Not the largest value so far, because the process starts as a shell and then becomes
+            // the program.
             _ = looks.tick() => peak = match usage::peak(pid) { 0 => peak, now => now },
         }
     };
@@ -303,7 +347,12 @@ struct Deployed {
 }
 
 /// Plans and executes, and reads every event.
-async fn deploy(client: &Client, work: &Work, place: &Place<'_>, again: bool) -> anyhow::Result<Deployed> {
+async fn deploy(
+    client: &Client,
+    work: &Work,
+    place: &Place<'_>,
+    again: bool,
+) -> anyhow::Result<Deployed> {
     let (request, access) = request(work, place);
 
     let began = Instant::now();
@@ -330,13 +379,19 @@ async fn deploy(client: &Client, work: &Work, place: &Place<'_>, again: bool) ->
                     clusters.insert(name, phases.last);
                 }
             }
-            Some(Event::Summary(run_summary)) if run_summary.complete => summary = Some(run_summary),
+            Some(Event::Summary(run_summary)) if run_summary.complete => {
+                summary = Some(run_summary)
+            }
             _ => {}
         }
     }
     let seconds = now();
     let summary = summary.context("the stream ended without a summary")?;
-    ensure!(summary.verdict() == v1::Verdict::Succeeded, "the run did not succeed: {:?}", summary.counts);
+    ensure!(
+        summary.verdict() == v1::Verdict::Succeeded,
+        "the run did not succeed: {:?}",
+        summary.counts
+    );
     let expected = if again { work.objects * place.clusters.len() } else { 0 };
     ensure!(unchanged == expected, "{unchanged} of {expected} objects were unchanged");
     Ok(Deployed { seconds, trace_id, clusters, phases })
@@ -350,7 +405,9 @@ async fn spans(jaeger: &Jaeger, trace_id: &str, expected: usize) -> anyhow::Resu
         // The exporter sends every five seconds by default.
         tokio::time::sleep(Duration::from_secs(1)).await;
         if let Ok(trace) = jaeger.trace(trace_id).await {
-            let is_ours = |span: &Span| span.name.starts_with("step object-") || span.name.starts_with("PATCH");
+            let is_ours = |span: &Span| {
+                span.name.starts_with("step object-") || span.name.starts_with("PATCH")
+            };
             let now: Vec<_> = trace.spans.into_iter().filter(is_ours).collect();
             if now.len() > spans.len() {
                 spans = now;

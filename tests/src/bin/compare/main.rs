@@ -1,8 +1,9 @@
-//! `cargo compare`: measures the speed of Switchyard beside a bare loop of the same PATCHes, kubectl, Helm, Flux and cli-utils.
+//! `cargo compare`: measures the speed of Switchyard beside a bare loop of the same PATCHes,
+//! kubectl, Helm, Flux and cli-utils.
 //!
-//! All contestants apply the same objects to the same API server, in turns. The machine's own speed varies by more than the
-//! differences to be measured, so figures are compared within a round and never across runs. Times are not asserted; that every
-//! contestant did all of its work is.
+//! All contestants apply the same objects to the same API server, in turns. The machine's own speed
+//! varies by more than the differences to be measured, so figures are compared within a round and
+//! never across runs. Times are not asserted; that every contestant did all of its work is.
 
 use std::{
     collections::BTreeMap,
@@ -84,7 +85,8 @@ pub(crate) enum Part {
 /// A part that has flags of its own, and is measured only if it is named.
 #[derive(Debug, Clone, clap::Subcommand)]
 pub(crate) enum Named {
-    /// The command beside kubectl, Helm and Flux for the applications in a folder, as whole processes.
+    /// The command beside kubectl, Helm and Flux for the applications in a folder, as whole
+    /// processes.
     Apps(apps::Args),
     /// Helm charts, beside helm.
     Charts(charts::Args),
@@ -104,13 +106,16 @@ pub(crate) enum Named {
     Watchers(watchers::Args),
     /// Plans beside 2,700 registrations of an adapter, and the reloads that these cause.
     Registrations,
-    /// A rollout to 1,000 null API servers on three executors beside one run, and the cost of rollouts that wait.
+    /// A rollout to 1,000 null API servers on three executors beside one run, and the cost of
+    /// rollouts that wait.
     Rollouts(rollouts::Args),
-    /// The command on 200 null API servers with an override each, beside equal ones and a tenth of them.
+    /// The command on 200 null API servers with an override each, beside equal ones and a tenth of
+    /// them.
     Overrides(overrides::Args),
     /// The processor time of an executor while 1,000 null API servers soak with three checks each.
     Checks(checks::Args),
-    /// Three executors on PostgreSQL under load and with kills; fails if a run is lost or memory grows.
+    /// Three executors on PostgreSQL under load and with kills; fails if a run is lost or memory
+    /// grows.
     Soak(soak::Args),
     /// Deployments with SQLite and PostgreSQL beside no store.
     Store(store::Args),
@@ -118,7 +123,10 @@ pub(crate) enum Named {
 
 /// The command line of `cargo compare`.
 #[derive(Debug, Clone, clap::Parser)]
-#[command(name = "cargo compare", about = "Compares Switchyard with a bare loop of PATCHes and with its peers")]
+#[command(
+    name = "cargo compare",
+    about = "Compares Switchyard with a bare loop of PATCHes and with its peers"
+)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -135,7 +143,8 @@ pub(crate) struct Args {
     /// Only these contestants [default: all].
     #[arg(long, value_delimiter = ',')]
     pub(crate) only: Vec<Contestant>,
-    /// Measure nothing, and write the tables and charts of rates from the samples of an earlier run (`rates.json`).
+    /// Measure nothing, and write the tables and charts of rates from the samples of an earlier run
+    /// (`rates.json`).
     #[arg(long, value_name = "SAMPLES")]
     pub(crate) read: Option<PathBuf>,
     /// Folder for tables, charts and samples [default: target/compare].
@@ -145,13 +154,16 @@ pub(crate) struct Args {
 
 fn main() -> ExitCode {
     let args = Args::parse();
-    // Figures are comparable only with the same programs. An unoptimised build is run by tests, which assert no time.
+    // Figures are comparable only with the same programs. An unoptimised build is run by tests,
+    // which assert no time.
     if !cfg!(debug_assertions) {
         switchyard_tests::sandbox::use_pinned();
     }
     // On one thread, because a second one gains nothing beside an API server on two cores.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let result = runtime.context("failed to start the async runtime").and_then(|runtime| runtime.block_on(run(args)));
+    let result = runtime
+        .context("failed to start the async runtime")
+        .and_then(|runtime| runtime.block_on(run(args)));
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -162,12 +174,16 @@ fn main() -> ExitCode {
 }
 
 async fn run(args: Args) -> anyhow::Result<()> {
-    let out = args.out.clone().unwrap_or_else(|| switchyard_tests::sandbox::target_folder().join("compare"));
+    let out = args
+        .out
+        .clone()
+        .unwrap_or_else(|| switchyard_tests::sandbox::target_folder().join("compare"));
     fs::create_dir_all(&out).with_context(|| format!("failed to create {}", out.display()))?;
     if let Some(path) = &args.read {
-        let samples = fs::read(path).with_context(|| format!("failed to read {}", path.display()))?;
         let samples =
-            serde_json::from_slice(&samples).with_context(|| format!("{} holds no samples", path.display()))?;
+            fs::read(path).with_context(|| format!("failed to read {}", path.display()))?;
+        let samples = serde_json::from_slice(&samples)
+            .with_context(|| format!("{} holds no samples", path.display()))?;
         write_rates(&samples, &args.objects, &BTreeMap::new(), &out)?;
         println!("written to {}", out.display());
         return Ok(());
@@ -282,7 +298,8 @@ async fn run(args: Args) -> anyhow::Result<()> {
 
 async fn rates(args: &Args, baseline: &Path, out: &Path) -> anyhow::Result<()> {
     let Args { objects, rounds, only, .. } = args;
-    let everybody: Vec<_> = Contestant::ALL.into_iter().filter(|who| only.is_empty() || only.contains(who)).collect();
+    let everybody: Vec<_> =
+        Contestant::ALL.into_iter().filter(|who| only.is_empty() || only.contains(who)).collect();
     let (everybody, missing) = with_tools(everybody).await;
     let mut samples = Samples::default();
     for &objects in objects {
@@ -305,7 +322,8 @@ fn write_rates(
     Ok(())
 }
 
-/// Gets the third-party programs. Returns the contestants that can take part, and the reasons for those that cannot.
+/// Gets the third-party programs. Returns the contestants that can take part, and the reasons for
+/// those that cannot.
 async fn with_tools(everybody: Vec<Contestant>) -> (Vec<Contestant>, BTreeMap<Contestant, String>) {
     let mut missing = BTreeMap::new();
     for &who in &everybody {
@@ -330,7 +348,11 @@ async fn series(
     eprintln!("{objects} objects: starting a control plane ...");
     let tools: Vec<Tool> = everybody.iter().filter_map(|who| who.tool()).collect();
     let tools = Toolbox::pinned(&tools).await?;
-    let jaeger = if everybody.contains(&Contestant::SwitchyardTraced) { Some(Jaeger::start().await?) } else { None };
+    let jaeger = if everybody.contains(&Contestant::SwitchyardTraced) {
+        Some(Jaeger::start().await?)
+    } else {
+        None
+    };
     let mut control_plane = ControlPlane::builder().start().await?;
     let etcd = control_plane.etcd().pid();
     let cluster = control_plane.first();
@@ -341,7 +363,11 @@ async fn series(
     let planner_pid = planner.process().id();
     let planner_url = planner.url();
     let place = Place {
-        clusters: vec![(cluster.name().to_owned(), folder.write("kubeconfig", &kubeconfig)?, kubeconfig)],
+        clusters: vec![(
+            cluster.name().to_owned(),
+            folder.write("kubeconfig", &kubeconfig)?,
+            kubeconfig,
+        )],
         baseline,
         in_flight: IN_FLIGHT,
         tools: &tools,
@@ -362,17 +388,30 @@ async fn series(
             for again in [false, true] {
                 cluster.collect_garbage().await?;
                 let requests = requests(&cluster.metrics().await?);
-                let clocks = || (Clock::of(&servers), Clock::of(&[std::process::id()]), usage::busy(), Instant::now());
+                let clocks = || {
+                    (
+                        Clock::of(&servers),
+                        Clock::of(&[std::process::id()]),
+                        usage::busy(),
+                        Instant::now(),
+                    )
+                };
                 let before = clocks();
-                let spent = entrant.apply(&work, &place, again).await.with_context(|| format!("{who} failed"))?;
+                let spent = entrant
+                    .apply(&work, &place, again)
+                    .await
+                    .with_context(|| format!("{who} failed"))?;
                 let after = clocks();
                 let server = after.0.since(&before.0);
                 let caller = after.1.since(&before.1);
                 let own = caller + server + spent.cpu + spent.planning;
                 let others = (after.2.saturating_sub(before.2)).saturating_sub(own);
-                let others = others.as_secs_f64() / (after.3 - before.3).as_secs_f64() / processors();
+                let others =
+                    others.as_secs_f64() / (after.3 - before.3).as_secs_f64() / processors();
                 let requests = self::requests(&cluster.metrics().await?) - requests;
-                work.verify(&admin).await.with_context(|| format!("{who} did not apply all objects"))?;
+                work.verify(&admin)
+                    .await
+                    .with_context(|| format!("{who} did not apply all objects"))?;
                 let each = |time: Duration| time.as_secs_f64() * 1e6 / objects as f64;
                 let rate = objects as f64 / spent.seconds;
                 eprintln!(
@@ -407,11 +446,13 @@ async fn series(
     Ok(())
 }
 
-/// Returns the order of the contestants in a round. It rotates, so that none always follows the same one. Those with similar
-/// speeds are next to each other, since the machine's own speed changes within minutes.
+/// Returns the order of the contestants in a round. It rotates, so that none always follows the
+/// same one. Those with similar speeds are next to each other, since the machine's own speed
+/// changes within minutes.
 fn order(everybody: &[Contestant], round: usize) -> Vec<Contestant> {
-    let is_near =
-        |who: &Contestant| matches!(who, Contestant::Floor | Contestant::Switchyard | Contestant::SwitchyardTraced);
+    let is_near = |who: &Contestant| {
+        matches!(who, Contestant::Floor | Contestant::Switchyard | Contestant::SwitchyardTraced)
+    };
     let (mut near, mut far): (Vec<_>, Vec<_>) = everybody.iter().copied().partition(is_near);
     for part in [&mut near, &mut far] {
         let turns = round % part.len().max(1);

@@ -1,7 +1,8 @@
 //! API servers that answer at once and store nothing, and connections over a distance.
 //!
-//! With them, the time of a run is that of the client and of the way. One listener serves any number of clusters, which differ in
-//! the path of their URL, as behind some proxies. Everything runs in a thread of its own, until the program ends.
+//! With them, the time of a run is that of the client and of the way. One listener serves any
+//! number of clusters, which differ in the path of their URL, as behind some proxies. Everything
+//! runs in a thread of its own, until the program ends.
 
 use std::{
     collections::HashMap,
@@ -72,7 +73,8 @@ impl NullServers {
         Self::start_with(None)
     }
 
-    /// Starts servers that list the ConfigMaps and pods which were applied, as a soak needs it. The pods are ready at once.
+    /// Starts servers that list the ConfigMaps and pods which were applied, as a soak needs it. The
+    /// pods are ready at once.
     pub(super) fn keeping() -> anyhow::Result<Self> {
         Self::start_with(Some(Kept::default()))
     }
@@ -109,13 +111,19 @@ impl NullServers {
     pub(super) fn kubeconfig_of_all(&self, names: &[String]) -> String {
         let add = |all: Kubeconfig, name: &String| {
             let url = format!("https://{}/{name}", self.address);
-            all.context(name, &url, self.authority.certificate(), Credential::Token("null".to_owned()))
+            all.context(
+                name,
+                &url,
+                self.authority.certificate(),
+                Credential::Token("null".to_owned()),
+            )
         };
         names.iter().fold(Kubeconfig::new(), add).to_string()
     }
 }
 
-/// Starts a relay that is `away` from `target`: an answer takes at least that long. Returns its address.
+/// Starts a relay that is `away` from `target`: an answer takes at least that long. Returns its
+/// address.
 pub(super) fn relay(target: SocketAddr, away: Duration) -> anyhow::Result<SocketAddr> {
     listen(move |stream| async move {
         // Connecting takes a round trip too.
@@ -128,7 +136,9 @@ pub(super) fn relay(target: SocketAddr, away: Duration) -> anyhow::Result<Socket
         let leave = async move {
             let mut buffer = vec![0; 64 * 1024];
             while let Ok(length @ 1..) = requests.read(&mut buffer).await {
-                sender.send((Instant::now() + away, Bytes::copy_from_slice(&buffer[..length]))).ok();
+                sender
+                    .send((Instant::now() + away, Bytes::copy_from_slice(&buffer[..length])))
+                    .ok();
             }
         };
         let arrive = async move {
@@ -177,19 +187,31 @@ async fn serve(stream: TcpStream, acceptor: TlsAcceptor, kept: Option<Kept>) {
     let mut server = http2::Builder::new(TokioExecutor::new());
     server.timer(TokioTimer::new()).max_concurrent_streams(STREAMS);
     // Clients may leave at any time.
-    server.serve_connection(TokioIo::new(stream), service_fn(|request| respond(request, kept.clone()))).await.ok();
+    server
+        .serve_connection(
+            TokioIo::new(stream),
+            service_fn(|request| respond(request, kept.clone())),
+        )
+        .await
+        .ok();
 }
 
-async fn respond(request: Request<Incoming>, kept: Option<Kept>) -> Result<Response<Full<Bytes>>, Infallible> {
+async fn respond(
+    request: Request<Incoming>,
+    kept: Option<Kept>,
+) -> Result<Response<Full<Bytes>>, Infallible> {
     let (head, body) = request.into_parts();
     let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
     // The first segment is the cluster's name.
-    let (cluster, path) = head.uri.path().trim_start_matches('/').split_once('/').unwrap_or_default();
+    let (cluster, path) =
+        head.uri.path().trim_start_matches('/').split_once('/').unwrap_or_default();
     let of_kept = kept.and_then(|kept| respond_from(&kept, cluster, path, &head, &body));
     let (status, body) = of_kept.unwrap_or_else(|| response_to(&head.method, path, &body));
     let mut response = Response::new(Full::new(body));
     *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static("application/json"));
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, header::HeaderValue::from_static("application/json"));
     Ok(response)
 }
 
@@ -208,15 +230,20 @@ fn respond_from(
         let found = if path.ends_with(resource) {
             json!({"kind": "List", "metadata": {"resourceVersion": "1"}, "items": objects})
         } else {
-            objects.iter().find(|object| object["metadata"]["name"].as_str() == path.rsplit('/').next())?.clone()
+            objects
+                .iter()
+                .find(|object| object["metadata"]["name"].as_str() == path.rsplit('/').next())?
+                .clone()
         };
         return Some((StatusCode::OK, found.to_string().into()));
     }
     let mut object: Value = serde_json::from_str(&as_created(body)).ok()?;
     if resource == "pods" {
-        let container = json!({"name": "web", "ready": true, "restartCount": 0, "state": {"running": {}}});
+        let container =
+            json!({"name": "web", "ready": true, "restartCount": 0, "state": {"running": {}}});
         let conditions = json!([{"type": "Ready", "status": "True"}]);
-        object["status"] = json!({"phase": "Running", "conditions": conditions, "containerStatuses": [container]});
+        object["status"] =
+            json!({"phase": "Running", "conditions": conditions, "containerStatuses": [container]});
     }
     if !head.uri.query().unwrap_or_default().contains("dryRun") {
         objects.push(object.clone());
@@ -243,11 +270,18 @@ fn response_to(method: &Method, path: &str, body: &[u8]) -> (StatusCode, Bytes) 
     }
     let (status, value) = match path {
         _ if path.contains("/leases") => lease(method, path, body),
-        "version" => (StatusCode::OK, json!({"major": "1", "minor": "37", "gitVersion": "v1.37.2"})),
-        "api" => (StatusCode::OK, json!({"kind": "APIVersions", "versions": ["v1"]})),
-        "api/v1" => {
-            (StatusCode::OK, json!({"kind": "APIResourceList", "groupVersion": "v1", "resources": KINDS.map(resource)}))
+        "version" => {
+            (StatusCode::OK, json!({"major": "1", "minor": "37", "gitVersion": "v1.37.2"}))
         }
+        "api" => (StatusCode::OK, json!({"kind": "APIVersions", "versions": ["v1"]})),
+        "api/v1" => (
+            StatusCode::OK,
+            json!({
+                "kind": "APIResourceList",
+                "groupVersion": "v1",
+                "resources": KINDS.map(resource),
+            }),
+        ),
         _ if path == "api/v1/replicationcontrollers" || path.ends_with("/configmaps") => {
             let list = json!({"kind": "List", "metadata": {"resourceVersion": "1"}, "items": []});
             (StatusCode::OK, list)
@@ -262,9 +296,19 @@ fn response_to(method: &Method, path: &str, body: &[u8]) -> (StatusCode, Bytes) 
 }
 
 fn resource(kind: &str) -> Value {
-    let plural = if kind == "Endpoints" { "endpoints".to_owned() } else { format!("{}s", kind.to_lowercase()) };
+    let plural = if kind == "Endpoints" {
+        "endpoints".to_owned()
+    } else {
+        format!("{}s", kind.to_lowercase())
+    };
     let is_wide = ["ComponentStatus", "Namespace", "Node", "PersistentVolume"].contains(&kind);
-    json!({"name": plural, "singularName": "", "namespaced": !is_wide, "kind": kind, "verbs": ["get", "list", "patch"]})
+    json!({
+        "name": plural,
+        "singularName": "",
+        "namespaced": !is_wide,
+        "kind": kind,
+        "verbs": ["get", "list", "patch"],
+    })
 }
 
 /// Answers as if each run of a design were its first: its Lease is created, not found.
@@ -283,12 +327,17 @@ fn lease(method: &Method, path: &str, body: &[u8]) -> (StatusCode, Value) {
             let holder = sent.as_array().and_then(|changes| {
                 changes
                     .iter()
-                    .find(|change| change["op"] == "test" && change["path"] == "/spec/holderIdentity")
+                    .find(|change| {
+                        change["op"] == "test" && change["path"] == "/spec/holderIdentity"
+                    })
                     .cloned()
             });
             let holder = holder.map_or(Value::Null, |mut change| change["value"].take());
             let metadata = json!({"name": "lease", "uid": "lease", "resourceVersion": "1"});
-            (StatusCode::OK, json!({"kind": "Lease", "metadata": metadata, "spec": {"holderIdentity": holder}}))
+            (
+                StatusCode::OK,
+                json!({"kind": "Lease", "metadata": metadata, "spec": {"holderIdentity": holder}}),
+            )
         }
     }
 }
@@ -296,7 +345,13 @@ fn lease(method: &Method, path: &str, body: &[u8]) -> (StatusCode, Value) {
 fn missing(path: &str) -> (StatusCode, Value) {
     let mut segments = path.rsplit('/');
     let details = json!({"name": segments.next(), "kind": segments.next()});
-    let status = json!({"kind": "Status", "status": "Failure", "reason": "NotFound", "details": details, "code": 404});
+    let status = json!({
+        "kind": "Status",
+        "status": "Failure",
+        "reason": "NotFound",
+        "details": details,
+        "code": 404,
+    });
     (StatusCode::NOT_FOUND, status)
 }
 

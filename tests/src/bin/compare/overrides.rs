@@ -1,5 +1,6 @@
-//! The `switchyard` command on a fleet of null API servers: clusters with an override each, beside equal ones. And with `--wait` on
-//! three API servers whose workloads need different times, beside the slowest alone.
+//! The `switchyard` command on a fleet of null API servers: clusters with an override each, beside
+//! equal ones. And with `--wait` on three API servers whose workloads need different times, beside
+//! the slowest alone.
 
 use std::{fmt::Write as _, path::PathBuf, process::Stdio, time::Instant};
 
@@ -47,7 +48,8 @@ struct Bench {
 
 pub(super) async fn measure(args: &Args) -> anyhow::Result<String> {
     let bench = Bench { command: programs::command().await?, folder: Folder::new("overrides")? };
-    let mut table = Table::new(&["what", "compared with", "ms", "its ms", "ratio", "MB", "its MB", "ratio"]);
+    let mut table =
+        Table::new(&["what", "compared with", "ms", "its ms", "ratio", "MB", "its MB", "ratio"]);
     bench.on_null_servers(args, &mut table).await?;
     bench.waiting(&mut table).await?;
     Ok(table.markdown())
@@ -75,7 +77,10 @@ impl Bench {
         }
         self.folder.write("app.yaml", &manifests)?;
         let patch = |name: &String| {
-            (name.clone(), Some(json!({"target": "ConfigMap/map-0", "merge": {"data": {"site": name}}})))
+            (
+                name.clone(),
+                Some(json!({"target": "ConfigMap/map-0", "merge": {"data": {"site": name}}})),
+            )
         };
         let fleets = [
             fleet(names.iter().map(patch)),
@@ -83,12 +88,15 @@ impl Bench {
             fleet(names[..tenth].iter().map(patch)),
         ];
 
-        for (subcommand, flags) in [("deploy", " --yes --kubeconfig kubeconfig"), ("validate", "")] {
+        for (subcommand, flags) in [("deploy", " --yes --kubeconfig kubeconfig"), ("validate", "")]
+        {
             let mut costs = [Vec::new(), Vec::new(), Vec::new()];
             for round in 0..usize::from(rounds) {
                 for position in turned([0, 1, 2], round) {
-                    costs[position]
-                        .push(self.run(&format!("{subcommand}{flags} --name app"), &fleets[position]).await?);
+                    costs[position].push(
+                        self.run(&format!("{subcommand}{flags} --name app"), &fleets[position])
+                            .await?,
+                    );
                 }
             }
             let [differing, equal, few] = costs;
@@ -102,11 +110,18 @@ impl Bench {
     }
 
     async fn waiting(&self, table: &mut Table) -> anyhow::Result<()> {
-        let builder = WAITS.iter().fold(ControlPlane::builder(), |builder, (name, _)| builder.cluster(name));
+        let builder =
+            WAITS.iter().fold(ControlPlane::builder(), |builder, (name, _)| builder.cluster(name));
         let control_plane = builder.controller_manager().scheduler().kwok().start().await?;
         self.folder.write("kubeconfig", &control_plane.kubeconfig().to_string())?;
         let patch = |&(name, seconds): &(&str, u8)| {
-            (name.to_owned(), Some(json!({"target": "Deployment", "merge": {"spec": {"minReadySeconds": seconds}}})))
+            (
+                name.to_owned(),
+                Some(json!({
+                    "target": "Deployment",
+                    "merge": {"spec": {"minReadySeconds": seconds}},
+                })),
+            )
         };
         let fleets = [fleet(WAITS.iter().map(patch)), fleet(WAITS.last().map(patch))];
         let mut costs = [Vec::new(), Vec::new()];
@@ -114,11 +129,17 @@ impl Bench {
             for position in turned([0, 1], round) {
                 let name = format!("web-{round}-{position}");
                 self.folder.write("app.yaml", &workload(&name).to_string())?;
-                let arguments = format!("deploy --yes --wait --kubeconfig kubeconfig --name {name}");
+                let arguments =
+                    format!("deploy --yes --wait --kubeconfig kubeconfig --name {name}");
                 costs[position].push(self.run(&arguments, &fleets[position]).await?);
             }
         }
-        table.row(row("`deploy --wait`, 3 clusters that differ", "the slowest alone", &costs[0], &costs[1])?);
+        table.row(row(
+            "`deploy --wait`, 3 clusters that differ",
+            "the slowest alone",
+            &costs[0],
+            &costs[1],
+        )?);
         Ok(())
     }
 
@@ -127,15 +148,25 @@ impl Bench {
         let home = self.folder.path();
         // The memory of a process that has ended is only known to its parent.
         let mut process = Command::new("time");
-        process.args(["--format=%M", "--output=peak"]).arg(&self.command).args(arguments.split(' '));
+        process
+            .args(["--format=%M", "--output=peak"])
+            .arg(&self.command)
+            .args(arguments.split(' '));
         process.args(["-f", "app.yaml", "--fleet", "fleet.json"]);
-        process.current_dir(home).env("HOME", home).env("XDG_STATE_HOME", home).env_remove("SWITCHYARD_STORE");
+        process
+            .current_dir(home)
+            .env("HOME", home)
+            .env("XDG_STATE_HOME", home)
+            .env_remove("SWITCHYARD_STORE");
         let began = Instant::now();
         let output = process.stdin(Stdio::null()).output().await.context("this needs GNU time")?;
         let seconds = began.elapsed().as_secs_f64();
         let said = [output.stdout, output.stderr].concat();
         let said = String::from_utf8_lossy(&said);
-        ensure!(output.status.success() && !said.contains("warning:"), "{process:?} has said: {said}");
+        ensure!(
+            output.status.success() && !said.contains("warning:"),
+            "{process:?} has said: {said}"
+        );
         let kibibytes: f64 = std::fs::read_to_string(home.join("peak"))?.trim().parse()?;
         Ok(Cost { seconds, peak_bytes: kibibytes * 1024.0 })
     }
@@ -147,22 +178,34 @@ fn fleet(clusters: impl IntoIterator<Item = (String, Option<Value>)>) -> Value {
     let mut overrides = Vec::new();
     for (name, patch) in clusters {
         entries.push(json!({"name": name, "labels": {"site": name}}));
-        overrides.extend(patch.map(|patch| json!({"select": format!("site={name}"), "patches": [patch]})));
+        overrides.extend(
+            patch.map(|patch| json!({"select": format!("site={name}"), "patches": [patch]})),
+        );
     }
     json!({"clusters": entries, "overrides": overrides})
 }
 
 fn workload(name: &str) -> Value {
     let labels = json!({"app": name});
-    let pod = json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "web", "image": "web:1"}]}});
+    let pod = json!({
+        "metadata": {"labels": labels},
+        "spec": {"containers": [{"name": "web", "image": "web:1"}]},
+    });
     let spec = json!({"selector": {"matchLabels": labels}, "template": pod});
     json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": spec})
 }
 
-/// Returns the cells that compare two cases. A ratio is the median of those of each round, since the machine's speed varies more
-/// between rounds than within one.
-fn row(what: &str, compared_with: &str, costs: &[Cost], others: &[Cost]) -> anyhow::Result<Vec<String>> {
-    let median = |values: Vec<f64>| Spread::of(values).map(|spread| spread.median).context("there are no rounds");
+/// Returns the cells that compare two cases. A ratio is the median of those of each round, since
+/// the machine's speed varies more between rounds than within one.
+fn row(
+    what: &str,
+    compared_with: &str,
+    costs: &[Cost],
+    others: &[Cost],
+) -> anyhow::Result<Vec<String>> {
+    let median = |values: Vec<f64>| {
+        Spread::of(values).map(|spread| spread.median).context("there are no rounds")
+    };
     let figures: [fn(&Cost) -> f64; 2] = [|cost| cost.seconds * 1e3, |cost| cost.peak_bytes / 1e6];
     let mut cells = vec![what.to_owned(), compared_with.to_owned()];
     for figure in figures {

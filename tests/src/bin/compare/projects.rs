@@ -1,4 +1,5 @@
-//! A project of small charts in four layers, beside `helmfile sync` of the same releases, as whole processes.
+//! A project of small charts in four layers, beside `helmfile sync` of the same releases, as whole
+//! processes.
 
 use std::{
     fs,
@@ -58,8 +59,9 @@ fn releases(count: usize) -> Value {
     let width = count.div_ceil(LAYERS);
     let release = |number: usize| {
         let layer_before = (number / width).checked_sub(1);
-        let needs =
-            layer_before.into_iter().flat_map(|layer| [number, number + 1].map(|own| layer * width + own % width));
+        let needs = layer_before
+            .into_iter()
+            .flat_map(|layer| [number, number + 1].map(|own| layer * width + own % width));
         json!({
             "name": format!("app-{number}"),
             "namespace": "default",
@@ -82,8 +84,13 @@ async fn round(contestant: Contestant, count: usize, helm: &Path) -> anyhow::Res
     std::os::unix::fs::symlink(helm, home.path().join("helm"))?;
     let (program, arguments): (PathBuf, _) = match contestant {
         Contestant::Switchyard => {
-            let environments = json!({"only": {"clusters": [{"name": control_plane.first().name()}]}});
-            let project = json!({"name": "bench", "environments": environments, "deployments": releases(count)});
+            let environments =
+                json!({"only": {"clusters": [{"name": control_plane.first().name()}]}});
+            let project = json!({
+                "name": "bench",
+                "environments": environments,
+                "deployments": releases(count),
+            });
             home.write("switchyard.yaml", &project.to_string())?;
             (programs::command().await?, &["deploy", "--yes"][..])
         }
@@ -97,11 +104,19 @@ async fn round(contestant: Contestant, count: usize, helm: &Path) -> anyhow::Res
         apps::until_idle(&control_plane).await;
         let mut process = Command::new(&program);
         process.args(arguments).current_dir(home.path()).stdin(Stdio::null());
-        process.env_clear().env("KUBECONFIG", &kubeconfig).env("HOME", home.path()).env("PATH", home.path());
+        process
+            .env_clear()
+            .env("KUBECONFIG", &kubeconfig)
+            .env("HOME", home.path())
+            .env("PATH", home.path());
         let start = Instant::now();
         let output = process.output().await?;
         *time = start.elapsed().as_secs_f64() * 1e3;
-        ensure!(output.status.success(), "{process:?} has failed: {}", String::from_utf8_lossy(&output.stderr));
+        ensure!(
+            output.status.success(),
+            "{process:?} has failed: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
     }
     let accounts = kube::Api::<k8s_openapi::api::core::v1::ServiceAccount>::namespaced(
         control_plane.first().client().await?,
@@ -117,16 +132,25 @@ pub(super) async fn measure(args: &Args, out: &Path) -> anyhow::Result<String> {
     let tool = if args.helm3 { Tool::Helm3 } else { Tool::Helm };
     let tools = Toolbox::get(&[tool]).await?;
     let count = args.deployments;
-    let entries =
-        [(Contestant::Switchyard, count), (Contestant::Helmfile, count), (Contestant::Switchyard, 10 * count)];
+    let entries = [
+        (Contestant::Switchyard, count),
+        (Contestant::Helmfile, count),
+        (Contestant::Switchyard, 10 * count),
+    ];
     let mut times: [Vec<[f64; 2]>; 3] = Default::default();
     for _ in 0..args.rounds {
         for (&(contestant, count), own) in entries.iter().zip(&mut times) {
             own.push(round(contestant, count, tools.path(tool)?).await?);
         }
     }
-    let mut table =
-        Table::new(&["deployment", "switchyard ms", "helmfile ms", "ratio", "ten times as many ms", "growth"]);
+    let mut table = Table::new(&[
+        "deployment",
+        "switchyard ms",
+        "helmfile ms",
+        "ratio",
+        "ten times as many ms",
+        "growth",
+    ]);
     for (case, name) in ["first", "unchanged"].into_iter().enumerate() {
         let median = |rounds: &Vec<[f64; 2]>| {
             Spread::of(rounds.iter().map(|round| round[case]).collect::<Vec<_>>())

@@ -1,4 +1,5 @@
-//! What the record of deployments costs: the requests of `list`, the time of `status`, and that of storing a revision.
+//! What the record of deployments costs: the requests of `list`, the time of `status`, and that of
+//! storing a revision.
 
 use std::{
     fs,
@@ -48,7 +49,11 @@ impl Bench {
     }
 
     /// Runs the command, and returns its milliseconds and its output.
-    pub(super) async fn run(&self, arguments: &str, input: Option<&Path>) -> anyhow::Result<(f64, String)> {
+    pub(super) async fn run(
+        &self,
+        arguments: &str,
+        input: Option<&Path>,
+    ) -> anyhow::Result<(f64, String)> {
         self.run_with(&self.command, arguments, input).await
     }
 
@@ -60,8 +65,13 @@ impl Bench {
         input: Option<&Path>,
     ) -> anyhow::Result<(f64, String)> {
         let mut process = Command::new(command);
-        process.args(arguments.split(' ')).args(input.iter().flat_map(|path| [Path::new("-f"), path]));
-        process.env_clear().env("KUBECONFIG", self.home.path().join("kubeconfig")).env("HOME", self.home.path());
+        process
+            .args(arguments.split(' '))
+            .args(input.iter().flat_map(|path| [Path::new("-f"), path]));
+        process
+            .env_clear()
+            .env("KUBECONFIG", self.home.path().join("kubeconfig"))
+            .env("HOME", self.home.path());
         let start = Instant::now();
         let output = process.stdin(Stdio::null()).output().await?;
         let time = start.elapsed().as_secs_f64() * 1e3;
@@ -79,11 +89,14 @@ impl Bench {
         let metadata = format!("{{name: {name}, namespace: default}}");
         self.home.write(
             "one.yaml",
-            &format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {metadata}\ndata: {{mode: v{value}}}\n"),
+            &format!(
+                "apiVersion: v1\nkind: ConfigMap\nmetadata: {metadata}\ndata: {{mode: v{value}}}\n"
+            ),
         )
     }
 
-    /// Runs two commands in turn, each after one object has changed if `changes` is set. Returns their median times.
+    /// Runs two commands in turn, each after one object has changed if `changes` is set. Returns
+    /// their median times.
     async fn pair(&self, args: &Args, lines: [&str; 2], changes: bool) -> anyhow::Result<[f64; 2]> {
         let mut times: [Vec<f64>; 2] = Default::default();
         for round in 0..usize::from(args.rounds) {
@@ -91,15 +104,17 @@ impl Bench {
                 let mut line = lines[who].to_owned();
                 let deploys = line.starts_with("deploy");
                 if deploys {
-                    let changed = self.config_map("changing", if changes { 1 + 2 * round + who } else { 0 })?;
+                    let changed =
+                        self.config_map("changing", if changes { 1 + 2 * round + who } else { 0 })?;
                     line += &format!(" --yes --name application -f {}", changed.display());
                 }
                 apps::until_idle(&self.control_plane).await;
                 times[who].push(self.run(&line, deploys.then_some(&args.application)).await?.0);
             }
         }
-        let [one, other] =
-            times.map(|times| Spread::of(times).map(|spread| spread.median).context("there are no rounds"));
+        let [one, other] = times.map(|times| {
+            Spread::of(times).map(|spread| spread.median).context("there are no rounds")
+        });
         Ok([one?, other?])
     }
 }
@@ -107,12 +122,20 @@ impl Bench {
 /// Measures, and writes `records.md` into `out`. Returns its text.
 pub(super) async fn measure(args: &Args, out: &Path) -> anyhow::Result<String> {
     let bench = Bench::start().await?;
-    let first = format!("deploy --yes --name application -f {}", bench.config_map("changing", 0)?.display());
+    let first = format!(
+        "deploy --yes --name application -f {}",
+        bench.config_map("changing", 0)?.display()
+    );
     bench.run(&first, Some(&args.application)).await?;
     let mut table = Table::new(&["what", "ms", "beside", "its ms", "ratio"]);
     for (what, beside, lines, changes) in [
         ("status", "unchanged deployment", ["status application", "deploy"], false),
-        ("one changed object, with its revision", "--history-max 0", ["deploy", "deploy --history-max 0"], true),
+        (
+            "one changed object, with its revision",
+            "--history-max 0",
+            ["deploy", "deploy --history-max 0"],
+            true,
+        ),
     ] {
         let [time, other] = bench.pair(args, lines, changes).await?;
         table.row([
@@ -133,11 +156,19 @@ async fn list(deployments: usize) -> anyhow::Result<String> {
     let bench = Bench::start().await?;
     for number in 0..deployments {
         let name = format!("listed-{number}");
-        bench.run(&format!("deploy --yes --store none --name {name}"), Some(&bench.config_map(&name, 0)?)).await?;
+        bench
+            .run(
+                &format!("deploy --yes --store none --name {name}"),
+                Some(&bench.config_map(&name, 0)?),
+            )
+            .await?;
     }
     let proxy = Proxy::before(bench.control_plane.first()).await?;
     bench.home.write("kubeconfig", &proxy.kubeconfig().to_string())?;
     let (time, listed) = bench.run("list", None).await?;
-    ensure!(listed.matches(" deployed ").count() == deployments, "deployments are missing:\n{listed}");
+    ensure!(
+        listed.matches(" deployed ").count() == deployments,
+        "deployments are missing:\n{listed}"
+    );
     Ok(format!("list of {deployments} deployments: {time:.0} ms, requests: {}", proxy.seen().len()))
 }

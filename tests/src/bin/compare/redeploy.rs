@@ -1,5 +1,5 @@
-//! The second day of a design: deployed again unchanged, with a change, rehearsed, and removed. All times are compared with those of
-//! the floor, which PATCHes the same number of existing objects.
+//! The second day of a design: deployed again unchanged, with a change, rehearsed, and removed. All
+//! times are compared with those of the floor, which PATCHes the same number of existing objects.
 
 use std::{fmt::Write as _, path::Path, time::Instant};
 
@@ -25,7 +25,8 @@ use switchyard_tests::{
 /// Requests that are counted, by the verb in the API server's metrics.
 const VERBS: [&str; 4] = ["LIST", "GET", "APPLY", "DELETE"];
 
-/// Number of times that what changes nothing is done in a round. It takes so little time that a single one would show little.
+/// Number of times that what changes nothing is done in a round. It takes so little time that a
+/// single one would show little.
 const REPEATS: usize = 5;
 
 /// Id of the design. The floor's objects carry the usual one, and would be listed too.
@@ -82,10 +83,13 @@ impl Act {
     fn request(self, work: &Work, cluster: &str) -> anyhow::Result<v1::PlanRequest> {
         let mut design: Value = serde_json::from_str(&work.design())?;
         design["id"] = DESIGN.into();
-        let components = design["components"].as_array_mut().context("the design has no components")?;
+        let components =
+            design["components"].as_array_mut().context("the design has no components")?;
         let is_after = |act: Self| self as usize >= act as usize;
         let changed = match self {
-            Self::DryRunAllChanged | Self::AllChanged | Self::Compare | Self::Undeploy => components.len(),
+            Self::DryRunAllChanged | Self::AllChanged | Self::Compare | Self::Undeploy => {
+                components.len()
+            }
             _ if is_after(Self::OneChanged) => 1,
             _ => 0,
         };
@@ -107,7 +111,9 @@ impl Act {
     fn expected(self, objects: usize) -> (v1::Change, usize) {
         match self {
             Self::Create => (v1::Change::Created, objects),
-            Self::Unchanged | Self::NewVersion | Self::DryRunUnchanged => (v1::Change::Unchanged, objects),
+            Self::Unchanged | Self::NewVersion | Self::DryRunUnchanged => {
+                (v1::Change::Unchanged, objects)
+            }
             Self::OneChanged => (v1::Change::Configured, 1),
             Self::DryRunAllChanged => (v1::Change::Configured, objects - 1),
             Self::AllChanged => (v1::Change::Configured, objects - 1),
@@ -132,7 +138,11 @@ struct Done {
 }
 
 /// Measures everything with this number of objects and returns it as a table.
-pub(super) async fn measure(objects: usize, rounds: usize, baseline: &Path) -> anyhow::Result<String> {
+pub(super) async fn measure(
+    objects: usize,
+    rounds: usize,
+    baseline: &Path,
+) -> anyhow::Result<String> {
     let mut planner = Program::Planner.prepare().start().await?;
     let planner_pid = planner.process().id();
     let planner_url = planner.url();
@@ -143,7 +153,11 @@ pub(super) async fn measure(objects: usize, rounds: usize, baseline: &Path) -> a
     let admin = cluster.client().await?;
     let kubeconfig = cluster.kubeconfig_admin().to_string();
     let place = Place {
-        clusters: vec![(cluster.name().to_owned(), folder.write("kubeconfig", &kubeconfig)?, kubeconfig.clone())],
+        clusters: vec![(
+            cluster.name().to_owned(),
+            folder.write("kubeconfig", &kubeconfig)?,
+            kubeconfig.clone(),
+        )],
         baseline,
         in_flight: IN_FLIGHT,
         tools: &tools,
@@ -175,15 +189,26 @@ pub(super) async fn measure(objects: usize, rounds: usize, baseline: &Path) -> a
                 cluster.collect_garbage().await?;
                 let before = requests(&cluster.metrics().await?);
                 usage::forget_peak(pid);
-                let seconds = act.perform(&client, &work, cluster, &kubeconfig).await.context(act.label())?;
+                let seconds =
+                    act.perform(&client, &work, cluster, &kubeconfig).await.context(act.label())?;
                 let after = requests(&cluster.metrics().await?);
                 let requests = std::array::from_fn(|verb| after[verb] - before[verb]);
-                eprintln!("{objects} objects, round {}: {}: {seconds:.3} s", round + 1, act.label());
-                in_round.push((act, Done { seconds, requests, peak: usage::peak(pid), ..Done::default() }));
+                eprintln!(
+                    "{objects} objects, round {}: {}: {seconds:.3} s",
+                    round + 1,
+                    act.label()
+                );
+                in_round.push((
+                    act,
+                    Done { seconds, requests, peak: usage::peak(pid), ..Done::default() },
+                ));
             }
         }
         let median = |times: Vec<f64>| Spread::of(times).map_or(0.0, |spread| spread.median);
-        let unchanged = in_round.iter().filter(|(act, _)| *act == Act::Unchanged).map(|(_, measured)| measured.seconds);
+        let unchanged = in_round
+            .iter()
+            .filter(|(act, _)| *act == Act::Unchanged)
+            .map(|(_, measured)| measured.seconds);
         let unchanged = median(unchanged.collect());
         let baseline = median(baseline);
         for (act, measured) in in_round {
@@ -199,7 +224,13 @@ pub(super) async fn measure(objects: usize, rounds: usize, baseline: &Path) -> a
 
 impl Act {
     /// Plans and executes, and returns the time. The result must be as expected.
-    async fn perform(self, client: &Client, work: &Work, cluster: &Cluster, kubeconfig: &str) -> anyhow::Result<f64> {
+    async fn perform(
+        self,
+        client: &Client,
+        work: &Work,
+        cluster: &Cluster,
+        kubeconfig: &str,
+    ) -> anyhow::Result<f64> {
         let request = self.request(work, cluster.name())?;
         let access = vec![client::kubeconfig(cluster.name(), kubeconfig)];
         if self == Self::Compare {
@@ -214,7 +245,11 @@ impl Act {
             _ => (client.pipe(request, access).await?.finish().await?, v1::Verdict::Succeeded),
         };
         let seconds = began.elapsed().as_secs_f64();
-        ensure!(outcome.verdict() == verdict, "the run ended otherwise: {:?}", outcome.summary.counts);
+        ensure!(
+            outcome.verdict() == verdict,
+            "the run ended otherwise: {:?}",
+            outcome.summary.counts
+        );
         let (change, expected) = self.expected(work.objects);
         let number = outcome.targets().filter(|target| target.change() == change).count();
         ensure!(number == expected, "{change:?}: {number} objects instead of {expected}");
@@ -225,10 +260,17 @@ impl Act {
 /// Changes the first object, as `kubectl edit` does.
 async fn edit(work: &Work, cluster: &Cluster) -> anyhow::Result<()> {
     let design: Value = serde_json::from_str(&work.design())?;
-    let name = design["components"][0]["displayName"].as_str().context("the first component has no name")?;
-    let path = format!("/api/v1/namespaces/{}/configmaps/{name}?fieldManager=kubectl-edit", work.namespace);
+    let name = design["components"][0]["displayName"]
+        .as_str()
+        .context("the first component has no name")?;
+    let path = format!(
+        "/api/v1/namespaces/{}/configmaps/{name}?fieldManager=kubectl-edit",
+        work.namespace
+    );
     let body = serde_json::json!({"data": {"text": "by hand"}}).to_string().into_bytes();
-    let request = http::Request::patch(path).header("content-type", "application/merge-patch+json").body(body)?;
+    let request = http::Request::patch(path)
+        .header("content-type", "application/merge-patch+json")
+        .body(body)?;
     cluster.client().await?.request::<Value>(request).await?;
     Ok(())
 }
@@ -262,15 +304,22 @@ fn text(done: &[Vec<Done>], objects: usize, rounds: usize) -> String {
             format!("{:.2}", median(|measured| measured.seconds / measured.unchanged)),
         ];
         // Equal in all rounds, unless a list was repeated.
-        row.extend(
-            (0..VERBS.len())
-                .map(|verb| done.iter().map(|measured| measured.requests[verb]).max().unwrap_or_default().to_string()),
-        );
+        row.extend((0..VERBS.len()).map(|verb| {
+            done.iter()
+                .map(|measured| measured.requests[verb])
+                .max()
+                .unwrap_or_default()
+                .to_string()
+        }));
         row.push(format!("{:.0}", median(|measured| measured.peak as f64 / 1e6)));
         table.row(row);
     }
     let mut out = String::new();
-    writeln!(out, "### {objects} objects on the second day, {rounds} rounds\n\n{}", table.markdown())
-        .expect("a string grows as needed");
+    writeln!(
+        out,
+        "### {objects} objects on the second day, {rounds} rounds\n\n{}",
+        table.markdown()
+    )
+    .expect("a string grows as needed");
     out
 }

@@ -1,11 +1,14 @@
-//! A rollout to many null API servers on three executors with PostgreSQL, beside single runs of the same plan on one of them.
+//! A rollout to many null API servers on three executors with PostgreSQL, beside single runs of the
+//! same plan on one of them.
 
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::json;
-use switchyard_proto::v1::{self, RolloutState, start_rollout_request::Part, watch_rollout_response::Event};
+use switchyard_proto::v1::{
+    self, RolloutState, start_rollout_request::Part, watch_rollout_response::Event,
+};
 use switchyard_tests::{
     client::{self, Client},
     fleet::{self, Fleet, KeyFile},
@@ -17,7 +20,8 @@ use switchyard_tests::{
 
 use super::{null::NullServers, table::Table};
 
-/// Time after which executors have dropped the rollouts that they no longer work on, and the time for which they are then measured.
+/// Time after which executors have dropped the rollouts that they no longer work on, and the time
+/// for which they are then measured.
 const SETTLING: Duration = Duration::from_secs(8);
 const MEASURED: Duration = Duration::from_secs(15);
 
@@ -62,11 +66,13 @@ pub(super) async fn measure(&Args { clusters, objects, waiting }: &Args) -> anyh
     let mut waits = String::new();
     if waiting > 0 {
         let without = idle().await;
-        let each = stream::iter(0..waiting).map(|_| bench.rollout((1, 1), RolloutState::AwaitingApproval));
+        let each =
+            stream::iter(0..waiting).map(|_| bench.rollout((1, 1), RolloutState::AwaitingApproval));
         each.buffer_unordered(16).try_collect::<Vec<_>>().await?;
         let with = idle().await;
         waits = format!(
-            "\nThe three executors use {without:.1} ms of CPU a second when idle, and {with:.1} ms with {waiting} rollouts that wait.\n"
+            "\nThe three executors use {without:.1} ms of CPU a second when idle, \
+             and {with:.1} ms with {waiting} rollouts that wait.\n"
         );
     }
 
@@ -79,7 +85,12 @@ pub(super) async fn measure(&Args { clusters, objects, waiting }: &Args) -> anyh
         "runs by executor",
         "peak MB",
     ]);
-    let runs = || fleet.members().map(|member| member.log().matches("\"run started\"").count()).collect::<Vec<_>>();
+    let runs = || {
+        fleet
+            .members()
+            .map(|member| member.log().matches("\"run started\"").count())
+            .collect::<Vec<_>>()
+    };
     let plain = Some(v1::OnFailure::Continue);
     let atomic = Some(v1::OnFailure::RollBack);
     for (name, clusters, single) in [
@@ -100,7 +111,12 @@ pub(super) async fn measure(&Args { clusters, objects, waiting }: &Args) -> anyh
             format!("{:.1}", all.as_secs_f64()),
             format!("{:.1}", writing.as_secs_f64()),
             format!("{:.0}", f64::from(clusters) * f64::from(objects) / writing.as_secs_f64()),
-            runs().iter().zip(before).map(|(now, before)| (now - before).to_string()).collect::<Vec<_>>().join(", "),
+            runs()
+                .iter()
+                .zip(before)
+                .map(|(now, before)| (now - before).to_string())
+                .collect::<Vec<_>>()
+                .join(", "),
             (pids.into_iter().map(usage::peak).max().unwrap_or_default() / 1_000_000).to_string(),
         ]);
     }
@@ -109,14 +125,30 @@ pub(super) async fn measure(&Args { clusters, objects, waiting }: &Args) -> anyh
 
 impl Bench {
     /// Returns the request for a new deployment, and the access to its clusters.
-    fn request(&self, (clusters, objects): (u16, u16)) -> (v1::PlanRequest, Vec<v1::ClusterAccess>) {
-        let object = |number| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("map-{number}")}, "data": {"text": "a"}});
-        let manifests: String = (0..objects).map(|number| format!("---\n{}\n", object(number))).collect();
+    fn request(
+        &self,
+        (clusters, objects): (u16, u16),
+    ) -> (v1::PlanRequest, Vec<v1::ClusterAccess>) {
+        let object = |number| {
+            json!({
+                "apiVersion": "v1",
+                "kind": "ConfigMap",
+                "metadata": {"name": format!("map-{number}")},
+                "data": {"text": "a"},
+            })
+        };
+        let manifests: String =
+            (0..objects).map(|number| format!("---\n{}\n", object(number))).collect();
         let name = uuid::Uuid::new_v4().to_string();
         let clusters = Vec::from_iter((0..clusters).map(|number| format!("c{number}")));
         let access = clusters
             .iter()
-            .map(|cluster| client::kubeconfig(cluster, self.servers.kubeconfig(cluster, self.servers.address())))
+            .map(|cluster| {
+                client::kubeconfig(
+                    cluster,
+                    self.servers.kubeconfig(cluster, self.servers.address()),
+                )
+            })
             .collect();
         (v1::PlanRequest { name, clusters, ..client::deploy(manifests, &[]) }, access)
     }
@@ -136,7 +168,11 @@ impl Bench {
     }
 
     /// Returns the whole time until it is in this state, and that after the dry runs.
-    async fn rollout(&self, size: (u16, u16), wanted: RolloutState) -> anyhow::Result<[Duration; 2]> {
+    async fn rollout(
+        &self,
+        size: (u16, u16),
+        wanted: RolloutState,
+    ) -> anyhow::Result<[Duration; 2]> {
         let (request, access) = self.request(size);
         let fleet = format!(
             "{{clusters: [{{name: '*'}}], stages: [{{name: all, approval: {}}}]}}",
@@ -152,7 +188,12 @@ impl Bench {
             "the rollout has failed: {:?}",
             state.clusters.iter().find(|cluster| cluster.failed)
         );
-        let is_checked = |response: &&v1::WatchRolloutResponse| matches!(&response.event, Some(Event::Rollout(info)) if info.state() != RolloutState::Checking);
+        let is_checked = |response: &&v1::WatchRolloutResponse| {
+            matches!(
+                &response.event,
+                Some(Event::Rollout(info)) if info.state() != RolloutState::Checking,
+            )
+        };
         let checked = rollout
             .events
             .iter()

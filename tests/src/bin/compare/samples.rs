@@ -52,11 +52,13 @@ pub(crate) struct Phases {
 
 impl Phases {
     /// Headings of the four, in a table of milliseconds.
-    pub(crate) const NAMES: [&str; 4] = ["planned after ms", "run began", "first result", "last result"];
+    pub(crate) const NAMES: [&str; 4] =
+        ["planned after ms", "run began", "first result", "last result"];
 
     /// Returns the median of each of the four in milliseconds, or `None` if `all` is empty.
     pub(crate) fn medians(all: &[Self]) -> Option<[f64; 4]> {
-        let median = |figure: fn(&Self) -> f64| Some(Spread::of(all.iter().map(figure))?.median * 1e3);
+        let median =
+            |figure: fn(&Self) -> f64| Some(Spread::of(all.iter().map(figure))?.median * 1e3);
         Some([
             median(|phases| phases.planned)?,
             median(|phases| phases.started)?,
@@ -85,7 +87,11 @@ impl Spread {
         let least = *values.first()?;
         let most = *values.last()?;
         let middle = values.len() / 2;
-        let median = if values.len() % 2 == 1 { values[middle] } else { (values[middle - 1] + values[middle]) / 2.0 };
+        let median = if values.len() % 2 == 1 {
+            values[middle]
+        } else {
+            (values[middle - 1] + values[middle]) / 2.0
+        };
         Some(Self { least, median, most })
     }
 }
@@ -96,8 +102,15 @@ pub(crate) struct Samples(pub Vec<Sample>);
 
 impl Samples {
     /// Returns the samples of one contestant.
-    pub(crate) fn of(&self, who: Contestant, objects: usize, again: bool) -> impl Iterator<Item = &Sample> {
-        self.0.iter().filter(move |sample| sample.who == who && sample.objects == objects && sample.again == again)
+    pub(crate) fn of(
+        &self,
+        who: Contestant,
+        objects: usize,
+        again: bool,
+    ) -> impl Iterator<Item = &Sample> {
+        self.0.iter().filter(move |sample| {
+            sample.who == who && sample.objects == objects && sample.again == again
+        })
     }
 
     /// Returns the spread of one figure.
@@ -111,11 +124,18 @@ impl Samples {
         Spread::of(self.of(who, objects, again).map(figure))
     }
 
-    /// Returns the ratio of two contestants' rates. It is the median of the ratios of each round, since the machine's own speed
-    /// varies more between rounds than within one.
-    pub(crate) fn ratio(&self, who: Contestant, other: Contestant, objects: usize, again: bool) -> Option<f64> {
+    /// Returns the ratio of two contestants' rates. It is the median of the ratios of each round,
+    /// since the machine's own speed varies more between rounds than within one.
+    pub(crate) fn ratio(
+        &self,
+        who: Contestant,
+        other: Contestant,
+        objects: usize,
+        again: bool,
+    ) -> Option<f64> {
         let ratios = self.of(who, objects, again).filter_map(|sample| {
-            let beside = self.of(other, objects, again).find(|beside| beside.round == sample.round)?;
+            let beside =
+                self.of(other, objects, again).find(|beside| beside.round == sample.round)?;
             Some(sample.rate / beside.rate)
         });
         Some(Spread::of(ratios)?.median)
@@ -162,7 +182,10 @@ mod tests {
         let mut samples: Vec<_> = rates
             .into_iter()
             .flat_map(|(round, baseline, ours)| {
-                [sample(Contestant::Floor, round, baseline), sample(Contestant::Switchyard, round, ours)]
+                [
+                    sample(Contestant::Floor, round, baseline),
+                    sample(Contestant::Switchyard, round, ours),
+                ]
             })
             .collect();
         samples.push(sample(Contestant::Switchyard, 3, 1.0));
@@ -175,7 +198,8 @@ mod tests {
     #[test]
     fn what_is_written_is_read() {
         let phases = Some(Phases { planned: 0.0125, started: 0.025, first: 0.03, last: 0.5 });
-        let all = Contestant::ALL.map(|who| Sample { phases, again: true, ..sample(who, 1, 900.5) });
+        let all =
+            Contestant::ALL.map(|who| Sample { phases, again: true, ..sample(who, 1, 900.5) });
         let written = Samples(all.into_iter().chain([sample(Contestant::Floor, 0, 0.1)]).collect());
         let text = serde_json::to_string(&written).unwrap();
         assert_eq!(serde_json::from_str::<Samples>(&text).unwrap(), written);

@@ -30,14 +30,16 @@ const LONGEST_CHAIN: usize = 1000;
 const CLUSTERS: [usize; 4] = [1, 2, 4, 8];
 /// Number of components on each cluster when the number of clusters varies.
 const EACH: usize = 200;
-/// Number of components on each cluster when they are there already, and the number of times they are deployed again in a round.
+/// Number of components on each cluster when they are there already, and the number of times they
+/// are deployed again in a round.
 const UNCHANGED: usize = 1000;
 const AGAIN: usize = 5;
 /// Number of fast clusters beside the slow one.
 const FAST: usize = 4;
 /// Time in which the slow cluster answers a write.
 const SLOW: Duration = Duration::from_secs(5);
-/// Company of the fast clusters. A fifth that is as fast shows the cost of having a fifth at all, since all share one machine.
+/// Company of the fast clusters. A fifth that is as fast shows the cost of having a fifth at all,
+/// since all share one machine.
 const BESIDE: [&str; 3] = ["alone", "beside a fifth", "beside a fifth that answers in 5 s"];
 /// Number of components beside the slow cluster: two to three times its writes in flight.
 const BESIDE_SLOW: usize = 80;
@@ -50,7 +52,8 @@ pub(super) struct Figures {
     components: BTreeMap<(&'static str, usize), Vec<f64>>,
     /// Times by whether it was the floor, and number of clusters.
     clusters: BTreeMap<(bool, usize), Vec<f64>>,
-    /// Times of deploying again without a change, and processor time of the whole machine, by number of clusters.
+    /// Times of deploying again without a change, and processor time of the whole machine, by
+    /// number of clusters.
     unchanged: BTreeMap<usize, Vec<[f64; 2]>>,
     /// Times until the last fast cluster was done, by [`BESIDE`].
     fast: [Vec<f64>; BESIDE.len()],
@@ -62,8 +65,8 @@ pub(super) struct Figures {
     slow: Vec<f64>,
     /// Times in the executor between two writes of a chain.
     between: Vec<f64>,
-    /// Peak memory of the executor with [`MEMORY`] components, in bytes, in each round: with a caller that keeps up, and with one
-    /// that reads nothing before the run has ended.
+    /// Peak memory of the executor with [`MEMORY`] components, in bytes, in each round: with a
+    /// caller that keeps up, and with one that reads nothing before the run has ended.
     peaks: [Vec<f64>; 2],
     /// Size of the manifests of these components, in bytes.
     manifests: usize,
@@ -87,7 +90,15 @@ pub(super) async fn measure(rounds: usize, baseline: &Path) -> anyhow::Result<Fi
     let planner_pid = planner.process().id();
     let tools = Toolbox::pinned(&[Tool::Jaeger]).await?;
     let jaeger = Jaeger::start().await?;
-    let ground = Ground { baseline, planner, planner_url, planner_pid, tools, jaeger, folder: Folder::new("scaling")? };
+    let ground = Ground {
+        baseline,
+        planner,
+        planner_url,
+        planner_pid,
+        tools,
+        jaeger,
+        folder: Folder::new("scaling")?,
+    };
     let mut figures = Figures { rounds, ..Figures::default() };
     eprintln!("measuring time by number of components ...");
     ground.components(&mut figures).await.context("by number of components")?;
@@ -116,8 +127,11 @@ impl Ground<'_> {
                     if one_by_one && objects > LONGEST_CHAIN {
                         continue;
                     }
-                    let work =
-                        Work { namespace: format!("{}-{in_flight}-{objects}-{round}", shape.name()), objects, shape };
+                    let work = Work {
+                        namespace: format!("{}-{in_flight}-{objects}-{round}", shape.name()),
+                        objects,
+                        shape,
+                    };
                     let spent = self.run(who, &work, &[cluster], &clusters, in_flight).await?;
                     eprintln!("round {}: {name} of {objects}: {:.3} s", round + 1, spent.seconds);
                     figures.components.entry((name, objects)).or_default().push(spent.seconds);
@@ -131,7 +145,8 @@ impl Ground<'_> {
             }
         }
         for round in 0..figures.rounds {
-            let work = Work { namespace: format!("unread-{round}"), objects: MEMORY, shape: Shape::Fan };
+            let work =
+                Work { namespace: format!("unread-{round}"), objects: MEMORY, shape: Shape::Fan };
             let place = self.place(&clusters, 0);
             let admin = cluster.client().await?;
             work.prepare(&admin).await?;
@@ -150,19 +165,34 @@ impl Ground<'_> {
 
     async fn clusters(&self, figures: &mut Figures) -> anyhow::Result<()> {
         let most = CLUSTERS.into_iter().max().unwrap_or_default();
-        let builder = (0..most).fold(ControlPlane::builder(), |builder, number| builder.cluster(&format!("c{number}")));
+        let builder = (0..most).fold(ControlPlane::builder(), |builder, number| {
+            builder.cluster(&format!("c{number}"))
+        });
         let control_plane = builder.start().await?;
         let all: Vec<&Cluster> = control_plane.clusters().iter().collect();
-        let known: Vec<_> = all.iter().map(|cluster| self.known(cluster)).collect::<anyhow::Result<_>>()?;
+        let known: Vec<_> =
+            all.iter().map(|cluster| self.known(cluster)).collect::<anyhow::Result<_>>()?;
         for round in 0..figures.rounds {
             for number in CLUSTERS {
                 let both = [("floor", Contestant::Floor), ("switchyard", Contestant::Switchyard)];
                 for (name, who) in turned(both, round) {
-                    let work =
-                        Work { namespace: format!("{name}-{number}-{round}"), objects: EACH, shape: Shape::Flat };
-                    let spent = self.run(who, &work, &all[..number], &known[..number], IN_FLIGHT).await?;
-                    eprintln!("round {}: {name} on {number} clusters: {:.3} s", round + 1, spent.seconds);
-                    figures.clusters.entry((who == Contestant::Floor, number)).or_default().push(spent.seconds);
+                    let work = Work {
+                        namespace: format!("{name}-{number}-{round}"),
+                        objects: EACH,
+                        shape: Shape::Flat,
+                    };
+                    let spent =
+                        self.run(who, &work, &all[..number], &known[..number], IN_FLIGHT).await?;
+                    eprintln!(
+                        "round {}: {name} on {number} clusters: {:.3} s",
+                        round + 1,
+                        spent.seconds
+                    );
+                    figures
+                        .clusters
+                        .entry((who == Contestant::Floor, number))
+                        .or_default()
+                        .push(spent.seconds);
                 }
             }
             for number in CLUSTERS {
@@ -171,15 +201,23 @@ impl Ground<'_> {
             let fifth = Proxy::before(all[FAST]).await?;
             let mut five = known[..FAST].to_vec();
             let kubeconfig = fifth.kubeconfig().to_string();
-            five.push((all[FAST].name().to_owned(), self.folder.write("fifth", &kubeconfig)?, kubeconfig));
+            five.push((
+                all[FAST].name().to_owned(),
+                self.folder.write("fifth", &kubeconfig)?,
+                kubeconfig,
+            ));
             for (index, known) in [&known[..FAST], &five, &five].into_iter().enumerate() {
                 let is_slow = index == BESIDE.len() - 1;
                 if is_slow {
                     fifth.add(Rule::patch("/configmaps/", Fault::Delay(SLOW)));
                 }
-                let work =
-                    Work { namespace: format!("slow-{index}-{round}"), objects: BESIDE_SLOW, shape: Shape::Flat };
-                let spent = self.run(Contestant::Switchyard, &work, &all[..known.len()], known, 0).await?;
+                let work = Work {
+                    namespace: format!("slow-{index}-{round}"),
+                    objects: BESIDE_SLOW,
+                    shape: Shape::Flat,
+                };
+                let spent =
+                    self.run(Contestant::Switchyard, &work, &all[..known.len()], known, 0).await?;
                 let ended = |cluster: &&Cluster| spent.clusters.get(cluster.name()).copied();
                 figures.fast[index].push(all[..FAST].iter().filter_map(ended).fold(0.0, f64::max));
                 figures.fast_began[index].extend(spent.phases.map(|phases| phases.started));
@@ -199,7 +237,11 @@ impl Ground<'_> {
         known: &[(String, std::path::PathBuf, String)],
     ) -> anyhow::Result<()> {
         let number = clusters.len();
-        let work = Work { namespace: format!("unchanged-{number}-{round}"), objects: UNCHANGED, shape: Shape::Flat };
+        let work = Work {
+            namespace: format!("unchanged-{number}-{round}"),
+            objects: UNCHANGED,
+            shape: Shape::Flat,
+        };
         for cluster in clusters {
             work.prepare(&cluster.client().await?).await?;
         }
@@ -213,7 +255,11 @@ impl Ground<'_> {
             let before = usage::busy();
             let spent = entrant.apply(&work, &place, true).await?;
             let busy = usage::busy().saturating_sub(before).as_secs_f64();
-            eprintln!("round {}: unchanged on {number} clusters: {:.3} s, {busy:.3} s busy", round + 1, spent.seconds);
+            eprintln!(
+                "round {}: unchanged on {number} clusters: {:.3} s, {busy:.3} s busy",
+                round + 1,
+                spent.seconds
+            );
             figures.unchanged.entry(number).or_default().push([spent.seconds, busy]);
         }
         entrant.stop().await;
@@ -225,7 +271,11 @@ impl Ground<'_> {
 
     fn known(&self, cluster: &Cluster) -> anyhow::Result<(String, std::path::PathBuf, String)> {
         let text = cluster.kubeconfig_admin().to_string();
-        Ok((cluster.name().to_owned(), self.folder.write(&format!("{}.yaml", cluster.name()), &text)?, text))
+        Ok((
+            cluster.name().to_owned(),
+            self.folder.write(&format!("{}.yaml", cluster.name()), &text)?,
+            text,
+        ))
     }
 
     fn place(&self, known: &[(String, std::path::PathBuf, String)], in_flight: usize) -> Place<'_> {
@@ -259,7 +309,8 @@ impl Ground<'_> {
             admins.push(admin);
         }
         let mut entrant = Entrant::enter(who, &place).await?;
-        let spent = entrant.apply(work, &place, false).await.with_context(|| format!("{who} failed"))?;
+        let spent =
+            entrant.apply(work, &place, false).await.with_context(|| format!("{who} failed"))?;
         entrant.stop().await;
         for admin in &admins {
             work.verify(admin).await?;
@@ -272,10 +323,18 @@ impl Ground<'_> {
 impl Figures {
     /// Writes the figures as tables.
     pub(super) fn text(&self) -> String {
-        let mut out = format!("### Time to finish, in seconds, {} rounds: min · med · max\n\n", self.rounds);
+        let mut out =
+            format!("### Time to finish, in seconds, {} rounds: min · med · max\n\n", self.rounds);
         let names = ["floor, 64 in flight", "fan", "layered", "floor, one by one", "chain"];
-        let mut table =
-            Table::new(&["components", names[0], names[1], names[2], names[3], names[4], "chain over floor"]);
+        let mut table = Table::new(&[
+            "components",
+            names[0],
+            names[1],
+            names[2],
+            names[3],
+            names[4],
+            "chain over floor",
+        ]);
         for objects in COMPONENTS {
             let spread = |name| Spread::of(self.components.get(&(name, objects))?.iter().copied());
             let mut row = vec![objects.to_string()];
@@ -289,18 +348,30 @@ impl Figures {
         let [planned, began, first, last] = Phases::NAMES;
         let mut table = Table::new(&["chain of", planned, began, first, last]);
         for (objects, phases) in &self.chain {
-            let phases = Phases::medians(phases).unwrap_or_default().map(|figure| format!("{figure:.0}"));
+            let phases =
+                Phases::medians(phases).unwrap_or_default().map(|figure| format!("{figure:.0}"));
             table.row(std::iter::once(objects.to_string()).chain(phases));
         }
         writeln!(out, "{}", table.markdown()).expect(GROWS);
-        let mut table =
-            Table::new(&["clusters", "floor", "Switchyard", "floor objects/s", "Switchyard objects/s", "of floor"]);
+        let mut table = Table::new(&[
+            "clusters",
+            "floor",
+            "Switchyard",
+            "floor objects/s",
+            "Switchyard objects/s",
+            "of floor",
+        ]);
         for number in CLUSTERS {
-            let of = |is_baseline| self.clusters.get(&(is_baseline, number)).map_or(&[][..], Vec::as_slice);
-            let rate = |spread: Option<Spread>| {
-                spread.map_or("–".to_owned(), |spread| format!("{:.0}", (EACH * number) as f64 / spread.median))
+            let of = |is_baseline| {
+                self.clusters.get(&(is_baseline, number)).map_or(&[][..], Vec::as_slice)
             };
-            let [baseline, ours] = [true, false].map(|is_baseline| Spread::of(of(is_baseline).iter().copied()));
+            let rate = |spread: Option<Spread>| {
+                spread.map_or("–".to_owned(), |spread| {
+                    format!("{:.0}", (EACH * number) as f64 / spread.median)
+                })
+            };
+            let [baseline, ours] =
+                [true, false].map(|is_baseline| Spread::of(of(is_baseline).iter().copied()));
             table.row([
                 number.to_string(),
                 baseline.map_or("–".to_owned(), three),
@@ -311,12 +382,21 @@ impl Figures {
             ]);
         }
         writeln!(out, "{EACH} objects on each cluster:\n\n{}", table.markdown()).expect(GROWS);
-        writeln!(out, "{UNCHANGED} unchanged objects on each cluster:\n\n{}", self.unchanged().markdown())
-            .expect(GROWS);
+        writeln!(
+            out,
+            "{UNCHANGED} unchanged objects on each cluster:\n\n{}",
+            self.unchanged().markdown()
+        )
+        .expect(GROWS);
         let cell = |spread: Option<Spread>| spread.map_or("–".to_owned(), three);
         let of = |values: &[f64]| Spread::of(values.iter().copied());
-        let mut table =
-            Table::new(&["four fast clusters", "run began after", "done after", "over alone", "over the row above"]);
+        let mut table = Table::new(&[
+            "four fast clusters",
+            "run began after",
+            "done after",
+            "over alone",
+            "over the row above",
+        ]);
         for (index, beside) in BESIDE.into_iter().enumerate() {
             let done = &self.fast[index];
             table.row([
@@ -324,17 +404,28 @@ impl Figures {
                 cell(of(&self.fast_began[index])),
                 cell(of(done)),
                 ratio(done, &self.fast[0]),
-                index.checked_sub(1).map_or("–".to_owned(), |above| ratio(done, &self.fast[above])),
+                index
+                    .checked_sub(1)
+                    .map_or("–".to_owned(), |above| ratio(done, &self.fast[above])),
             ]);
         }
         let nothing = String::new;
-        table.row(["the slow one itself".to_owned(), nothing(), cell(of(&self.slow)), nothing(), nothing()]);
-        writeln!(out, "{BESIDE_SLOW} components, none depends on another:\n\n{}", table.markdown()).expect(GROWS);
-        let [keeps_up, unread] = [0, 1].map(|index| of(&self.peaks[index]).map_or(0.0, |spread| spread.most / 1e6));
+        table.row([
+            "the slow one itself".to_owned(),
+            nothing(),
+            cell(of(&self.slow)),
+            nothing(),
+            nothing(),
+        ]);
+        writeln!(out, "{BESIDE_SLOW} components, none depends on another:\n\n{}", table.markdown())
+            .expect(GROWS);
+        let [keeps_up, unread] =
+            [0, 1].map(|index| of(&self.peaks[index]).map_or(0.0, |spread| spread.most / 1e6));
         writeln!(
             out,
-            "Peak memory of the executor with {MEMORY} components, whose manifests are {:.1} MB: {keeps_up:.0} MB with a caller that \
-             keeps up, {unread:.0} MB with one that reads nothing before the run has ended.\n",
+            "Peak memory of the executor with {MEMORY} components, whose manifests are {:.1} MB: \
+             {keeps_up:.0} MB with a caller that keeps up, {unread:.0} MB with one that reads \
+             nothing before the run has ended.\n",
             self.manifests as f64 / 1e6,
         )
         .expect(GROWS);
@@ -344,8 +435,8 @@ impl Figures {
             let at = |share: f64| between[(last as f64 * share).round() as usize] * 1e6;
             writeln!(
                 out,
-                "Executor's own time from the end of a write to the start of the next in a chain of {EACH} (spans of one traced run): \
-                 median {:.0} µs, p99 {:.0} µs.",
+                "Executor's own time from the end of a write to the start of the next in a chain \
+                 of {EACH} (spans of one traced run): median {:.0} µs, p99 {:.0} µs.",
                 at(0.5),
                 at(0.99),
             )
@@ -363,7 +454,8 @@ impl Figures {
             "rate per core over one",
         ]);
         let of = |number: usize, figure: usize| {
-            let figures = self.unchanged.get(&number).into_iter().flatten().map(|pair| pair[figure]);
+            let figures =
+                self.unchanged.get(&number).into_iter().flatten().map(|pair| pair[figure]);
             Spread::of(figures).unwrap_or(Spread { least: 0.0, median: 0.0, most: 0.0 })
         };
         let cpu = |number| of(number, 1).median / (UNCHANGED * number) as f64;
@@ -382,7 +474,9 @@ impl Figures {
 
     /// Draws the figures.
     pub(super) fn chart(&self) -> String {
-        let median = |values: &Vec<f64>| Spread::of(values.iter().copied()).map_or(0.0, |spread| spread.median);
+        let median = |values: &Vec<f64>| {
+            Spread::of(values.iter().copied()).map_or(0.0, |spread| spread.median)
+        };
         let mut of_components: BTreeMap<&str, Vec<(f64, f64)>> = BTreeMap::new();
         for ((name, objects), values) in &self.components {
             of_components.entry(name).or_default().push((*objects as f64, median(values)));

@@ -52,11 +52,15 @@ pub(super) async fn measure(args: &Args) -> anyhow::Result<String> {
 impl Bench {
     /// Returns the URLs of new stores, in the order of [`STORES`].
     async fn stores(&self, name: &str) -> anyhow::Result<[String; 2]> {
-        Ok([format!("sqlite://{}/{name}.db", self.folder.path().display()), self.postgres.database().await?])
+        Ok([
+            format!("sqlite://{}/{name}.db", self.folder.path().display()),
+            self.postgres.database().await?,
+        ])
     }
 
     async fn executor(&self, store: Option<&str>) -> anyhow::Result<(Client, Running)> {
-        let executor = store.map_or_else(|| Program::Executor.prepare(), |url| fleet::executor(url, &self.key));
+        let executor = store
+            .map_or_else(|| Program::Executor.prepare(), |url| fleet::executor(url, &self.key));
         let executor = executor.start().await?;
         Ok((Client::connect(&self.planner.url(), &executor.url()).await?, executor))
     }
@@ -80,13 +84,21 @@ impl Bench {
         for round in 0..=rounds {
             eprintln!("deployments: round {round} of {rounds}");
             for who in (0..3).map(|turn| (turn + round) % 3) {
-                let work = Work { namespace: format!("store-{who}-{round}"), objects, shape: Shape::Fan };
+                let work =
+                    Work { namespace: format!("store-{who}-{round}"), objects, shape: Shape::Fan };
                 work.prepare(&admin).await?;
-                for (times, change) in times[who].iter_mut().zip([v1::Change::Created, v1::Change::Unchanged]) {
+                for (times, change) in
+                    times[who].iter_mut().zip([v1::Change::Created, v1::Change::Unchanged])
+                {
                     cluster.collect_garbage().await?;
                     let request = client::deploy(work.design(), &[access.name.as_str()]);
                     let start = Instant::now();
-                    let outcome = executors[who].0.pipe(request, vec![access.clone()]).await?.finish().await?;
+                    let outcome = executors[who]
+                        .0
+                        .pipe(request, vec![access.clone()])
+                        .await?
+                        .finish()
+                        .await?;
                     times.extend((round > 0).then(|| start.elapsed().as_secs_f64() * 1e3));
                     let done = outcome.targets().filter(|target| target.change() == change).count();
                     ensure!(done == objects, "only {done} of {objects} objects are {change:?}");
@@ -95,7 +107,8 @@ impl Bench {
                 work.clear(&admin).await?;
             }
         }
-        let mut table = Table::new(&["store", "first ms", "rate over none", "unchanged ms", "rate over none"]);
+        let mut table =
+            Table::new(&["store", "first ms", "rate over none", "unchanged ms", "rate over none"]);
         for (name, own) in ["none"].into_iter().chain(STORES).zip(&times) {
             let mut row = vec![name.to_owned()];
             for (own, none) in own.iter().zip(&times[0]) {

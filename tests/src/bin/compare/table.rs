@@ -22,19 +22,23 @@ impl Table {
     /// Returns the table as Markdown.
     pub(super) fn markdown(&self) -> String {
         let columns = self.rows[0].len();
-        let width = |column: usize| self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default();
+        let width = |column: usize| {
+            self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or_default()
+        };
         let widths: Vec<usize> = (0..columns).map(width).collect();
         let mut out = String::new();
         for (index, row) in self.rows.iter().enumerate() {
             for (column, (cell, &width)) in row.iter().zip(&widths).enumerate() {
-                let cell = if column == 0 { format!("{cell:width$}") } else { format!("{cell:>width$}") };
+                let cell =
+                    if column == 0 { format!("{cell:width$}") } else { format!("{cell:>width$}") };
                 write!(out, "| {cell} ").expect("a string grows as needed");
             }
             out.push_str("|\n");
             if index == 0 {
                 for (column, &width) in widths.iter().enumerate() {
                     let end = if column == 0 { "-" } else { ":" };
-                    write!(out, "|{}{end}", "-".repeat(width + 1)).expect("a string grows as needed");
+                    write!(out, "|{}{end}", "-".repeat(width + 1))
+                        .expect("a string grows as needed");
                 }
                 out.push_str("|\n");
             }

@@ -24,7 +24,9 @@ pub(crate) struct Args {
 
 /// Measures, and writes `waiting.md` into `out`. Returns its text.
 pub(super) async fn measure(args: &Args, out: &Path) -> anyhow::Result<String> {
-    let bench = Bench::on(ControlPlane::builder().controller_manager().scheduler().kwok().start().await?).await?;
+    let bench =
+        Bench::on(ControlPlane::builder().controller_manager().scheduler().kwok().start().await?)
+            .await?;
     let commands = [programs::command().await?, args.beside.clone()];
     let deploy = async |command: &Path, flags: &str| {
         apps::until_idle(&bench.control_plane).await;
@@ -42,7 +44,12 @@ pub(super) async fn measure(args: &Args, out: &Path) -> anyhow::Result<String> {
         }
         let [time, other] = times.map(|times| Spread::of(times).map(|spread| spread.median));
         let (time, other) = time.zip(other).context("there are no rounds")?;
-        table.row([what.into(), format!("{time:.0}"), format!("{other:.0}"), format!("{:.2}", time / other)]);
+        table.row([
+            what.into(),
+            format!("{time:.0}"),
+            format!("{other:.0}"),
+            format!("{:.2}", time / other),
+        ]);
     }
     let text = table.markdown();
     fs::write(out.join("waiting.md"), &text)?;

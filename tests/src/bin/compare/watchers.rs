@@ -1,4 +1,5 @@
-//! Thousands of watchers on three executors with PostgreSQL: what they cost while their runs wait, and whether each gets every event.
+//! Thousands of watchers on three executors with PostgreSQL: what they cost while their runs wait,
+//! and whether each gets every event.
 
 use std::time::{Duration, Instant};
 
@@ -51,8 +52,12 @@ pub(super) async fn measure(&Args { watchers, runs }: &Args) -> anyhow::Result<S
     let mut ids = Vec::new();
     let mut executions = Vec::new();
     for (run, client) in clients[..runs].iter().enumerate() {
-        let mut execution =
-            client.execute(draft(run).seal(), vec![client::kubeconfig("main", proxy.kubeconfig().to_string())]).await?;
+        let mut execution = client
+            .execute(
+                draft(run).seal(),
+                vec![client::kubeconfig("main", proxy.kubeconfig().to_string())],
+            )
+            .await?;
         let mut outcome = Outcome::default();
         outcome.take(execution.next().await?.context("a run has no event")?);
         ids.push(outcome.started().context("a run has no start")?.run_id.clone());
@@ -66,7 +71,9 @@ pub(super) async fn measure(&Args { watchers, runs }: &Args) -> anyhow::Result<S
     }))
     .await?;
     let events = |stream: tonic::Streaming<switchyard_proto::v1::WatchRunResponse>| {
-        stream.map_ok(|response| response.event.unwrap_or_default()).try_collect::<Vec<ExecuteResponse>>()
+        stream
+            .map_ok(|response| response.event.unwrap_or_default())
+            .try_collect::<Vec<ExecuteResponse>>()
     };
     let reading = tokio::spawn(try_join_all(
         streams.into_iter().map(|response| events(response.into_inner())).collect::<Vec<_>>(),
@@ -76,11 +83,23 @@ pub(super) async fn measure(&Args { watchers, runs }: &Args) -> anyhow::Result<S
     let outcomes = try_join_all(executions).await?;
     let seen = tokio::time::timeout(MEASURED * 10, reading).await???;
     for (events, outcome) in seen.iter().zip(outcomes.iter().cycle()) {
-        ensure!(outcome.verdict() == Verdict::Succeeded, "a run did not succeed: {:?}", outcome.summary);
-        ensure!(events.get(1..) == Some(&outcome.events[..]), "a watcher has other events than the caller");
+        ensure!(
+            outcome.verdict() == Verdict::Succeeded,
+            "a run did not succeed: {:?}",
+            outcome.summary
+        );
+        ensure!(
+            events.get(1..) == Some(&outcome.events[..]),
+            "a watcher has other events than the caller"
+        );
     }
-    let mut table =
-        Table::new(&["watchers", "runs", "transactions a second without them", "with them", "events received"]);
+    let mut table = Table::new(&[
+        "watchers",
+        "runs",
+        "transactions a second without them",
+        "with them",
+        "events received",
+    ]);
     let received: usize = seen.iter().map(Vec::len).sum();
     table.row([
         watchers.to_string(),
@@ -106,8 +125,12 @@ fn draft(run: usize) -> Draft {
 async fn transactions_per_second(postgres: &Postgres) -> anyhow::Result<f64> {
     let after = async |pause: Duration| {
         tokio::time::sleep(pause).await;
-        let sql = "SELECT sum(xact_commit + xact_rollback) FROM pg_stat_database WHERE datname LIKE 'runs%'";
-        anyhow::Ok((postgres.sql(&postgres.url("postgres"), sql).await?.parse::<f64>()?, Instant::now()))
+        let sql = "SELECT sum(xact_commit + xact_rollback) FROM pg_stat_database WHERE datname \
+                   LIKE 'runs%'";
+        anyhow::Ok((
+            postgres.sql(&postgres.url("postgres"), sql).await?.parse::<f64>()?,
+            Instant::now(),
+        ))
     };
     let first = after(SETTLING).await?;
     let last = after(MEASURED).await?;

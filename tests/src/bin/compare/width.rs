@@ -1,4 +1,5 @@
-//! Many clusters in one run. Their API servers answer at once and store nothing, so the figures are those of the client.
+//! Many clusters in one run. Their API servers answer at once and store nothing, so the figures are
+//! those of the client.
 
 use std::{fmt::Write as _, path::Path};
 
@@ -61,9 +62,14 @@ pub(super) async fn measure(rounds: usize, baseline: &Path) -> anyhow::Result<St
         let mut spent = [Vec::new(), Vec::new()];
         let work = Work { namespace: "width".to_owned(), objects: EACH, shape: Shape::Flat };
         for round in 0..rounds {
-            for (index, who) in super::scaling::turned([(0, Contestant::Floor), (1, Contestant::Switchyard)], round) {
+            for (index, who) in
+                super::scaling::turned([(0, Contestant::Floor), (1, Contestant::Switchyard)], round)
+            {
                 let mut entrant = Entrant::enter(who, &place).await?;
-                let cost = entrant.apply(&work, &place, false).await.with_context(|| format!("{who} failed"))?;
+                let cost = entrant
+                    .apply(&work, &place, false)
+                    .await
+                    .with_context(|| format!("{who} failed"))?;
                 entrant.stop().await;
                 eprintln!("{number} clusters, round {}: {who}: {:.2} s", round + 1, cost.seconds);
                 spent[index].push(cost);
@@ -77,7 +83,8 @@ pub(super) async fn measure(rounds: usize, baseline: &Path) -> anyhow::Result<St
         };
         let rate = |spent: &Spent| writes / spent.seconds;
         let cpu = |spent: &Spent| spent.cpu.as_secs_f64() * 1e6 / writes;
-        let ratios = baseline.iter().zip(ours).map(|(baseline, ours)| baseline.seconds / ours.seconds);
+        let ratios =
+            baseline.iter().zip(ours).map(|(baseline, ours)| baseline.seconds / ours.seconds);
         table.row([
             number.to_string(),
             median(baseline, &rate, 0),
@@ -85,12 +92,20 @@ pub(super) async fn measure(rounds: usize, baseline: &Path) -> anyhow::Result<St
             Spread::of(ratios).map_or("–".to_owned(), |spread| format!("{:.2}", spread.median)),
             median(baseline, &cpu, 0),
             median(ours, &cpu, 0),
-            median(ours, &|cost| cost.peak.saturating_sub(cost.idle) as f64 / 1e6 / number as f64, 2),
+            median(
+                ours,
+                &|cost| cost.peak.saturating_sub(cost.idle) as f64 / 1e6 / number as f64,
+                2,
+            ),
         ]);
     }
     planner.stop().await;
     let mut out = String::new();
-    writeln!(out, "### {EACH} components on each cluster, {rounds} rounds, medians\n\n{}", table.markdown())
-        .expect("a string grows as needed");
+    writeln!(
+        out,
+        "### {EACH} components on each cluster, {rounds} rounds, medians\n\n{}",
+        table.markdown()
+    )
+    .expect("a string grows as needed");
     Ok(out)
 }

@@ -1,4 +1,5 @@
-//! A small adapter: applies or deletes components on the clusters it is given, and adds its span to the caller's trace.
+//! A small adapter: applies or deletes components on the clusters it is given, and adds its span to
+//! the caller's trace.
 
 use std::{
     net::SocketAddr,
@@ -25,8 +26,8 @@ use opentelemetry_proto::tonic::{
 };
 use serde_json::{Value, json};
 use switchyard_proto::meshes::{
-    ComponentInfoRequest, ComponentInfoResponse, MeshNameRequest, MeshNameResponse, ProcessOamRequest,
-    ProcessOamResponse, ProvisionRequest, ProvisionResponse,
+    ComponentInfoRequest, ComponentInfoResponse, MeshNameRequest, MeshNameResponse,
+    ProcessOamRequest, ProcessOamResponse, ProvisionRequest, ProvisionResponse,
     mesh_service_server::{MeshService, MeshServiceServer},
 };
 use tonic::{Request, Response, Status, metadata::MetadataMap, service::Routes};
@@ -59,7 +60,11 @@ impl Adapter {
 
     /// Registers its one kind of component at the URL `server`.
     pub(crate) async fn register(&self, server: &str) -> anyhow::Result<()> {
-        let component = json!({"kind": "NetworkPolicy", "apiVersion": "networking.k8s.io/v1", "model": {"name": MODEL, "version": "1.0.0"}});
+        let component = json!({
+            "kind": "NetworkPolicy",
+            "apiVersion": "networking.k8s.io/v1",
+            "model": {"name": MODEL, "version": "1.0.0"},
+        });
         switchyard_tests::registration::register(server, self.address, &component).await
     }
 
@@ -81,7 +86,10 @@ struct Service {
 
 #[tonic::async_trait]
 impl MeshService for Service {
-    async fn provision(&self, request: Request<ProvisionRequest>) -> tonic::Result<Response<ProvisionResponse>> {
+    async fn provision(
+        &self,
+        request: Request<ProvisionRequest>,
+    ) -> tonic::Result<Response<ProvisionResponse>> {
         self.calls.fetch_add(1, Ordering::Relaxed);
         let start = now();
         let result = provision(request.get_ref()).await;
@@ -95,15 +103,24 @@ impl MeshService for Service {
         Ok(Response::new(ProvisionResponse::default()))
     }
 
-    async fn process_oam(&self, _: Request<ProcessOamRequest>) -> tonic::Result<Response<ProcessOamResponse>> {
+    async fn process_oam(
+        &self,
+        _: Request<ProcessOamRequest>,
+    ) -> tonic::Result<Response<ProcessOamResponse>> {
         Err(Status::unimplemented("this adapter does not serve ProcessOAM: call Provision"))
     }
 
-    async fn mesh_name(&self, _: Request<MeshNameRequest>) -> tonic::Result<Response<MeshNameResponse>> {
+    async fn mesh_name(
+        &self,
+        _: Request<MeshNameRequest>,
+    ) -> tonic::Result<Response<MeshNameResponse>> {
         Ok(Response::new(MeshNameResponse { name: NAME.to_owned() }))
     }
 
-    async fn component_info(&self, _: Request<ComponentInfoRequest>) -> tonic::Result<Response<ComponentInfoResponse>> {
+    async fn component_info(
+        &self,
+        _: Request<ComponentInfoRequest>,
+    ) -> tonic::Result<Response<ComponentInfoResponse>> {
         Ok(Response::new(ComponentInfoResponse { name: NAME.to_owned(), ..Default::default() }))
     }
 }
@@ -111,8 +128,10 @@ impl MeshService for Service {
 async fn provision(request: &ProvisionRequest) -> anyhow::Result<()> {
     for kubeconfig in &request.kube_configs {
         // The parser's message quotes the text, which holds secrets.
-        let mut kubeconfig = Kubeconfig::from_yaml(kubeconfig).map_err(|_| anyhow!("a kubeconfig is not valid"))?;
-        // Any local user can call this port, so only inline credentials are used: no plugin runs and no credential file is read.
+        let mut kubeconfig =
+            Kubeconfig::from_yaml(kubeconfig).map_err(|_| anyhow!("a kubeconfig is not valid"))?;
+        // Any local user can call this port, so only inline credentials are used: no plugin runs
+        // and no credential file is read.
         for user in kubeconfig.auth_infos.iter_mut().filter_map(|named| named.auth_info.as_mut()) {
             user.exec = None;
             user.auth_provider = None;
@@ -131,13 +150,17 @@ async fn provision(request: &ProvisionRequest) -> anyhow::Result<()> {
 /// Applies or deletes the object that a component declares.
 async fn write(client: &Client, component: &Value, delete: bool) -> anyhow::Result<()> {
     let text = |path: &str| {
-        component.pointer(path).and_then(Value::as_str).with_context(|| format!("the component has no {path}"))
+        component
+            .pointer(path)
+            .and_then(Value::as_str)
+            .with_context(|| format!("the component has no {path}"))
     };
     let name = text("/displayName")?;
     let version = text("/component/version")?;
     let kind = text("/component/kind")?;
     let namespace = text("/configuration/metadata/namespace").unwrap_or("default");
-    let (resource, capabilities) = pinned_kind(client, &version.parse::<GroupVersion>()?.with_kind(kind)).await?;
+    let (resource, capabilities) =
+        pinned_kind(client, &version.parse::<GroupVersion>()?.with_kind(kind)).await?;
     let api: Api<DynamicObject> = match capabilities.scope {
         Scope::Namespaced => Api::namespaced_with(client.clone(), namespace, &resource),
         Scope::Cluster => Api::all_with(client.clone(), &resource),
@@ -151,7 +174,9 @@ async fn write(client: &Client, component: &Value, delete: bool) -> anyhow::Resu
     let mut object = component["configuration"].as_object().cloned().unwrap_or_default();
     object.extend([("apiVersion".to_owned(), version.into()), ("kind".to_owned(), kind.into())]);
     let metadata = object.entry("metadata").or_insert_with(|| json!({})).as_object_mut();
-    metadata.context("the component's metadata is not an object")?.insert("name".to_owned(), name.into());
+    metadata
+        .context("the component's metadata is not an object")?
+        .insert("name".to_owned(), name.into());
     api.patch(name, &PatchParams::apply(NAME).force(), &Patch::Apply(object)).await?;
     Ok(())
 }

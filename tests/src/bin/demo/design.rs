@@ -68,15 +68,20 @@ impl Design {
 
     /// Returns the component with this name. Drawings are left out, since they cannot fail.
     pub(crate) fn component(&self, name: &str) -> anyhow::Result<&Component> {
-        let choices = || self.components.iter().filter(|component| !component.metadata.is_annotation);
+        let choices =
+            || self.components.iter().filter(|component| !component.metadata.is_annotation);
         if let Some(component) = choices().find(|component| component.display_name == name) {
             return Ok(component);
         }
         let names: Vec<&str> = choices().map(|component| component.display_name.as_str()).collect();
-        bail!("the design has no component `{name}` that can fail; choose one of {}", names.join(", "))
+        bail!(
+            "the design has no component `{name}` that can fail; choose one of {}",
+            names.join(", ")
+        )
     }
 
-    /// Returns the request to deploy the design. With `until_ready`, the run waits until its objects are ready.
+    /// Returns the request to deploy the design. With `until_ready`, the run waits until its
+    /// objects are ready.
     pub(crate) fn deploy(&self, clusters: &[&str], until_ready: bool) -> PlanRequest {
         let options = RunOptions { wait_until_ready: until_ready, ..RunOptions::default() };
         PlanRequest { options: Some(options), ..client::deploy(TEXT, clusters) }
@@ -89,8 +94,8 @@ impl Design {
 
     /// Returns the design without one of its components.
     pub(crate) fn without(&self, name: &str) -> anyhow::Result<v1::Design> {
-        let mut design: serde_json::Value =
-            serde_saphyr::from_str(TEXT).with_context(|| format!("{PATH} is not a valid design"))?;
+        let mut design: serde_json::Value = serde_saphyr::from_str(TEXT)
+            .with_context(|| format!("{PATH} is not a valid design"))?;
         if let Some(components) = design["components"].as_array_mut() {
             components.retain(|component| component["displayName"] != name);
         }
@@ -123,9 +128,10 @@ mod tests {
     fn request_file_holds_the_design_as_it_is() {
         let file: serde_json::Value =
             serde_json::from_str(include_str!("../../../examples/shop-request.json")).unwrap();
-        let expected = serde_json::json!({"design": {"document": TEXT}, "clusters": ["east", "west"]});
-        let how = "regenerate it: jq -Rs '{design: {document: .}, clusters: [\"east\", \"west\"]}' \
-                   tests/examples/shop.yaml > tests/examples/shop-request.json";
+        let expected =
+            serde_json::json!({"design": {"document": TEXT}, "clusters": ["east", "west"]});
+        let how = "regenerate it: jq -Rs '{design: {document: .}, clusters: [\"east\", \
+                   \"west\"]}' tests/examples/shop.yaml > tests/examples/shop-request.json";
         assert!(file == expected, "{how}");
     }
 

@@ -39,13 +39,18 @@ pub(crate) struct Failing {
 enum How {
     /// A policy on the last cluster refuses the object. The design stays unchanged.
     Policy,
-    /// The object gets an invalid label, because no policies are installed on the user's own clusters.
+    /// The object gets an invalid label, because no policies are installed on the user's own
+    /// clusters.
     Spoilt,
 }
 
 impl Failing {
     /// Makes the component fail in the next run, and prints how.
-    pub(crate) async fn prepare(component: Component, world: &World, screen: &mut Screen) -> anyhow::Result<Self> {
+    pub(crate) async fn prepare(
+        component: Component,
+        world: &World,
+        screen: &mut Screen,
+    ) -> anyhow::Result<Self> {
         let name = component.display_name.clone();
         let how = match world.ground.last_cluster() {
             Some(cluster) => {
@@ -53,7 +58,8 @@ impl Failing {
                 let text = format!("installing a policy on {}", cluster.name());
                 wait(screen, &text, refuse(client, &component)).await??;
                 let text = format!(
-                    "To show a failure, a policy on {} refuses {} {name}; the other clusters accept it.",
+                    "To show a failure, a policy on {} refuses {} {name}; the other clusters \
+                     accept it.",
                     cluster.name(),
                     component.kind()
                 );
@@ -72,9 +78,17 @@ impl Failing {
     /// Puts the invalid label into the plan, unless a policy makes the component fail.
     pub(crate) fn spoil(&self, mut plan: PlanParts) -> anyhow::Result<PlanParts> {
         let Self { name, how: How::Spoilt } = self else { return Ok(plan) };
-        let is_it = |step: &&mut v1::PlanStep| step.component.as_ref().is_some_and(|component| component.name == *name);
-        let step = plan.steps.iter_mut().find(is_it).with_context(|| format!("the plan has no step for {name}"))?;
-        let Some(Route::Direct(direct)) = &mut step.route else { bail!("{name} is not applied directly") };
+        let is_it = |step: &&mut v1::PlanStep| {
+            step.component.as_ref().is_some_and(|component| component.name == *name)
+        };
+        let step = plan
+            .steps
+            .iter_mut()
+            .find(is_it)
+            .with_context(|| format!("the plan has no step for {name}"))?;
+        let Some(Route::Direct(direct)) = &mut step.route else {
+            bail!("{name} is not applied directly")
+        };
         let mut manifest: Value = serde_json::from_str(&direct.manifest)?;
         manifest["metadata"]["labels"]["switchyard-demo"] = "no label may hold spaces".into();
         direct.manifest = manifest.to_string();
@@ -95,7 +109,8 @@ async fn refuse(client: Client, component: &Component) -> anyhow::Result<()> {
             }]},
             "validations": [{
                 "expression": format!(
-                    "object.metadata.name != '{PROBE}' && !(object.kind == '{kind}' && object.metadata.name == '{name}')"
+                    "object.metadata.name != '{PROBE}' && !(object.kind == '{kind}' && \
+                     object.metadata.name == '{name}')"
                 ),
                 "message": format!("the demo wants {name} to fail here"),
             }],
@@ -124,7 +139,11 @@ async fn refuse(client: Client, component: &Component) -> anyhow::Result<()> {
 }
 
 /// Checks whether the run ended as expected. Returns a sentence for the user in both cases.
-pub(crate) fn check(plan: &PlanParts, outcome: &Outcome, failing: Option<&Failing>) -> Result<String, String> {
+pub(crate) fn check(
+    plan: &PlanParts,
+    outcome: &Outcome,
+    failing: Option<&Failing>,
+) -> Result<String, String> {
     let expected = match failing {
         Some(_) => Verdict::Partial,
         None => Verdict::Succeeded,
@@ -137,16 +156,22 @@ pub(crate) fn check(plan: &PlanParts, outcome: &Outcome, failing: Option<&Failin
     let Some(Failing { name, .. }) = failing else {
         return Ok("as expected, every component is on every cluster".to_owned());
     };
-    let ending = |name: &str| outcome.result(name).map_or(Ending::Unspecified, |result| result.outcome());
+    let ending =
+        |name: &str| outcome.result(name).map_or(Ending::Unspecified, |result| result.outcome());
     if ending(name) != Ending::Failed {
         return Err(format!("{name} should have failed"));
     }
-    if let Some(other) = dependents(plan, name).into_iter().find(|dependent| ending(dependent) != Ending::Withheld) {
+    if let Some(other) =
+        dependents(plan, name).into_iter().find(|dependent| ending(dependent) != Ending::Withheld)
+    {
         return Err(format!("{other} depends on {name} and should have been withheld"));
     }
     let ended = |how: Ending| {
-        let names: Vec<&str> =
-            plan.names().into_iter().filter(|&other| other != name && ending(other) == how).collect();
+        let names: Vec<&str> = plan
+            .names()
+            .into_iter()
+            .filter(|&other| other != name && ending(other) == how)
+            .collect();
         names.join(", ")
     };
     let with_it = match ended(Ending::Failed).as_str() {
@@ -163,7 +188,8 @@ pub(crate) fn check(plan: &PlanParts, outcome: &Outcome, failing: Option<&Failin
 
 /// Returns the names of the components that depend on one, directly or not.
 fn dependents<'a>(plan: &'a PlanParts, name: &str) -> BTreeSet<&'a str> {
-    let mut ids: BTreeSet<&str> = plan.step(name).map(|step| step.id.as_str()).into_iter().collect();
+    let mut ids: BTreeSet<&str> =
+        plan.step(name).map(|step| step.id.as_str()).into_iter().collect();
     let mut names = BTreeSet::new();
     // Dependencies come first in a plan, so one pass is enough.
     for step in &plan.steps {

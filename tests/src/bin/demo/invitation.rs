@@ -13,8 +13,14 @@ use super::{
 /// Path in the repository of a request for the demo's two clusters.
 const REQUEST: &str = "tests/examples/shop-request.json";
 
-/// Prints commands to copy. `run_id` is the run shown before; with `goes_down`, the design is undeployed at the end.
-pub(crate) fn show(world: &World, run_id: &str, goes_down: bool, screen: &mut Screen) -> anyhow::Result<()> {
+/// Prints commands to copy. `run_id` is the run shown before; with `goes_down`, the design is
+/// undeployed at the end.
+pub(crate) fn show(
+    world: &World,
+    run_id: &str,
+    goes_down: bool,
+    screen: &mut Screen,
+) -> anyhow::Result<()> {
     let planner = world.planner.address();
     let executor = world.executor.address();
     let write = |name: &str, operation: &str, dry_run: bool| {
@@ -28,18 +34,27 @@ pub(crate) fn show(world: &World, run_id: &str, goes_down: bool, screen: &mut Sc
     };
     let pipe = |request: &Path| {
         format!(
-            "grpcurl -plaintext -d @ {planner} switchyard.v1.PlannerService/Plan < {} \\\n  \
-             | grpcurl -plaintext -d @ {executor} switchyard.v1.ExecutorService/Execute",
+            "grpcurl -plaintext -d @ {planner} switchyard.v1.PlannerService/Plan < {} \\\n  | \
+             grpcurl -plaintext -d @ {executor} switchyard.v1.ExecutorService/Execute",
             typed(request),
         )
     };
 
-    let and_then = if goes_down { ", which undeploys the design first; a second Ctrl-C ends at once" } else { "" };
-    screen.heading(&format!("Everything stays up until Ctrl-C{and_then}. Commands to try in another terminal:"))?;
+    let and_then = if goes_down {
+        ", which undeploys the design first; a second Ctrl-C ends at once"
+    } else {
+        ""
+    };
+    screen.heading(&format!(
+        "Everything stays up until Ctrl-C{and_then}. Commands to try in another terminal:"
+    ))?;
     screen.line("")?;
     comment(screen, "only if you have no grpcurl: build it with Go (the same works for kubectl)")?;
     copy(screen, r#"alias "$(cargo run -q -p switchyard-tests --bin sandbox-tools grpcurl)""#)?;
-    comment(screen, "deploy by hand: pipe the plan into Execute (edit the request and see what changes)")?;
+    comment(
+        screen,
+        "deploy by hand: pipe the plan into Execute (edit the request and see what changes)",
+    )?;
     let request = if world.is_own() {
         write("request.json", "OPERATION_DEPLOY", false)?
     } else {
@@ -51,16 +66,28 @@ pub(crate) fn show(world: &World, run_id: &str, goes_down: bool, screen: &mut Sc
     comment(screen, "list all runs, and replay the events of the run above")?;
     copy(screen, &format!("grpcurl -plaintext {executor} switchyard.v1.ExecutorService/ListRuns"))?;
     let run = json!({ "run_id": run_id });
-    copy(screen, &format!("grpcurl -plaintext -d '{run}' {executor} switchyard.v1.ExecutorService/WatchRun"))?;
+    copy(
+        screen,
+        &format!("grpcurl -plaintext -d '{run}' {executor} switchyard.v1.ExecutorService/WatchRun"),
+    )?;
     comment(screen, "describe the API; no proto file is needed")?;
     copy(screen, &format!("grpcurl -plaintext {planner} describe switchyard.v1.PlanRequest"))?;
     comment(screen, "list the objects on the clusters")?;
     for name in world.cluster_names() {
-        let kubectl = format!("kubectl --kubeconfig {} --context {}", typed(&world.kubeconfig), quoted(name));
-        copy(screen, &format!("{kubectl} -n shop get configmap,secret,service,deployment,pod,networkpolicy,offer"))?;
+        let kubectl =
+            format!("kubectl --kubeconfig {} --context {}", typed(&world.kubeconfig), quoted(name));
+        copy(
+            screen,
+            &format!(
+                "{kubectl} -n shop get configmap,secret,service,deployment,pod,networkpolicy,offer"
+            ),
+        )?;
     }
     if !goes_down {
-        comment(screen, "undeploy; removes only what the demo created (--undeploy does this at the end)")?;
+        comment(
+            screen,
+            "undeploy; removes only what the demo created (--undeploy does this at the end)",
+        )?;
         copy(screen, &pipe(&write("undeploy.json", "OPERATION_UNDEPLOY", false)?))?;
     }
     Ok(())
@@ -77,7 +104,9 @@ fn copy(screen: &mut Screen, text: &str) -> std::io::Result<()> {
 /// Returns a path as a shell word, relative if it is below the current folder.
 fn typed(path: &Path) -> String {
     let here = env::current_dir().ok();
-    let short = here.and_then(|here| path.strip_prefix(here).ok()).filter(|path| !path.as_os_str().is_empty());
+    let short = here
+        .and_then(|here| path.strip_prefix(here).ok())
+        .filter(|path| !path.as_os_str().is_empty());
     quoted(&short.unwrap_or(path).to_string_lossy())
 }
 

@@ -1,6 +1,7 @@
 //! `cargo demo`: shows a complete deployment, on clusters that exist only while it runs.
 //!
-//! `World` holds everything that is started. `show` prints the chapters, each from a module of its own.
+//! `World` holds everything that is started. `show` prints the chapters, each from a module of its
+//! own.
 
 use std::{
     io::{self, IsTerminal as _},
@@ -54,12 +55,13 @@ const INTERRUPTED: u8 = 130;
 /// Exit code that shells report for a program ended by SIGPIPE.
 const BROKEN_PIPE: u8 = 141;
 
-/// Shows Switchyard at work: plans an example design, does a dry run, deploys the design to two clusters, shows the whole run as
-/// one trace, and undeploys the design.
+/// Shows Switchyard at work: plans an example design, does a dry run, deploys the design to two
+/// clusters, shows the whole run as one trace, and undeploys the design.
 ///
-/// Everything runs on this machine, on free ports, and is removed at the end: two Kubernetes clusters without real nodes, an
-/// adapter, the planner and the executor. Kubernetes and etcd come from conda-forge if micromamba, mamba or conda is on PATH;
-/// otherwise Go builds them, which takes several minutes. They are cached in $XDG_CACHE_HOME/switchyard or ~/.cache/switchyard.
+/// Everything runs on this machine, on free ports, and is removed at the end: two Kubernetes
+/// clusters without real nodes, an adapter, the planner and the executor. Kubernetes and etcd come
+/// from conda-forge if micromamba, mamba or conda is on PATH; otherwise Go builds them, which takes
+/// several minutes. They are cached in $XDG_CACHE_HOME/switchyard or ~/.cache/switchyard.
 #[derive(Debug, clap::Parser)]
 #[command(name = "demo", bin_name = "cargo demo", version)]
 pub(crate) struct Args {
@@ -81,7 +83,8 @@ pub(crate) struct Args {
     /// Undeploy from your own clusters at the end. By default they keep the design.
     #[arg(long, requires = "kubeconfig")]
     undeploy: bool,
-    /// Show two rollouts to three clusters instead: of a good version, and of one that is ready and that a check stops.
+    /// Show two rollouts to three clusters instead: of a good version, and of one that is ready and
+    /// that a check stops.
     #[arg(long, conflicts_with_all = ["jaeger", "kubeconfig", "fail"])]
     rollout: bool,
     /// Show a project instead: three deployments that need each other, on two clusters.
@@ -100,7 +103,8 @@ fn main() -> ExitCode {
     };
     let mut screen = Screen::new();
     let ended = runtime.block_on(demo(args, &mut screen));
-    // Dropping the runtime would wait for a build that Ctrl-C interrupted. The build ends with this process.
+    // Dropping the runtime would wait for a build that Ctrl-C interrupted. The build ends with this
+    // process.
     runtime.shutdown_background();
     match ended {
         Ok(code) => ExitCode::from(code),
@@ -133,7 +137,8 @@ async fn demo(args: Args, screen: &mut Screen) -> anyhow::Result<u8> {
         };
     }
 
-    screen.line(screen.paint(Paint::Strong, "Switchyard deploys a design to Kubernetes clusters"))?;
+    screen
+        .line(screen.paint(Paint::Strong, "Switchyard deploys a design to Kubernetes clusters"))?;
     let started = tokio::select! {
         world = World::start(own, jaeger, screen) => Some(world?),
         () = signals.next() => None,
@@ -154,11 +159,15 @@ async fn demo(args: Args, screen: &mut Screen) -> anyhow::Result<u8> {
             let is_gone = if goes_down {
                 tokio::select! {
                     gone = undeploy::show(&world, &design, screen) => gone,
-                    // A second Ctrl-C ends the demo at once. What is still running ends with this process.
+                    // A second Ctrl-C ends the demo at once. What is still running ends with this
+                    // process.
                     () = signals.next() => return Ok(interrupted(screen)),
                 }
             } else {
-                screen.line(format!("\n  {}", screen.paint(Paint::Wary, "your clusters keep the design")))?;
+                screen.line(format!(
+                    "\n  {}",
+                    screen.paint(Paint::Wary, "your clusters keep the design")
+                ))?;
                 Ok(true)
             };
             is_gone.map(|is_gone| if as_expected && is_gone { 0 } else { 1 })
@@ -205,7 +214,8 @@ async fn show(
     let client = Client::connect(&world.planner.url(), &world.executor.url()).await?.traced(parent);
     let clusters = world.cluster_names();
 
-    // Readiness is not waited for on the user's own clusters, which may take any time to pull the images.
+    // Readiness is not waited for on the user's own clusters, which may take any time to pull the
+    // images.
     let request = design.deploy(&clusters, !world.is_own());
     let again = request.clone();
     let planned = client.plan(request.clone()).await.map_err(|status| plan::refused(&status))?;
@@ -218,7 +228,10 @@ async fn show(
 
     // In a separate trace, so that the one shown later holds a single run.
     let asking = client.clone().traced(TraceParent::random());
-    let dry = asking.plan(PlanRequest { dry_run: true, ..request }).await.map_err(|status| plan::refused(&status))?;
+    let dry = asking
+        .plan(PlanRequest { dry_run: true, ..request })
+        .await
+        .map_err(|status| plan::refused(&status))?;
     dry_run::show(world, &asking, spoil(dry)?, screen).await?;
     if world.is_own() {
         second_thoughts(world, screen).await?;
@@ -263,7 +276,8 @@ fn interrupted(screen: &mut Screen) -> u8 {
 fn is_broken_pipe(error: &anyhow::Error) -> bool {
     let cause = error.chain().find_map(|cause| cause.downcast_ref::<io::Error>());
     // On a terminal, a broken pipe is one to a child process.
-    !io::stdout().is_terminal() && cause.is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
+    !io::stdout().is_terminal()
+        && cause.is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
 }
 
 /// SIGINT, which Ctrl-C sends, and SIGTERM, which service managers and tests send.
@@ -275,7 +289,10 @@ struct Signals {
 impl Signals {
     fn new() -> anyhow::Result<Self> {
         let listen = |kind| signal(kind).context("failed to listen for signals");
-        Ok(Self { interrupt: listen(SignalKind::interrupt())?, terminate: listen(SignalKind::terminate())? })
+        Ok(Self {
+            interrupt: listen(SignalKind::interrupt())?,
+            terminate: listen(SignalKind::terminate())?,
+        })
     }
 
     async fn next(&mut self) {

@@ -26,17 +26,19 @@ pub(crate) struct Place {
 impl Own {
     /// Reads the kubeconfig and finds the contexts in it.
     pub(crate) fn read(path: PathBuf, contexts: Vec<String>) -> anyhow::Result<Self> {
-        let text = fs::read_to_string(&path).with_context(|| format!("failed to read {}", path.display()))?;
+        let text = fs::read_to_string(&path)
+            .with_context(|| format!("failed to read {}", path.display()))?;
         // The parser's message quotes the file, which holds secrets.
-        let config =
-            Kubeconfig::from_yaml(&text).map_err(|_| anyhow!("{} is not a valid kubeconfig", path.display()))?;
+        let config = Kubeconfig::from_yaml(&text)
+            .map_err(|_| anyhow!("{} is not a valid kubeconfig", path.display()))?;
         let mut places: Vec<Place> = Vec::new();
         for name in contexts {
             if places.iter().any(|place| place.name == name) {
                 bail!("context {name} is named twice");
             }
             let Some(context) = config.contexts.iter().find(|context| context.name == name) else {
-                let names: Vec<&str> = config.contexts.iter().map(|context| context.name.as_str()).collect();
+                let names: Vec<&str> =
+                    config.contexts.iter().map(|context| context.name.as_str()).collect();
                 bail!("{} has no context {name}; it has {}", path.display(), names.join(", "));
             };
             let cluster = context.context.as_ref().map(|context| context.cluster.as_str());
@@ -45,11 +47,14 @@ impl Own {
                 .iter()
                 .find(|named| Some(named.name.as_str()) == cluster)
                 .and_then(|named| named.cluster.as_ref()?.server.clone())
-                .with_context(|| format!("context {name} of {} has no cluster with a server", path.display()))?;
+                .with_context(|| {
+                    format!("context {name} of {} has no cluster with a server", path.display())
+                })?;
             places.push(Place { name, server: without_password(&server) });
         }
         // The executor may be started elsewhere.
-        let path = path.canonicalize().with_context(|| format!("failed to find {}", path.display()))?;
+        let path =
+            path.canonicalize().with_context(|| format!("failed to find {}", path.display()))?;
         Ok(Self { path, places })
     }
 }
@@ -80,7 +85,8 @@ mod tests {
 
         let error = Own::read(path.clone(), vec!["kint".to_owned()]).unwrap_err().to_string();
         assert!(error.ends_with("has no context kint; it has kind, prod"), "{error}");
-        let error = Own::read(path, vec!["kind".to_owned(), "kind".to_owned()]).unwrap_err().to_string();
+        let error =
+            Own::read(path, vec!["kind".to_owned(), "kind".to_owned()]).unwrap_err().to_string();
         assert_eq!(error, "context kind is named twice");
     }
 }

@@ -14,10 +14,16 @@ pub(crate) fn show(plan: &PlanParts, screen: &mut Screen) -> io::Result<()> {
     screen.heading("The plan")?;
     screen.block(&render::plan(header, steps))?;
     for warning in &header.warnings {
-        screen.line(format!("  {} {}: {}", screen.paint(Paint::Wary, "warning"), warning.field, warning.message))?;
+        screen.line(format!(
+            "  {} {}: {}",
+            screen.paint(Paint::Wary, "warning"),
+            warning.field,
+            warning.message
+        ))?;
     }
-    let note = "A step starts as soon as everything it depends on is on every cluster.\n\
-                In brackets: undeclared order. An object comes after its namespace, its CRD and what it uses.";
+    let note = "A step starts as soon as everything it depends on is on every cluster.\nIn \
+                brackets: undeclared order. An object comes after its namespace, its CRD and what \
+                it uses.";
     note.lines().try_for_each(|line| screen.line(format!("  {}", screen.paint(Paint::Faint, line))))
 }
 

@@ -1,4 +1,5 @@
-//! `cargo demo --project`: the example project on two empty clusters, with the commands that a user types.
+//! `cargo demo --project`: the example project on two empty clusters, with the commands that a user
+//! types.
 
 use std::{fs, path::Path};
 
@@ -34,13 +35,19 @@ pub(crate) async fn show(screen: &mut Screen) -> anyhow::Result<()> {
     let tools = Toolbox::prebuilt(&[&Tool::DEMO[..], &[Tool::Helm]].concat()).await?;
     let helm = tools.path(Tool::Helm)?.parent().context("helm is in no folder")?.to_owned();
     let command = programs::build_product().await?;
-    let starting = ControlPlane::builder().toolbox(tools).controller_manager().cluster("east").cluster("west").start();
+    let starting = ControlPlane::builder()
+        .toolbox(tools)
+        .controller_manager()
+        .cluster("east")
+        .cluster("west")
+        .start();
     let plane = wait(screen, "starting two Kubernetes clusters", starting).await??;
     let mut kubelets = JoinSet::new();
     for cluster in plane.clusters() {
         kubelets.spawn(pods::simulate(Api::all(cluster.client().await?)));
     }
-    screen.done("two Kubernetes clusters (etcd, API servers, controllers, simulated pods) are up")?;
+    screen
+        .done("two Kubernetes clusters (etcd, API servers, controllers, simulated pods) are up")?;
     let home = Folder::new("demo")?;
     let kubeconfig = home.write("kubeconfig", &plane.kubeconfig().to_string())?;
     screen.heading("The project, in tests/examples/project")?;
@@ -52,15 +59,28 @@ pub(crate) async fn show(screen: &mut Screen) -> anyhow::Result<()> {
         screen.line(screen.paint(Paint::Strong, format!("  $ switchyard {line}")))?;
         let mut process = Command::new(&command);
         process.args(line.split(' ')).current_dir(EXAMPLE).kill_on_drop(true);
-        process.env_clear().env("PATH", &helm).env("HOME", home.path()).env("KUBECONFIG", &kubeconfig);
+        process
+            .env_clear()
+            .env("PATH", &helm)
+            .env("HOME", home.path())
+            .env("KUBECONFIG", &kubeconfig);
         if line.contains("--atomic") {
             process.arg("--report").arg(&page);
         }
-        let output = wait(screen, "running it", process.output()).await?.context("failed to start the command")?;
+        let output = wait(screen, "running it", process.output())
+            .await?
+            .context("failed to start the command")?;
         screen.block(&String::from_utf8_lossy(&output.stdout))?;
-        ensure!(output.status.code() == Some(code), "`{line}` has failed: {}", String::from_utf8_lossy(&output.stderr));
+        ensure!(
+            output.status.code() == Some(code),
+            "`{line}` has failed: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
     }
     screen.heading("The report")?;
-    screen.done(format!("{} has the graph of the deployments, and the diff of the upgrade", page.display()))?;
+    screen.done(format!(
+        "{} has the graph of the deployments, and the diff of the upgrade",
+        page.display()
+    ))?;
     Ok(screen.line("\n  For your own clusters: docs/guides/projects.md")?)
 }

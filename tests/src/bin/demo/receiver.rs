@@ -1,4 +1,5 @@
-//! An OTLP receiver that keeps the trace to be drawn, and forwards all spans to Jaeger if there is one.
+//! An OTLP receiver that keeps the trace to be drawn, and forwards all spans to Jaeger if there is
+//! one.
 
 use std::net::SocketAddr;
 
@@ -36,7 +37,12 @@ impl Receiver {
         let (kept, trace) = watch::channel(Trace::default());
         let forward = jaeger.as_ref().map(|jaeger| exporter(jaeger.otlp_url())).transpose()?;
         let service = Service { trace_id: parent.trace_id().to_owned(), kept, forward };
-        Ok(Self { address: server::spawn(Routes::new(TraceServiceServer::new(service)))?, parent, trace, jaeger })
+        Ok(Self {
+            address: server::spawn(Routes::new(TraceServiceServer::new(service)))?,
+            parent,
+            trace,
+            jaeger,
+        })
     }
 
     /// Returns its address as a URL, the form of `OTEL_EXPORTER_OTLP_ENDPOINT`.

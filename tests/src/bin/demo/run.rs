@@ -17,7 +17,8 @@ pub(crate) async fn show(
     screen.heading(heading)?;
     let output = render::Screen::new();
     let mut live = Live::new(&plan.steps, &output);
-    let mut execution = client.execute(plan, Vec::new()).await.map_err(|status| refused(&status))?;
+    let mut execution =
+        client.execute(plan, Vec::new()).await.map_err(|status| refused(&status))?;
     while let Some(event) = execution.next().await.map_err(|status| refused(&status))? {
         live.show(event);
     }

@@ -1,4 +1,5 @@
-//! Output of the demo. The text is the same on a terminal and in a pipe; colours and the progress line are only for terminals.
+//! Output of the demo. The text is the same on a terminal and in a pipe; colours and the progress
+//! line are only for terminals.
 
 use std::{
     env, fmt,
@@ -47,7 +48,8 @@ pub(crate) struct Screen {
 impl Screen {
     /// Chooses colours and progress lines by standard output, `NO_COLOR` and `TERM`.
     pub(crate) fn new() -> Self {
-        let terminal = io::stdout().is_terminal() && env::var_os("TERM").is_none_or(|term| term != "dumb");
+        let terminal =
+            io::stdout().is_terminal() && env::var_os("TERM").is_none_or(|term| term != "dumb");
         let colour = terminal && env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
         Self { colour, terminal, moving: false }
     }
@@ -77,7 +79,11 @@ impl Screen {
 
     /// Writes lines, indented, and without their styles if the screen has no colours.
     pub(crate) fn block(&mut self, text: &str) -> io::Result<()> {
-        let text = if self.colour { text.to_owned() } else { anstream::adapter::strip_str(text).to_string() };
+        let text = if self.colour {
+            text.to_owned()
+        } else {
+            anstream::adapter::strip_str(text).to_string()
+        };
         text.lines().try_for_each(|line| self.line(format!("  {line}").trim_end()))
     }
 

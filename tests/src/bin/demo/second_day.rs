@@ -1,11 +1,13 @@
-//! The same design again: a change that somebody made by hand, and a new version without one of the components.
+//! The same design again: a change that somebody made by hand, and a new version without one of the
+//! components.
 
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{
-    Evidence, LeftOver, PlanRequest, Prune, Route, Standing, execute_response::Event, target_result::Target,
+    Evidence, LeftOver, PlanRequest, Prune, Route, Standing, execute_response::Event,
+    target_result::Target,
 };
 
 use super::{
@@ -26,7 +28,8 @@ const SCALED: (&str, u32) = ("web", 5);
 /// The component that the next version of the design does not have.
 const DROPPED: &str = "summer-sale";
 
-/// Shows what deploying again does. On the user's own clusters nothing is changed by hand, and nothing is dropped.
+/// Shows what deploying again does. On the user's own clusters nothing is changed by hand, and
+/// nothing is dropped.
 pub(crate) async fn show(
     world: &World,
     design: &Design,
@@ -44,7 +47,10 @@ pub(crate) async fn show(
 
     scale(cluster).await?;
     let (name, replicas) = SCALED;
-    screen.line(format!("  somebody scales {name} to {replicas} on {}, with kubectl", cluster.name()))?;
+    screen.line(format!(
+        "  somebody scales {name} to {replicas} on {}, with kubectl",
+        cluster.name()
+    ))?;
     let plan = client.plan(request.clone()).await.map_err(|status| refused(&status))?;
     let comparing = wait(screen, "comparing", client.compare(plan, Vec::new())).await?;
     let compared = comparing.map_err(|status| refused(&status))?;
@@ -63,13 +69,22 @@ pub(crate) async fn show(
     let mut next = PlanRequest { design: Some(design.without(DROPPED)?), ..forced };
     next.options.get_or_insert_default().set_prune(Prune::Delete);
     let outcome = run(client, next, "deploying the next version", screen).await?;
-    let gone = left_overs(&outcome).filter(|left| left.error.is_none()).map(|left| left.cluster.as_str());
+    let gone =
+        left_overs(&outcome).filter(|left| left.error.is_none()).map(|left| left.cluster.as_str());
     let gone = gone.collect::<Vec<_>>().join(" and ");
-    screen.done(format!("deployed a version without {DROPPED}: {}; removed from {gone}", counted(&outcome)))?;
+    screen.done(format!(
+        "deployed a version without {DROPPED}: {}; removed from {gone}",
+        counted(&outcome)
+    ))?;
     Ok(())
 }
 
-async fn run(client: &Client, request: PlanRequest, text: &str, screen: &mut Screen) -> anyhow::Result<Outcome> {
+async fn run(
+    client: &Client,
+    request: PlanRequest,
+    text: &str,
+    screen: &mut Screen,
+) -> anyhow::Result<Outcome> {
     let running = wait(screen, text, client.run(request, Vec::new())).await?;
     running.map_err(|status| refused(&status))
 }
@@ -84,10 +99,18 @@ fn left_overs(outcome: &Outcome) -> impl Iterator<Item = &LeftOver> {
 /// Changes the number of replicas the way `kubectl scale` does.
 async fn scale(cluster: &Cluster) -> anyhow::Result<()> {
     let (name, replicas) = SCALED;
-    let path = format!("/apis/apps/v1/namespaces/shop/deployments/{name}/scale?fieldManager=kubectl");
+    let path =
+        format!("/apis/apps/v1/namespaces/shop/deployments/{name}/scale?fieldManager=kubectl");
     let body = json!({"spec": {"replicas": replicas}}).to_string().into_bytes();
-    let request = http::Request::patch(path).header("content-type", "application/merge-patch+json").body(body)?;
-    cluster.client().await?.request::<Value>(request).await.context("failed to scale a Deployment")?;
+    let request = http::Request::patch(path)
+        .header("content-type", "application/merge-patch+json")
+        .body(body)?;
+    cluster
+        .client()
+        .await?
+        .request::<Value>(request)
+        .await
+        .context("failed to scale a Deployment")?;
     Ok(())
 }
 
@@ -95,7 +118,9 @@ async fn scale(cluster: &Cluster) -> anyhow::Result<()> {
 fn counted(outcome: &Outcome) -> String {
     let mut counts: BTreeMap<String, u32> = BTreeMap::new();
     for result in &outcome.results {
-        let is_check = |target| result.route() == Route::Adapter && matches!(target, &Some(Target::Cluster(_)));
+        let is_check = |target| {
+            result.route() == Route::Adapter && matches!(target, &Some(Target::Cluster(_)))
+        };
         for target in result.targets.iter().filter(|target| !is_check(&target.target)) {
             let proven = if target.evidence() == Evidence::Listed { "proven " } else { "" };
             let change = target.change().as_str_name().trim_start_matches("CHANGE_").to_lowercase();
@@ -103,6 +128,7 @@ fn counted(outcome: &Outcome) -> String {
             *counts.entry(format!("{proven}{word}")).or_default() += 1;
         }
     }
-    let counts: Vec<String> = counts.iter().map(|(word, count)| format!("{count} {word}")).collect();
+    let counts: Vec<String> =
+        counts.iter().map(|(word, count)| format!("{count} {word}")).collect();
     format!("{}, in {}", counts.join(", "), elapsed(outcome))
 }

@@ -30,7 +30,11 @@ impl Table {
     pub(crate) fn draw(&self, screen: &Screen) -> String {
         let width = |column: usize| {
             let cells = self.rows.iter().filter_map(|row| row.get(column));
-            cells.map(|(_, text)| text.chars().count()).chain([self.head[column].chars().count()]).max().unwrap_or(0)
+            cells
+                .map(|(_, text)| text.chars().count())
+                .chain([self.head[column].chars().count()])
+                .max()
+                .unwrap_or(0)
         };
         let widths: Vec<usize> = (0..self.head.len()).map(width).collect();
         let draw = |cells: &mut dyn Iterator<Item = (Paint, &str)>| {

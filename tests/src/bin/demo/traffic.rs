@@ -1,5 +1,5 @@
-//! The metrics of simulated pods, for a real Prometheus to scrape. No container runs, so the image of a Deployment decides what its
-//! customers get.
+//! The metrics of simulated pods, for a real Prometheus to scrape. No container runs, so the image
+//! of a Deployment decides what its customers get.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -38,11 +38,15 @@ pub(crate) async fn serve(plane: &ControlPlane) -> anyhow::Result<SocketAddr> {
     }
     let shops = Arc::new(Mutex::new(shops));
     let respond = service_fn(move |_| scrape(shops.clone()));
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("failed to listen on loopback")?;
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+        .await
+        .context("failed to listen on loopback")?;
     let address = listener.local_addr()?;
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), respond.clone()));
+            tokio::spawn(
+                http1::Builder::new().serve_connection(TokioIo::new(stream), respond.clone()),
+            );
         }
     });
     Ok(address)
@@ -56,11 +60,15 @@ async fn scrape(shops: Arc<Mutex<Vec<Shop>>>) -> anyhow::Result<http::Response<F
         if image_of(&web) == Some(FAULTY) {
             shop.errors += REQUESTS / 3;
         }
-        for (metric, count) in [("shop_requests_total", shop.requests), ("shop_errors_total", shop.errors)] {
+        for (metric, count) in
+            [("shop_requests_total", shop.requests), ("shop_errors_total", shop.errors)]
+        {
             text += &format!("{metric}{{cluster=\"{}\"}} {count}\n", shop.cluster);
         }
     }
-    Ok(http::Response::builder().header("content-type", "text/plain; version=0.0.4").body(text.into())?)
+    Ok(http::Response::builder()
+        .header("content-type", "text/plain; version=0.0.4")
+        .body(text.into())?)
 }
 
 pub(crate) fn image_of(deployment: &Deployment) -> Option<&str> {

@@ -1,7 +1,7 @@
 //! A trace as a short tree.
 //!
-//! Our own calls, steps and writes are shown one by one; adjacent reads share a line. Spans of API servers and etcd are
-//! only counted, except below one write, which serves as an example.
+//! Our own calls, steps and writes are shown one by one; adjacent reads share a line. Spans of API
+//! servers and etcd are only counted, except below one write, which serves as an example.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +17,19 @@ const STATUS: &str = "http.response.status_code";
 /// Reports whether a span is a request of ours to an API server.
 fn is_request(span: &Span) -> bool {
     // The span of a failed step has the cluster's name too.
-    is_ours(span) && span.attribute(CLUSTER).is_some() && verb(span).bytes().all(|byte| byte.is_ascii_uppercase())
+    is_ours(span)
+        && span.attribute(CLUSTER).is_some()
+        && verb(span).bytes().all(|byte| byte.is_ascii_uppercase())
 }
 
-/// Returns the name of a span; of a request only method and resource, since the step above it names the object.
+/// Returns the name of a span; of a request only method and resource, since the step above it names
+/// the object.
 fn short_name(span: &Span) -> &str {
-    span.name.match_indices(' ').nth(1).filter(|_| is_request(span)).map_or(&span.name, |(end, _)| &span.name[..end])
+    span.name
+        .match_indices(' ')
+        .nth(1)
+        .filter(|_| is_request(span))
+        .map_or(&span.name, |(end, _)| &span.name[..end])
 }
 
 /// Reports whether a span is a write that the executor sent.
@@ -58,15 +65,17 @@ pub(crate) fn draw(trace: &Trace, screen: &Screen) -> String {
     for span in &trace.spans {
         below.entry(span.parent.as_deref().unwrap_or_default()).or_default().push(span);
     }
-    // The example is the first write that created an object, since creating goes down to etcd. It must be below a step,
-    // because the run also writes Leases, which belong to no component.
+    // The example is the first write that created an object, since creating goes down to etcd. It
+    // must be below a step, because the run also writes Leases, which belong to no component.
     let of_step = |span: &&Span| {
         let parent = trace.spans.iter().find(|other| Some(&other.id) == span.parent.as_ref());
         parent.is_some_and(|parent| parent.name.starts_with("step "))
     };
-    let examples = trace.spans.iter().filter(|span| is_write(span) && created_object(span)).filter(of_step);
+    let examples =
+        trace.spans.iter().filter(|span| is_write(span) && created_object(span)).filter(of_step);
     let example = examples.min_by_key(|span| span.start);
-    let mut tree = Tree { below, example: example.map(|span| span.id.as_str()), screen, lines: Vec::new() };
+    let mut tree =
+        Tree { below, example: example.map(|span| span.id.as_str()), screen, lines: Vec::new() };
     // A root of an API server is a span whose parent has not arrived, such as that of a watch.
     let roots: Vec<&Span> = trace.roots().filter(|span| is_ours(span)).collect();
     for root in roots {
@@ -115,8 +124,10 @@ impl<'a> Tree<'a> {
 
     fn reads(&mut self, reads: &[&'a Span], indent: &str, branch: &str) {
         let verb = reads.first().map_or("", |span| verb(span));
-        let names: BTreeSet<&str> = reads.iter().map(|span| short_name(span)[verb.len()..].trim_start()).collect();
-        let clusters: BTreeSet<&str> = reads.iter().filter_map(|span| span.attribute(CLUSTER)).collect();
+        let names: BTreeSet<&str> =
+            reads.iter().map(|span| short_name(span)[verb.len()..].trim_start()).collect();
+        let clusters: BTreeSet<&str> =
+            reads.iter().filter_map(|span| span.attribute(CLUSTER)).collect();
         let names = Vec::from_iter(names).join(", ");
         let clusters = Vec::from_iter(clusters).join(", ");
         let start = reads.iter().map(|span| span.start).min().unwrap_or_default();
@@ -144,7 +155,9 @@ impl<'a> Tree<'a> {
         if !is_ours(span) || is_call {
             text += &self.screen.paint(Paint::Faint, format!(" ({})", span.service));
         }
-        if let Some(cluster) = span.attribute(CLUSTER).filter(|cluster| !name.contains(&format!(" on {cluster}"))) {
+        if let Some(cluster) =
+            span.attribute(CLUSTER).filter(|cluster| !name.contains(&format!(" on {cluster}")))
+        {
             text += &format!(" on {cluster}");
         }
         if let Some(status) = span.attribute(STATUS).filter(|_| is_ours(span)) {
@@ -160,7 +173,8 @@ impl<'a> Tree<'a> {
         }
     }
 
-    /// Returns the number of spans below these and their services, or an empty string if there are none.
+    /// Returns the number of spans below these and their services, or an empty string if there are
+    /// none.
     fn hidden(&self, spans: &[&'a Span]) -> String {
         let mut todo: Vec<&str> = spans.iter().map(|span| span.id.as_str()).collect();
         let mut count = 0;
@@ -185,7 +199,9 @@ fn entries<'a>(spans: &[&'a Span]) -> Vec<Entry<'a>> {
     for &span in spans {
         match entries.last_mut() {
             Some(Entry::Reads(reads))
-                if is_read(span) && span.error.is_none() && reads.iter().all(|read| verb(read) == verb(span)) =>
+                if is_read(span)
+                    && span.error.is_none()
+                    && reads.iter().all(|read| verb(read) == verb(span)) =>
             {
                 reads.push(span);
             }
@@ -200,7 +216,13 @@ fn entries<'a>(spans: &[&'a Span]) -> Vec<Entry<'a>> {
 mod tests {
     use super::*;
 
-    fn span(id: &str, parent: &str, service: &str, name: &str, attributes: &[(&str, &str)]) -> Span {
+    fn span(
+        id: &str,
+        parent: &str,
+        service: &str,
+        name: &str,
+        attributes: &[(&str, &str)],
+    ) -> Span {
         Span {
             trace_id: "t".into(),
             id: id.into(),
@@ -210,7 +232,10 @@ mod tests {
             start: 0,
             end: 2_000_000,
             kinds: BTreeMap::new(),
-            attributes: attributes.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect(),
+            attributes: attributes
+                .iter()
+                .map(|(key, value)| ((*key).into(), (*value).into()))
+                .collect(),
             error: None,
             links: Vec::new(),
             events: Vec::new(),
@@ -223,7 +248,13 @@ mod tests {
         let east = ("k8s.cluster.name", "east");
         let west = ("k8s.cluster.name", "west");
         let spans = vec![
-            span("x", "away", ours, "switchyard.v1.ExecutorService/Execute", &[("rpc.method", "Execute")]),
+            span(
+                "x",
+                "away",
+                ours,
+                "switchyard.v1.ExecutorService/Execute",
+                &[("rpc.method", "Execute")],
+            ),
             span("l", "x", ours, "PATCH leases", &[west, (STATUS, "201")]),
             span("al", "l", "apiserver", "PATCH", &[]),
             span("r1", "x", ours, "GET /version on east", &[east]),
@@ -238,15 +269,12 @@ mod tests {
             span("a2", "p2", "apiserver", "PATCH", &[]),
             span("e2", "a2", "etcd", "txn", &[]),
         ];
-        let expected = " 2.0 ms  Execute (switchyard-executor)\n \
-                      2.0 ms  ├ PATCH leases on west → 201  + 1 of apiserver\n \
-                      2.0 ms  ├ 2 × GET /api, /version on east, west  + 1 of apiserver\n \
-                      2.0 ms  └ step db\n \
-                      2.0 ms    ├ 1 × WATCH secrets on east\n \
-                      2.0 ms    ├ PATCH secrets on east → 201\n \
-                      2.0 ms    │ └ PATCH (apiserver)\n \
-                      2.0 ms    │   └ txn (etcd)\n \
-                      2.0 ms    └ PATCH secrets on west → 201  + 2 of apiserver and etcd\n";
+        let expected = " 2.0 ms  Execute (switchyard-executor)\n 2.0 ms  ├ PATCH leases on west → \
+                        201  + 1 of apiserver\n 2.0 ms  ├ 2 × GET /api, /version on east, west  + \
+                        1 of apiserver\n 2.0 ms  └ step db\n 2.0 ms    ├ 1 × WATCH secrets on \
+                        east\n 2.0 ms    ├ PATCH secrets on east → 201\n 2.0 ms    │ └ PATCH \
+                        (apiserver)\n 2.0 ms    │   └ txn (etcd)\n 2.0 ms    └ PATCH secrets on \
+                        west → 201  + 2 of apiserver and etcd\n";
         assert_eq!(draw(&Trace { spans }, &Screen::plain()), expected);
     }
 }

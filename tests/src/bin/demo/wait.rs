@@ -11,7 +11,11 @@ use super::screen::{Paint, Screen};
 const TICK: Duration = Duration::from_millis(100);
 
 /// Waits for `what` and shows `text` with the elapsed time meanwhile.
-pub(crate) async fn wait<T>(screen: &mut Screen, text: &str, what: impl Future<Output = T>) -> io::Result<T> {
+pub(crate) async fn wait<T>(
+    screen: &mut Screen,
+    text: &str,
+    what: impl Future<Output = T>,
+) -> io::Result<T> {
     let since = Instant::now();
     let mut what = std::pin::pin!(what);
     loop {

@@ -36,7 +36,11 @@ pub(crate) struct World {
 
 impl World {
     /// Builds what is missing and starts everything.
-    pub(crate) async fn start(own: Option<Own>, with_jaeger: bool, screen: &mut Screen) -> anyhow::Result<Self> {
+    pub(crate) async fn start(
+        own: Option<Own>,
+        with_jaeger: bool,
+        screen: &mut Screen,
+    ) -> anyhow::Result<Self> {
         screen.heading("Getting ready")?;
         let mut tools = if own.is_none() { Tool::DEMO.to_vec() } else { Vec::new() };
         tools.extend(with_jaeger.then_some(Tool::Jaeger));
@@ -46,36 +50,64 @@ impl World {
             screen.done(format!("{tool} is {}", toolbox.path(tool)?.display()))?;
         }
         let command = programs::build_product().await?;
-        screen.done(format!("planner and executor are built, and so is the command {}", command.display()))?;
+        screen.done(format!(
+            "planner and executor are built, and so is the command {}",
+            command.display()
+        ))?;
 
         let folder = Folder::new("demo")?;
-        let jaeger = if with_jaeger { Some(wait(screen, "starting Jaeger", Jaeger::start()).await??) } else { None };
+        let jaeger = if with_jaeger {
+            Some(wait(screen, "starting Jaeger", Jaeger::start()).await??)
+        } else {
+            None
+        };
         let receiver = Receiver::start(jaeger)?;
         let ground = Ground::start(own, toolbox, &receiver, screen).await?;
         let kubeconfig = ground.kubeconfig(&folder)?;
         let otlp = receiver.url();
-        let planner =
-            registry::start(Program::Planner.prepare().traced(&otlp), ground.adapter(), &folder, screen).await?;
+        let planner = registry::start(
+            Program::Planner.prepare().traced(&otlp),
+            ground.adapter(),
+            &folder,
+            screen,
+        )
+        .await?;
         let executor = Program::Executor.prepare().arg("--kubeconfig").arg(&kubeconfig);
         let executor = match ground.adapter() {
             Some(adapter) => executor.arg("--adapter-allow").arg(adapter.address().to_string()),
             None => executor,
         };
         let executor = executor.traced(&otlp).start().await?;
-        screen.done(format!("planner listens on {}, executor on {}", planner.address(), executor.address()))?;
-        Ok(Self { planner, executor, places: ground.places(), kubeconfig, folder, ground, receiver })
+        screen.done(format!(
+            "planner listens on {}, executor on {}",
+            planner.address(),
+            executor.address()
+        ))?;
+        Ok(Self {
+            planner,
+            executor,
+            places: ground.places(),
+            kubeconfig,
+            folder,
+            ground,
+            receiver,
+        })
     }
 
     /// Stops everything: first planner and executor, then the clusters.
     pub(crate) async fn stop(self, screen: &mut Screen) -> anyhow::Result<()> {
         let Self { planner, executor, places: _, kubeconfig: _, folder, ground, receiver } = self;
         let (executor, planner) =
-            wait(screen, "stopping", async { tokio::join!(executor.stop(), planner.stop()) }).await?;
+            wait(screen, "stopping", async { tokio::join!(executor.stop(), planner.stop()) })
+                .await?;
         for (name, (status, log)) in [("executor", executor), ("planner", planner)] {
             if !status.success() {
                 let tail: Vec<&str> = log.lines().rev().take(5).collect();
                 let tail: Vec<&str> = tail.into_iter().rev().collect();
-                screen.line(format!("  the {name} failed to shut down ({status}):\n{}", tail.join("\n")))?;
+                screen.line(format!(
+                    "  the {name} failed to shut down ({status}):\n{}",
+                    tail.join("\n")
+                ))?;
             }
         }
         drop(ground);

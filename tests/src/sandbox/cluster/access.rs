@@ -6,7 +6,9 @@ use anyhow::Context as _;
 use k8s_openapi::{
     api::{
         core::v1::Namespace,
-        rbac::v1::{ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject},
+        rbac::v1::{
+            ClusterRole, ClusterRoleBinding, PolicyRule, Role, RoleBinding, RoleRef, Subject,
+        },
     },
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
@@ -30,7 +32,8 @@ impl Cluster {
         Ok(self.kubeconfig(Credential::Certificate(self.authority.client(user, groups)?)))
     }
 
-    /// Returns a kubeconfig with this token, which is valid only if the control plane's builder has a user for it.
+    /// Returns a kubeconfig with this token, which is valid only if the control plane's builder has
+    /// a user for it.
     pub fn kubeconfig_with_token(&self, token: &str) -> Kubeconfig {
         self.kubeconfig(Credential::Token(token.to_owned()))
     }
@@ -52,13 +55,14 @@ impl Cluster {
         Kubeconfig::new().context(&self.name, &self.url(), self.authority.certificate(), credential)
     }
 
-    /// Returns a client with an administrator's rights. It is tied to the runtime of the calling test, so every test needs
-    /// its own.
+    /// Returns a client with an administrator's rights. It is tied to the runtime of the calling
+    /// test, so every test needs its own.
     pub async fn client(&self) -> anyhow::Result<Client> {
         self.client_as(&self.kubeconfig_admin()).await
     }
 
-    /// Returns a client that uses the given kubeconfig. It does not retry, so that tests see the first failure.
+    /// Returns a client that uses the given kubeconfig. It does not retry, so that tests see the
+    /// first failure.
     pub async fn client_as(&self, kubeconfig: &Kubeconfig) -> anyhow::Result<Client> {
         let parsed = KubeKubeconfig::from_yaml(&kubeconfig.to_string())?;
         let mut config = client_config(parsed).await?;
@@ -66,30 +70,49 @@ impl Cluster {
         Ok(Client::try_from(config)?)
     }
 
-    /// Creates a namespace for one test and returns its name, which is unique and starts with the test's.
+    /// Creates a namespace for one test and returns its name, which is unique and starts with the
+    /// test's.
     pub async fn namespace_for(&self, test: &str) -> anyhow::Result<String> {
         let id = uuid::Uuid::new_v4().simple().to_string();
         let short: String = test.replace('_', "-").chars().take(40).collect();
         let name = format!("{}-{}", short.trim_matches('-'), &id[..8]);
-        let labels = BTreeMap::from([("switchyard.test/name".to_owned(), test.chars().take(63).collect())]);
-        let metadata = ObjectMeta { name: Some(name.clone()), labels: Some(labels), ..ObjectMeta::default() };
+        let labels =
+            BTreeMap::from([("switchyard.test/name".to_owned(), test.chars().take(63).collect())]);
+        let metadata =
+            ObjectMeta { name: Some(name.clone()), labels: Some(labels), ..ObjectMeta::default() };
         let namespace = Namespace { metadata, ..Namespace::default() };
-        Api::<Namespace>::all(self.client().await?).create(&PostParams::default(), &namespace).await?;
+        Api::<Namespace>::all(self.client().await?)
+            .create(&PostParams::default(), &namespace)
+            .await?;
         Ok(name)
     }
 
-    /// Grants a user some verbs on resources of an API group (`""` is the core group) in all namespaces.
+    /// Grants a user some verbs on resources of an API group (`""` is the core group) in all
+    /// namespaces.
     ///
-    /// The default roles `view`, `edit` and `admin` cannot be used here: they are empty without a controller manager,
-    /// which aggregates them.
-    pub async fn grant(&self, user: &str, verbs: &[&str], group: &str, resources: &[&str]) -> anyhow::Result<()> {
+    /// The default roles `view`, `edit` and `admin` cannot be used here: they are empty without a
+    /// controller manager, which aggregates them.
+    pub async fn grant(
+        &self,
+        user: &str,
+        verbs: &[&str],
+        group: &str,
+        resources: &[&str],
+    ) -> anyhow::Result<()> {
         let (metadata, rules, subjects) = permission(user, verbs, group, resources);
         let role_ref = role_ref("ClusterRole", &metadata);
-        let role = ClusterRole { metadata: metadata.clone(), rules: Some(rules), ..ClusterRole::default() };
+        let role = ClusterRole {
+            metadata: metadata.clone(),
+            rules: Some(rules),
+            ..ClusterRole::default()
+        };
         let binding = ClusterRoleBinding { metadata, role_ref, subjects: Some(subjects) };
         let client = self.client().await?;
         let context = || format!("failed to grant permissions to {user}");
-        Api::all(client.clone()).create(&PostParams::default(), &role).await.with_context(context)?;
+        Api::all(client.clone())
+            .create(&PostParams::default(), &role)
+            .await
+            .with_context(context)?;
         Api::all(client).create(&PostParams::default(), &binding).await.with_context(context)?;
         self.until_allowed("", user, verbs, group, resources).await
     }
@@ -109,8 +132,14 @@ impl Cluster {
         let binding = RoleBinding { metadata, role_ref, subjects: Some(subjects) };
         let client = self.client().await?;
         let context = || format!("failed to grant permissions to {user} in {namespace}");
-        Api::namespaced(client.clone(), namespace).create(&PostParams::default(), &role).await.with_context(context)?;
-        Api::namespaced(client, namespace).create(&PostParams::default(), &binding).await.with_context(context)?;
+        Api::namespaced(client.clone(), namespace)
+            .create(&PostParams::default(), &role)
+            .await
+            .with_context(context)?;
+        Api::namespaced(client, namespace)
+            .create(&PostParams::default(), &binding)
+            .await
+            .with_context(context)?;
         self.until_allowed(namespace, user, verbs, group, resources).await
     }
 
@@ -123,13 +152,29 @@ impl Cluster {
         group: &str,
         resources: &[&str],
     ) -> anyhow::Result<()> {
-        let attributes = serde_json::json!({"namespace": namespace, "verb": verbs.last(), "group": group, "resource": resources.last()});
-        let spec = serde_json::from_value(serde_json::json!({"user": user, "resourceAttributes": attributes}))?;
-        let review = k8s_openapi::api::authorization::v1::SubjectAccessReview { spec, ..Default::default() };
+        let attributes = serde_json::json!({
+            "namespace": namespace,
+            "verb": verbs.last(),
+            "group": group,
+            "resource": resources.last(),
+        });
+        let spec = serde_json::from_value(
+            serde_json::json!({"user": user, "resourceAttributes": attributes}),
+        )?;
+        let review =
+            k8s_openapi::api::authorization::v1::SubjectAccessReview { spec, ..Default::default() };
         let api = Api::all(self.client().await?);
         let since = std::time::Instant::now();
-        while !api.create(&PostParams::default(), &review).await?.status.is_some_and(|status| status.allowed) {
-            anyhow::ensure!(since.elapsed() < super::START, "the permissions of {user} did not take effect");
+        while !api
+            .create(&PostParams::default(), &review)
+            .await?
+            .status
+            .is_some_and(|status| status.allowed)
+        {
+            anyhow::ensure!(
+                since.elapsed() < super::START,
+                "the permissions of {user} did not take effect"
+            );
             tokio::time::sleep(super::POLL).await;
         }
         Ok(())
@@ -153,8 +198,12 @@ fn permission(
         verbs: texts(verbs),
         ..PolicyRule::default()
     };
-    let subject =
-        Subject { api_group: Some(RBAC.to_owned()), kind: "User".to_owned(), name: user.to_owned(), namespace: None };
+    let subject = Subject {
+        api_group: Some(RBAC.to_owned()),
+        kind: "User".to_owned(),
+        name: user.to_owned(),
+        namespace: None,
+    };
     (ObjectMeta { name: Some(name), ..ObjectMeta::default() }, vec![rule], vec![subject])
 }
 

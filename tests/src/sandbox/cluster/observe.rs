@@ -23,10 +23,15 @@ impl Cluster {
         Ok(Metrics::parse(&self.client().await?.request_text(request).await?))
     }
 
-    /// Makes the API server run its garbage collector now, so that the next measurement does not include earlier garbage.
+    /// Makes the API server run its garbage collector now, so that the next measurement does not
+    /// include earlier garbage.
     pub async fn collect_garbage(&self) -> anyhow::Result<()> {
         let request = http::Request::get("/debug/pprof/heap?gc=1&debug=1").body(Vec::new())?;
-        self.client().await?.request_text(request).await.context("failed to run the API server's garbage collector")?;
+        self.client()
+            .await?
+            .request_text(request)
+            .await
+            .context("failed to run the API server's garbage collector")?;
         Ok(())
     }
 
@@ -36,7 +41,10 @@ impl Cluster {
     }
 
     fn with_audit<T>(&self, read: impl FnOnce(&[audit::Event]) -> T) -> anyhow::Result<T> {
-        let log = self.audit_log.as_ref().context("this control plane was started without an audit log")?;
+        let log = self
+            .audit_log
+            .as_ref()
+            .context("this control plane was started without an audit log")?;
         lock(log).read().map(read)
     }
 
@@ -48,7 +56,9 @@ impl Cluster {
     ) -> anyhow::Result<audit::Event> {
         let deadline = Instant::now() + limit;
         loop {
-            if let Some(event) = self.with_audit(|events| events.iter().find(|event| wanted(event)).cloned())? {
+            if let Some(event) =
+                self.with_audit(|events| events.iter().find(|event| wanted(event)).cloned())?
+            {
                 return Ok(event);
             }
             if Instant::now() >= deadline {

@@ -32,14 +32,17 @@ enum Content {
 impl Image {
     /// Returns an image that has only a program and its libraries, and runs it as `user`.
     pub fn of_program(name: &str, program: &Path, user: &str) -> anyhow::Result<Self> {
-        let entrypoint = Path::new("/usr/local/bin").join(program.file_name().context("the program has no name")?);
-        let config = json!({"User": user, "Entrypoint": [entrypoint], "Env": ["PATH=/usr/local/bin"]});
+        let entrypoint = Path::new("/usr/local/bin")
+            .join(program.file_name().context("the program has no name")?);
+        let config =
+            json!({"User": user, "Entrypoint": [entrypoint], "Env": ["PATH=/usr/local/bin"]});
         let mut image = Self { name: name.to_owned(), config, files: BTreeMap::new() };
         image.add_program(program, &entrypoint)?;
         Ok(image)
     }
 
-    /// Returns an image of busybox with one more program in `/bin`, and without that program's libraries.
+    /// Returns an image of busybox with one more program in `/bin`, and without that program's
+    /// libraries.
     pub fn busybox_with(name: &str, program: &Path) -> anyhow::Result<Self> {
         let mut image = Self::busybox(name)?;
         let path = Path::new("bin").join(program.file_name().context("the program has no name")?);
@@ -50,8 +53,13 @@ impl Image {
     pub(super) fn busybox(name: &str) -> anyhow::Result<Self> {
         let config = json!({"Env": ["PATH=/bin"], "Cmd": ["sh"]});
         let mut image = Self { name: name.to_owned(), config, files: BTreeMap::new() };
-        let applets = String::from_utf8(Command::new("/bin/busybox").arg("--list").output()?.stdout)?;
-        image.files.extend(applets.lines().map(|applet| (Path::new("bin").join(applet), Content::LinkTo("busybox"))));
+        let applets =
+            String::from_utf8(Command::new("/bin/busybox").arg("--list").output()?.stdout)?;
+        image.files.extend(
+            applets
+                .lines()
+                .map(|applet| (Path::new("bin").join(applet), Content::LinkTo("busybox"))),
+        );
         image.add_program(Path::new("/bin/busybox"), Path::new("/bin/busybox"))?;
         Ok(image)
     }
@@ -77,9 +85,18 @@ impl Image {
     pub(super) fn archive(&self) -> anyhow::Result<File> {
         let layer = self.layer()?;
         let architecture = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
-        let rootfs = json!({"type": "layers", "diff_ids": [format!("sha256:{}", hex::encode(Sha256::digest(&layer)))]});
-        let config = json!({"architecture": architecture, "os": "linux", "config": self.config, "rootfs": rootfs});
-        let manifest = json!([{"Config": "config.json", "RepoTags": [self.name], "Layers": ["layer.tar"]}]);
+        let rootfs = json!({
+            "type": "layers",
+            "diff_ids": [format!("sha256:{}", hex::encode(Sha256::digest(&layer)))],
+        });
+        let config = json!({
+            "architecture": architecture,
+            "os": "linux",
+            "config": self.config,
+            "rootfs": rootfs,
+        });
+        let manifest =
+            json!([{"Config": "config.json", "RepoTags": [self.name], "Layers": ["layer.tar"]}]);
         let mut archive = Builder::new(tempfile::tempfile()?);
         append(&mut archive, Path::new("manifest.json"), manifest.to_string().as_bytes())?;
         append(&mut archive, Path::new("config.json"), config.to_string().as_bytes())?;

@@ -18,32 +18,37 @@ pub(super) struct Network(Arc<File>);
 
 impl Network {
     pub(super) fn of(pid: u32) -> anyhow::Result<Self> {
-        let namespace = File::open(format!("/proc/{pid}/ns/net")).context("failed to open the node's network")?;
+        let namespace = File::open(format!("/proc/{pid}/ns/net"))
+            .context("failed to open the node's network")?;
         Ok(Self(Arc::new(namespace)))
     }
 
-    /// Listens on this machine's loopback until the process ends, and passes each connection on to `target`. This takes threads,
-    /// since a namespace belongs to a thread, and since the runtime of the calling test ends before the node does.
+    /// Listens on this machine's loopback until the process ends, and passes each connection on to
+    /// `target`. This takes threads, since a namespace belongs to a thread, and since the runtime
+    /// of the calling test ends before the node does.
     pub(super) fn forward(&self, target: SocketAddr) -> anyhow::Result<SocketAddr> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let address = listener.local_addr()?;
         let namespace = self.0.clone();
         thread::spawn(move || -> io::Result<()> {
-            // The listener stays where it was made. The threads that this one starts are in the node's network too.
+            // The listener stays where it was made. The threads that this one starts are in the
+            // node's network too.
             move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
             serve(&listener, target)
         });
         Ok(address)
     }
 
-    /// Listens at `host` in the node's network until the process ends, and passes each connection on to `target` on this machine.
+    /// Listens at `host` in the node's network until the process ends, and passes each connection
+    /// on to `target` on this machine.
     pub(super) fn expose(&self, host: Ipv4Addr, target: SocketAddr) -> anyhow::Result<SocketAddr> {
         let namespace = self.0.clone();
         let binding = thread::spawn(move || {
             move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
             TcpListener::bind((host, 0))
         });
-        let listener = binding.join().ok().context("the thread in the node's network has panicked")??;
+        let listener =
+            binding.join().ok().context("the thread in the node's network has panicked")??;
         let address = listener.local_addr()?;
         thread::spawn(move || serve(&listener, target));
         Ok(address)

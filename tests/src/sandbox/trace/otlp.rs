@@ -14,8 +14,9 @@ impl Trace {
     pub fn from_otlp(resources: Vec<otlp::ResourceSpans>) -> Self {
         let mut spans = Vec::new();
         for batch in resources {
-            let service =
-                texts(batch.resource.unwrap_or_default().attributes).remove("service.name").unwrap_or_default();
+            let service = texts(batch.resource.unwrap_or_default().attributes)
+                .remove("service.name")
+                .unwrap_or_default();
             let received = batch.scope_spans.into_iter().flat_map(|scope| scope.spans);
             spans.extend(received.map(|span| convert(span, &service)));
         }
@@ -25,10 +26,19 @@ impl Trace {
 }
 
 fn convert(span: otlp::Span, service: &str) -> Span {
-    let kinds = span.attributes.iter().map(|pair| (pair.key.clone(), kind_and_text(pair).0.to_owned())).collect();
-    let link =
-        |link: otlp::span::Link| Link { trace_id: hex::encode(link.trace_id), span_id: hex::encode(link.span_id) };
-    let event = |event: otlp::span::Event| SpanEvent { name: event.name, attributes: texts(event.attributes) };
+    let kinds = span
+        .attributes
+        .iter()
+        .map(|pair| (pair.key.clone(), kind_and_text(pair).0.to_owned()))
+        .collect();
+    let link = |link: otlp::span::Link| Link {
+        trace_id: hex::encode(link.trace_id),
+        span_id: hex::encode(link.span_id),
+    };
+    let event = |event: otlp::span::Event| SpanEvent {
+        name: event.name,
+        attributes: texts(event.attributes),
+    };
     Span {
         trace_id: hex::encode(span.trace_id),
         id: hex::encode(span.span_id),
@@ -39,7 +49,10 @@ fn convert(span: otlp::Span, service: &str) -> Span {
         end: span.end_time_unix_nano,
         attributes: texts(span.attributes),
         kinds,
-        error: span.status.filter(|status| status.code() == StatusCode::Error).map(|status| status.message),
+        error: span
+            .status
+            .filter(|status| status.code() == StatusCode::Error)
+            .map(|status| status.message),
         links: span.links.into_iter().map(link).collect(),
         events: span.events.into_iter().map(event).collect(),
     }

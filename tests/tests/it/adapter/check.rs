@@ -9,8 +9,8 @@ use switchyard_proto::v1::{Change, Outcome, PlanRequest, Readiness, RunOptions, 
 use switchyard_tests::{chart, client, sandbox::Cluster};
 
 use super::{
-    CONFIG_MAP, MESH, POLICY, ThroughAdapter, adapter, by_adapter, config_map, deploy, failure, get, namespace, of,
-    policy, run, seen, undeploy, up_and_down, within,
+    CONFIG_MAP, MESH, POLICY, ThroughAdapter, adapter, by_adapter, config_map, deploy, failure,
+    get, namespace, of, policy, run, seen, undeploy, up_and_down, within,
 };
 use crate::{
     design::Design,
@@ -38,7 +38,10 @@ async fn ok_with_nothing_done_is_indeterminate() {
         (Outcome::Indeterminate, Outcome::Withheld, Outcome::Succeeded)
     );
     let (_, message) = failure(&outcome, "routes");
-    let wanted = format!("the adapter at {} answered OK, but cluster east does not have the object", adapter.address());
+    let wanted = format!(
+        "the adapter at {} answered OK, but cluster east does not have the object",
+        adapter.address()
+    );
     assert!(message.starts_with(&wanted), "{message}");
     up_and_down(&request).await;
 }
@@ -54,16 +57,25 @@ async fn failure_without_a_word_says_what_each_cluster_holds() {
     assert_eq!(outcome.outcomes()["front"], Outcome::Withheld);
     let (reason, message) = failure(&outcome, "routes");
     assert_eq!(reason, "ADAPTER_FAILED");
-    for part in [&adapter.address().to_string(), "no reason", "east has the object", "west does not have the object"] {
+    for part in [
+        &adapter.address().to_string(),
+        "no reason",
+        "east has the object",
+        "west does not have the object",
+    ] {
         assert!(message.contains(part), "{part}: {message}");
     }
     let seen = seen(outcome.result("routes").unwrap());
-    assert_eq!((seen["east"].outcome(), seen["west"].outcome()), (Outcome::Succeeded, Outcome::Failed));
+    assert_eq!(
+        (seen["east"].outcome(), seen["west"].outcome()),
+        (Outcome::Succeeded, Outcome::Failed)
+    );
     assert_eq!(adapter.calls().len(), 1, "nothing is asked twice");
     up_and_down(&request).await;
 }
 
-/// D26, cases 125 and 128: the deadline passes, the adapter writes anyway, and the result is neither success nor failure.
+/// D26, cases 125 and 128: the deadline passes, the adapter writes anyway, and the result is
+/// neither success nor failure.
 #[tokio::test]
 async fn what_an_adapter_writes_after_the_deadline_is_indeterminate() {
     let pair = Pair::shared().await;
@@ -84,7 +96,8 @@ async fn what_an_adapter_writes_after_the_deadline_is_indeterminate() {
     up_and_down(&request).await;
 }
 
-/// D26, case 127: an adapter that dies after its work is called once, and the check of the clusters decides.
+/// D26, case 127: an adapter that dies after its work is called once, and the check of the clusters
+/// decides.
 #[tokio::test]
 async fn adapter_that_dies_after_the_work_is_judged_by_what_is_there() {
     let namespace = namespace("dies-after").await;
@@ -93,7 +106,10 @@ async fn adapter_that_dies_after_the_work_is_judged_by_what_is_there() {
     let outcome = run(request.clone()).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     let target = by_adapter(&outcome, "routes");
-    assert!(target.warnings.iter().any(|warning| warning.contains("did not answer")), "{target:#?}");
+    assert!(
+        target.warnings.iter().any(|warning| warning.contains("did not answer")),
+        "{target:#?}"
+    );
     assert_eq!(adapter.calls().len(), 1);
     up_and_down(&request).await;
 }
@@ -108,7 +124,10 @@ async fn adapter_that_dies_before_the_work_is_indeterminate_and_not_asked_again(
     assert_eq!(outcome.outcomes()["routes"], Outcome::Indeterminate);
     assert_eq!(outcome.outcomes()["front"], Outcome::Withheld);
     let (_, message) = failure(&outcome, "routes");
-    assert!(message.contains("may have acted") && message.contains(&adapter.address().to_string()), "{message}");
+    assert!(
+        message.contains("may have acted") && message.contains(&adapter.address().to_string()),
+        "{message}"
+    );
     let calls = adapter.calls();
     assert_eq!(calls.len(), 1);
     assert_eq!(calls[0].run, outcome.summary.run_id, "a call says what it belongs to");
@@ -127,7 +146,10 @@ async fn component_that_no_cluster_knows_is_acknowledged_with_a_warning() {
         assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
         let target = by_adapter(&outcome, "the-mesh");
         assert_eq!(target.change(), Change::Acknowledged);
-        assert!(target.warnings.iter().any(|warning| warning.contains("could not be checked")), "{target:#?}");
+        assert!(
+            target.warnings.iter().any(|warning| warning.contains("could not be checked")),
+            "{target:#?}"
+        );
     }
 }
 
@@ -142,7 +164,8 @@ async fn removal_that_left_the_object_failed() {
     assert_eq!(outcome.outcomes()["routes"], Outcome::Failed);
     let (_, message) = failure(&outcome, "routes");
     assert!(
-        message.contains("reported that it removed") && message.contains("cluster east has the object"),
+        message.contains("reported that it removed")
+            && message.contains("cluster east has the object"),
         "{message}"
     );
     up_and_down(&request).await;
@@ -153,7 +176,9 @@ async fn removal_that_left_the_object_failed() {
 async fn swallowed_refusal_is_indeterminate_and_names_the_field() {
     let namespace = namespace("immutable").await;
     let adapter = adapter(&["--swallow-immutable"]).await;
-    let fixed = format!("{{metadata: {{namespace: {namespace}}}, immutable: true, data: {{colour: blue}}}}");
+    let fixed = format!(
+        "{{metadata: {{namespace: {namespace}}}, immutable: true, data: {{colour: blue}}}}"
+    );
     let design = Design::new().mesh("fixed", CONFIG_MAP, &[], &fixed);
     let request = deploy(&design, of(&adapter));
     let first = run(request.clone()).await;
@@ -166,10 +191,14 @@ async fn swallowed_refusal_is_indeterminate_and_names_the_field() {
     assert_eq!(reason, "ADAPTER_FAILED");
     for cluster in ["east", "west"] {
         let reported = format!(
-            "cluster {cluster} has the object, but not as declared: data.colour is \"blue\", declared as \"green\""
+            "cluster {cluster} has the object, but not as declared: data.colour is \"blue\", \
+             declared as \"green\""
         );
         assert!(message.contains(&reported), "{message}");
-        assert_eq!(seen(second.result("fixed").unwrap())[cluster].outcome(), Outcome::Indeterminate);
+        assert_eq!(
+            seen(second.result("fixed").unwrap())[cluster].outcome(),
+            Outcome::Indeterminate
+        );
     }
     up_and_down(&request).await;
 }
@@ -179,16 +208,28 @@ async fn swallowed_refusal_is_indeterminate_and_names_the_field() {
 async fn fields_that_differ_are_reported_without_secret_values() {
     let namespace = namespace("immutable-secret").await;
     let adapter = adapter(&["--swallow-immutable"]).await;
-    let secret =
-        format!("{{metadata: {{namespace: {namespace}}}, immutable: true, stringData: {{key: canary-old-7f1}}}}");
+    let secret = format!(
+        "{{metadata: {{namespace: {namespace}}}, immutable: true, \
+         stringData: {{key: canary-old-7f1}}}}"
+    );
     let design = Design::new().mesh("fixed", ("v1", "Secret"), &[], &secret);
     let request = deploy(&design, of(&adapter));
     let first = run(request.clone()).await;
-    assert_eq!(first.verdict(), Verdict::Succeeded, "stringData is stored as data: {:#?}", first.summary);
+    assert_eq!(
+        first.verdict(),
+        Verdict::Succeeded,
+        "stringData is stored as data: {:#?}",
+        first.summary
+    );
     let text = design.text().replace("canary-old-7f1", "canary-new-7f1");
-    let second = run(PlanRequest { design: client::deploy(text, &["east"]).design, ..request.clone() }).await;
+    let second =
+        run(PlanRequest { design: client::deploy(text, &["east"]).design, ..request.clone() })
+            .await;
     let (_, message) = failure(&second, "fixed");
-    assert!(message.contains("stringData.key is \"[redacted]\", declared as \"[redacted]\""), "{message}");
+    assert!(
+        message.contains("stringData.key is \"[redacted]\", declared as \"[redacted]\""),
+        "{message}"
+    );
     let reported = format!("{:?}", second.events);
     for value in ["canary-old-7f1", "canary-new-7f1", "Y2FuYXJ5"] {
         assert!(!reported.contains(value), "{value}");
@@ -204,9 +245,13 @@ async fn skipped_object_is_indeterminate_though_an_older_one_is_there() {
     let design = Design::new().mesh("routes", POLICY, &[], &policy(&namespace));
     let request = deploy(&design, of(&adapter));
     assert_eq!(run(request.clone()).await.verdict(), Verdict::Succeeded);
-    let text = design.text().replace("spec: {podSelector: {}, policyTypes: [Egress]}", "spec: 'podSelector: {}'");
+    let text = design
+        .text()
+        .replace("spec: {podSelector: {}, policyTypes: [Egress]}", "spec: 'podSelector: {}'");
     assert_ne!(text, design.text());
-    let second = run(PlanRequest { design: client::deploy(text, &["east"]).design, ..request.clone() }).await;
+    let second =
+        run(PlanRequest { design: client::deploy(text, &["east"]).design, ..request.clone() })
+            .await;
     assert_eq!(second.outcomes()["routes"], Outcome::Indeterminate);
     let (_, message) = failure(&second, "routes");
     assert!(message.contains("not as declared: spec is "), "{message}");
@@ -232,41 +277,102 @@ async fn configuration_that_did_not_travel_is_indeterminate() {
 async fn object_that_the_api_server_filled_in_and_spelt_otherwise_is_as_declared() {
     let namespace = namespace("spelt").await;
     let adapter = adapter(&[]).await;
-    let in_namespace =
-        |rest: &str| format!("{{metadata: {{namespace: {namespace}, labels: {{}}, annotations: null}}, {rest}}}");
-    let pod = "{hostNetwork: false, volumes: [{name: cache, emptyDir: {}}], nodeSelector: {}, initContainers: [], containers: \
-        [{name: web, image: web, args: [], env: [{name: EMPTY, value: ''}, {name: SIZE, value: 1024Mi}], ports: \
-        [{containerPort: 8080}, {containerPort: 8080, protocol: UDP}], resources: {requests: {cpu: 0.5, memory: 1024Mi}, \
-        limits: {cpu: 1, memory: 1.5Gi}}, securityContext: {privileged: false, capabilities: {}}, \
-        readinessProbe: {httpGet: {port: 8080}, initialDelaySeconds: 0}}]}";
-    let template = format!("template: {{metadata: {{labels: {{app: web}}, creationTimestamp: null}}, spec: {pod}}}");
+    let in_namespace = |rest: &str| {
+        format!("{{metadata: {{namespace: {namespace}, labels: {{}}, annotations: null}}, {rest}}}")
+    };
+    let pod = "{hostNetwork: false, volumes: [{name: cache, emptyDir: {}}], nodeSelector: {}, \
+               initContainers: [], containers: [{name: web, image: web, args: [], \
+               env: [{name: EMPTY, value: ''}, {name: SIZE, value: 1024Mi}], \
+               ports: [{containerPort: 8080}, {containerPort: 8080, protocol: UDP}], \
+               resources: {requests: {cpu: 0.5, memory: 1024Mi}, limits: {cpu: 1, memory: 1.5Gi}}, \
+               securityContext: {privileged: false, capabilities: {}}, \
+               readinessProbe: {httpGet: {port: 8080}, initialDelaySeconds: 0}}]}";
+    let template = format!(
+        "template: {{metadata: {{labels: {{app: web}}, creationTimestamp: null}}, spec: {pod}}}"
+    );
     let design = Design::new()
-        .mesh("web", ("apps/v1", "Deployment"), &[], &in_namespace(&format!(
-            "spec: {{replicas: 0, paused: false, strategy: {{}}, selector: {{matchLabels: {{app: web}}}}, {template}}}, status: {{}}"
-        )))
-        .mesh("night", ("batch/v1", "CronJob"), &[], &in_namespace(&format!(
-            "spec: {{schedule: '@daily', suspend: true, jobTemplate: {{spec: {{{}}}}}}}",
-            template.replace("{hostNetwork", "{restartPolicy: Never, hostNetwork")
-        )))
-        .mesh("front", ("v1", "Service"), &[], &in_namespace(
-            "spec: {type: ClusterIP, selector: {app: web}, ports: [{name: web, port: 80, targetPort: 8080}, {name: x, port: 81}]}"
-        ))
-        .mesh("disk", ("v1", "PersistentVolumeClaim"), &[], &in_namespace(
-            "spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1024Mi}}}"
-        ))
-        .mesh("scaler", ("autoscaling/v2", "HorizontalPodAutoscaler"), &[], &in_namespace(
-            "spec: {maxReplicas: 3, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}, metrics: \
-             [{type: External, external: {metric: {name: q}, target: {type: Value, value: 1000m}}}]}"
-        ))
-        .mesh("routes", ("networking.k8s.io/v1", "Ingress"), &[], &in_namespace(
-            "spec: {rules: [{host: a.example, http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: front, \
-             port: {number: 80}}}}]}}]}"
-        ))
-        .mesh("wall", POLICY, &[], &in_namespace("spec: {podSelector: {}, ingress: [{}], policyTypes: []}"))
-        .mesh("quota", ("v1", "ResourceQuota"), &[], &in_namespace("spec: {hard: {requests.cpu: 1000m, pods: 4}}"))
-        .mesh("budget", ("policy/v1", "PodDisruptionBudget"), &[], &in_namespace("spec: {minAvailable: 0}"))
+        .mesh(
+            "web",
+            ("apps/v1", "Deployment"),
+            &[],
+            &in_namespace(&format!(
+                "spec: {{replicas: 0, paused: false, strategy: {{}}, \
+             selector: {{matchLabels: {{app: web}}}}, {template}}}, status: {{}}"
+            )),
+        )
+        .mesh(
+            "night",
+            ("batch/v1", "CronJob"),
+            &[],
+            &in_namespace(&format!(
+                "spec: {{schedule: '@daily', suspend: true, jobTemplate: {{spec: {{{}}}}}}}",
+                template.replace("{hostNetwork", "{restartPolicy: Never, hostNetwork")
+            )),
+        )
+        .mesh(
+            "front",
+            ("v1", "Service"),
+            &[],
+            &in_namespace(
+                "spec: {type: ClusterIP, selector: {app: web}, ports: [{name: web, port: 80, \
+             targetPort: 8080}, {name: x, port: 81}]}",
+            ),
+        )
+        .mesh(
+            "disk",
+            ("v1", "PersistentVolumeClaim"),
+            &[],
+            &in_namespace(
+                "spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1024Mi}}}",
+            ),
+        )
+        .mesh(
+            "scaler",
+            ("autoscaling/v2", "HorizontalPodAutoscaler"),
+            &[],
+            &in_namespace(
+                "spec: {maxReplicas: 3, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, \
+             name: web}, metrics: [{type: External, external: {metric: {name: q}, \
+             target: {type: Value, value: 1000m}}}]}",
+            ),
+        )
+        .mesh(
+            "routes",
+            ("networking.k8s.io/v1", "Ingress"),
+            &[],
+            &in_namespace(
+                "spec: {rules: [{host: a.example, http: {paths: [{path: /, pathType: Prefix, \
+             backend: {service: {name: front, port: {number: 80}}}}]}}]}",
+            ),
+        )
+        .mesh(
+            "wall",
+            POLICY,
+            &[],
+            &in_namespace(
+                "spec: {podSelector: {}, ingress: [{}], \
+                                                  policyTypes: []}",
+            ),
+        )
+        .mesh(
+            "quota",
+            ("v1", "ResourceQuota"),
+            &[],
+            &in_namespace("spec: {hard: {requests.cpu: 1000m, pods: 4}}"),
+        )
+        .mesh(
+            "budget",
+            ("policy/v1", "PodDisruptionBudget"),
+            &[],
+            &in_namespace("spec: {minAvailable: 0}"),
+        )
         .mesh("reader", ("rbac.authorization.k8s.io/v1", "Role"), &[], &in_namespace("rules: []"))
-        .mesh("secret", ("v1", "Secret"), &[], &in_namespace("data: {a: eA==, b: \"eHl6\\n\"}, stringData: {a: y}"));
+        .mesh(
+            "secret",
+            ("v1", "Secret"),
+            &[],
+            &in_namespace("data: {a: eA==, b: \"eHl6\\n\"}, stringData: {a: y}"),
+        );
     let request = deploy(&design, of(&adapter));
     let outcome = run(request.clone()).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
@@ -284,8 +390,11 @@ async fn component_without_a_namespace_gets_the_default_one() {
     let adapter = adapter(&["--need-namespace"]).await;
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], "{data: {colour: blue}}");
     let mut request = deploy(&design, of(&adapter));
-    request.options = Some(RunOptions { default_namespace: namespace.clone(), ..RunOptions::default() });
-    for (request, change) in [(request.clone(), Change::Created), (undeploy(&request), Change::Removed)] {
+    request.options =
+        Some(RunOptions { default_namespace: namespace.clone(), ..RunOptions::default() });
+    for (request, change) in
+        [(request.clone(), Change::Created), (undeploy(&request), Change::Removed)]
+    {
         let outcome = run(request).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
         assert_eq!(by_adapter(&outcome, "routes").change(), change);
@@ -302,11 +411,15 @@ async fn failed_removal_of_what_is_gone_is_removed_with_the_adapters_words() {
     let request = deploy(&routes_and_front(&namespace), of(&good));
     assert_eq!(run(request.clone()).await.verdict(), Verdict::Succeeded);
     let adapter = adapter(&["--fail-after=the release is stuck"]).await;
-    let down = run(undeploy(&PlanRequest { registry: Some(of(&adapter)), ..request.clone() })).await;
+    let down =
+        run(undeploy(&PlanRequest { registry: Some(of(&adapter)), ..request.clone() })).await;
     assert_eq!(down.verdict(), Verdict::Succeeded, "{:#?}", down.summary);
     let target = by_adapter(&down, "routes");
     assert_eq!(target.change(), Change::Removed);
-    assert!(target.warnings.iter().any(|warning| warning.contains("the release is stuck")), "{target:#?}");
+    assert!(
+        target.warnings.iter().any(|warning| warning.contains("the release is stuck")),
+        "{target:#?}"
+    );
     up_and_down(&request).await;
 }
 
@@ -344,19 +457,29 @@ async fn removal_is_asked_for_on_the_clusters_that_hold_the_object() {
     let down = run(undeploy(&request)).await;
     assert_eq!(down.verdict(), Verdict::Succeeded, "{:#?}", down.summary);
     let seen = seen(down.result("routes").unwrap());
-    assert_eq!(["east", "west"].map(|cluster| seen[cluster].change()), [Change::Removed, Change::Absent]);
+    assert_eq!(
+        ["east", "west"].map(|cluster| seen[cluster].change()),
+        [Change::Removed, Change::Absent]
+    );
     let calls = adapter.calls();
-    assert_eq!(calls.last().unwrap().servers, [vec![pair.world.east().url().to_owned()]], "{calls:#?}");
+    assert_eq!(
+        calls.last().unwrap().servers,
+        [vec![pair.world.east().url().to_owned()]],
+        "{calls:#?}"
+    );
     up_and_down(&request).await;
 }
 
-/// D16, S13: objects of adapters are waited for too, and their readiness is reported beside the outcome.
+/// D16, S13: objects of adapters are waited for too, and their readiness is reported beside the
+/// outcome.
 #[tokio::test]
 async fn what_an_adapter_made_is_waited_for_until_it_is_ready() {
     let namespace = namespace("adapted-ready").await;
     let adapter = adapter(&[]).await;
-    let balanced =
-        format!("{{metadata: {{namespace: {namespace}}}, spec: {{type: LoadBalancer, ports: [{{port: 80}}]}}}}");
+    let balanced = format!(
+        "{{metadata: {{namespace: {namespace}}}, spec: {{type: LoadBalancer, \
+         ports: [{{port: 80}}]}}}}"
+    );
     let design = Design::new()
         .mesh("routes", CONFIG_MAP, &[], &config_map(&namespace))
         .mesh("front", ("v1", "Service"), &[], &balanced)
@@ -366,7 +489,8 @@ async fn what_an_adapter_made_is_waited_for_until_it_is_ready() {
     request.options.as_mut().unwrap().wait_until_ready = true;
     let outcome = run(request).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);
-    for (component, readiness) in [("routes", Readiness::Ready), ("front", Readiness::Progressing)] {
+    for (component, readiness) in [("routes", Readiness::Ready), ("front", Readiness::Progressing)]
+    {
         let seen = seen(outcome.result(component).unwrap());
         let found = ["east", "west"].map(|cluster| seen[cluster].readiness());
         assert_eq!(found, [readiness; 2], "{component}: {seen:#?}");
@@ -386,8 +510,12 @@ async fn kind_that_has_gone_is_not_looked_for_under_its_old_path() {
         until_served(cluster, &widgets, true).await;
     }
     let version = format!("{group}/v1");
-    let design =
-        Design::new().mesh("w", (&version, "Widget"), &[], &format!("{{metadata: {{namespace: {namespace}}}}}"));
+    let design = Design::new().mesh(
+        "w",
+        (&version, "Widget"),
+        &[],
+        &format!("{{metadata: {{namespace: {namespace}}}}}"),
+    );
     let adapter = adapter(&["--ok-nothing"]).await;
     let absent = run(deploy(&design, of(&adapter))).await;
     assert_eq!(absent.outcomes()["w"], Outcome::Indeterminate, "{:#?}", absent.summary);
@@ -402,7 +530,8 @@ async fn kind_that_has_gone_is_not_looked_for_under_its_old_path() {
     assert!(!reported.contains("does not serve this path"), "{reported}");
 }
 
-/// D9, D18: an object is the same in all versions of its kind, so one that exists in another version exists.
+/// D9, D18: an object is the same in all versions of its kind, so one that exists in another
+/// version exists.
 #[tokio::test]
 async fn removal_that_left_an_object_of_another_version_failed() {
     let pair = Pair::shared().await;
@@ -424,7 +553,8 @@ async fn removal_that_left_an_object_of_another_version_failed() {
     assert_eq!(down.outcomes()["w"], Outcome::Failed, "{:#?}", down.results);
     let (_, message) = failure(&down, "w");
     assert!(
-        message.contains("reported that it removed") && message.contains("cluster east has the object"),
+        message.contains("reported that it removed")
+            && message.contains("cluster east has the object"),
         "{message}"
     );
     assert_eq!(adapter.calls().last().map(|call| call.delete_op), Some(true));
@@ -435,7 +565,10 @@ const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 /// Reports whether the API server accepts the request.
 async fn ask(cluster: &Cluster, method: &str, path: &str, body: &Value) -> bool {
-    let request = http::Request::builder().method(method).uri(path).header("content-type", "application/json");
+    let request = http::Request::builder()
+        .method(method)
+        .uri(path)
+        .header("content-type", "application/json");
     let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
     let client = cluster.client().await.unwrap();
     client.request::<Value>(request.body(body).unwrap()).await.is_ok()
@@ -452,25 +585,39 @@ async fn until_served(cluster: &Cluster, path: &str, is_served: bool) {
 #[tokio::test]
 async fn component_that_only_its_adapter_knows_counts_as_deployed() {
     let adapter = adapter(&["--ok-nothing"]).await;
-    let (user, name) = crate::user::User::of(crate::world::World::shared().await.cluster(), "adapter-only").await;
+    let (user, name) =
+        crate::user::User::of(crate::world::World::shared().await.cluster(), "adapter-only").await;
     let host = adapter.address().ip();
     let port = adapter.address().port();
     let registrants = format!("registrants: [{{name: mesh, host: '{host}', port: {port}}}]");
-    user.write("registry.yaml", &format!("{registrants}\nmodels: [{{name: mesh, registrant: mesh}}]"));
+    user.write(
+        "registry.yaml",
+        &format!("{registrants}\nmodels: [{{name: mesh, registrant: mesh}}]"),
+    );
     let allow = format!("--adapter-allow {}", adapter.address());
     let run = async |verb: &str, profile: &str| {
-        let mesh = "{id: m, displayName: m, component: {kind: Mesh, version: mesh.example/v1}, model: {name: mesh}";
+        let mesh = "{id: m, displayName: m, component: {kind: Mesh, version: mesh.example/v1}, \
+                    model: {name: mesh}";
         let components = format!("[{mesh}, configuration: {{spec: {{profile: {profile}}}}}}}]");
-        user.write("design.yaml", &format!("{{id: {name}, name: {name}, components: {components}}}"));
-        user.run(&format!("switchyard {verb} -f design.yaml --registry registry.yaml {allow}")).await
+        user.write(
+            "design.yaml",
+            &format!("{{id: {name}, name: {name}, components: {components}}}"),
+        );
+        user.run(&format!("switchyard {verb} -f design.yaml --registry registry.yaml {allow}"))
+            .await
     };
 
     run("diff", "small").await.ends(1, &["1 to create"]);
     run("deploy -y", "small").await.ends(0, &[]);
     run("diff", "small").await.ends(0, &["nothing to change"]);
     run("diff", "large").await.ends(1, &["1 to change"]);
-    user.run(&format!("switchyard status {name}")).await.ends(0, &["revision 1, deployed", "healthy: 1 deployed"]);
+    user.run(&format!("switchyard status {name}"))
+        .await
+        .ends(0, &["revision 1, deployed", "healthy: 1 deployed"]);
     run("deploy -y", "large").await.ends(0, &[]);
-    user.run(&format!("switchyard rollback --name {name} -y {allow}")).await.ends(0, &[]).notes(&["to revision 1"]);
+    user.run(&format!("switchyard rollback --name {name} -y {allow}"))
+        .await
+        .ends(0, &[])
+        .notes(&["to revision 1"]);
     run("diff", "small").await.ends(0, &["nothing to change"]);
 }

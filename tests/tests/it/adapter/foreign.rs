@@ -1,4 +1,5 @@
-//! Objects that are not the design's own are neither written nor removed through an adapter (D19, L1, case 301).
+//! Objects that are not the design's own are neither written nor removed through an adapter (D19,
+//! L1, case 301).
 
 use k8s_openapi::{
     api::core::v1::{ConfigMap, Namespace},
@@ -13,19 +14,27 @@ use switchyard_proto::v1::{Change, Existing, Outcome, PlanRequest, RunOptions, V
 use switchyard_tests::{client, sandbox::Cluster};
 
 use super::{
-    CONFIG_MAP, ThroughAdapter, adapter, by_adapter, config_map, deploy, failure, get, namespace, of, run, seen,
-    undeploy, up_and_down, within,
+    CONFIG_MAP, ThroughAdapter, adapter, by_adapter, config_map, deploy, failure, get, namespace,
+    of, run, seen, undeploy, up_and_down, within,
 };
 use crate::{design::Design, pair::Pair, world::RUNS_OUT};
 
 fn routes_and_front(namespace: &str) -> Design {
-    Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(namespace)).config_map("front", namespace, &["routes"])
+    Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(namespace)).config_map(
+        "front",
+        namespace,
+        &["routes"],
+    )
 }
 
 /// Creates a ConfigMap as a user of kubectl would.
 pub(super) async fn create(cluster: &Cluster, namespace: &str, name: &str) {
     let metadata = ObjectMeta { name: Some(name.into()), ..ObjectMeta::default() };
-    let object = ConfigMap { metadata, data: Some([("colour".into(), "red".into())].into()), ..ConfigMap::default() };
+    let object = ConfigMap {
+        metadata,
+        data: Some([("colour".into(), "red".into())].into()),
+        ..ConfigMap::default()
+    };
     let api = Api::namespaced(cluster.client().await.unwrap(), namespace);
     api.create(&PostParams::default(), &object).await.unwrap();
 }
@@ -55,7 +64,10 @@ async fn object_of_another_design_on_one_cluster_keeps_the_adapter_from_being_ca
         assert!(message.contains(part), "{part}: {message}");
     }
     let seen = seen(outcome.result("routes").unwrap());
-    assert_eq!(["east", "west"].map(|cluster| seen[cluster].outcome()), [Outcome::Cancelled, Outcome::Failed]);
+    assert_eq!(
+        ["east", "west"].map(|cluster| seen[cluster].outcome()),
+        [Outcome::Cancelled, Outcome::Failed]
+    );
     assert_eq!(adapter.calls(), []);
     assert_eq!(get(world.west(), &namespace, "routes").await.unwrap(), before);
     assert!(get(world.east(), &namespace, "routes").await.is_none());
@@ -73,12 +85,16 @@ async fn object_of_another_design_on_one_cluster_keeps_the_adapter_from_being_ca
 async fn takeover_through_an_adapter_names_the_deployment_that_had_the_object() {
     let namespace = namespace("foreign-named").await;
     let other = Design::new().config_map("routes", &namespace, &[]);
-    assert_eq!(run(client::deploy(other.text(), &["east", "west"])).await.verdict(), Verdict::Succeeded);
+    assert_eq!(
+        run(client::deploy(other.text(), &["east", "west"])).await.verdict(),
+        Verdict::Succeeded
+    );
     let design = routes_and_front(&namespace);
     let named = format!("the deployment Test (design {})", other.id());
     for (knobs, words) in [(&["--ok-nothing"][..], "has an object of"), (&[], "it belonged to")] {
         let adapter = adapter(knobs).await;
-        let options = Some(RunOptions { existing: Existing::TakeOver.into(), ..RunOptions::default() });
+        let options =
+            Some(RunOptions { existing: Existing::TakeOver.into(), ..RunOptions::default() });
         let outcome = run(PlanRequest { options, ..deploy(&design, of(&adapter)) }).await;
         let result = format!("{:?}", by_adapter(&outcome, "routes"));
         assert!(result.contains(&format!("{words} {named}")), "{result}");
@@ -99,9 +115,15 @@ async fn object_without_an_ownership_label_is_not_removed_and_the_adapter_not_ca
         assert_eq!(outcome.outcomes()["routes"], Outcome::Failed);
         let (reason, message) = failure(&outcome, "routes");
         assert_eq!(reason, "NOT_OURS");
-        assert!(message.contains("no design's mark") && message.contains("cluster west"), "{message}");
+        assert!(
+            message.contains("no design's mark") && message.contains("cluster west"),
+            "{message}"
+        );
         let seen = seen(outcome.result("routes").unwrap());
-        assert_eq!((seen["east"].change(), seen["west"].outcome()), (Change::Absent, Outcome::Failed));
+        assert_eq!(
+            (seen["east"].change(), seen["west"].outcome()),
+            (Change::Absent, Outcome::Failed)
+        );
     }
     assert_eq!(adapter.calls(), []);
     assert!(get(world.west(), &namespace, "routes").await.is_some());
@@ -123,7 +145,10 @@ async fn object_without_an_ownership_label_is_adopted_with_a_warning() {
     let warning = "the object existed on cluster west without any design's mark";
     assert!(target.warnings.iter().any(|reported| reported.contains(warning)), "{target:#?}");
     let seen = seen(outcome.result("routes").unwrap());
-    assert_eq!(["east", "west"].map(|cluster| seen[cluster].change()), [Change::Created, Change::Configured]);
+    assert_eq!(
+        ["east", "west"].map(|cluster| seen[cluster].change()),
+        [Change::Created, Change::Configured]
+    );
     up_and_down(&request).await;
 }
 
@@ -132,8 +157,10 @@ async fn object_without_an_ownership_label_is_adopted_with_a_warning() {
 async fn object_that_is_being_deleted_keeps_the_adapter_from_being_called() {
     let world = Pair::shared().await.world;
     let namespace = namespace("on-its-way-out").await;
-    let held =
-        format!("{{metadata: {{namespace: {namespace}, finalizers: [example.com/held]}}, data: {{colour: blue}}}}");
+    let held = format!(
+        "{{metadata: {{namespace: {namespace}, finalizers: [example.com/held]}}, data: {{colour: \
+         blue}}}}"
+    );
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &held);
     let adapter = adapter(&[]).await;
     let request = deploy(&design, of(&adapter));
@@ -166,6 +193,7 @@ async fn namespace_that_holds_what_is_not_the_designs_is_not_removed_by_an_adapt
     assert_eq!(reason, "FOREIGN_CONTENTS");
     assert!(message.contains("of-somebody") && message.contains("was not called"), "{message}");
     assert_eq!(adapter.calls().len(), 1, "the deployment's");
-    let namespace = Api::<Namespace>::all(world.east().client().await.unwrap()).get(&name).await.unwrap();
+    let namespace =
+        Api::<Namespace>::all(world.east().client().await.unwrap()).get(&name).await.unwrap();
     assert!(namespace.metadata.deletion_timestamp.is_none());
 }

@@ -10,18 +10,21 @@ use switchyard_tests::{
 };
 
 use super::{
-    CONFIG_MAP, MESH, ThroughAdapter, by_adapter, config_map, deploy, failure, foreign, get, namespace, of, run,
-    undeploy, up_and_down,
+    CONFIG_MAP, MESH, ThroughAdapter, by_adapter, config_map, deploy, failure, foreign, get,
+    namespace, of, run, undeploy, up_and_down,
 };
 use crate::{design::Design, pair::Pair, world::LIMIT};
 
 const ADAPTER: &str = "reference-adapter";
 
-/// Returns the names of the ConfigMaps written in a namespace, in order and with the user; only accepted writes.
+/// Returns the names of the ConfigMaps written in a namespace, in order and with the user; only
+/// accepted writes.
 fn writes(cluster: &Cluster, namespace: &str, verbs: &[&str]) -> Vec<(String, bool)> {
     let events = cluster.audit().expect("the audit log can be read").into_iter();
     let written = events.filter(|event| {
-        event.is_about("configmaps", namespace) && verbs.contains(&event.verb.as_str()) && event.code() < 300
+        event.is_about("configmaps", namespace)
+            && verbs.contains(&event.verb.as_str())
+            && event.code() < 300
     });
     written
         .filter_map(|event| Some((event.object?.name, event.user_agent.starts_with(ADAPTER))))
@@ -29,7 +32,8 @@ fn writes(cluster: &Cluster, namespace: &str, verbs: &[&str]) -> Vec<(String, bo
         .collect()
 }
 
-/// S3, S7, S20, case 131: each component is removed by whoever created it, in the inverse order, on the same clusters.
+/// S3, S7, S20, case 131: each component is removed by whoever created it, in the inverse order, on
+/// the same clusters.
 #[tokio::test]
 async fn mixed_design_goes_up_on_both_clusters_and_down_again_in_the_inverse_order() {
     let pair = Pair::shared().await;
@@ -44,7 +48,10 @@ async fn mixed_design_goes_up_on_both_clusters_and_down_again_in_the_inverse_ord
     let up = run(request.clone()).await;
     assert_eq!(up.verdict(), Verdict::Succeeded, "{:#?}", up.summary);
     let routes = up.result("routes").unwrap();
-    assert_eq!((routes.route(), by_adapter(&up, "routes").change()), (Route::Adapter, Change::Created));
+    assert_eq!(
+        (routes.route(), by_adapter(&up, "routes").change()),
+        (Route::Adapter, Change::Created)
+    );
     let row = up.summary.rows.iter().find(|row| row.component == "routes").unwrap();
     assert_eq!(row.fulfilled_by, [adapter.address().to_string()]);
     let by = |name: &str, adapter: bool| (name.to_owned(), adapter);
@@ -73,12 +80,14 @@ async fn mixed_design_goes_up_on_both_clusters_and_down_again_in_the_inverse_ord
     let calls = adapter.calls();
     let reported: Vec<_> = calls.iter().map(|call| (call.names.clone(), call.delete_op)).collect();
     assert_eq!(reported, [(vec!["routes".to_owned()], false), (vec!["routes".to_owned()], true)]);
-    let servers = [pair.world.east(), pair.world.west()].map(|cluster| vec![cluster.url().to_owned()]);
+    let servers =
+        [pair.world.east(), pair.world.west()].map(|cluster| vec![cluster.url().to_owned()]);
     assert!(calls.iter().all(|call| call.servers == servers), "{calls:#?}");
     up_and_down(&request).await;
 }
 
-/// D6, D16 across the paths: one path defines kinds and the other uses them, without declared dependencies.
+/// D6, D16 across the paths: one path defines kinds and the other uses them, without declared
+/// dependencies.
 #[tokio::test]
 async fn kind_that_one_path_brings_is_there_for_the_other() {
     let pair = Pair::shared().await;
@@ -87,9 +96,10 @@ async fn kind_that_one_path_brings_is_there_for_the_other() {
     let id = &uuid::Uuid::new_v4().simple().to_string()[..8];
     let crd_manifest = |group: &str| {
         format!(
-            "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: gadget, kind: Gadget}}, \
-             versions: [{{name: v1, served: true, storage: true, schema: {{openAPIV3Schema: {{type: object, \
-             x-kubernetes-preserve-unknown-fields: true}}}}}}]}}}}"
+            "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: \
+             gadget, kind: Gadget}}, versions: [{{name: v1, served: true, storage: true, schema: \
+             {{openAPIV3Schema: {{type: object, x-kubernetes-preserve-unknown-fields: \
+             true}}}}}}]}}}}"
         )
     };
     let ours = format!("ours{id}.example");
@@ -142,7 +152,8 @@ async fn adapter_that_is_down_at_undeploy_holds_back_what_its_component_needs() 
     up_and_down(&request).await;
 }
 
-/// S22, D21: a dry run asks the clusters and never calls the adapter, whose address need not even be usable.
+/// S22, D21: a dry run asks the clusters and never calls the adapter, whose address need not even
+/// be usable.
 #[tokio::test]
 async fn dry_run_asks_the_clusters_and_never_the_adapter() {
     let pair = Pair::shared().await;
@@ -164,18 +175,26 @@ async fn dry_run_asks_the_clusters_and_never_the_adapter() {
         let outcome = run(request).await;
         for cluster in ["east", "west"] {
             assert_eq!(outcome.target("routes", cluster).unwrap().outcome(), Outcome::Succeeded);
-            assert_eq!(outcome.target("wrong", cluster).unwrap().error.as_ref().unwrap().reason, "INVALID");
+            assert_eq!(
+                outcome.target("wrong", cluster).unwrap().error.as_ref().unwrap().reason,
+                "INVALID"
+            );
             assert_ne!(outcome.target("the-mesh", cluster).unwrap().outcome(), Outcome::Succeeded);
         }
     }
     for cluster in [pair.world.east(), pair.world.west()] {
         assert!(get(cluster, &namespace, "routes").await.is_none());
-        assert!(writes(cluster, &namespace, &["patch", "create"]).iter().all(|(_, by_adapter)| !by_adapter));
+        assert!(
+            writes(cluster, &namespace, &["patch", "create"])
+                .iter()
+                .all(|(_, by_adapter)| !by_adapter)
+        );
     }
     assert_eq!(adapter.entries(), [], "not so much as a connection");
 }
 
-/// Case 306: an adapter writes the whole object, whoever owns its fields, and may add what the cluster does not have.
+/// Case 306: an adapter writes the whole object, whoever owns its fields, and may add what the
+/// cluster does not have.
 #[tokio::test]
 async fn dry_run_for_an_adapter_does_not_predict_what_only_a_patch_comes_to() {
     let world = Pair::shared().await.world;
@@ -189,12 +208,23 @@ async fn dry_run_for_an_adapter_does_not_predict_what_only_a_patch_comes_to() {
     let request = PlanRequest { dry_run: true, ..deploy(&design, of(&adapter)) };
     let up = run(request.clone()).await;
     let routes = up.target("routes", "east").unwrap();
-    assert_eq!((routes.outcome(), routes.change()), (Outcome::Succeeded, Change::Configured), "{routes:#?}");
-    assert_eq!(get(world.east(), &namespace, "routes").await.unwrap().data.unwrap()["colour"], "red");
+    assert_eq!(
+        (routes.outcome(), routes.change()),
+        (Outcome::Succeeded, Change::Configured),
+        "{routes:#?}"
+    );
+    assert_eq!(
+        get(world.east(), &namespace, "routes").await.unwrap().data.unwrap()["colour"],
+        "red"
+    );
     let cannot_tell = |outcome: &client::Outcome, component: &str, reason: &str| {
         let target = outcome.target(component, "east").unwrap();
         let error = target.error.as_ref().unwrap_or_else(|| panic!("{target:#?}"));
-        assert_eq!((target.outcome(), error.reason.as_str()), (Outcome::Indeterminate, reason), "{error:?}");
+        assert_eq!(
+            (target.outcome(), error.reason.as_str()),
+            (Outcome::Indeterminate, reason),
+            "{error:?}"
+        );
         assert!(error.message.contains("its adapter may take care of that"), "{error:?}");
     };
     cannot_tell(&up, "elsewhere", "NAMESPACE_NOT_FOUND");
@@ -205,9 +235,17 @@ async fn dry_run_for_an_adapter_does_not_predict_what_only_a_patch_comes_to() {
     // An object of another design is off limits for an adapter as for the executor.
     let other = Design::new().config_map("theirs", &namespace, &[]);
     assert_eq!(run(client::deploy(other.text(), &["east"])).await.verdict(), Verdict::Succeeded);
-    let design = Design::new().mesh("theirs", CONFIG_MAP, &[], &config_map(&namespace).replace("blue", "green"));
+    let design = Design::new().mesh(
+        "theirs",
+        CONFIG_MAP,
+        &[],
+        &config_map(&namespace).replace("blue", "green"),
+    );
     let refused = run(PlanRequest { dry_run: true, ..deploy(&design, of(&adapter)) }).await;
-    assert_eq!(refused.target("theirs", "east").unwrap().error.as_ref().unwrap().reason, "OWNED_BY_DESIGN");
+    assert_eq!(
+        refused.target("theirs", "east").unwrap().error.as_ref().unwrap().reason,
+        "OWNED_BY_DESIGN"
+    );
 }
 
 /// S24: the adapter's span is a child of ours.
@@ -215,7 +253,8 @@ async fn dry_run_for_an_adapter_does_not_predict_what_only_a_patch_comes_to() {
 async fn adapters_own_span_hangs_below_the_call_in_the_trace() {
     let pair = Pair::shared().await;
     let namespace = namespace("traced").await;
-    let adapter = Adapter::prepare().traced(&pair.world.collector().otlp_url()).start().await.unwrap();
+    let adapter =
+        Adapter::prepare().traced(&pair.world.collector().otlp_url()).start().await.unwrap();
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
     let parent = TraceParent::random();
     let client = pair.client().await.traced(parent.clone());
@@ -223,7 +262,8 @@ async fn adapters_own_span_hangs_below_the_call_in_the_trace() {
     let outcome = client.run(request.clone(), vec![]).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     let name = "meshes.MeshService/Provision";
-    let complete = |trace: &Trace| trace.named(name).count() == 2 && trace.named("run").count() == 1;
+    let complete =
+        |trace: &Trace| trace.named(name).count() == 2 && trace.named("run").count() == 1;
     let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let ours = trace.named(name).find(|span| span.service != "adapter").unwrap();
     let theirs = trace.named(name).find(|span| span.service == "adapter").unwrap();
@@ -254,10 +294,19 @@ async fn same_design_takes_the_path_that_the_registry_gives_it() {
 #[tokio::test]
 async fn one_object_on_both_paths_is_refused() {
     let pair = Pair::shared().await;
-    let design = Design::new().config_map("twin", "default", &[]).mesh("twin", CONFIG_MAP, &[], &config_map("default"));
-    let request = deploy(&design, adapter::registry_at("127.0.0.1", 10_000.0, AdapterProtocol::Auto));
+    let design = Design::new().config_map("twin", "default", &[]).mesh(
+        "twin",
+        CONFIG_MAP,
+        &[],
+        &config_map("default"),
+    );
+    let request =
+        deploy(&design, adapter::registry_at("127.0.0.1", 10_000.0, AdapterProtocol::Auto));
     let status = pair.client().await.plan(request).await.unwrap_err();
     let details = tonic_types::StatusExt::get_error_details(&status);
     let violations = &details.bad_request().unwrap().field_violations;
-    assert!(violations.iter().any(|violation| violation.description.contains("twin")), "{violations:#?}");
+    assert!(
+        violations.iter().any(|violation| violation.description.contains("twin")),
+        "{violations:#?}"
+    );
 }

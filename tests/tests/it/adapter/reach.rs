@@ -1,11 +1,14 @@
-//! Adapters that are unusable, unreachable, silent, or gone between two calls (S15, S17, cases 120 to 125).
+//! Adapters that are unusable, unreachable, silent, or gone between two calls (S15, S17, cases 120
+//! to 125).
 
 use std::{
     net::TcpListener,
     time::{Duration, Instant},
 };
 
-use switchyard_proto::v1::{AdapterProtocol, CancelledBy, Outcome, PlanRequest, TargetResult, Verdict, plan_step};
+use switchyard_proto::v1::{
+    AdapterProtocol, CancelledBy, Outcome, PlanRequest, TargetResult, Verdict, plan_step,
+};
 use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, Client, TraceParent},
@@ -19,20 +22,28 @@ use tokio::{
 };
 use tonic::Code;
 
-use super::{CONFIG_MAP, ThroughAdapter, config_map, deploy, failure, namespace, of, run, up_and_down, within};
+use super::{
+    CONFIG_MAP, ThroughAdapter, config_map, deploy, failure, namespace, of, run, up_and_down,
+    within,
+};
 use crate::{
     design::Design,
     pair::Pair,
     world::{LIMIT, RUNS_OUT, RUNS_OUT_MS},
 };
 
-/// S15, cases 122 and 123: many components of an unreachable adapter fail at once, and the run goes on.
+/// S15, cases 122 and 123: many components of an unreachable adapter fail at once, and the run goes
+/// on.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn components_of_an_adapter_that_is_not_there_fail_with_its_address_and_the_run_goes_on() {
     let namespace = namespace("not-there").await;
     let address = adapter::free_address().unwrap();
-    let mut design = Design::new().config_map("direct", &namespace, &[]).config_map("behind", &namespace, &["m0"]);
+    let mut design = Design::new().config_map("direct", &namespace, &[]).config_map(
+        "behind",
+        &namespace,
+        &["m0"],
+    );
     for number in 0..50 {
         design = design.mesh(&format!("m{number}"), CONFIG_MAP, &[], &config_map(&namespace));
     }
@@ -48,7 +59,10 @@ async fn components_of_an_adapter_that_is_not_there_fail_with_its_address_and_th
     for number in 0..50 {
         let (reason, message) = failure(&outcome, &format!("m{number}"));
         assert_eq!(reason, "ADAPTER_UNREACHABLE");
-        assert!(super::by_adapter(&outcome, &format!("m{number}")).attempts <= 1, "it is not waited for");
+        assert!(
+            super::by_adapter(&outcome, &format!("m{number}")).attempts <= 1,
+            "it is not waited for"
+        );
         assert!(message.contains(&address.to_string()) && message.contains("refused"), "{message}");
     }
     up_and_down(&request).await;
@@ -58,8 +72,11 @@ async fn components_of_an_adapter_that_is_not_there_fail_with_its_address_and_th
 #[tokio::test]
 async fn host_that_does_not_exist_fails_its_component_alone() {
     let namespace = namespace("no-host").await;
-    let design =
-        Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace)).config_map("direct", &namespace, &[]);
+    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace)).config_map(
+        "direct",
+        &namespace,
+        &[],
+    );
     let registry = adapter::registry_at("does-not-exist.invalid", 10_000.0, AdapterProtocol::Auto);
     let request = deploy(&design, registry);
     let outcome = run(request.clone()).await;
@@ -80,7 +97,9 @@ async fn black_holed_address_fails_at_the_bound_of_the_dial() {
     let listener = socket.listen(1).unwrap();
     let address = listener.local_addr().unwrap();
     let mut queue = Vec::new();
-    while let Ok(Ok(stream)) = tokio::time::timeout(Duration::from_millis(500), TcpStream::connect(address)).await {
+    while let Ok(Ok(stream)) =
+        tokio::time::timeout(Duration::from_millis(500), TcpStream::connect(address)).await
+    {
         queue.push(stream);
     }
     let design = Design::new().mesh("one", CONFIG_MAP, &[], &config_map(&namespace)).mesh(
@@ -98,12 +117,16 @@ async fn black_holed_address_fails_at_the_bound_of_the_dial() {
     for component in ["one", "two"] {
         let (reason, message) = failure(&outcome, component);
         assert_eq!(reason, "ADAPTER_UNREACHABLE");
-        assert!(message.contains(&address.to_string()) && message.contains("no answer"), "{message}");
+        assert!(
+            message.contains(&address.to_string()) && message.contains("no answer"),
+            "{message}"
+        );
     }
     up_and_down(&request).await;
 }
 
-/// Case 125: an adapter that accepts a connection and never answers fails at the step's timeout, and may have acted.
+/// Case 125: an adapter that accepts a connection and never answers fails at the step's timeout,
+/// and may have acted.
 #[tokio::test]
 async fn peer_that_accepts_and_stays_silent_ends_with_the_steps_time() {
     let namespace = namespace("silent").await;
@@ -112,7 +135,9 @@ async fn peer_that_accepts_and_stays_silent_ends_with_the_steps_time() {
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
     let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
     // Without the step's timeout it would take ten minutes.
-    let outcome = tokio::time::timeout(LIMIT, run(within(request.clone(), RUNS_OUT))).await.expect("the run ends");
+    let outcome = tokio::time::timeout(LIMIT, run(within(request.clone(), RUNS_OUT)))
+        .await
+        .expect("the run ends");
     assert_ne!(outcome.outcomes()["routes"], Outcome::Succeeded);
     let (_, message) = failure(&outcome, "routes");
     assert!(message.contains(&address.to_string()), "{message}");
@@ -135,9 +160,11 @@ async fn adapter_that_hangs_is_told_the_deadline_and_that_we_left() {
     up_and_down(&request).await;
 }
 
-/// Case 120: a channel to a restarted peer serves the next call; if the peer is gone, nothing was sent.
+/// Case 120: a channel to a restarted peer serves the next call; if the peer is gone, nothing was
+/// sent.
 #[tokio::test]
-async fn adapter_that_restarts_between_two_calls_is_not_noticed_and_one_that_is_gone_is_unreachable() {
+async fn adapter_that_restarts_between_two_calls_is_not_noticed_and_one_that_is_gone_is_unreachable()
+ {
     let namespace = namespace("restart").await;
     let adapter = super::adapter(&[]).await;
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
@@ -224,7 +251,9 @@ async fn adapter_that_cannot_be_reached_is_in_the_trace_and_in_the_log() {
     let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
     let outcome = client.run(request.clone(), vec![]).await.unwrap();
     assert_eq!(outcome.outcomes()["routes"], Outcome::Failed);
-    let complete = |trace: &Trace| trace.named("run").count() == 1 && trace.named("connect to adapter").count() == 1;
+    let complete = |trace: &Trace| {
+        trace.named("run").count() == 1 && trace.named("connect to adapter").count() == 1
+    };
     let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let span = trace.named("connect to adapter").next().unwrap();
     assert_eq!(span.attribute("server.address"), Some("127.0.0.1"));
@@ -256,7 +285,9 @@ async fn ipv6_literal_is_an_address() {
 async fn address_that_is_not_usable_is_refused_at_planning_and_only_a_warning_in_a_dry_run() {
     let pair = Pair::shared().await;
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map("default"));
-    for (host, port) in [("", 10_000.0), ("mesh", 0.0), ("mesh", 70_000.0), ("me sh", 1.0), ("http://x", 1.0)] {
+    for (host, port) in
+        [("", 10_000.0), ("mesh", 0.0), ("mesh", 70_000.0), ("me sh", 1.0), ("http://x", 1.0)]
+    {
         let mut request = deploy(&design, adapter::registry_at(host, port, AdapterProtocol::Auto));
         let status = pair.client().await.plan(request.clone()).await.unwrap_err();
         assert_eq!(status.code(), Code::FailedPrecondition, "{host}:{port}");
@@ -275,10 +306,17 @@ async fn address_that_is_not_usable_is_refused_at_planning_and_only_a_warning_in
 async fn plan_with_an_address_that_is_not_usable_touches_no_cluster() {
     let pair = Pair::shared().await;
     let name = format!("untouched-{}", uuid::Uuid::new_v4().simple());
-    let design =
-        Design::new().config_map(&name, "default", &[]).mesh("routes", CONFIG_MAP, &[], &config_map("default"));
+    let design = Design::new().config_map(&name, "default", &[]).mesh(
+        "routes",
+        CONFIG_MAP,
+        &[],
+        &config_map("default"),
+    );
     let client = pair.client().await;
-    let plan = client.plan(deploy(&design, adapter::registry_at("mesh", 1.0, AdapterProtocol::Auto))).await.unwrap();
+    let plan = client
+        .plan(deploy(&design, adapter::registry_at("mesh", 1.0, AdapterProtocol::Auto)))
+        .await
+        .unwrap();
     for (host, port) in [("", 1), ("mesh", 0), ("mesh", 70_000), ("me sh", 1), ("http://x", 1)] {
         let mut plan = plan.clone();
         for step in &mut plan.steps {
@@ -300,8 +338,8 @@ async fn plan_with_an_address_that_is_not_usable_touches_no_cluster() {
     assert!(!events.iter().any(|event| event.uri.contains(&name)));
 }
 
-/// Case 238: callers choose the adapter's address, so the executor's own credentials go only to adapters that the installation
-/// names.
+/// Case 238: callers choose the adapter's address, so the executor's own credentials go only to
+/// adapters that the installation names.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation_does_not_name() {
@@ -312,16 +350,26 @@ async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation
     let folder = Folder::new("not-allowed").unwrap();
     let own = pair.world.control_plane().kubeconfig().to_string();
     let own = folder.write("kubeconfig.yaml", &own).unwrap();
-    let other = format!("--adapter-allow=localhost:*,127.0.0.1:{}", if address.port() == 1 { 2 } else { 1 });
+    let other = format!(
+        "--adapter-allow=localhost:*,127.0.0.1:{}",
+        if address.port() == 1 { 2 } else { 1 }
+    );
     for flags in [vec![], vec![other]] {
         let name = format!("untouched-{}", uuid::Uuid::new_v4().simple());
-        let design =
-            Design::new().config_map(&name, "default", &[]).mesh("routes", CONFIG_MAP, &[], &config_map("default"));
+        let design = Design::new().config_map(&name, "default", &[]).mesh(
+            "routes",
+            CONFIG_MAP,
+            &[],
+            &config_map("default"),
+        );
         let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
         let executor = Program::Executor.prepare().arg("--kubeconfig").arg(&own);
-        let executor = flags.iter().fold(executor, |executor, flag| executor.arg(flag)).start().await.unwrap();
+        let executor =
+            flags.iter().fold(executor, |executor, flag| executor.arg(flag)).start().await.unwrap();
         let client = Client::connect(&pair.planner.url(), &executor.url()).await.unwrap();
-        for access in [vec![], vec![client::context("west", "east"), client::context("east", "west")]] {
+        for access in
+            [vec![], vec![client::context("west", "east"), client::context("east", "west")]]
+        {
             let plan = client.plan(request.clone()).await.unwrap();
             let status = client.execute(plan, access).await.unwrap().finish().await.unwrap_err();
             assert_eq!(status.code(), Code::FailedPrecondition, "{status:?}");
@@ -333,17 +381,24 @@ async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation
                 assert!(violation.description.contains(word), "{violation:?}");
             }
         }
-        let dry_run = client.run(PlanRequest { dry_run: true, ..request.clone() }, vec![]).await.unwrap();
+        let dry_run =
+            client.run(PlanRequest { dry_run: true, ..request.clone() }, vec![]).await.unwrap();
         let targets = &dry_run.result("routes").unwrap().targets;
-        let warned =
-            |target: &TargetResult| target.warnings.iter().any(|warning| warning.contains("the run would be refused"));
+        let warned = |target: &TargetResult| {
+            target.warnings.iter().any(|warning| warning.contains("the run would be refused"))
+        };
         assert!(targets.len() == 2 && targets.iter().all(warned), "{targets:#?}");
         assert!(listener.accept().is_err(), "nobody dialled");
         let events = pair.world.east().audit().unwrap();
         let asked = events.iter().filter(|event| event.uri.contains(&name) && event.is_write());
-        assert!(asked.clone().count() > 0 && asked.clone().all(|event| event.uri.contains("dryRun=All")));
+        assert!(
+            asked.clone().count() > 0
+                && asked.clone().all(|event| event.uri.contains("dryRun=All"))
+        );
         // Credentials from the caller go wherever the caller wants.
-        let sent = |cluster: &Cluster| client::kubeconfig(cluster.name(), cluster.kubeconfig_admin().to_string());
+        let sent = |cluster: &Cluster| {
+            client::kubeconfig(cluster.name(), cluster.kubeconfig_admin().to_string())
+        };
         let sent = vec![sent(pair.world.east()), sent(pair.world.west())];
         client.run(within(request.clone(), RUNS_OUT), sent).await.unwrap();
         assert!(listener.accept().is_ok(), "the adapter was dialled");
@@ -352,16 +407,22 @@ async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation
     }
 }
 
-/// Case 263: an executor that shuts down during an adapter's work reports that work as indeterminate, and the rest as not
-/// started.
+/// Case 263: an executor that shuts down during an adapter's work reports that work as
+/// indeterminate, and the rest as not started.
 #[tokio::test]
 async fn executor_that_goes_down_during_a_call_says_so() {
     let pair = Pair::shared().await;
     let namespace = namespace("going-down").await;
     let adapter = super::adapter(&["--slow=1h"]).await;
     let files = Folder::new("going-down").unwrap();
-    let kubeconfig = files.write("kubeconfig", &pair.world.control_plane().kubeconfig().to_string()).unwrap();
-    let executor = Program::Executor.prepare().arg("--kubeconfig").arg(kubeconfig).arg("--grace-period").arg("12s");
+    let kubeconfig =
+        files.write("kubeconfig", &pair.world.control_plane().kubeconfig().to_string()).unwrap();
+    let executor = Program::Executor
+        .prepare()
+        .arg("--kubeconfig")
+        .arg(kubeconfig)
+        .arg("--grace-period")
+        .arg("12s");
     let executor = executor.arg("--adapter-allow").arg(adapter.address().to_string());
     let mut executor = executor.start().await.unwrap();
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace)).config_map(
@@ -381,7 +442,10 @@ async fn executor_that_goes_down_during_a_call_says_so() {
     assert_eq!(outcome.outcomes()["routes"], Outcome::Indeterminate, "{:#?}", outcome.summary);
     assert_eq!(outcome.outcomes()["behind"], Outcome::Cancelled);
     let (reason, message) = failure(&outcome, "routes");
-    assert!(reason == "ADAPTER_TIMEOUT" && message.contains(&adapter.address().to_string()), "{message}");
+    assert!(
+        reason == "ADAPTER_TIMEOUT" && message.contains(&adapter.address().to_string()),
+        "{message}"
+    );
     assert_eq!(outcome.summary.cancelled_by(), CancelledBy::Shutdown);
     let row = outcome.summary.rows.iter().find(|row| row.component == "routes").unwrap();
     assert!(row.fulfilled_by.is_empty(), "{row:?}");
@@ -389,9 +453,12 @@ async fn executor_that_goes_down_during_a_call_says_so() {
     up_and_down(&request).await;
 }
 
-/// Returns the number of failed dials of an address in the executor's log, once that has the end of the run.
+/// Returns the number of failed dials of an address in the executor's log, once that has the end of
+/// the run.
 async fn failed_dials(outcome: &client::Outcome, address: std::net::SocketAddr) -> u64 {
     let log = Pair::shared().await.log_with("run ended", &outcome.summary.run_id).await;
-    let reported = |line: &&str| line.contains("adapter cannot be reached") && line.contains(&address.to_string());
+    let reported = |line: &&str| {
+        line.contains("adapter cannot be reached") && line.contains(&address.to_string())
+    };
     log.lines().filter(reported).count() as u64
 }

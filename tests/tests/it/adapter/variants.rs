@@ -1,10 +1,14 @@
-//! A component of an adapter that differs between clusters is one step, with a call for each variant.
+//! A component of an adapter that differs between clusters is one step, with a call for each
+//! variant.
 
 use serde_json::json;
-use switchyard_proto::v1::{self, Change, DeploymentState, PlanRequest, Verdict, fleet_input::Source};
+use switchyard_proto::v1::{
+    self, Change, DeploymentState, PlanRequest, Verdict, fleet_input::Source,
+};
 
 use super::{
-    CONFIG_MAP, ThroughAdapter as _, adapter, by_adapter, config_map, deploy, get, namespace, of, run, seen, undeploy,
+    CONFIG_MAP, ThroughAdapter as _, adapter, by_adapter, config_map, deploy, get, namespace, of,
+    run, seen, undeploy,
 };
 use crate::{design::Design, pair::Pair};
 
@@ -12,9 +16,16 @@ use crate::{design::Design, pair::Pair};
 fn with_override(request: PlanRequest, cluster: &str, data: &serde_json::Value) -> PlanRequest {
     let fleet = json!({
         "clusters": [{"name": cluster, "labels": {"differs": "yes"}}, {"name": "*"}],
-        "overrides": [{"select": "differs", "patches": [{"target": "ConfigMap/one", "merge": {"data": data}}]}],
+        "overrides": [{
+            "select": "differs",
+            "patches": [{"target": "ConfigMap/one", "merge": {"data": data}}],
+        }],
     });
-    let file = v1::File { name: "fleet.json".into(), content: fleet.to_string().into(), ..Default::default() };
+    let file = v1::File {
+        name: "fleet.json".into(),
+        content: fleet.to_string().into(),
+        ..Default::default()
+    };
     let fleet = Some(v1::FleetInput { source: Some(Source::File(file)), values_applied: false });
     PlanRequest { fleet, one_plan: true, ..request }
 }
@@ -29,15 +40,22 @@ async fn each_call_has_the_declaration_and_the_kubeconfig_of_its_own_clusters() 
 
     let up = run(request.clone()).await;
 
-    assert_eq!((up.verdict(), by_adapter(&up, "one").change()), (Verdict::Succeeded, Change::Created));
+    assert_eq!(
+        (up.verdict(), by_adapter(&up, "one").change()),
+        (Verdict::Succeeded, Change::Created)
+    );
     assert_eq!(adapter.calls().iter().map(|call| call.kubeconfigs).collect::<Vec<_>>(), [1, 1]);
     for (cluster, colour) in [(world.east(), "blue"), (world.west(), "red")] {
         assert_eq!(get(cluster, &namespace, "one").await.unwrap().data.unwrap()["colour"], colour);
     }
     let down = run(undeploy(&request)).await;
-    assert_eq!((down.verdict(), by_adapter(&down, "one").change()), (Verdict::Succeeded, Change::Removed));
+    assert_eq!(
+        (down.verdict(), by_adapter(&down, "one").change()),
+        (Verdict::Succeeded, Change::Removed)
+    );
     assert!(
-        get(world.east(), &namespace, "one").await.is_none() && get(world.west(), &namespace, "one").await.is_none()
+        get(world.east(), &namespace, "one").await.is_none()
+            && get(world.west(), &namespace, "one").await.is_none()
     );
 }
 
@@ -52,12 +70,22 @@ async fn failed_call_withholds_the_dependents_and_each_cluster_has_its_own_resul
         let design = Design::new().mesh("one", CONFIG_MAP, &[], &config_map(&namespace));
         let design = design.config_map("after", &namespace, &["one"]);
 
-        let outcome = run(with_override(deploy(&design, of(&adapter)), refusing, &json!({"no such key!": "x"}))).await;
+        let outcome = run(with_override(
+            deploy(&design, of(&adapter)),
+            refusing,
+            &json!({"no such key!": "x"}),
+        ))
+        .await;
 
         let result = outcome.result("one").unwrap();
-        assert_eq!(seen(result).values().map(|target| target.outcome()).collect::<Vec<_>>(), outcomes, "{result:#?}");
+        assert_eq!(
+            seen(result).values().map(|target| target.outcome()).collect::<Vec<_>>(),
+            outcomes,
+            "{result:#?}"
+        );
         assert_eq!(outcome.result("after").unwrap().outcome(), v1::Outcome::Withheld);
-        let other = outcome.summary.clusters.iter().find(|cluster| cluster.cluster != refusing).unwrap();
+        let other =
+            outcome.summary.clusters.iter().find(|cluster| cluster.cluster != refusing).unwrap();
         assert_eq!(other.state(), state_of_other);
     }
 }

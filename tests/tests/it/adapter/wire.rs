@@ -14,13 +14,19 @@ use switchyard_tests::{
 };
 
 use super::{
-    CONFIG_MAP, POLICY, ThroughAdapter, config_map, deploy, failure, namespace, of, policy, run, undeploy, up_and_down,
+    CONFIG_MAP, POLICY, ThroughAdapter, config_map, deploy, failure, namespace, of, policy, run,
+    undeploy, up_and_down,
 };
 use crate::{design::Design, pair::Pair, world::LIMIT};
 
 /// Returns the methods of the calls that reached an adapter, including unknown ones.
 fn methods(adapter: &Adapter) -> Vec<String> {
-    adapter.entries().into_iter().filter(|entry| entry.event == "call").map(|entry| entry.method).collect()
+    adapter
+        .entries()
+        .into_iter()
+        .filter(|entry| entry.event == "call")
+        .map(|entry| entry.method)
+        .collect()
 }
 
 /// Facts 5.2, 5.3: AUTO detects the adapter's protocol, and remembers it.
@@ -39,20 +45,34 @@ async fn adapter_that_knows_only_process_oam_is_asked_for_provision_once() {
     let up = run(request.clone()).await;
     assert_eq!(up.verdict(), Verdict::Succeeded, "{:#?}", up.summary);
     let object: NetworkPolicy =
-        Api::namespaced(pair.world.west().client().await.unwrap(), &namespace).get("second").await.unwrap();
-    assert_eq!(object.spec.unwrap().policy_types.unwrap(), ["Egress"], "the spec is not nested in itself");
+        Api::namespaced(pair.world.west().client().await.unwrap(), &namespace)
+            .get("second")
+            .await
+            .unwrap();
+    assert_eq!(
+        object.spec.unwrap().policy_types.unwrap(),
+        ["Egress"],
+        "the spec is not nested in itself"
+    );
     let annotations = object.metadata.annotations.unwrap();
-    for key in
-        ["design.meshmodel.io.k8s.Kind", "pattern.meshery.io.k8s.k8sKind", "pattern.meshery.io.mesh.workload.k8sKind"]
-    {
+    for key in [
+        "design.meshmodel.io.k8s.Kind",
+        "pattern.meshery.io.k8s.k8sKind",
+        "pattern.meshery.io.mesh.workload.k8sKind",
+    ] {
         assert_eq!(annotations[key], "NetworkPolicy");
     }
     let down = run(undeploy(&request)).await;
     assert_eq!(down.verdict(), Verdict::Succeeded, "{:#?}", down.summary);
-    assert_eq!(methods(&adapter), ["Provision", "ProcessOAM", "ProcessOAM", "ProcessOAM", "ProcessOAM"]);
+    assert_eq!(
+        methods(&adapter),
+        ["Provision", "ProcessOAM", "ProcessOAM", "ProcessOAM", "ProcessOAM"]
+    );
     let calls = adapter.calls();
-    let reported: Vec<_> = calls.iter().map(|call| (call.names.join(","), call.delete_op)).collect();
-    let reported: Vec<_> = reported.iter().map(|(name, deletes)| (name.as_str(), *deletes)).collect();
+    let reported: Vec<_> =
+        calls.iter().map(|call| (call.names.join(","), call.delete_op)).collect();
+    let reported: Vec<_> =
+        reported.iter().map(|(name, deletes)| (name.as_str(), *deletes)).collect();
     assert_eq!(reported, [("first", false), ("second", false), ("second", true), ("first", true)]);
     up_and_down(&request).await;
 }
@@ -64,25 +84,36 @@ async fn protocol_of_the_registry_is_the_only_one() {
     let both = super::adapter(&[]).await;
     let old = super::adapter(&["--only-process-oam"]).await;
     let design = Design::new().mesh("routes", POLICY, &[], &policy(&namespace));
-    let through = |adapter: &Adapter, protocol| deploy(&design, adapter::registry(adapter.address(), protocol));
-    assert_eq!(run(through(&both, AdapterProtocol::ProcessOam)).await.verdict(), Verdict::Succeeded);
+    let through = |adapter: &Adapter, protocol| {
+        deploy(&design, adapter::registry(adapter.address(), protocol))
+    };
+    assert_eq!(
+        run(through(&both, AdapterProtocol::ProcessOam)).await.verdict(),
+        Verdict::Succeeded
+    );
     assert_eq!(methods(&both), ["ProcessOAM"]);
     let outcome = run(through(&old, AdapterProtocol::Provision)).await;
     assert_eq!(outcome.outcomes()["routes"], Outcome::Failed);
     let (_, message) = failure(&outcome, "routes");
-    assert!(message.contains("does not support provisioning: it does not implement Provision"), "{message}");
+    assert!(
+        message.contains("does not support provisioning: it does not implement Provision"),
+        "{message}"
+    );
     assert_eq!(methods(&old), ["Provision"]);
     up_and_down(&through(&both, AdapterProtocol::Auto)).await;
 }
 
-/// D27: two runs at once never cause two calls at once, and the requests contain what adapters can process.
+/// D27: two runs at once never cause two calls at once, and the requests contain what adapters can
+/// process.
 #[tokio::test]
 async fn calls_to_one_address_never_overlap() {
     let namespace = namespace("overlap").await;
     let adapter = super::adapter(&["--crash-on-two", "--slow=50ms"]).await;
     let design = |run: &str| {
         let names = (0..5).map(|number| format!("{run}-{number}"));
-        names.fold(Design::new(), |design, name| design.mesh(&name, CONFIG_MAP, &[], &config_map(&namespace)))
+        names.fold(Design::new(), |design, name| {
+            design.mesh(&name, CONFIG_MAP, &[], &config_map(&namespace))
+        })
     };
     let one = design("one");
     let two = design("two");
@@ -94,26 +125,34 @@ async fn calls_to_one_address_never_overlap() {
     let calls = adapter.calls();
     assert_eq!(calls.len(), 10);
     for call in calls {
-        assert_eq!((call.running, call.kubeconfigs, call.username.as_str()), (1, 2, "switchyard"), "{call:#?}");
+        assert_eq!(
+            (call.running, call.kubeconfigs, call.username.as_str()),
+            (1, 2, "switchyard"),
+            "{call:#?}"
+        );
         assert_eq!(call.compression, "");
         // Slightly less than the ten minutes that a mesh may take.
         assert!(call.deadline.is_some_and(|left| (500_000..600_000).contains(&left)), "{call:#?}");
-        assert!(call.servers.iter().all(|servers| servers.len() == 1), "one cluster a kubeconfig, nothing else");
+        assert!(
+            call.servers.iter().all(|servers| servers.len() == 1),
+            "one cluster a kubeconfig, nothing else"
+        );
     }
     let connections = adapter.entries().iter().filter(|entry| entry.event == "connection").count();
     assert_eq!(connections, 1, "one channel an address");
     tokio::join!(up_and_down(&requests[0]), up_and_down(&requests[1]));
 }
 
-/// Case 268: after a call without an answer in time, the adapter is given some rest. The next call is made anyway, and its result
-/// mentions the earlier one.
+/// Case 268: after a call without an answer in time, the adapter is given some rest. The next call
+/// is made anyway, and its result mentions the earlier one.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn call_after_one_that_timed_out_comes_later_and_says_so() {
     let namespace = namespace("rests").await;
     let adapter = super::adapter(&["--slow=8s"]).await;
-    let requests = ["first", "second", "third"]
-        .map(|name| deploy(&Design::new().mesh(name, CONFIG_MAP, &[], &config_map(&namespace)), of(&adapter)));
+    let requests = ["first", "second", "third"].map(|name| {
+        deploy(&Design::new().mesh(name, CONFIG_MAP, &[], &config_map(&namespace)), of(&adapter))
+    });
     let [first, second, third] = requests.clone();
     let first = run(super::within(first, 7)).await;
     assert_eq!(first.outcomes()["first"], Outcome::Indeterminate, "{:#?}", first.summary);
@@ -159,18 +198,23 @@ async fn request_that_is_too_large_fails_and_is_not_sent() {
 async fn adapter_without_room_is_asked_again() {
     let namespace = namespace("busy").await;
     let adapter = super::adapter(&["--busy=1", "--slow=10s"]).await;
-    let channel = tonic::transport::Endpoint::from_shared(format!("http://{}", adapter.address())).unwrap();
+    let channel =
+        tonic::transport::Endpoint::from_shared(format!("http://{}", adapter.address())).unwrap();
     let mut other = MeshServiceClient::new(channel.connect().await.unwrap());
     let occupied = tokio::spawn(async move { other.provision(ProvisionRequest::default()).await });
     adapter.wait_for(LIMIT, |entry| entry.event == "call").await.unwrap();
-    let design =
-        Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace)).config_map("direct", &namespace, &[]);
+    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace)).config_map(
+        "direct",
+        &namespace,
+        &[],
+    );
     let request = deploy(&design, of(&adapter));
     let outcome = run(request.clone()).await;
     occupied.await.unwrap().unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(outcome.results[0].component.as_ref().unwrap().name, "direct");
-    let refused = adapter.entries().iter().filter(|entry| entry.code == "ResourceExhausted").count();
+    let refused =
+        adapter.entries().iter().filter(|entry| entry.code == "ResourceExhausted").count();
     assert!(refused >= 1);
     up_and_down(&request).await;
 }
@@ -211,7 +255,9 @@ async fn credentials_that_an_adapter_quotes_are_in_no_result_span_or_log_line() 
     let spans = pair.world.collector().trace_text(parent.trace_id()).await.unwrap();
     let events = format!("{:?}", outcome.events);
     let log = pair.executor.log();
-    for (where_to, text) in [("result", &events), ("trace", &spans), ("log", &log), ("call log", &adapter.call_log())] {
+    for (where_to, text) in
+        [("result", &events), ("trace", &spans), ("log", &log), ("call log", &adapter.call_log())]
+    {
         for secret in [Sandbox::OPERATOR_TOKEN, &key[..40]] {
             assert!(!text.contains(secret), "{secret} is in the {where_to}");
         }
@@ -234,22 +280,30 @@ async fn adapter_is_spoken_to_over_mutual_tls_when_the_executor_is_told_so() {
     let ca = write("ca", authority.certificate());
     let cert = write("cert", &server.certificate);
     let key = write("key", &server.key);
-    let adapter =
-        super::adapter(&[&format!("--tls-cert={cert}"), &format!("--tls-key={key}"), &format!("--tls-client-ca={ca}")])
-            .await;
+    let adapter = super::adapter(&[
+        &format!("--tls-cert={cert}"),
+        &format!("--tls-key={key}"),
+        &format!("--tls-client-ca={ca}"),
+    ])
+    .await;
     let kubeconfig = write("kubeconfig", &pair.world.control_plane().kubeconfig().to_string());
     let executor = Program::Executor.prepare().arg("--kubeconfig").arg(kubeconfig);
     let executor = executor.arg("--adapter-allow=127.0.0.1:*").arg("--adapter-ca").arg(ca);
     let anonymous = executor.clone().start().await.unwrap();
     let executor = executor.arg("--adapter-cert").arg(write("own-cert", &own.certificate));
-    let executor = executor.arg("--adapter-key").arg(write("own-key", &own.key)).start().await.unwrap();
+    let executor =
+        executor.arg("--adapter-key").arg(write("own-key", &own.key)).start().await.unwrap();
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
     let request = deploy(&design, of(&adapter));
     for refused in [&anonymous, &pair.executor] {
         let client = Client::connect(&pair.planner.url(), &refused.url()).await.unwrap();
         let outcome = client.run(request.clone(), vec![]).await.unwrap();
         assert_ne!(outcome.outcomes()["routes"], Outcome::Succeeded);
-        assert!(failure(&outcome, "routes").1.contains(&adapter.address().to_string()), "{:#?}", outcome.summary);
+        assert!(
+            failure(&outcome, "routes").1.contains(&adapter.address().to_string()),
+            "{:#?}",
+            outcome.summary
+        );
     }
     assert_eq!(methods(&adapter), Vec::<String>::new());
     let client = Client::connect(&pair.planner.url(), &executor.url()).await.unwrap();

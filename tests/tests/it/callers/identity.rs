@@ -48,7 +48,10 @@ async fn bad_tokens_are_refused_before_the_body_is_sent() {
         ("for the API server", bearer(stage.tenants.token(&tenant, &[]).await.unwrap())),
         ("without an audience", bearer(Sandbox::OPERATOR_TOKEN.to_owned())),
     ];
-    let services = [(Program::Planner, "PlannerService", "Plan"), (Program::Executor, "ExecutorService", "Execute")];
+    let services = [
+        (Program::Planner, "PlannerService", "Plan"),
+        (Program::Executor, "ExecutorService", "Execute"),
+    ];
     for (program, service, method) in services {
         let running = stage.start(program.prepare().arg(WEB)).await;
         let method = &format!("switchyard.v1.{service}/{method}");
@@ -56,12 +59,18 @@ async fn bad_tokens_are_refused_before_the_body_is_sent() {
             let call = Call { address: running.address(), protocol, method, authorization: None };
             for (case, header) in &cases {
                 println!("{method}, {protocol:?}: a token that is {case}");
-                refused(Call { authorization: header.as_deref(), ..call }.begin().await, UNAUTHENTICATED);
+                refused(
+                    Call { authorization: header.as_deref(), ..call }.begin().await,
+                    UNAUTHENTICATED,
+                );
             }
             let method = &format!("switchyard.v1.{service}/GetCapabilities");
             // So the expired token is refused for its age, and not for its signature.
             let header = bearer(aged(60));
-            Call { method, authorization: header.as_deref(), ..call }.send(vec![Vec::new()]).await.unwrap();
+            Call { method, authorization: header.as_deref(), ..call }
+                .send(vec![Vec::new()])
+                .await
+                .unwrap();
         }
     }
 }
@@ -82,7 +91,10 @@ async fn repeated_calls_make_no_review_and_fill_the_cache_for_nobody_else() {
     }
     assert_eq!(missing(run(&other, dry_run("east")).await), ["compare clusters/east"]);
     assert_eq!(missing(run(&team, dry_run("west")).await), ["compare clusters/west"]);
-    assert_eq!(missing(run(&team, parts("", &stage.draft(&["east"]))).await), ["deploy clusters/east"]);
+    assert_eq!(
+        missing(run(&team, parts("", &stage.draft(&["east"]))).await),
+        ["deploy clusters/east"]
+    );
     run(&other, dry_run("west")).await.unwrap();
 }
 
@@ -103,7 +115,9 @@ async fn nothing_is_relied_on_after_the_cache_time() {
     assert!(refused(dry_run().await, UNAVAILABLE).get_details_retry_info().is_some());
     stage.home.open();
     // 401 and 403 are about the service's own credentials, and say nothing about the caller.
-    for (review, code) in [("/tokenreviews", 401), ("/tokenreviews", 500), ("/subjectaccessreviews", 403)] {
+    for (review, code) in
+        [("/tokenreviews", 401), ("/tokenreviews", 500), ("/subjectaccessreviews", 403)]
+    {
         stage.home.add(Rule::any(review, Fault::Respond(Canned::status(code))));
         refused(dry_run().await, UNAVAILABLE);
         stage.home.clear();
@@ -134,7 +148,8 @@ async fn client_certificate_names_the_user_and_its_group() {
     let executor = stage.start(executor).await;
     let deploy = async |group: &str| {
         let user = authority.client("pipeline", &[group]).unwrap();
-        let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(authority.certificate()));
+        let tls =
+            ClientTlsConfig::new().ca_certificate(Certificate::from_pem(authority.certificate()));
         let tls = tls.identity(Identity::from_pem(user.certificate, user.key));
         let endpoint = Channel::from_shared(format!("https://{}", executor.address())).unwrap();
         let channel = endpoint.tls_config(tls).unwrap().connect().await.unwrap();
@@ -144,7 +159,10 @@ async fn client_certificate_names_the_user_and_its_group() {
     stage.tenants.grant_group(group, &["deploy"], &["east"]).await.unwrap();
 
     let outcome = deploy(group).await.unwrap();
-    assert_eq!((outcome.verdict(), &*outcome.started().unwrap().caller), (Verdict::Succeeded, "pipeline"));
+    assert_eq!(
+        (outcome.verdict(), &*outcome.started().unwrap().caller),
+        (Verdict::Succeeded, "pipeline")
+    );
     assert_eq!(missing(deploy("another-group").await), ["deploy clusters/east"]);
 }
 
@@ -153,15 +171,20 @@ async fn caller_is_recorded_and_its_token_is_not() {
     let stage = Stage::set().await;
     let key = KeyFile::random().unwrap();
     let collector = Sandbox::shared().await.unwrap().collector();
-    let executor = fleet::executor(&format!("sqlite://{}/runs.db", stage.folder.path().display()), &key);
+    let executor =
+        fleet::executor(&format!("sqlite://{}/runs.db", stage.folder.path().display()), &key);
     let executor = stage.start(executor.arg("--log=trace").traced(&collector.otlp_url())).await;
-    let planner = stage.start(Program::Planner.prepare().arg("--log=trace").traced(&collector.otlp_url())).await;
+    let planner = stage
+        .start(Program::Planner.prepare().arg("--log=trace").traced(&collector.otlp_url()))
+        .await;
     let tenant = stage.tenant("team", &["deploy"], &["east"]).await;
     let rejected = stage.tenants.token(&tenant, &["another"]).await.unwrap();
     let parent = TraceParent::random();
-    let anonymous = Client::connect(&planner.url(), &executor.url()).await.unwrap().traced(parent.clone());
+    let anonymous =
+        Client::connect(&planner.url(), &executor.url()).await.unwrap().traced(parent.clone());
     let team = anonymous.with_token(&tenant.token);
-    let work = Work { namespace: stage.tenants.namespace().to_owned(), objects: 1, shape: Shape::Fan };
+    let work =
+        Work { namespace: stage.tenants.namespace().to_owned(), objects: 1, shape: Shape::Fan };
 
     let deploy = |cluster| client::deploy(work.design(), &[cluster]);
     let refusals = [
@@ -178,14 +201,22 @@ async fn caller_is_recorded_and_its_token_is_not() {
         span.attribute(attributes::CALLER) == Some(&*tenant.name)
             && span.attributes.values().any(|value| value == run_id)
     };
-    collector.wait_for(parent.trace_id(), LIMIT, |trace| trace.spans.iter().any(is_the_runs)).await.unwrap();
+    collector
+        .wait_for(parent.trace_id(), LIMIT, |trace| trace.spans.iter().any(is_the_runs))
+        .await
+        .unwrap();
 
     let logs = [planner.stop().await.1, executor.stop().await.1];
-    let lines =
-        |about: &str| logs[1].lines().filter(|line| line.contains(about) && line.contains(&tenant.name)).count();
-    assert!(lines("run started") == 1 && lines("deploy clusters/west") >= 1, "the log names the caller");
+    let lines = |about: &str| {
+        logs[1].lines().filter(|line| line.contains(about) && line.contains(&tenant.name)).count()
+    };
+    assert!(
+        lines("run started") == 1 && lines("deploy clusters/west") >= 1,
+        "the log names the caller"
+    );
     let files = std::fs::read_dir(stage.folder.path()).unwrap();
-    let stored: Vec<u8> = files.flat_map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect();
+    let stored: Vec<u8> =
+        files.flat_map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect();
     let stored = String::from_utf8_lossy(&stored).into_owned();
     assert!(stored.contains(run_id), "this is the run's database");
     let [planner_log, executor_log] = logs;
@@ -198,11 +229,15 @@ async fn caller_is_recorded_and_its_token_is_not() {
         ("the requests to the cluster", format!("{:?}", stage.east.seen())),
     ];
     for (place, text) in &places {
-        assert!(!has_token(text, &tenant.token) && !has_token(text, &rejected), "a token is in {place}");
+        assert!(
+            !has_token(text, &tenant.token) && !has_token(text, &rejected),
+            "a token is in {place}"
+        );
     }
 }
 
-/// Looks for the signature of a token: as it is, in hex, and in base64 at each of the three possible positions.
+/// Looks for the signature of a token: as it is, in hex, and in base64 at each of the three
+/// possible positions.
 pub(super) fn has_token(text: &str, token: &str) -> bool {
     let signature = token.rsplit('.').next().unwrap();
     let shifted = (0..3).map(|skip| STANDARD.encode(&signature[skip..skip + 30]));

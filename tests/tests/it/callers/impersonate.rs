@@ -1,4 +1,5 @@
-//! `--impersonate`: the cluster's RBAC decides what a caller may do, and its audit log names the caller.
+//! `--impersonate`: the cluster's RBAC decides what a caller may do, and its audit log names the
+//! caller.
 
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Api;
@@ -13,7 +14,10 @@ use switchyard_tests::{
     client::{self, Client, Outcome},
     plan::Draft,
     programs::Program,
-    sandbox::{Cluster, ControlPlane, Credential, Folder, Kubeconfig, Tool, Toolbox, audit, certs::Authority},
+    sandbox::{
+        Cluster, ControlPlane, Credential, Folder, Kubeconfig, Tool, Toolbox, audit,
+        certs::Authority,
+    },
     tenants::Tenants,
 };
 
@@ -49,16 +53,26 @@ async fn executor_acts_as_the_caller() {
         .token_user(CONTROLLER, "system:kube-scheduler", &["system:masters"]);
     let control_plane = control_plane.start().await.unwrap();
     let cluster = control_plane.first();
-    let grant = async |verb, group, resources: &[&str]| cluster.grant("executor", &[verb], group, resources).await;
+    let grant = async |verb, group, resources: &[&str]| {
+        cluster.grant("executor", &[verb], group, resources).await
+    };
     grant("create", "authentication.k8s.io", &["tokenreviews"]).await.unwrap();
     grant("create", "authorization.k8s.io", &["subjectaccessreviews"]).await.unwrap();
     grant("impersonate", "", &["users", "groups", "serviceaccounts"]).await.unwrap();
     let on_leases = ["get", "create", "patch", "delete"];
-    cluster.grant_in("kube-system", "executor", &on_leases, "coordination.k8s.io", &["leases"]).await.unwrap();
+    cluster
+        .grant_in("kube-system", "executor", &on_leases, "coordination.k8s.io", &["leases"])
+        .await
+        .unwrap();
 
     let contexts = [("main", EXECUTOR), ("bare", BARE), ("posing", EXECUTOR)];
     let kubeconfig = contexts.into_iter().fold(Kubeconfig::new(), |all, (name, token)| {
-        all.context(name, &cluster.url(), cluster.authority().certificate(), Credential::Token(token.into()))
+        all.context(
+            name,
+            &cluster.url(),
+            cluster.authority().certificate(),
+            Credential::Token(token.into()),
+        )
     });
     // Continues the last user.
     let kubeconfig = format!("{kubeconfig}    as: somebody\n    as-groups: ['system:masters']\n");
@@ -84,7 +98,10 @@ async fn executor_acts_as_the_caller() {
         let tenant = tenants.add(account).await.unwrap();
         let namespace = cluster.namespace_for(account).await.unwrap();
         tenants.grant(&tenant.name, &["deploy", "undeploy", "compare"], &[]).await.unwrap();
-        cluster.grant_in(&namespace, &tenant.name, &VERBS, "", &["configmaps", "secrets"]).await.unwrap();
+        cluster
+            .grant_in(&namespace, &tenant.name, &VERBS, "", &["configmaps", "secrets"])
+            .await
+            .unwrap();
         let client = client.with_token(&tenants.token(&tenant, &[]).await.unwrap());
         Team { name: tenant.name, namespace, client }
     };
@@ -99,7 +116,11 @@ async fn executor_acts_as_the_caller() {
     adapter_is_refused_although_it_is_allowed(&shop).await;
 }
 
-async fn audit_log_names_the_caller_and_for_leases_the_executor(cluster: &Cluster, team: &Team, charts: &Authority) {
+async fn audit_log_names_the_caller_and_for_leases_the_executor(
+    cluster: &Cluster,
+    team: &Team,
+    charts: &Authority,
+) {
     let host = Host::start(charts).await.unwrap();
     let url = host.serve(&Chart::new("base").config_map("of-chart", "a")).await.unwrap();
     let request = with_chart(&team.namespace, &url);
@@ -111,48 +132,73 @@ async fn audit_log_names_the_caller_and_for_leases_the_executor(cluster: &Cluste
     let removed = team.client.run(down, vec![]).await.unwrap();
     assert_eq!(removed.verdict(), Verdict::Succeeded, "{:#?}", removed.summary);
 
-    let lease = |event: &audit::Event| Some(event.object.clone().filter(|object| object.resource == "leases")?.name);
-    let is_named = |event: &audit::Event, name: &str| event.object.as_ref().is_some_and(|object| object.name == name);
+    let lease = |event: &audit::Event| {
+        Some(event.object.clone().filter(|object| object.resource == "leases")?.name)
+    };
+    let is_named = |event: &audit::Event, name: &str| {
+        event.object.as_ref().is_some_and(|object| object.name == name)
+    };
     for name in ["of-chart", "of-design"] {
-        let is_written = |event: &audit::Event| event.is_write() && event.verb != "delete" && is_named(event, name);
-        assert_eq!(acted_as(&cluster.audit_has(LIMIT, is_written).await.unwrap()), Some(&*team.name));
+        let is_written = |event: &audit::Event| {
+            event.is_write() && event.verb != "delete" && is_named(event, name)
+        };
+        assert_eq!(
+            acted_as(&cluster.audit_has(LIMIT, is_written).await.unwrap()),
+            Some(&*team.name)
+        );
     }
     for is_of_chart in [true, false] {
         let is_taken = |event: &audit::Event| {
-            let is_it = lease(event).is_some_and(|name| name.starts_with("switchyard-chart-") == is_of_chart);
-            is_it && event.user.username == "executor" && event.verb == "create" && event.code() == 201
+            let is_it = lease(event)
+                .is_some_and(|name| name.starts_with("switchyard-chart-") == is_of_chart);
+            is_it
+                && event.user.username == "executor"
+                && event.verb == "create"
+                && event.code() == 201
         };
         cluster.audit_has(LIMIT, is_taken).await.unwrap();
     }
     for event in cluster.audit().unwrap().iter().filter(|event| event.user.username == "executor") {
-        let is_review = event
-            .object
-            .as_ref()
-            .is_some_and(|object| matches!(&*object.resource, "tokenreviews" | "subjectaccessreviews"));
+        let is_review = event.object.as_ref().is_some_and(|object| {
+            matches!(&*object.resource, "tokenreviews" | "subjectaccessreviews")
+        });
         let wanted = (!is_review && lease(event).is_none()).then_some(&*team.name);
         assert_eq!(acted_as(event), wanted, "{event:?}");
     }
 }
 
-async fn missing_right_fails_the_step_and_the_chart(cluster: &Cluster, team: &Team, other: &Team, charts: &Authority) {
+async fn missing_right_fails_the_step_and_the_chart(
+    cluster: &Cluster,
+    team: &Team,
+    other: &Team,
+    charts: &Authority,
+) {
     for context in ["main", "posing"] {
         let outcome = team.client.run(config_map(&other.namespace, context), vec![]).await.unwrap();
         assert_forbidden(&outcome, context, &team.name);
     }
-    let text =
-        format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: planted, namespace: {}}}\n", other.namespace);
+    let text = format!(
+        "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: planted, namespace: {}}}\n",
+        other.namespace
+    );
     let host = Host::start(charts).await.unwrap();
-    let url = host.serve(&Chart::new("elsewhere").file("templates/planted.yaml", text)).await.unwrap();
+    let url =
+        host.serve(&Chart::new("elsewhere").file("templates/planted.yaml", text)).await.unwrap();
     let outcome = team.client.run(with_chart(&team.namespace, &url), vec![]).await.unwrap();
     let error = chart(&outcome).error.clone().unwrap_or_default();
-    assert!(error.message.contains("forbidden") && error.message.contains(&team.name), "{:#?}", chart(&outcome));
+    assert!(
+        error.message.contains("forbidden") && error.message.contains(&team.name),
+        "{:#?}",
+        chart(&outcome)
+    );
     let there = Api::<ConfigMap>::namespaced(cluster.client().await.unwrap(), &other.namespace);
     assert_eq!(there.list(&Default::default()).await.unwrap().items, []);
 }
 
 async fn team_gets_nothing_of_what_another_has_read(cluster: &Cluster, team: &Team, other: &Team) {
     let object = |owner| {
-        let metadata = json!({"name": "keys", "namespace": team.namespace, "annotations": {"owner": owner}});
+        let metadata =
+            json!({"name": "keys", "namespace": team.namespace, "annotations": {"owner": owner}});
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
     };
     let draft = Draft::on(&["main"]);
@@ -160,7 +206,8 @@ async fn team_gets_nothing_of_what_another_has_read(cluster: &Cluster, team: &Te
     let changed = draft.apply("a", &[], &object("b"));
     // The second run lists the design's objects.
     for _ in 0..2 {
-        let outcome = team.client.execute(own.seal(), vec![]).await.unwrap().finish().await.unwrap();
+        let outcome =
+            team.client.execute(own.seal(), vec![]).await.unwrap().finish().await.unwrap();
         assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     }
     let seen = team.client.compare(changed.seal(), vec![]).await.unwrap();
@@ -170,38 +217,50 @@ async fn team_gets_nothing_of_what_another_has_read(cluster: &Cluster, team: &Te
     assert!(!format!("{compared:?}").contains("canary-4c1"), "{compared:#?}");
     let repeated = other.client.execute(own.seal(), vec![]).await.unwrap().finish().await.unwrap();
     assert_forbidden(&repeated, "main", &other.name);
-    let is_discovery =
-        |event: &audit::Event| event.uri.split('?').next() == Some("/api/v1") && acted_as(event) == Some(&*other.name);
+    let is_discovery = |event: &audit::Event| {
+        event.uri.split('?').next() == Some("/api/v1") && acted_as(event) == Some(&*other.name)
+    };
     cluster.audit_has(LIMIT, is_discovery).await.unwrap();
-    let kept =
-        Api::<ConfigMap>::namespaced(cluster.client().await.unwrap(), &team.namespace).get("keys").await.unwrap();
+    let kept = Api::<ConfigMap>::namespaced(cluster.client().await.unwrap(), &team.namespace)
+        .get("keys")
+        .await
+        .unwrap();
     assert_eq!(kept.metadata.annotations.unwrap()["owner"], "canary-4c1");
 }
 
 async fn privileged_names_are_not_passed_on(cluster: &Cluster, client: &Client, namespace: &str) {
-    let outcome = client.with_token(MASTER).run(config_map(namespace, "main"), vec![]).await.unwrap();
+    let outcome =
+        client.with_token(MASTER).run(config_map(namespace, "main"), vec![]).await.unwrap();
     assert_forbidden(&outcome, "main", "Zoë");
     let is_of_master = |event: &audit::Event| acted_as(event) == Some("Zoë the admin");
     let event = cluster.audit_has(LIMIT, is_of_master).await.unwrap();
     assert_eq!(event.impersonated_user.unwrap().groups, ["staff", "system:authenticated"]);
 
-    let status = client.with_token(CONTROLLER).run(config_map(namespace, "main"), vec![]).await.unwrap_err();
+    let status =
+        client.with_token(CONTROLLER).run(config_map(namespace, "main"), vec![]).await.unwrap_err();
     let (reason, message) = reason_and_message(&status);
-    assert!(reason == "CLUSTER_UNUSABLE" && message.contains("does not act as"), "{reason}: {message}");
+    assert!(
+        reason == "CLUSTER_UNUSABLE" && message.contains("does not act as"),
+        "{reason}: {message}"
+    );
 }
 
 async fn executor_that_may_not_impersonate_says_what_to_grant(team: &Team) {
     let status = team.client.run(config_map(&team.namespace, "bare"), vec![]).await.unwrap_err();
     let (reason, message) = reason_and_message(&status);
     assert_eq!(reason, "CLUSTER_UNUSABLE");
-    assert!(message.contains("`impersonate` on serviceaccounts \"shop\"") && message.contains("groups"), "{message}");
+    assert!(
+        message.contains("`impersonate` on serviceaccounts \"shop\"") && message.contains("groups"),
+        "{message}"
+    );
 }
 
 async fn adapter_is_refused_although_it_is_allowed(team: &Team) {
     let design = Design::new().of_model("mesh", "mesh", ("mesh.example/v1", "Mesh"), &[], "{}");
     let registry = Some(adapter::registry(adapter::free_address().unwrap(), AdapterProtocol::Auto));
     let request = PlanRequest { registry, ..client::deploy(design.text(), &["main"]) };
-    let (reason, message) = reason_and_message(&team.client.run(request, vec![]).await.unwrap_err());
+    let (reason, message) =
+        reason_and_message(&team.client.run(request, vec![]).await.unwrap_err());
     assert_eq!(reason, "ADAPTER_NOT_ALLOWED");
     assert!(message.contains("--impersonate") && !message.contains("--adapter-allow"), "{message}");
 }
@@ -218,10 +277,15 @@ fn config_map(namespace: &str, context: &str) -> PlanRequest {
 fn with_chart(namespace: &str, url: &str) -> PlanRequest {
     let configuration = format!("{{metadata: {{namespace: {namespace}}}}}");
     let design = Design::new().of_model("m", "of-design", ("v1", "ConfigMap"), &[], &configuration);
-    let registrant = Registrant { name: "hub".into(), kind: "artifacthub".into(), ..Registrant::default() };
+    let registrant =
+        Registrant { name: "hub".into(), kind: "artifacthub".into(), ..Registrant::default() };
     let chart = Some(v1::Chart { url: url.into(), ..v1::Chart::default() });
     let model = Model { name: "m".into(), registrant: "hub".into(), chart, ..Model::default() };
-    let registry = Some(Registry { registrants: vec![registrant], models: vec![model], ..Registry::default() });
+    let registry = Some(Registry {
+        registrants: vec![registrant],
+        models: vec![model],
+        ..Registry::default()
+    });
     PlanRequest { include_dependencies: true, registry, ..client::deploy(design.text(), &["main"]) }
 }
 

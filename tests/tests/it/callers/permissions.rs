@@ -1,6 +1,8 @@
 //! Which permissions a request needs, and each caller's share of the executor.
 
-use switchyard_proto::v1::{ClusterAccess, ExecutorServiceGetCapabilitiesRequest, Verdict, execute_request::Part};
+use switchyard_proto::v1::{
+    ClusterAccess, ExecutorServiceGetCapabilitiesRequest, Verdict, execute_request::Part,
+};
 use switchyard_tests::{
     client::{self, Client},
     fault::Gate,
@@ -26,8 +28,12 @@ async fn the_access_that_is_used_is_checked_before_any_cluster_is_contacted() {
         missing(deploy(&team, &["east"], vec![client::context("east", "west")]).await),
         ["deploy clusters/west"]
     );
-    assert_eq!(missing(deploy(&team, &["east"], vec![kubeconfig("east")]).await), ["use kubeconfigs"]);
-    // A context that does not exist is denied like one that does, so a denial does not reveal the contexts.
+    assert_eq!(
+        missing(deploy(&team, &["east"], vec![kubeconfig("east")]).await),
+        ["use kubeconfigs"]
+    );
+    // A context that does not exist is denied like one that does, so a denial does not reveal the
+    // contexts.
     let all = deploy(&team, &["east", "west", "north", "own"], vec![kubeconfig("own")]).await;
     assert_eq!(missing(all), ["deploy clusters/north", "deploy clusters/west", "use kubeconfigs"]);
     assert_eq!((stage.east.dials(), stage.west.dials()), (0, 0));
@@ -59,7 +65,11 @@ async fn capabilities_list_the_contexts_of_the_caller() {
     ];
     for (account, verbs, contexts, expected) in cases {
         let client = connect(&executor, &stage.tenant(account, verbs, contexts).await).await;
-        let response = client.executor().get_capabilities(ExecutorServiceGetCapabilitiesRequest {}).await.unwrap();
+        let response = client
+            .executor()
+            .get_capabilities(ExecutorServiceGetCapabilitiesRequest {})
+            .await
+            .unwrap();
         assert_eq!(response.get_ref().contexts, expected, "{account}");
         assert!(response.get_ref().features.iter().any(|feature| feature == "callers"));
     }
@@ -68,7 +78,9 @@ async fn capabilities_list_the_contexts_of_the_caller() {
 #[tokio::test]
 async fn caller_at_its_limit_gets_no_other_refused() {
     let stage = Stage::set().await;
-    let executor = stage.start(Program::Executor.prepare().arg("--max-runs=3").arg("--max-runs-per-caller=2")).await;
+    let executor = stage
+        .start(Program::Executor.prepare().arg("--max-runs=3").arg("--max-runs-per-caller=2"))
+        .await;
     let tenant = stage.tenant("busy", &["deploy"], &["east"]).await;
     let busy = connect(&executor, &tenant).await;
     let other = connect(&executor, &stage.tenant("other", &["deploy"], &["east"]).await).await;
@@ -78,11 +90,17 @@ async fn caller_at_its_limit_gets_no_other_refused() {
     let second = stage.hold(&busy, "second", &drafts[1], &gate).await;
 
     // The limit is the caller's, not the token's.
-    let again = busy.with_token(&stage.tenants.token(&tenant, &[switchyard_tests::tenants::AUDIENCE]).await.unwrap());
+    let again = busy.with_token(
+        &stage.tenants.token(&tenant, &[switchyard_tests::tenants::AUDIENCE]).await.unwrap(),
+    );
     for client in [&busy, &again] {
-        refused(run(client, parts("", &drafts[2])).await, (Code::ResourceExhausted, "TOO_MANY_RUNS"));
+        refused(
+            run(client, parts("", &drafts[2])).await,
+            (Code::ResourceExhausted, "TOO_MANY_RUNS"),
+        );
     }
-    let joined = within(busy.open(parts("first", &drafts[0]))).await.expect("a repeated call needs no slot");
+    let joined =
+        within(busy.open(parts("first", &drafts[0]))).await.expect("a repeated call needs no slot");
     assert_eq!(run(&other, parts("", &drafts[2])).await.unwrap().verdict(), Verdict::Succeeded);
 
     gate.open();
@@ -90,5 +108,8 @@ async fn caller_at_its_limit_gets_no_other_refused() {
     for (_, execution) in [first, second] {
         assert_eq!(within(execution.finish()).await.unwrap().verdict(), Verdict::Succeeded);
     }
-    assert_eq!(run(&busy, parts("", &stage.draft(&["east"]))).await.unwrap().verdict(), Verdict::Succeeded);
+    assert_eq!(
+        run(&busy, parts("", &stage.draft(&["east"]))).await.unwrap().verdict(),
+        Verdict::Succeeded
+    );
 }

@@ -18,8 +18,9 @@ use super::stage::{Refusal, Stage, connect, parts, refused, rollout_of, run, wit
 const RESERVED: Refusal = (Code::Aborted, "RUN_CONFLICT");
 const REVIEWS: &str = "/selfsubjectaccessreviews";
 
-/// Returns the client of a caller who may deploy to all clusters, and whom east lets write in one namespace, and write PriorityClasses.
-/// On west the caller may write all ConfigMaps and PriorityClasses.
+/// Returns the client of a caller who may deploy to all clusters, and whom east lets write in one
+/// namespace, and write PriorityClasses. On west the caller may write all ConfigMaps and
+/// PriorityClasses.
 async fn team(stage: &Stage, executor: &Running, account: &str, namespace: &str) -> Client {
     let tenant = stage.tenant(account, &["deploy"], &[]).await;
     let east = Sandbox::shared().await.unwrap().east();
@@ -57,7 +58,8 @@ async fn others_are_kept_out_only_where_the_author_may_write(stage: Stage, store
     let key = KeyFile::random().unwrap();
     let executor = stage.start(fleet::executor(store, &key).arg("--impersonate")).await;
     let home = stage.tenants.namespace();
-    let elsewhere = Sandbox::shared().await.unwrap().east().namespace_for("stranger").await.unwrap();
+    let elsewhere =
+        Sandbox::shared().await.unwrap().east().namespace_for("stranger").await.unwrap();
     let owner = team(&stage, &executor, "owner", home).await;
     let colleague = team(&stage, &executor, "colleague", home).await;
     let stranger = team(&stage, &executor, "stranger", &elsewhere).await;
@@ -69,16 +71,25 @@ async fn others_are_kept_out_only_where_the_author_may_write(stage: Stage, store
         draft.options(|options| options.default_namespace = default_namespace.into())
     };
     let of_owner = draft(&["east"], home, home);
-    let class = json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": design}});
+    let class = json!({
+        "apiVersion": "scheduling.k8s.io/v1",
+        "kind": "PriorityClass",
+        "metadata": {"name": design},
+    });
     // A rollout stays open only if one of its clusters passes the dry run.
-    let on_both = |default_namespace: &str, of_object: &str| draft(&["east", "west"], default_namespace, of_object);
+    let on_both = |default_namespace: &str, of_object: &str| {
+        draft(&["east", "west"], default_namespace, of_object)
+    };
     let with_class = on_both(home, home).apply("class", &[], &class);
     let namespace = json!({"metadata": {"name": elsewhere}}).to_string().into_bytes();
-    let request = http::Request::post("/api/v1/namespaces").header("content-type", "application/json");
+    let request =
+        http::Request::post("/api/v1/namespaces").header("content-type", "application/json");
     let west = Sandbox::shared().await.unwrap().west().client().await.unwrap();
     west.request::<serde_json::Value>(request.body(namespace).unwrap()).await.unwrap();
 
-    for of_stranger in [on_both(home, home), on_both(home, &elsewhere), on_both(&elsewhere, home), with_class] {
+    for of_stranger in
+        [on_both(home, home), on_both(home, &elsewhere), on_both(&elsewhere, home), with_class]
+    {
         let mut rollout = Rollout::start(&stranger, paused(&of_stranger, 1)).await.unwrap();
         assert_eq!(at_rest(&mut rollout).await.rollout.unwrap().state(), RolloutState::Paused);
         deploys(&owner, &of_owner).await;
@@ -89,13 +100,22 @@ async fn others_are_kept_out_only_where_the_author_may_write(stage: Stage, store
 
     let mut rollout = Rollout::start(&owner, paused(&of_owner, 0)).await.unwrap();
     at_rest(&mut rollout).await;
-    assert!(refused(run(&colleague, parts("", &of_owner)).await, RESERVED).message().contains(&rollout.id));
+    assert!(
+        refused(run(&colleague, parts("", &of_owner)).await, RESERVED)
+            .message()
+            .contains(&rollout.id)
+    );
     refused(Rollout::start(&colleague, paused(&of_owner, 0)).await, RESERVED);
-    let joining = |max_failures| [paused(&of_owner, max_failures), vec![Part::Join(v1::Join::default())]].concat();
+    let joining = |max_failures| {
+        [paused(&of_owner, max_failures), vec![Part::Join(v1::Join::default())]].concat()
+    };
     assert_eq!(Rollout::start(&owner, joining(0)).await.unwrap().id, rollout.id);
     // Different responses would let a colleague try out the values of Secrets.
     let for_same = refused(Rollout::start(&colleague, joining(0)).await, RESERVED);
-    assert_eq!(refused(Rollout::start(&colleague, joining(1)).await, RESERVED).message(), for_same.message());
+    assert_eq!(
+        refused(Rollout::start(&colleague, joining(1)).await, RESERVED).message(),
+        for_same.message()
+    );
     abort(&owner, rollout).await;
     deploys(&colleague, &of_owner).await;
 
@@ -124,5 +144,9 @@ async fn rollout_in_sqlite_keeps_others_out_only_where_its_author_may_write() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollout_in_postgresql_keeps_others_out_only_where_its_author_may_write() {
     let Some(postgres) = Postgres::shared().await.unwrap() else { return };
-    others_are_kept_out_only_where_the_author_may_write(Stage::set().await, &postgres.database().await.unwrap()).await;
+    others_are_kept_out_only_where_the_author_may_write(
+        Stage::set().await,
+        &postgres.database().await.unwrap(),
+    )
+    .await;
 }

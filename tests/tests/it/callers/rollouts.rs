@@ -1,6 +1,8 @@
 //! Who may approve or resume a stage, and with whose rights it runs.
 
-use switchyard_proto::v1::{self, RolloutState, start_rollout_request::Part, watch_rollout_response::Event};
+use switchyard_proto::v1::{
+    self, RolloutState, start_rollout_request::Part, watch_rollout_response::Event,
+};
 use switchyard_tests::{
     fault::{Fault, Gate, Rule},
     programs::Program,
@@ -25,7 +27,8 @@ async fn author_cannot_approve_and_needs_the_right_to_deploy_at_each_stage() {
     let mut rollout = Rollout::start(&author, stage.rollout("east")).await.unwrap();
     let digest = within(rollout.rest()).await.unwrap().stages.remove(0).digest;
     let request = v1::ApproveRolloutRequest { rollout_id: rollout.id.clone(), digest };
-    let approve = async |who| connect(&executor, who).await.rollouts().approve_rollout(request.clone()).await;
+    let approve =
+        async |who| connect(&executor, who).await.rollouts().approve_rollout(request.clone()).await;
     assert!(
         refused(approve(&tenant).await, (Code::FailedPrecondition, "ROLLOUT_REFUSED"))
             .message()
@@ -34,23 +37,41 @@ async fn author_cannot_approve_and_needs_the_right_to_deploy_at_each_stage() {
     refused(approve(&viewer).await, DENIED);
 
     let resume = v1::ResumeRolloutRequest { rollout_id: rollout.id.clone(), ..Default::default() };
-    let resume_as = async |who| connect(&executor, who).await.rollouts().resume_rollout(resume.clone()).await;
+    let resume_as =
+        async |who| connect(&executor, who).await.rollouts().resume_rollout(resume.clone()).await;
     assert!(refused(resume_as(&viewer).await, DENIED).message().contains("cancel"));
     resume_as(&on_call).await.unwrap();
 
     stage.tenants.revoke(grant).await.unwrap();
-    eventually("the loss of the right", async || author.rollouts().resume_rollout(resume.clone()).await.is_err()).await;
+    eventually("the loss of the right", async || {
+        author.rollouts().resume_rollout(resume.clone()).await.is_err()
+    })
+    .await;
     approve(&lead).await.unwrap();
     let info = within(rollout.rest()).await.unwrap().rollout.unwrap();
     assert!(info.state() == RolloutState::Paused && info.message.contains("deploy"), "{info:?}");
-    assert_eq!(stage.east.count(|request| request.is_write() && !request.query.contains("dryRun")), 0);
+    assert_eq!(
+        stage.east.count(|request| request.is_write() && !request.query.contains("dryRun")),
+        0
+    );
 
     stage.tenants.grant(&tenant.name, &["deploy"], &[]).await.unwrap();
-    eventually("the right", async || author.rollouts().resume_rollout(resume.clone()).await.is_ok()).await;
+    eventually("the right", async || {
+        author.rollouts().resume_rollout(resume.clone()).await.is_ok()
+    })
+    .await;
     let end = within(rollout.rest()).await.unwrap();
-    assert_eq!((end.rollout.unwrap().state(), &end.stages[0].approved_by), (RolloutState::Succeeded, &lead.name));
     assert_eq!(
-        get(&author, &end.clusters[0].runs.last().unwrap().run_id).await.unwrap().run.unwrap().caller,
+        (end.rollout.unwrap().state(), &end.stages[0].approved_by),
+        (RolloutState::Succeeded, &lead.name)
+    );
+    assert_eq!(
+        get(&author, &end.clusters[0].runs.last().unwrap().run_id)
+            .await
+            .unwrap()
+            .run
+            .unwrap()
+            .caller,
         tenant.name
     );
 }
@@ -73,14 +94,32 @@ async fn approver_of_one_stage_reads_the_rollout_without_the_details_of_other_cl
     within(rollout.rest()).await.unwrap();
 
     let request = v1::GetRolloutRequest { rollout_id: rollout.id.clone() };
-    for (account, verbs, context) in [("reader", &["get"][..], "west"), ("other", &["approve", "get"], "east")] {
+    for (account, verbs, context) in
+        [("reader", &["get"][..], "west"), ("other", &["approve", "get"], "east")]
+    {
         let client = connect(&executor, &stage.tenant(account, verbs, &[context]).await).await;
-        refused(client.rollouts().get_rollout(request.clone()).await, (Code::NotFound, "ROLLOUT_UNKNOWN"));
+        refused(
+            client.rollouts().get_rollout(request.clone()).await,
+            (Code::NotFound, "ROLLOUT_UNKNOWN"),
+        );
     }
-    let mut lead = connect(&executor, &stage.tenant("lead", &["approve", "get"], &["west"]).await).await.rollouts();
+    let mut lead = connect(&executor, &stage.tenant("lead", &["approve", "get"], &["west"]).await)
+        .await
+        .rollouts();
     let seen = lead.get_rollout(request).await.unwrap().into_inner();
-    assert_eq!(Vec::from_iter(seen.clusters.iter().map(|cluster| cluster.runs.is_empty())), [true, false]);
-    assert_eq!(lead.list_rollouts(v1::ListRolloutsRequest::default()).await.unwrap().into_inner().rollouts.len(), 1);
+    assert_eq!(
+        Vec::from_iter(seen.clusters.iter().map(|cluster| cluster.runs.is_empty())),
+        [true, false]
+    );
+    assert_eq!(
+        lead.list_rollouts(v1::ListRolloutsRequest::default())
+            .await
+            .unwrap()
+            .into_inner()
+            .rollouts
+            .len(),
+        1
+    );
     let watch = v1::WatchRolloutRequest { rollout_id: rollout.id.clone(), after_sequence: 0 };
     let mut events = lead.watch_rollout(watch).await.unwrap().into_inner();
     for _ in 0..seen.last_sequence {
@@ -106,9 +145,15 @@ async fn tasks_that_wait_for_their_callers_limit_leave_room_for_other_rollouts()
         held.push(Rollout::start(&busy, stage.rollout("east")).await.unwrap());
     }
     let mut rollout = Rollout::start(&other, stage.rollout("west")).await.unwrap();
-    assert_eq!(within(rollout.rest()).await.unwrap().rollout.unwrap().state(), RolloutState::AwaitingApproval);
+    assert_eq!(
+        within(rollout.rest()).await.unwrap().rollout.unwrap().state(),
+        RolloutState::AwaitingApproval
+    );
     gate.open();
     for mut rollout in held {
-        assert_eq!(within(rollout.rest()).await.unwrap().rollout.unwrap().state(), RolloutState::AwaitingApproval);
+        assert_eq!(
+            within(rollout.rest()).await.unwrap().rollout.unwrap().state(),
+            RolloutState::AwaitingApproval
+        );
     }
 }

@@ -34,7 +34,8 @@ impl Teams {
         let east = Sandbox::shared().await.unwrap().east();
         let executor = stage.start(Program::Executor.prepare()).await;
         let tenant = stage.tenant("ci", &["deploy", "undeploy"], &[]).await;
-        let namespaces = [east.namespace_for("a").await.unwrap(), east.namespace_for("b").await.unwrap()];
+        let namespaces =
+            [east.namespace_for("a").await.unwrap(), east.namespace_for("b").await.unwrap()];
         Self { client: connect(&executor, &tenant).await, stage, executor, tenant, namespaces }
     }
 
@@ -46,14 +47,16 @@ impl Teams {
         let mut object = self.stage.config_map(self.id(), "settings");
         object["metadata"]["namespace"] = json!(self.namespaces[team]);
         object["data"] = json!({"key": value});
-        Draft::on(&["east"]).design(self.id()).step_timeout(600_000).apply("settings", &[], &object).options(
-            |options| {
+        Draft::on(&["east"])
+            .design(self.id())
+            .step_timeout(600_000)
+            .apply("settings", &[], &object)
+            .options(|options| {
                 options.default_namespace = self.namespaces[team].clone();
                 options.history_max = 10;
                 options.set_on_disconnect(OnDisconnect::Continue);
                 options.set_on_failure(OnFailure::RollBack);
-            },
-        )
+            })
     }
 
     async fn succeeds(&self, draft: &Draft) {
@@ -67,8 +70,11 @@ impl Teams {
         let path = format!("/{}/configmaps/settings", self.namespaces[team]);
         self.stage.east.forget();
         self.stage.east.add(Rule::patch(&path, Fault::Hold(gate.clone())).times(1));
-        let mut execution =
-            connect(executor, &self.tenant).await.open(parts("", &self.draft(team, value))).await.unwrap();
+        let mut execution = connect(executor, &self.tenant)
+            .await
+            .open(parts("", &self.draft(team, value)))
+            .await
+            .unwrap();
         let mut outcome = switchyard_tests::client::Outcome::default();
         outcome.take(within(execution.next()).await.unwrap().unwrap());
         self.stage.east.wait_for(1, |seen| seen.is_apply_of(&path)).await.unwrap();
@@ -77,7 +83,13 @@ impl Teams {
 
     async fn history(&self, team: usize) -> String {
         let user = User::new(&self.stage.east.kubeconfig().to_string());
-        user.run(&format!("switchyard history {} -n {} --context east", self.id(), self.namespaces[team])).await.out
+        user.run(&format!(
+            "switchyard history {} -n {} --context east",
+            self.id(),
+            self.namespaces[team]
+        ))
+        .await
+        .out
     }
 }
 
@@ -85,29 +97,40 @@ impl Teams {
 async fn teams_do_not_block_each_other_unless_they_may_share_objects() {
     let teams = Teams::new().await;
     let gate = Gate::shut();
-    let is_blocked =
-        async |draft: Draft| refused(run(&teams.client, parts("", &draft)).await, (Code::Aborted, "RUN_CONFLICT"));
+    let is_blocked = async |draft: Draft| {
+        refused(run(&teams.client, parts("", &draft)).await, (Code::Aborted, "RUN_CONFLICT"))
+    };
     teams.succeeds(&teams.draft(1, "1")).await;
     let id = teams.hold(&teams.executor, 0, "1", &gate).await;
 
     teams.succeeds(&teams.draft(1, "2")).await;
     assert_eq!(teams.history(1).await.matches(" deployed ").count(), 2);
     is_blocked(teams.draft(0, "2")).await;
-    let role =
-        json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": {"name": teams.id()}});
+    let role = json!({
+        "apiVersion": "rbac.authorization.k8s.io/v1",
+        "kind": "ClusterRole",
+        "metadata": {"name": teams.id()},
+    });
     is_blocked(teams.draft(1, "3").apply("role", &[], &role)).await;
     teams.succeeds(&teams.draft(1, "2").undeploy()).await;
     gate.open();
     assert_eq!(ended(&teams.client, &id).await.run.unwrap().state(), DeploymentState::Deployed);
     assert_eq!(
-        [teams.history(0).await, teams.history(1).await].map(|history| history.matches(" deployed ").count()),
+        [teams.history(0).await, teams.history(1).await]
+            .map(|history| history.matches(" deployed ").count()),
         [1, 0]
     );
 
     // As an earlier release holds it, which does not say where it works.
-    let annotations = json!({"switchyard.dev/last-run": json!({"run": "old", "verdict": "GOING_ON"}).to_string()});
+    let annotations = json!({
+        "switchyard.dev/last-run": json!({"run": "old", "verdict": "GOING_ON"}).to_string(),
+    });
     let held = json!({"metadata": {"annotations": annotations}, "spec": {"holderIdentity": "old"}});
-    Api::of(Sandbox::shared().await.unwrap().east()).await.patch(&lease(teams.id()), &held).await.unwrap();
+    Api::of(Sandbox::shared().await.unwrap().east())
+        .await
+        .patch(&lease(teams.id()), &held)
+        .await
+        .unwrap();
     is_blocked(teams.draft(1, "4")).await;
 }
 
@@ -117,10 +140,12 @@ async fn only_a_run_of_the_same_team_ends_a_run_at_a_handover() {
     let teams = Teams::new().await;
     let key = KeyFile::random().unwrap();
     let url = format!("sqlite://{}/runs.db", teams.stage.folder.path().display());
-    let mut fleet = Fleet::start(1, teams.stage.checking(fleet::executor(&url, &key))).await.unwrap();
-    for (number, other) in ["deploys", "holds the lock", "has the lock first", "undeploys", "follows the same team"]
-        .into_iter()
-        .enumerate()
+    let mut fleet =
+        Fleet::start(1, teams.stage.checking(fleet::executor(&url, &key))).await.unwrap();
+    for (number, other) in
+        ["deploys", "holds the lock", "has the lock first", "undeploys", "follows the same team"]
+            .into_iter()
+            .enumerate()
     {
         let gate = Gate::shut();
         let mut theirs = None;
@@ -144,11 +169,16 @@ async fn only_a_run_of_the_same_team_ends_a_run_at_a_handover() {
         }
         fleet.restart(0).await.unwrap();
 
-        let summary = ended(&connect(fleet.member(0), &teams.tenant).await, &id).await.summary.unwrap();
+        let summary =
+            ended(&connect(fleet.member(0), &teams.tenant).await, &id).await.summary.unwrap();
         assert_eq!(summary.verdict() == Verdict::Succeeded, number < 4, "{other}: {summary:#?}");
         gate.open();
         if let Some(theirs) = theirs {
-            assert_eq!(ended(&teams.client, &theirs).await.run.unwrap().verdict(), Verdict::Succeeded, "{other}");
+            assert_eq!(
+                ended(&teams.client, &theirs).await.run.unwrap().verdict(),
+                Verdict::Succeeded,
+                "{other}"
+            );
         }
         let history = teams.history(0).await;
         assert_eq!(history.matches(" deployed ").count(), number + 1, "{other}: {history}");

@@ -1,11 +1,13 @@
-//! The environment of these tests: tenants, and the contexts `home`, `east` and `west`, each behind its own proxy.
+//! The environment of these tests: tenants, and the contexts `home`, `east` and `west`, each behind
+//! its own proxy.
 
 use std::{path::PathBuf, time::Duration};
 
 use prost::Message as _;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{
-    self, GetRunRequest, GetRunResponse, Start, execute_request::Part, execute_response::Event, start_rollout_request,
+    self, GetRunRequest, GetRunResponse, Start, execute_request::Part, execute_response::Event,
+    start_rollout_request,
 };
 use switchyard_service::status::reason_and_message;
 use switchyard_tests::{
@@ -31,7 +33,8 @@ pub(super) const UNKNOWN: Refusal = (Code::NotFound, "RUN_UNKNOWN");
 
 pub(super) struct Stage {
     pub(super) tenants: Tenants<'static>,
-    /// The auth cluster. It is the API server of east, so this proxy sees the reviews and nothing else.
+    /// The auth cluster. It is the API server of east, so this proxy sees the reviews and nothing
+    /// else.
     pub(super) home: Proxy,
     pub(super) east: Proxy,
     pub(super) west: Proxy,
@@ -44,14 +47,26 @@ impl Stage {
         let sandbox = Sandbox::shared().await.unwrap();
         let tenants = Tenants::on(sandbox.east()).await.unwrap();
         let namespace = json!({"metadata": {"name": tenants.namespace()}}).to_string().into_bytes();
-        let request = http::Request::post("/api/v1/namespaces").header("content-type", "application/json");
-        sandbox.west().client().await.unwrap().request::<Value>(request.body(namespace).unwrap()).await.unwrap();
+        let request =
+            http::Request::post("/api/v1/namespaces").header("content-type", "application/json");
+        sandbox
+            .west()
+            .client()
+            .await
+            .unwrap()
+            .request::<Value>(request.body(namespace).unwrap())
+            .await
+            .unwrap();
         let home = Proxy::before(sandbox.east()).await.unwrap();
         let east = Proxy::before(sandbox.east()).await.unwrap();
         let west = Proxy::before(sandbox.west()).await.unwrap();
         let credential = Credential::Token("token-of-the-service".to_owned());
-        let kubeconfig =
-            east.kubeconfig().merge(west.kubeconfig()).context("home", &home.url(), home.authority(), credential);
+        let kubeconfig = east.kubeconfig().merge(west.kubeconfig()).context(
+            "home",
+            &home.url(),
+            home.authority(),
+            credential,
+        );
         let folder = Folder::new("callers").unwrap();
         let kubeconfig = folder.write("kubeconfig", &kubeconfig.to_string()).unwrap();
         Self { tenants, home, east, west, folder, kubeconfig }
@@ -79,7 +94,11 @@ impl Stage {
     /// Returns the plan of a new design with one ConfigMap, which is named after the design.
     pub(super) fn draft(&self, clusters: &[&str]) -> Draft {
         let id = Uuid::new_v4().to_string();
-        Draft::on(clusters).design(&id).step_timeout(600_000).apply(&id, &[], &self.config_map(&id, &id))
+        Draft::on(clusters).design(&id).step_timeout(600_000).apply(
+            &id,
+            &[],
+            &self.config_map(&id, &id),
+        )
     }
 
     pub(super) fn storing(&self, executor: Preparation) -> Preparation {
@@ -88,19 +107,23 @@ impl Stage {
 
     /// Returns a rollout of a new design to one cluster, which somebody else has to approve.
     pub(super) fn rollout(&self, cluster: &str) -> Vec<start_rollout_request::Part> {
-        let stage = v1::PlannedStage { approval: true, separate_approver: true, ..Default::default() };
+        let stage =
+            v1::PlannedStage { approval: true, separate_approver: true, ..Default::default() };
         rollout_of(&self.draft(&[cluster]), stage)
     }
 
     pub(super) fn config_map(&self, design: &str, name: &str) -> Value {
         let metadata = json!({
-            "name": name, "namespace": self.tenants.namespace(),
-            "labels": {"design.meshery.io/id": design}, "annotations": {"component.meshery.io/id": name},
+            "name": name,
+            "namespace": self.tenants.namespace(),
+            "labels": {"design.meshery.io/id": design},
+            "annotations": {"component.meshery.io/id": name},
         });
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
     }
 
-    /// Starts a run, and waits until its first write is held before east. Returns the run's id and its stream.
+    /// Starts a run, and waits until its first write is held before east. Returns the run's id and
+    /// its stream.
     pub(super) async fn hold(
         &self,
         client: &Client,
@@ -129,11 +152,19 @@ pub(super) fn parts(request_id: &str, draft: &Draft) -> Vec<Part> {
     [Part::Start(start)].into_iter().chain(draft.seal().into_parts()).collect()
 }
 
-/// Returns the parts of a StartRollout call with one stage, which has these settings and all clusters of the plan.
-pub(super) fn rollout_of(draft: &Draft, settings: v1::PlannedStage) -> Vec<start_rollout_request::Part> {
-    let stage = v1::PlannedStage { name: "all".into(), clusters: draft.clusters().to_vec(), ..settings };
+/// Returns the parts of a StartRollout call with one stage, which has these settings and all
+/// clusters of the plan.
+pub(super) fn rollout_of(
+    draft: &Draft,
+    settings: v1::PlannedStage,
+) -> Vec<start_rollout_request::Part> {
+    let stage =
+        v1::PlannedStage { name: "all".into(), clusters: draft.clusters().to_vec(), ..settings };
     let strategy = v1::Strategy { stages: vec![stage], ..Default::default() };
-    let encoded = draft.seal().into_parts().map(|part| v1::ExecuteRequest { part: Some(part) }.encode_to_vec());
+    let encoded = draft
+        .seal()
+        .into_parts()
+        .map(|part| v1::ExecuteRequest { part: Some(part) }.encode_to_vec());
     let plan = encoded.map(|bytes| v1::StartRolloutRequest::decode(&*bytes).unwrap().part.unwrap());
     plan.chain([start_rollout_request::Part::Strategy(strategy)]).collect()
 }
@@ -175,9 +206,11 @@ pub(super) fn refused<T: std::fmt::Debug>(response: Result<T, Status>, refusal: 
 /// Returns the permissions that a denial lists, sorted.
 #[track_caller]
 pub(super) fn missing(response: Result<Outcome, Status>) -> Vec<String> {
-    let violations = refused(response, DENIED).get_details_precondition_failure().unwrap().violations;
+    let violations =
+        refused(response, DENIED).get_details_precondition_failure().unwrap().violations;
     assert!(violations.iter().all(|violation| violation.r#type == "PERMISSION"), "{violations:?}");
-    let mut subjects: Vec<String> = violations.into_iter().map(|violation| violation.subject).collect();
+    let mut subjects: Vec<String> =
+        violations.into_iter().map(|violation| violation.subject).collect();
     subjects.sort();
     subjects
 }

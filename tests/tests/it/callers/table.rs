@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use prost::Message;
 use prost_reflect::DescriptorPool;
 use switchyard_proto::v1::{
-    AbortRolloutRequest, CancelRunRequest, DeploymentFilter, ExecuteRequest, GetRevisionRequest, GetRunRequest,
-    ListDeploymentsRequest, ListRunsRequest, StartRolloutRequest, StoredPlan, StoredRevision, Verdict, WatchRunRequest,
-    execute_request::Part,
+    AbortRolloutRequest, CancelRunRequest, DeploymentFilter, ExecuteRequest, GetRevisionRequest,
+    GetRunRequest, ListDeploymentsRequest, ListRunsRequest, StartRolloutRequest, StoredPlan,
+    StoredRevision, Verdict, WatchRunRequest, execute_request::Part,
 };
 use switchyard_tests::{
     client,
@@ -54,13 +54,15 @@ enum Gets {
     Unauthenticated,
     Denied,
     NotFound,
-    /// The call has passed the check of permissions, and is refused because the revision does not exist.
+    /// The call has passed the check of permissions, and is refused because the revision does not
+    /// exist.
     NoRevision,
     /// The call has passed the check of permissions, and is refused because the rollout has ended.
     HasEnded,
 }
 
-/// What the tenants get from some methods. On each cluster, the run and the rollout are those of the cluster's team.
+/// What the tenants get from some methods. On each cluster, the run and the rollout are those of
+/// the cluster's team.
 struct Row {
     methods: &'static [&'static str],
     ask: Ask,
@@ -70,7 +72,8 @@ struct Row {
     others: Gets,
 }
 
-/// Requests about rollouts have their id or page size in the same field as those about runs, so one `Ask` serves both.
+/// Requests about rollouts have their id or page size in the same field as those about runs, so one
+/// `Ask` serves both.
 const ROWS: &[Row] = &[
     Row {
         methods: &["switchyard.v1.ExecutorService/Execute"],
@@ -133,7 +136,10 @@ const ROWS: &[Row] = &[
         others: NotFound,
     },
     Row {
-        methods: &["switchyard.v1.ExecutorService/ListRuns", "switchyard.v1.RolloutService/ListRollouts"],
+        methods: &[
+            "switchyard.v1.ExecutorService/ListRuns",
+            "switchyard.v1.RolloutService/ListRollouts",
+        ],
         ask: Ask::List,
         east: &[(TEAM_EAST, Allowed), (AUDITOR, Allowed), (ON_CALL, Allowed)],
         west: &[(TEAM_WEST, Allowed), (AUDITOR, Allowed)],
@@ -158,7 +164,10 @@ const ROWS: &[Row] = &[
         others: Allowed,
     },
     Row {
-        methods: &["switchyard.v1.DeploymentService/ListDeployments", "switchyard.v1.DeploymentService/GetStatus"],
+        methods: &[
+            "switchyard.v1.DeploymentService/ListDeployments",
+            "switchyard.v1.DeploymentService/GetStatus",
+        ],
         ask: Ask::Deployments,
         east: &[(TEAM_EAST, Allowed), (NEIGHBOUR, Allowed), (AUDITOR, Allowed), (ON_CALL, Allowed)],
         west: &[(AUDITOR, Allowed)],
@@ -179,7 +188,10 @@ const ROWS: &[Row] = &[
         others: NotFound,
     },
     Row {
-        methods: &["switchyard.v1.RolloutService/PauseRollout", "switchyard.v1.RolloutService/AbortRollout"],
+        methods: &[
+            "switchyard.v1.RolloutService/PauseRollout",
+            "switchyard.v1.RolloutService/AbortRollout",
+        ],
         ask: Ask::Get,
         east: &[(TEAM_EAST, HasEnded), (AUDITOR, Denied), (ON_CALL, HasEnded)],
         west: &[(TEAM_WEST, HasEnded), (AUDITOR, Denied)],
@@ -192,7 +204,13 @@ const ROWS: &[Row] = &[
         west: &[(TEAM_WEST, HasEnded), (AUDITOR, Denied)],
         others: NotFound,
     },
-    Row { methods: &["switchyard.v1.PlannerService/Plan"], ask: Ask::Plan, east: &[], west: &[], others: Allowed },
+    Row {
+        methods: &["switchyard.v1.PlannerService/Plan"],
+        ask: Ask::Plan,
+        east: &[],
+        west: &[],
+        others: Allowed,
+    },
     Row {
         methods: &[
             "grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
@@ -209,7 +227,9 @@ const ROWS: &[Row] = &[
 impl Row {
     /// `account` is `None` for the caller without a token.
     fn expected(&self, method: &str, cluster: &str, account: Option<&str>) -> Gets {
-        let Some(account) = account else { return if method == HEALTH { Allowed } else { Unauthenticated } };
+        let Some(account) = account else {
+            return if method == HEALTH { Allowed } else { Unauthenticated };
+        };
         let named = if cluster == "east" { self.east } else { self.west };
         named.iter().find(|(name, _)| *name == account).map_or(self.others, |(_, gets)| *gets)
     }
@@ -218,11 +238,15 @@ impl Row {
 /// Returns the status itself if it is none that the table has.
 fn classify(response: Result<Vec<u8>, Status>, ask: Ask, run_id: &str) -> Result<Gets, String> {
     Ok(match response {
-        Ok(bytes) if ask.is_about_a_run() && !String::from_utf8_lossy(&bytes).contains(run_id) => LeftOut,
+        Ok(bytes) if ask.is_about_a_run() && !String::from_utf8_lossy(&bytes).contains(run_id) => {
+            LeftOut
+        }
         Ok(_) => Allowed,
         Err(status) if is(&status, UNAUTHENTICATED) => Unauthenticated,
         Err(status) if is(&status, DENIED) => Denied,
-        Err(status) if is(&status, UNKNOWN) || is(&status, (UNKNOWN.0, "ROLLOUT_UNKNOWN")) => NotFound,
+        Err(status) if is(&status, UNKNOWN) || is(&status, (UNKNOWN.0, "ROLLOUT_UNKNOWN")) => {
+            NotFound
+        }
         Err(status) if status.message().contains("the rollout has ended") => HasEnded,
         Err(status) if status.message().contains("has no revision 1") => NoRevision,
         Err(status) => return Err(status.to_string()),
@@ -250,7 +274,11 @@ enum Ask {
 impl Ask {
     fn messages(self, stage: &Stage, cluster: &str, run_id: &str) -> Vec<Vec<u8>> {
         let execute = |draft: Draft| {
-            draft.seal().into_parts().map(|part| ExecuteRequest { part: Some(part) }.encode_to_vec()).collect()
+            draft
+                .seal()
+                .into_parts()
+                .map(|part| ExecuteRequest { part: Some(part) }.encode_to_vec())
+                .collect()
         };
         let run_id = run_id.to_owned();
         let revision = Some(StoredRevision {
@@ -277,8 +305,11 @@ impl Ask {
             }
             // The request of GetStatus has the same field.
             Self::Deployments => {
-                let filter =
-                    DeploymentFilter { clusters: vec![cluster.into()], name: "none".into(), ..Default::default() };
+                let filter = DeploymentFilter {
+                    clusters: vec![cluster.into()],
+                    name: "none".into(),
+                    ..Default::default()
+                };
                 ListDeploymentsRequest { filter: Some(filter) }.encode_to_vec()
             }
             Self::Watch => WatchRunRequest { run_id, after_sequence: 0 }.encode_to_vec(),
@@ -304,8 +335,11 @@ impl Ask {
 fn every_method_has_a_row() {
     let pool = DescriptorPool::decode(switchyard_proto::FILE_DESCRIPTOR_SET).unwrap();
     let mut methods = BTreeSet::new();
-    for service in pool.services().filter(|service| service.full_name().starts_with("switchyard.")) {
-        methods.extend(service.methods().map(|method| format!("{}/{}", service.full_name(), method.name())));
+    for service in pool.services().filter(|service| service.full_name().starts_with("switchyard."))
+    {
+        methods.extend(
+            service.methods().map(|method| format!("{}/{}", service.full_name(), method.name())),
+        );
     }
     let rows = ROWS
         .iter()
@@ -331,17 +365,27 @@ async fn each_caller_gets_what_rbac_allows() {
     }
     let mut wrong = Vec::new();
     for (cluster, team) in [("east", &tenants[1]), ("west", &tenants[2])] {
-        let outcome = run(&connect(&executor, team).await, parts("", &stage.draft(&[cluster]))).await.unwrap();
-        assert_eq!((outcome.verdict(), &outcome.started().unwrap().caller), (Verdict::Succeeded, &team.name));
+        let outcome = run(&connect(&executor, team).await, parts("", &stage.draft(&[cluster])))
+            .await
+            .unwrap();
+        assert_eq!(
+            (outcome.verdict(), &outcome.started().unwrap().caller),
+            (Verdict::Succeeded, &team.name)
+        );
         let client = connect(&with_store, team).await;
         let mut rollout = Rollout::start(&client, stage.rollout(cluster)).await.unwrap();
         client
             .rollouts()
-            .abort_rollout(AbortRolloutRequest { rollout_id: rollout.id.clone(), ..Default::default() })
+            .abort_rollout(AbortRolloutRequest {
+                rollout_id: rollout.id.clone(),
+                ..Default::default()
+            })
             .await
             .unwrap();
         rollout.until(|_| false).await.unwrap();
-        for (row, &method) in ROWS.iter().flat_map(|row| row.methods.iter().map(move |method| (row, method))) {
+        for (row, &method) in
+            ROWS.iter().flat_map(|row| row.methods.iter().map(move |method| (row, method)))
+        {
             let (executor, run_id) = if method.contains("Rollout") {
                 (&with_store, &rollout.id)
             } else {
@@ -349,15 +393,28 @@ async fn each_caller_gets_what_rbac_allows() {
             };
             let is_planners = method.contains("Planner") || method.contains("Registry");
             let services = [(&planner, is_planners), (executor, !is_planners)];
-            for (service, _) in services.into_iter().filter(|(_, serves)| *serves || method.starts_with("grpc.")) {
+            for (service, _) in
+                services.into_iter().filter(|(_, serves)| *serves || method.starts_with("grpc."))
+            {
                 for protocol in [Protocol::Grpc, Protocol::Web] {
                     for (account, header) in &callers {
-                        let call =
-                            Call { address: service.address(), protocol, method, authorization: header.as_deref() };
-                        let got = classify(call.send(row.ask.messages(&stage, cluster, run_id)).await, row.ask, run_id);
+                        let call = Call {
+                            address: service.address(),
+                            protocol,
+                            method,
+                            authorization: header.as_deref(),
+                        };
+                        let got = classify(
+                            call.send(row.ask.messages(&stage, cluster, run_id)).await,
+                            row.ask,
+                            run_id,
+                        );
                         let expected = row.expected(method, cluster, *account);
                         if got != Ok(expected) {
-                            let case = format!("{method} {:?} on {cluster}, {protocol:?}, as {account:?}", row.ask);
+                            let case = format!(
+                                "{method} {:?} on {cluster}, {protocol:?}, as {account:?}",
+                                row.ask
+                            );
                             wrong.push(format!("{case}: {got:?}, not {expected:?}"));
                         }
                     }

@@ -1,7 +1,9 @@
-//! Two teams that may deploy to the same cluster keep their runs from each other, with every store and after a takeover.
+//! Two teams that may deploy to the same cluster keep their runs from each other, with every store
+//! and after a takeover.
 
 use switchyard_proto::v1::{
-    CancelRunRequest, ListRunsRequest, OnDisconnect, StoredPlan, Verdict, WatchRunRequest, execute_request::Part,
+    CancelRunRequest, ListRunsRequest, OnDisconnect, StoredPlan, Verdict, WatchRunRequest,
+    execute_request::Part,
 };
 use switchyard_tests::{
     client::Client,
@@ -54,7 +56,10 @@ fn sqlite(stage: &Stage) -> String {
 
 /// Returns the two teams and a run of the first, which the first executor carried out.
 async fn keep_apart(stage: &Stage, executors: [&Running; 2]) -> ([Tenant; 2], String) {
-    let teams = [stage.tenant("a", &["deploy"], &["east"]).await, stage.tenant("b", &["deploy"], &["east"]).await];
+    let teams = [
+        stage.tenant("a", &["deploy"], &["east"]).await,
+        stage.tenant("b", &["deploy"], &["east"]).await,
+    ];
     let a = connect(executors[0], &teams[0]).await;
     let a_elsewhere = connect(executors[1], &teams[0]).await;
     let b = [connect(executors[0], &teams[1]).await, connect(executors[1], &teams[1]).await];
@@ -87,15 +92,22 @@ async fn keep_apart(stage: &Stage, executors: [&Running; 2]) -> ([Tenant; 2], St
     let copy = run(&b[1], parts("release", &draft)).await.unwrap();
     assert_ne!(copy.summary.run_id, run_id);
     assert_eq!(copy.started().unwrap().caller, teams[1].name);
-    assert_ne!(run(&a, parts("older", &stage.draft(&["east"]))).await.unwrap().summary.run_id, older);
+    assert_ne!(
+        run(&a, parts("older", &stage.draft(&["east"]))).await.unwrap().summary.run_id,
+        older
+    );
     assert_eq!(run(&a_elsewhere, parts("release", &draft)).await.unwrap().summary.run_id, run_id);
-    assert_eq!(run(&b[0], parts("release", &draft)).await.unwrap().summary.run_id, copy.summary.run_id);
+    assert_eq!(
+        run(&b[0], parts("release", &draft)).await.unwrap().summary.run_id,
+        copy.summary.run_id
+    );
     (teams, run_id)
 }
 
 /// Returns the ids of the runs that a client gets in pages of one.
 async fn listed(client: &Client, design_id: &str) -> Vec<String> {
-    let mut request = ListRunsRequest { page_size: 1, design_id: design_id.to_owned(), ..Default::default() };
+    let mut request =
+        ListRunsRequest { page_size: 1, design_id: design_id.to_owned(), ..Default::default() };
     let mut ids = Vec::new();
     loop {
         let page = client.executor().list_runs(request.clone()).await.unwrap().into_inner();
@@ -119,7 +131,10 @@ async fn roll_back(stage: &Stage, executor: &Running, [a, b]: &[Tenant; 2], run_
     }
     let on_call = stage.tenant("on-call", &["deploy", "get", "rollback"], &["east"]).await;
     let outcome = stored(&on_call, false).await.unwrap();
-    assert_eq!((outcome.verdict(), &outcome.started().unwrap().caller), (Verdict::Succeeded, &on_call.name));
+    assert_eq!(
+        (outcome.verdict(), &outcome.started().unwrap().caller),
+        (Verdict::Succeeded, &on_call.name)
+    );
     assert_eq!(missing(stored(a, true).await), ["compare clusters/east"]);
     assert_eq!(stored(a, false).await.unwrap().verdict(), Verdict::Succeeded);
 }
@@ -136,7 +151,9 @@ async fn takeover_continues_only_the_runs_that_are_still_allowed() {
     let gate = Gate::shut();
     let mut runs = Vec::new();
     for (tenant, last) in [(&revoked, "of-revoked"), (&kept, "of-kept")] {
-        let draft = stage.draft(&["east"]).options(|options| options.set_on_disconnect(OnDisconnect::Continue));
+        let draft = stage
+            .draft(&["east"])
+            .options(|options| options.set_on_disconnect(OnDisconnect::Continue));
         let id = draft.design_id().to_owned();
         let draft = draft.apply(last, &[&id], &stage.config_map(&id, last));
         runs.push(stage.hold(&connect(fleet.member(0), tenant).await, "", &draft, &gate).await.0);
@@ -151,7 +168,10 @@ async fn takeover_continues_only_the_runs_that_are_still_allowed() {
     assert_eq!((continued.verdict(), continued.caller), (Verdict::Succeeded, kept.name));
     let stopped = ended(&revoked_client, &runs[0]).await;
     assert_ne!(stopped.run.as_ref().unwrap().verdict(), Verdict::Succeeded);
-    assert!(format!("{:?}", stopped.summary).contains("deploy clusters/east"), "it says why: {stopped:#?}");
+    assert!(
+        format!("{:?}", stopped.summary).contains("deploy clusters/east"),
+        "it says why: {stopped:#?}"
+    );
     assert_eq!((stage.east.applies("/of-revoked"), stage.east.applies("/of-kept") > 0), (0, true));
     refused(get(&revoked_client, &runs[1]).await, UNKNOWN);
 }

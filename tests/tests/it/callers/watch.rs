@@ -1,4 +1,5 @@
-//! A caller with `get` on one context sees the runs of others there, for as long as it has that permission.
+//! A caller with `get` on one context sees the runs of others there, for as long as it has that
+//! permission.
 
 use switchyard_proto::v1::{ListRunsRequest, Verdict, WatchRunRequest};
 use switchyard_tests::{
@@ -8,7 +9,9 @@ use switchyard_tests::{
     sandbox::Postgres,
 };
 
-use super::stage::{DENIED, Stage, UNAUTHENTICATED, UNKNOWN, connect, get, parts, refused, run, within};
+use super::stage::{
+    DENIED, Stage, UNAUTHENTICATED, UNKNOWN, connect, get, parts, refused, run, within,
+};
 use crate::command::User;
 
 #[tokio::test]
@@ -28,11 +31,16 @@ async fn watch_of_another_callers_run_ends_with_the_permission() {
     let auditor = connect(&executor, &auditor).await;
     let gate = Gate::shut();
     let (run_id, execution) = stage.hold(&team, "", &stage.draft(&["east"]), &gate).await;
-    let hidden = run(&team, parts("", &stage.draft(&["east", "west"]).dry_run())).await.unwrap().summary.run_id;
+    let hidden = run(&team, parts("", &stage.draft(&["east", "west"]).dry_run()))
+        .await
+        .unwrap()
+        .summary
+        .run_id;
 
     refused(get(&auditor, &hidden).await, UNKNOWN);
     for cluster in ["", "east"] {
-        let request = ListRunsRequest { page_size: 1, cluster: cluster.to_owned(), ..Default::default() };
+        let request =
+            ListRunsRequest { page_size: 1, cluster: cluster.to_owned(), ..Default::default() };
         let page = auditor.executor().list_runs(request).await.unwrap().into_inner();
         assert_eq!((&page.runs[0].run_id, page.next_page_token.as_str()), (&run_id, ""));
     }
@@ -59,7 +67,8 @@ async fn revoked_token_ends_a_watch_and_starts_no_run() {
     let leaver = stage.tenant("leaver", &["deploy", "get"], &[]).await;
     let gate = Gate::shut();
     let client = connect(&executor, &leaver).await;
-    let (run_id, _execution) = stage.hold(&connect(&executor, &owner).await, "", &stage.draft(&["east"]), &gate).await;
+    let (run_id, _execution) =
+        stage.hold(&connect(&executor, &owner).await, "", &stage.draft(&["east"]), &gate).await;
     let request = WatchRunRequest { run_id, after_sequence: 0 };
     let mut events = client.executor().watch_run(request).await.unwrap().into_inner();
     let draft = stage.draft(&["east"]);
@@ -92,7 +101,10 @@ async fn command_goes_on_watching_with_the_new_token_of_its_file() {
     let draft = stage.draft(&["east"]);
     let (run_id, _execution) = stage.hold(&owner, "", &draft, &gate).await;
     user.write("token", &old.token);
-    let line = format!("switchyard watch {run_id} --executor {} --token-file token -o json", executor.address());
+    let line = format!(
+        "switchyard watch {run_id} --executor {} --token-file token -o json",
+        executor.address()
+    );
     let mut watching = user.start(&line).await;
     watching.until("runStarted").await;
 

@@ -13,7 +13,8 @@ use tonic::{
 
 use crate::{design::Design, pair::Pair};
 
-/// The contract when encoded plans were introduced: `buf build --exclude-source-info` of that state.
+/// The contract when encoded plans were introduced: `buf build --exclude-source-info` of that
+/// state.
 const CONTRACT: &[u8] = include_bytes!("contract.binpb");
 
 /// Treatment of fields that the client's protos lack.
@@ -44,11 +45,17 @@ impl Client {
     }
 
     /// Calls a method with these messages and returns all answers.
-    async fn call(&self, url: String, method: &'static str, sent: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>, Status> {
+    async fn call(
+        &self,
+        url: String,
+        method: &'static str,
+        sent: Vec<Vec<u8>>,
+    ) -> Result<Vec<Vec<u8>>, Status> {
         let mut grpc = Grpc::new(Channel::from_shared(url).unwrap().connect().await.unwrap());
         grpc.ready().await.unwrap();
         let request = Request::new(futures::stream::iter(sent));
-        let mut responses = grpc.streaming(request, PathAndQuery::from_static(method), Raw).await?.into_inner();
+        let mut responses =
+            grpc.streaming(request, PathAndQuery::from_static(method), Raw).await?.into_inner();
         let mut reported = Vec::new();
         while let Some(response) = responses.message().await? {
             reported.push(response);
@@ -64,7 +71,11 @@ impl Client {
         request.set_field_by_name("design", Value::Message(design));
         request.set_field_by_name("clusters", Value::List(vec![Value::String("east".into())]));
         request.set_field_by_name("encoded", Value::Bool(encoded));
-        let plan = self.call(pair.planner.url(), "/switchyard.v1.PlannerService/Plan", vec![request.encode_to_vec()]);
+        let plan = self.call(
+            pair.planner.url(),
+            "/switchyard.v1.PlannerService/Plan",
+            vec![request.encode_to_vec()],
+        );
         let mut parts = Vec::new();
         for response in plan.await? {
             let response = self.decode("PlanResponse", &response);
@@ -73,11 +84,16 @@ impl Client {
             passed_on.set_field_by_name(part.name(), value.clone());
             parts.push(passed_on.encode_to_vec());
         }
-        let events = self.call(pair.executor.url(), "/switchyard.v1.ExecutorService/Execute", parts).await?;
+        let events =
+            self.call(pair.executor.url(), "/switchyard.v1.ExecutorService/Execute", parts).await?;
         let last = self.decode("ExecuteResponse", events.last().unwrap());
         let summary = last.get_field_by_name("summary").unwrap();
         let summary = summary.as_message().unwrap();
-        assert_eq!(summary.get_field_by_name("complete").unwrap().as_bool(), Some(true), "{summary:?}");
+        assert_eq!(
+            summary.get_field_by_name("complete").unwrap().as_bool(),
+            Some(true),
+            "{summary:?}"
+        );
         Ok(summary.get_field_by_name("verdict").unwrap().as_enum_number().unwrap())
     }
 }
@@ -88,7 +104,9 @@ fn forget(message: &mut DynamicMessage) {
     for (_, value) in message.fields_mut() {
         match value {
             Value::Message(message) => forget(message),
-            Value::List(values) => values.iter_mut().filter_map(Value::as_message_mut).for_each(forget),
+            Value::List(values) => {
+                values.iter_mut().filter_map(Value::as_message_mut).for_each(forget)
+            }
             Value::Map(values) => values.iter_mut().filter_map(in_map).for_each(forget),
             _ => {}
         }
@@ -137,18 +155,24 @@ impl Decoder for Raw {
     }
 }
 
-/// By now plans have fields that these protos lack. The executor restores them if the client drops them.
+/// By now plans have fields that these protos lack. The executor restores them if the client drops
+/// them.
 #[tokio::test]
 async fn plan_of_today_goes_through_a_client_of_earlier_protos() {
     const SUCCEEDED: i32 = 1;
     let pair = Pair::shared().await;
     let namespace = pair.world.east().namespace_for("earlier").await.unwrap();
     // A warning has a position, which these protos lack.
-    let configuration = format!("{{metadata: {{namespace: {namespace}, generateName: x-}}, data: {{colour: blue}}}}");
+    let configuration = format!(
+        "{{metadata: {{namespace: {namespace}, generateName: x-}}, data: {{colour: blue}}}}"
+    );
     let design = Design::new().component("settings", ("v1", "ConfigMap"), &[], &configuration);
-    for (unknown, encoded) in
-        [(Unknown::Kept, false), (Unknown::Kept, true), (Unknown::Dropped, true), (Unknown::Dropped, false)]
-    {
+    for (unknown, encoded) in [
+        (Unknown::Kept, false),
+        (Unknown::Kept, true),
+        (Unknown::Dropped, true),
+        (Unknown::Dropped, false),
+    ] {
         let client = Client { pool: DescriptorPool::decode(CONTRACT).unwrap(), unknown };
         let verdict = client.run(pair, design.text(), encoded).await;
         assert_eq!(verdict.unwrap(), SUCCEEDED, "{unknown:?}, encoded: {encoded}");

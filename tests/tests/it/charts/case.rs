@@ -58,7 +58,10 @@ impl Case {
     pub(super) async fn proxy(&self) -> Proxy {
         let proxy = Proxy::before(World::shared().await.cluster()).await.unwrap();
         let namespace = format!("  context:\n    namespace: {}\n", self.id);
-        self.user.write(".kube/config", &proxy.kubeconfig().to_string().replace("  context:\n", &namespace));
+        self.user.write(
+            ".kube/config",
+            &proxy.kubeconfig().to_string().replace("  context:\n", &namespace),
+        );
         proxy
     }
 }
@@ -71,7 +74,7 @@ pub(super) fn when(condition: &str, text: &str) -> String {
 /// Returns a ConfigMap that is a hook.
 pub(super) fn hook(name: &str, events: &str) -> String {
     format!(
-        "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}, annotations: {{helm.sh/hook: '{events}'}} }}\n\
-         data: {{mode: hook}}\n"
+        "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: {name}, annotations: \
+         {{helm.sh/hook: '{events}'}} }}\ndata: {{mode: hook}}\n"
     )
 }

@@ -15,8 +15,9 @@ const EDIT: &str = r#"kubectl patch configmap settings -p '{"data": {"mode": "by
 /// Returns a chart that was deployed twice, and has run no hook yet.
 async fn deployed(test: &str) -> Case {
     let case = Case::new(test, Tool::Helm).await;
-    let job = "apiVersion: batch/v1\nkind: Job\nmetadata: {name: once}\nspec:\n  ttlSecondsAfterFinished: 60\n  template: \
-               {spec: {restartPolicy: Never, containers: [{name: once, image: once}]}}";
+    let job = "apiVersion: batch/v1\nkind: Job\nmetadata: {name: once}\nspec:\n  \
+               ttlSecondsAfterFinished: 60\n  template: {spec: {restartPolicy: Never, containers: \
+               [{name: once, image: once}]}}";
     case.user.chart(&[
         ("templates/settings.yaml", &config_map("settings", "{{ .Values.mode }}")),
         ("templates/web.yaml", WEB),
@@ -24,7 +25,9 @@ async fn deployed(test: &str) -> Case {
         ("templates/migrate.yaml", &hook("migrate", "pre-upgrade,pre-rollback")),
     ]);
     case.run(&format!("{DEPLOY} --set mode=one")).await.ends(0, &["3 created"]);
-    case.run(&format!("{DEPLOY} --set mode=two --no-hooks --labels team=web")).await.ends(0, &["1 configured"]);
+    case.run(&format!("{DEPLOY} --set mode=two --no-hooks --labels team=web"))
+        .await
+        .ends(0, &["1 configured"]);
     case
 }
 
@@ -35,18 +38,26 @@ async fn drift_is_found_and_repaired_without_files_and_without_hooks() {
     case.run("diff").await.ends(0, &["3 unchanged", "1 deployment: 1 unchanged"]);
 
     case.given(&format!("{EDIT}; kubectl delete deployment web")).await;
-    let found = ["\"by-hand\" → \"two\"", "written by kubectl-patch", "+ create Deployment ", "1 drifted"];
+    let found =
+        ["\"by-hand\" → \"two\"", "written by kubectl-patch", "+ create Deployment ", "1 drifted"];
     case.run("diff").await.ends(1, &found).notes(&["--force-conflicts"]);
     case.run("deploy -y").await.ends(4, &["1 created", "--force-conflicts"]);
     assert_eq!(case.mode("settings").await.unwrap(), "by-hand");
-    case.run("deploy -y --force-conflicts").await.ends(0, &["1 configured"]).notes(&["revision 2 is deployed again"]);
+    case.run("deploy -y --force-conflicts")
+        .await
+        .ends(0, &["1 configured"])
+        .notes(&["revision 2 is deployed again"]);
 
     case.run("diff").await.ends(0, &["1 deployment: 1 unchanged"]);
     assert_eq!(case.mode("settings").await.unwrap(), "two");
     assert_eq!((case.mode("migrate").await, case.get("Job", "once").await), (None, None));
-    let listed = case.user.run(&format!("switchyard list -n {} -l team=web -o json", case.id)).await;
+    let listed =
+        case.user.run(&format!("switchyard list -n {} -l team=web -o json", case.id)).await;
     let deployment = &serde_json::from_str::<Value>(&listed.out).unwrap()["deployment"];
-    assert_eq!((&deployment["revision"], deployment["revisions"].as_array().unwrap().len()), (&json!(2), 2));
+    assert_eq!(
+        (&deployment["revision"], deployment["revisions"].as_array().unwrap().len()),
+        (&json!(2), 2)
+    );
     case.run("get values").await.ends(0, &["mode: two"]);
 }
 
@@ -61,7 +72,9 @@ async fn same_chart_again_repairs_without_hooks_unless_a_partial_run_came_betwee
         assert_eq!(case.mode("migrate").await, None, "{repair}");
     }
 
-    case.run(&format!("{DEPLOY} --set mode=three --only settings --no-hooks")).await.ends(0, &["1 configured"]);
+    case.run(&format!("{DEPLOY} --set mode=three --only settings --no-hooks"))
+        .await
+        .ends(0, &["1 configured"]);
     case.run("diff").await.ends(5, &["not compared", "no current revision"]);
     case.run("deploy -y").await.ends(3, &[]).notes(&["no current revision"]);
     case.run(&same).await.ends(0, &["1 hook ran"]);
@@ -73,7 +86,8 @@ async fn all_deployments_are_compared_on_one_connection_and_none_hides_another()
     let case = Case::new("drift-all", Tool::Helm).await;
     let deploy = async |name: &str, flags: &str| {
         let role = format!(
-            "---\napiVersion: rbac.authorization.k8s.io/v1\nkind: Role\nmetadata: {{name: {name}}}\nrules: []\n"
+            "---\napiVersion: rbac.authorization.k8s.io/v1\nkind: Role\n\
+             metadata: {{name: {name}}}\nrules: []\n"
         );
         case.user.write("app.yaml", &format!("{}\n{role}", config_map(name, "a")));
         case.given(&format!("switchyard deploy $ID-{name} -f app.yaml -y {flags}")).await;
@@ -81,7 +95,9 @@ async fn all_deployments_are_compared_on_one_connection_and_none_hides_another()
     for name in ["settings", "calm", "damaged"] {
         deploy(name, "--labels watched=yes").await;
     }
-    let diff = async |flags: &str| case.user.run(&format!("switchyard diff --all -n {} {flags}", case.id)).await;
+    let diff = async |flags: &str| {
+        case.user.run(&format!("switchyard diff --all -n {} {flags}", case.id)).await
+    };
     let proxy = case.proxy().await;
 
     assert_eq!(diff("").await.ends(0, &[]).out, "3 deployments: 3 unchanged\n");
@@ -91,17 +107,25 @@ async fn all_deployments_are_compared_on_one_connection_and_none_hides_another()
     deploy("bare", "--history-max 0").await;
     diff("-l watched=yes").await.ends(1, &["by-hand", "3 deployments: 2 unchanged, 1 drifted"]);
     diff("-l watched=yes -o markdown").await.ends(1, &["### Drift", "```diff", "by-hand"]);
-    let design = case.get("ConfigMap", "damaged").await.unwrap()["metadata"]["labels"]["design.meshery.io/id"].clone();
+    let design = case.get("ConfigMap", "damaged").await.unwrap()["metadata"]["labels"]
+        ["design.meshery.io/id"]
+        .clone();
     case.given(&format!("kubectl delete secret -l switchyard.dev/revision-of={design}")).await;
-    diff("").await.ends(5, &["by-hand", "it has no revisions", "gone or damaged", "1 drifted, 2 not compared"]);
+    diff("").await.ends(
+        5,
+        &["by-hand", "it has no revisions", "gone or damaged", "1 drifted, 2 not compared"],
+    );
     let lines = diff("-o json").await.out;
     let lines = lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
-    let mut results: Vec<_> = lines.filter_map(|line| Some(line["drift"]["result"].as_str()?.to_owned())).collect();
+    let mut results: Vec<_> =
+        lines.filter_map(|line| Some(line["drift"]["result"].as_str()?.to_owned())).collect();
     results.sort();
     assert_eq!(results, ["DRIFTED", "UNCHANGED", "UNKNOWN", "UNKNOWN"]);
 
     let current = case.user.run("kubectl config current-context").await.out;
-    diff(&format!("-l watched=no --context {},absent", current.trim())).await.ends(5, &["1 cluster cannot be read"]);
+    diff(&format!("-l watched=no --context {},absent", current.trim()))
+        .await
+        .ends(5, &["1 cluster cannot be read"]);
     case.run("diff").await.ends(3, &[]).notes(&["there is no deployment"]);
     diff("-l watched=no").await.ends(3, &[]).notes(&["no deployment matches"]);
 }
@@ -141,7 +165,8 @@ spec:
   updateStrategy: {type: RollingUpdate, rollingUpdate: {} }
   template:
     metadata: {labels: {app: db}}
-    spec: {containers: [{name: db, image: db, securityContext: {{ .Values.security | default dict | toJson }} }]}
+    spec: {containers: [{name: db, image: db, securityContext: {{ .Values.security | default dict \
+                    | toJson }} }]}
 ";
     case.user.chart(&[("templates/db.yaml", database)]);
     case.given("helm install $ID chart --set security.runAsUser=1").await;

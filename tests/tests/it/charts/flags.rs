@@ -23,14 +23,16 @@ async fn downloads_keep_the_password_out_of_arguments(helm: Tool) {
     user.write("ca.pem", authority.certificate());
     user.write("password", "canary\n");
     let host = Host::start(&authority).await.unwrap();
-    let guard =
-        |name: &str, content: Vec<u8>| host.respond_with(name, Serving::Guarded(content.into(), "me:canary".into()));
+    let guard = |name: &str, content: Vec<u8>| {
+        host.respond_with(name, Serving::Guarded(content.into(), "me:canary".into()))
+    };
     let chart = |version: &str| Chart::new("remote").version(version).config_map("remote", version);
     let mut index = "apiVersion: v1\nentries:\n  remote:\n".to_owned();
     for version in ["1.0.0", "2.0.0-rc.1"] {
         let (archive, _folder) = chart(version).package().await.unwrap();
         let url = guard(&format!("remote-{version}.tgz"), std::fs::read(archive).unwrap());
-        index += &format!("  - {{apiVersion: v2, name: remote, version: {version}, urls: ['{url}']}}\n");
+        index +=
+            &format!("  - {{apiVersion: v2, name: remote, version: {version}, urls: ['{url}']}}\n");
     }
     guard("index.yaml", index.into());
     let registry = Registry::start(&authority, Some(("me", "canary"))).await.unwrap();
@@ -43,7 +45,11 @@ async fn downloads_keep_the_password_out_of_arguments(helm: Tool) {
     for (flags, code, wanted) in [
         (format!("{repository} {login}"), 0, "1.0.0"),
         (format!("{repository} {login} --devel"), 0, "2.0.0-rc.1"),
-        (format!("--chart {pushed} --version 3.0.0 --username me --password-stdin < password"), 0, "3.0.0"),
+        (
+            format!("--chart {pushed} --version 3.0.0 --username me --password-stdin < password"),
+            0,
+            "3.0.0",
+        ),
         (format!("--chart {}", with_login(host.url("remote-1.0.0.tgz"))), 0, "1.0.0"),
         (format!("-f {manifest}"), 0, "mode: downloaded"),
         (format!("-f {manifest}.gone"), 2, "404"),
@@ -51,7 +57,8 @@ async fn downloads_keep_the_password_out_of_arguments(helm: Tool) {
         (format!("{repository} {login} --verify"), 2, "provenance"),
         (format!("{repository} --username me"), 2, "--password-stdin"),
     ] {
-        let ran = user.run(&format!("{RENDER} --helm ./logging --ca-file ca.pem {flags} 2>&1")).await;
+        let ran =
+            user.run(&format!("{RENDER} --helm ./logging --ca-file ca.pem {flags} 2>&1")).await;
         assert!(!ran.ends(code, &[wanted]).out.contains("canary"), "{}", ran.out);
     }
     user.run(&format!("{RENDER} -f {manifest}")).await.ends(2, &[]).notes(&["certificate"]);
@@ -75,7 +82,8 @@ async fn downloads_keep_the_password_out_of_the_arguments_of_helm_3() {
 async fn dependencies_are_downloaded_into_a_copy_of_the_chart() {
     let user = user_with(Tool::Helm).await;
     let about = "apiVersion: v2\nname: shop\nversion: 1.0.0\n\
-                 dependencies: [{name: library, version: 1.0.0, repository: 'file://../library'}]\n";
+                 dependencies: [{name: library, version: 1.0.0, \
+                 repository: 'file://../library'}]\n";
     user.chart(&[
         ("Chart.yaml", about),
         ("../library/Chart.yaml", "apiVersion: v2\nname: library\nversion: 1.0.0\n"),
@@ -83,7 +91,9 @@ async fn dependencies_are_downloaded_into_a_copy_of_the_chart() {
     ]);
     user.run(&format!("{RENDER} --chart chart")).await.ends(2, &[]).notes(&["library"]);
 
-    user.run(&format!("{RENDER} --chart chart --dependency-update")).await.ends(0, &["of the library"]);
+    user.run(&format!("{RENDER} --chart chart --dependency-update"))
+        .await
+        .ends(0, &["of the library"]);
 
     assert_eq!(user.run("ls -A chart").await.out, "Chart.yaml\n");
 }
@@ -94,9 +104,13 @@ async fn post_renderer_filters_the_output_and_must_print_some() {
     user.chart(&[("templates/one.yaml", &config_map("one", "plain"))]);
     let filtered = format!("{RENDER} --chart chart --post-renderer");
 
-    user.run(&format!("{filtered} sed --post-renderer-args s/plain/filtered/")).await.ends(0, &["mode: filtered"]);
+    user.run(&format!("{filtered} sed --post-renderer-args s/plain/filtered/"))
+        .await
+        .ends(0, &["mode: filtered"]);
 
-    for (program, wanted) in [("true", "has printed nothing"), ("false", "has failed"), ("./none", "was not found")] {
+    for (program, wanted) in
+        [("true", "has printed nothing"), ("false", "has failed"), ("./none", "was not found")]
+    {
         user.run(&format!("{filtered} {program}")).await.ends(2, &[]).notes(&[wanted]);
     }
 }
@@ -104,7 +118,8 @@ async fn post_renderer_filters_the_output_and_must_print_some() {
 #[tokio::test]
 async fn chart_without_a_cluster_sees_the_version_and_the_apis_that_flags_name() {
     let user = user_with(Tool::Helm).await;
-    let seen = "{{ .Capabilities.KubeVersion.Minor }} {{ .Capabilities.APIVersions.Has `a.example/v1` }}";
+    let seen =
+        "{{ .Capabilities.KubeVersion.Minor }} {{ .Capabilities.APIVersions.Has `a.example/v1` }}";
     user.chart(&[("templates/one.yaml", &config_map("one", seen))]);
 
     let flags = "--chart chart --helm ./logging --kube-version 1.31 --api-versions a.example/v1";

@@ -49,29 +49,48 @@ async fn chart_sees_its_cluster(helm: Tool) {
     installed.ends(0, &["5 created", &format!("Welcome to {}\\u{{1b}}", case.id)]);
     let password = case.get("Secret", "password").await.unwrap();
     let seen = case.get("ConfigMap", "seen").await.unwrap();
-    let version = case.api.send("GET", "/version", &Value::Null).await.unwrap()["gitVersion"].take();
+    let version =
+        case.api.send("GET", "/version", &Value::Null).await.unwrap()["gitVersion"].take();
     assert_eq!(seen["data"]["cluster"], format!("{} false", version.as_str().unwrap()));
     assert_eq!(seen["data"]["release"], format!("{} true false", case.id));
 
     crd["spec"]["names"]["shortNames"] = json!([case.id]);
     case.user.chart(&[("crds/widgets.yaml", &crd.to_string())]);
-    case.run("deploy -y -f chart").await.ends(0, &["configured CustomResourceDefinition", "2 configured", "Welcome"]);
-    assert_eq!(case.get("ConfigMap", "seen").await.unwrap()["data"]["release"], format!("{} false true", case.id));
+    case.run("deploy -y -f chart")
+        .await
+        .ends(0, &["configured CustomResourceDefinition", "2 configured", "Welcome"]);
+    assert_eq!(
+        case.get("ConfigMap", "seen").await.unwrap()["data"]["release"],
+        format!("{} false true", case.id)
+    );
     assert_eq!(case.get("Secret", "password").await.unwrap(), password);
     case.run("diff --chart chart").await.ends(0, &["nothing to change"]);
 
     case.user.chart(&[("templates/seen.yaml", "apiVersion: v1\nkind: ConfigMap\n")]);
-    case.run("validate --chart chart").await.ends(2, &[]).notes(&["shop/templates/seen.yaml (rendered)"]);
+    case.run("validate --chart chart")
+        .await
+        .ends(2, &[])
+        .notes(&["shop/templates/seen.yaml (rendered)"]);
     case.user.chart(&[("templates/seen.yaml", "{{ fail .Values.token }}")]);
     let failed = case.run("deploy -y --chart chart --set token=canary-value").await;
-    failed.ends(2, &[]).notes(&["helm cannot render the chart chart for cluster", "shop/templates/seen.yaml:1", "***"]);
+    failed.ends(2, &[]).notes(&[
+        "helm cannot render the chart chart for cluster",
+        "shop/templates/seen.yaml:1",
+        "***",
+    ]);
 
-    case.user.run("kubectl annotate secret password helm.sh/resource-policy=keep").await.ends(0, &[]);
+    case.user
+        .run("kubectl annotate secret password helm.sh/resource-policy=keep")
+        .await
+        .ends(0, &[]);
     case.run("undeploy -y").await.ends(0, &["3 deleted, 2 kept"]);
     assert!(case.api.has(&crd).await);
     case.user.chart(&[("templates/seen.yaml", SEEN)]);
     case.run("deploy -y --chart chart").await.ends(0, &["3 created"]);
-    assert_eq!(case.get("ConfigMap", "seen").await.unwrap()["data"]["release"], format!("{} true false", case.id));
+    assert_eq!(
+        case.get("ConfigMap", "seen").await.unwrap()["data"]["release"],
+        format!("{} true false", case.id)
+    );
     assert_eq!(case.get("Secret", "password").await.unwrap()["data"], password["data"]);
     case.api.delete(&crd).await;
 }
@@ -94,18 +113,26 @@ async fn chart_sees_the_apis_of_its_cluster_when_helm_is_exchanged() {
     let case = Case::new("chart-other-helm", Tool::Helm).await;
     case.user.install(Tool::Helm3, "helm3").await;
     case.user.chart(&[("templates/seen.yaml", SEEN)]);
-    let version = case.api.send("GET", "/version", &Value::Null).await.unwrap()["gitVersion"].take();
+    let version =
+        case.api.send("GET", "/version", &Value::Null).await.unwrap()["gitVersion"].take();
     for helm in ["helm3", "helm3", "helm", "helm3"] {
-        case.run(&format!("deploy -y --chart chart --helm $(command -v {helm})")).await.ends(0, &[]);
+        case.run(&format!("deploy -y --chart chart --helm $(command -v {helm})"))
+            .await
+            .ends(0, &[]);
         let seen = case.get("ConfigMap", "seen").await.unwrap();
-        assert_eq!(seen["data"]["cluster"], format!("{} false", version.as_str().unwrap()), "{helm}");
+        assert_eq!(
+            seen["data"]["cluster"],
+            format!("{} false", version.as_str().unwrap()),
+            "{helm}"
+        );
     }
 }
 
 #[tokio::test]
 async fn chart_that_cannot_be_rendered_without_its_cluster_is_previewed_with_its_crds() {
     let case = Case::new("chart-needs-cluster", Tool::Helm).await;
-    let needs = r#"{{ if not (lookup "v1" "Namespace" "" "default") }}{{ fail "no cluster" }}{{ end }}"#;
+    let needs =
+        r#"{{ if not (lookup "v1" "Namespace" "" "default") }}{{ fail "no cluster" }}{{ end }}"#;
     let crd = widget_crd(&format!("{}.example", case.id)).to_string();
     case.user.chart(&[("crds/widgets.yaml", &crd), ("templates/needs.yaml", needs)]);
     case.run("deploy --dry-run --chart chart").await.ends(0, &["1 to create"]);
@@ -119,7 +146,8 @@ async fn upgrade_is_told_from_an_install_without_the_lease() {
     let is_upgrade = async |case: &Case, flags: &str| {
         case.user.chart(&[("templates/seen.yaml", SEEN)]);
         case.run(&format!("deploy -y --chart chart -n {} {flags}", case.id)).await.ends(0, &[]);
-        case.get("ConfigMap", "seen").await.unwrap()["data"]["release"] == format!("{} false true", case.id)
+        case.get("ConfigMap", "seen").await.unwrap()["data"]["release"]
+            == format!("{} false true", case.id)
     };
     // No Lease is written, so the second run finds none.
     assert!(!is_upgrade(&case, "--run-lock process").await && is_upgrade(&case, "").await);
@@ -133,18 +161,23 @@ async fn upgrade_is_told_from_an_install_without_the_lease() {
 #[tokio::test]
 async fn values_are_those_that_helm_would_have_and_no_argument_of_it() {
     let case = Case::new("chart-values", Tool::Helm).await;
-    case.user.chart(&[("templates/seen.yaml", SEEN), ("values.yaml", "gone: 1\nstays: 1\nlist: [x, y, z]")]);
+    case.user.chart(&[
+        ("templates/seen.yaml", SEEN),
+        ("values.yaml", "gone: 1\nstays: 1\nlist: [x, y, z]"),
+    ]);
     case.user.write("b.yaml", "items: [{a: 0}]\nfirst: 1");
     case.user.write("a.yaml", "file: canary-file\nitems: [{a: 1}, {b: 2}]\nlater: 1");
     case.user.write("logging", "#!/bin/sh\necho \"$@\" >> arguments\nexec helm \"$@\"\n");
     let flags = r#"--set-json 'j={"a.b":["canary",1.5,null]}' --set-literal 'l=canary,\x' --values b.yaml,a.yaml --values - --set 'a\.b.c=canary\,set,n=1000000,z=007,gone=null,on=TRUE,e=' --set 'items[1].c=canary=x,list={1,canary}' --set-string s=5 --set-file f=a.yaml"#;
     let theirs = case.user.run(&format!("echo 'later: 2' | helm template chart {flags}")).await;
-    let theirs: String =
-        serde_json::from_str(theirs.ends(0, &[]).out.lines().find_map(|line| line.strip_prefix("  values: ")).unwrap())
-            .unwrap();
+    let theirs: String = serde_json::from_str(
+        theirs.ends(0, &[]).out.lines().find_map(|line| line.strip_prefix("  values: ")).unwrap(),
+    )
+    .unwrap();
 
     let line = format!(
-        "chmod +x logging; echo 'later: 2' | switchyard deploy -y --name a --helm ./logging --chart chart {flags}"
+        "chmod +x logging; echo 'later: 2' | switchyard deploy -y --name a --helm ./logging \
+         --chart chart {flags}"
     );
     let ours = case.user.run(&line.replace("--name a", &format!("--name {}", case.id))).await;
 
@@ -161,14 +194,23 @@ async fn chart_is_downloaded_once() {
     let cluster = World::shared().await.cluster();
     let host = Host::start(cluster.authority()).await.unwrap();
     let url = host
-        .serve(&Chart::new("remote").config_map("remote", "a").file("templates/NOTES.txt", "From afar"))
+        .serve(
+            &Chart::new("remote")
+                .config_map("remote", "a")
+                .file("templates/NOTES.txt", "From afar"),
+        )
         .await
         .unwrap();
     case.user.write("authority.pem", cluster.authority().certificate());
-    let line = format!("SSL_CERT_FILE=authority.pem switchyard deploy -y --name {} --chart", case.id);
+    let line =
+        format!("SSL_CERT_FILE=authority.pem switchyard deploy -y --name {} --chart", case.id);
     case.user.run(&format!("{line} {url}")).await.ends(0, &["1 created", "From afar"]);
     assert_eq!(host.asked(url.rsplit('/').next().unwrap()), 1);
-    case.user.run(&format!("{line} {url}.gone")).await.ends(2, &[]).notes(&["helm cannot download the chart", "404"]);
+    case.user
+        .run(&format!("{line} {url}.gone"))
+        .await
+        .ends(2, &[])
+        .notes(&["helm cannot download the chart", "404"]);
 }
 
 #[tokio::test]
@@ -180,13 +222,18 @@ async fn chart_comes_from_a_registry_with_the_login_of_helm() {
     let url = registry.push(&chart("1.0.0")).await.unwrap();
     registry.push(&chart("2.0.0")).await.unwrap();
     case.user.write("authority.pem", cluster.authority().certificate());
-    let run = async |line: &str| case.user.run(&format!("export SSL_CERT_FILE=authority.pem; {line}")).await;
+    let run = async |line: &str| {
+        case.user.run(&format!("export SSL_CERT_FILE=authority.pem; {line}")).await
+    };
     let deploy = format!("switchyard deploy -y --name {} --chart {url} --version 1.0.0", case.id);
     run(&deploy).await.ends(2, &[]).notes(&["helm cannot download the chart"]);
 
-    run(&format!("echo canary | helm registry login {} --username me --password-stdin", registry.address()))
-        .await
-        .ends(0, &[]);
+    run(&format!(
+        "echo canary | helm registry login {} --username me --password-stdin",
+        registry.address()
+    ))
+    .await
+    .ends(0, &[]);
 
     run(&deploy).await.ends(0, &["1 created"]);
     assert_eq!(case.get("ConfigMap", "remote").await.unwrap()["data"]["value"], "1.0.0");
@@ -203,15 +250,30 @@ async fn wrong_input_says_what_to_type() {
         ("switchyard deploy -y --name a --chart chart -f values.yaml", "after --values"),
         ("switchyard deploy -y --name a -f a.yaml --set a=b", "need --chart"),
         ("switchyard deploy -y --name a -f kustomization.yaml --from-helm", "name it with --chart"),
-        ("switchyard deploy -y --name a --chart chart --from-helm --placement a=b", "cannot be used with"),
+        (
+            "switchyard deploy -y --name a --chart chart --from-helm --placement a=b",
+            "cannot be used with",
+        ),
         ("switchyard deploy -y --name a --chart ./nothing", "does not exist"),
         ("switchyard deploy -y --name a --chart chart --set a", "KEY=VALUE"),
         ("switchyard deploy -y --name a --chart chart --set-json a=word", "KEY=JSON"),
-        ("switchyard deploy -y --name a --chart chart --reuse-values --reset-values", "cannot be used with"),
-        ("switchyard deploy -y --name a --chart chart --executor localhost:1 --context a", "leave out --executor"),
-        ("chmod +x old; switchyard deploy -y --name a --chart chart --helm ./old", "./old is too old"),
+        (
+            "switchyard deploy -y --name a --chart chart --reuse-values --reset-values",
+            "cannot be used with",
+        ),
+        (
+            "switchyard deploy -y --name a --chart chart --executor localhost:1 --context a",
+            "leave out --executor",
+        ),
+        (
+            "chmod +x old; switchyard deploy -y --name a --chart chart --helm ./old",
+            "./old is too old",
+        ),
         ("switchyard validate -f kustomization.yaml", "-k FOLDER"),
-        ("s=$(command -v switchyard); PATH=/nothing $s validate --chart chart", "https://helm.sh/docs/intro/install"),
+        (
+            "s=$(command -v switchyard); PATH=/nothing $s validate --chart chart",
+            "https://helm.sh/docs/intro/install",
+        ),
         ("s=$(command -v switchyard); PATH=/nothing $s validate -k .", "neither is on PATH"),
     ] {
         case.user.run(line).await.ends(2, &[]).notes(&[advice]);
@@ -227,7 +289,10 @@ async fn kustomize_folder_is_built() {
     case.run("deploy -y -k overlay").await.ends(0, &["/prod-a", "1 created"]);
     case.run("diff -f overlay").await.ends(0, &["nothing to change"]);
     case.user.write("overlay/kustomization.yaml", "resources: [gone.yaml]\n");
-    case.run("deploy -y --prune -k overlay").await.ends(2, &[]).notes(&["cannot build overlay", "gone.yaml"]);
+    case.run("deploy -y --prune -k overlay")
+        .await
+        .ends(2, &[])
+        .notes(&["cannot build overlay", "gone.yaml"]);
 }
 
 #[tokio::test]
@@ -248,21 +313,33 @@ async fn release_is_taken_over(helm: Tool) {
     let mut files = vec![("templates/web.yaml", WEB), ("templates/password.yaml", PASSWORD)];
     files.extend([("templates/dropped.yaml", &*dropped), ("templates/deleted.yaml", &*deleted)]);
     case.user.chart(&files);
-    case.run("deploy -y --chart chart --from-helm").await.ends(3, &[]).notes(&["there is no Helm release"]);
+    case.run("deploy -y --chart chart --from-helm")
+        .await
+        .ends(3, &[])
+        .notes(&["there is no Helm release"]);
     case.user
         .run(&format!("helm install {0} chart && helm upgrade {0} chart --set image=mine", case.id))
         .await
         .ends(0, &[]);
-    case.api.delete(&with(&object("ConfigMap", "deleted", ""), "metadata namespace", &*case.id)).await;
+    case.api
+        .delete(&with(&object("ConfigMap", "deleted", ""), "metadata namespace", &*case.id))
+        .await;
     let web = case.get("Deployment", "web").await.unwrap();
     let password = case.get("Secret", "password").await.unwrap();
-    let is_listed = async || case.user.run("helm list --short").await.ends(0, &[]).out.contains(&case.id);
+    let is_listed =
+        async || case.user.run("helm list --short").await.ends(0, &[]).out.contains(&case.id);
 
     let wrong = config_map("wrong", "1") + "nonsense: 1\n";
     case.user.chart(&[("templates/dropped.yaml", ""), ("templates/deleted.yaml", &wrong)]);
     case.run("deploy -y --chart chart").await.ends(3, &[]).notes(&["--from-helm"]);
-    case.run("deploy --dry-run --chart chart --from-helm").await.notes(&["become left-overs", "/dropped"]);
-    assert!(case.get("ConfigMap", "dropped").await.unwrap()["metadata"]["labels"]["design.meshery.io/id"].is_null());
+    case.run("deploy --dry-run --chart chart --from-helm")
+        .await
+        .notes(&["become left-overs", "/dropped"]);
+    assert!(
+        case.get("ConfigMap", "dropped").await.unwrap()["metadata"]["labels"]
+            ["design.meshery.io/id"]
+            .is_null()
+    );
     let line = format!("switchyard deploy --chart chart --from-helm --name {}", case.id);
     let mut asking = case.user.on_terminal(&line).await;
     asking.until("[y/N]").await;
@@ -277,24 +354,46 @@ async fn release_is_taken_over(helm: Tool) {
     assert!(!is_listed().await && case.get("ConfigMap", "deleted").await.is_none());
     let now = case.get("Deployment", "web").await.unwrap();
     assert_eq!((&now["spec"], &now["metadata"]["uid"]), (&web["spec"], &web["metadata"]["uid"]));
-    assert!(now["metadata"]["managedFields"].as_array().unwrap().iter().all(|entry| entry["manager"] != "helm"));
+    assert!(
+        now["metadata"]["managedFields"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(|entry| entry["manager"] != "helm")
+    );
     assert_eq!(case.get("Secret", "password").await.unwrap()["data"], password["data"]);
     assert_eq!(case.get("ConfigMap", "dropped").await.unwrap()["data"]["mode"], "1");
-    case.run("deploy -y --chart chart --from-helm").await.ends(3, &[]).notes(&["has been taken over already"]);
-    let saved = taken.err.split_once("the values of the release are in ").unwrap().1.split(';').next().unwrap();
-    case.run(&format!("deploy -y --chart chart --prune --values {saved}")).await.ends(0, &["2 unchanged", "1 deleted"]);
+    case.run("deploy -y --chart chart --from-helm")
+        .await
+        .ends(3, &[])
+        .notes(&["has been taken over already"]);
+    let saved = taken
+        .err
+        .split_once("the values of the release are in ")
+        .unwrap()
+        .1
+        .split(';')
+        .next()
+        .unwrap();
+    case.run(&format!("deploy -y --chart chart --prune --values {saved}"))
+        .await
+        .ends(0, &["2 unchanged", "1 deleted"]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn takeover_adopts_an_object_that_a_patch_drops() {
     let case = Case::new("from-helm-patched", Tool::Helm).await;
-    case.user
-        .chart(&[("templates/one.yaml", &config_map("one", "1")), ("templates/two.yaml", &config_map("two", "1"))]);
+    case.user.chart(&[
+        ("templates/one.yaml", &config_map("one", "1")),
+        ("templates/two.yaml", &config_map("two", "1")),
+    ]);
     case.user.run(&format!("helm install {} chart", case.id)).await.ends(0, &[]);
     case.user.write("patch.yaml", "{target: ConfigMap/two, merge: {$patch: delete}}");
 
-    case.run("deploy -y --chart chart --from-helm --patch patch.yaml").await.ends(0, &["left over"]);
+    case.run("deploy -y --chart chart --from-helm --patch patch.yaml")
+        .await
+        .ends(0, &["left over"]);
 
     assert!(case.get("ConfigMap", "two").await.is_some());
     case.run("deploy -y --chart chart --patch patch.yaml --prune").await.ends(0, &["1 deleted"]);
@@ -306,9 +405,11 @@ async fn failed_list_is_not_taken_for_the_absence_of_a_release() {
     let case = Case::new("from-helm-unlisted", Tool::Helm).await;
     case.user.chart(&[("templates/web.yaml", WEB)]);
     let proxy = case.proxy().await;
-    for response in
-        [Canned::status(500), Canned::status(404).text("<html>not found</html>"), Canned::status(200).text("{}")]
-    {
+    for response in [
+        Canned::status(500),
+        Canned::status(404).text("<html>not found</html>"),
+        Canned::status(200).text("{}"),
+    ] {
         proxy.clear();
         proxy.add(Rule::get("/secrets", Fault::Respond(response)));
         case.run("deploy -y --chart chart").await.ends(3, &[]).notes(&["cannot check whether"]);
@@ -324,9 +425,14 @@ async fn crds_that_are_listed_while_helm_renders_are_not_listed_again() {
     case.user.chart(&[("crds/widgets.yaml", &crd.to_string()), ("templates/web.yaml", WEB)]);
     case.run("deploy -y --chart chart").await.ends(0, &["2 created"]);
     let proxy = case.proxy().await;
-    case.user
-        .write("waiting", "#!/bin/sh\ntimeout 300 sh -c 'until [ -e go ]; do sleep 0.05; done' && exec helm \"$@\"\n");
-    let line = format!("chmod +x waiting; switchyard deploy -y --chart chart --helm ./waiting --name {}", case.id);
+    case.user.write(
+        "waiting",
+        "#!/bin/sh\ntimeout 300 sh -c 'until [ -e go ]; do sleep 0.05; done' && exec helm \"$@\"\n",
+    );
+    let line = format!(
+        "chmod +x waiting; switchyard deploy -y --chart chart --helm ./waiting --name {}",
+        case.id
+    );
     let is_list = |seen: &Seen| seen.path.ends_with("/customresourcedefinitions");
     let (ran, ()) = tokio::join!(case.user.run(&line), async {
         proxy.wait_for(1, is_list).await.unwrap();
@@ -347,8 +453,14 @@ async fn upgrade_is_rendered_during_the_search_unless_a_login_may_be_needed_and_
     let case = Case::new("chart-render-ahead", Tool::Helm).await;
     case.user.chart(&[("templates/web.yaml", WEB)]);
     // Its upgrades have no objects.
-    case.user.write("noting", "#!/bin/sh\ncase $* in *--is-upgrade*) exec touch began; esac\nexec helm \"$@\"\n");
-    let line = format!("chmod +x noting; switchyard deploy --dry-run --chart chart --helm ./noting --name {}", case.id);
+    case.user.write(
+        "noting",
+        "#!/bin/sh\ncase $* in *--is-upgrade*) exec touch began; esac\nexec helm \"$@\"\n",
+    );
+    let line = format!(
+        "chmod +x noting; switchyard deploy --dry-run --chart chart --helm ./noting --name {}",
+        case.id
+    );
     let proxy = case.proxy().await;
     let gate = Gate::shut();
     let began = case.user.folder.path().join("began");
@@ -363,9 +475,14 @@ async fn upgrade_is_rendered_during_the_search_unless_a_login_may_be_needed_and_
     let kubeconfig = std::fs::read_to_string(case.user.folder.path().join(".kube/config")).unwrap();
     let (start, token) = kubeconfig.trim_end().rsplit_once("token: ").unwrap();
     let version = "client.authentication.k8s.io/v1";
-    let credential = json!({"apiVersion": version, "kind": "ExecCredential", "status": {"token": token}});
-    let exec =
-        json!({"apiVersion": version, "command": "echo", "args": [credential.to_string()], "interactiveMode": "Never"});
+    let credential =
+        json!({"apiVersion": version, "kind": "ExecCredential", "status": {"token": token}});
+    let exec = json!({
+        "apiVersion": version,
+        "command": "echo",
+        "args": [credential.to_string()],
+        "interactiveMode": "Never",
+    });
     case.user.write(".kube/config", &format!("{start}exec: {exec}\n"));
     case.user.run(&line).await.ends(0, &["1 to create"]);
     assert!(!began.exists());
@@ -396,7 +513,12 @@ async fn takeover_that_has_labelled_objects_does_not_claim_to_have_changed_nothi
     asking.types("y\n").await;
 
     let failed = asking.end().await;
-    assert!(!failed.ends(4, &["cannot be adopted", "Helm's record stays"]).out.contains("nothing was changed"));
+    assert!(
+        !failed
+            .ends(4, &["cannot be adopted", "Helm's record stays"])
+            .out
+            .contains("nothing was changed")
+    );
     assert!(case.user.run("helm list --short").await.ends(0, &[]).out.contains(&case.id));
 }
 
@@ -415,7 +537,8 @@ async fn release_of_helm_3_is_taken_over() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn clusters_with_other_output_share_one_run_and_one_question() {
     let _turn = heavy().await;
-    let control_plane = ControlPlane::builder().cluster("east").cluster("west").start().await.unwrap();
+    let control_plane =
+        ControlPlane::builder().cluster("east").cluster("west").start().await.unwrap();
     let user = User::new(&control_plane.kubeconfig().to_string());
     user.install(Tool::Helm, "helm").await;
     let deploy = "switchyard deploy --name shop --chart chart --context east,west";
@@ -429,11 +552,24 @@ async fn clusters_with_other_output_share_one_run_and_one_question() {
     assert_eq!(preview.matches("+ create").count(), 1, "{preview}");
     asking.types("y\n").await;
     let ended = asking.end().await;
-    assert_eq!((ended.ends(0, &[]).out.matches("succeeded in").count(), ended.out.matches("[y/N]").count()), (1, 1));
-    assert_eq!(["run.html", "run-2.html"].map(|name| user.folder.path().join(name).exists()), [true, false]);
+    assert_eq!(
+        (
+            ended.ends(0, &[]).out.matches("succeeded in").count(),
+            ended.out.matches("[y/N]").count()
+        ),
+        (1, 1)
+    );
+    assert_eq!(
+        ["run.html", "run-2.html"].map(|name| user.folder.path().join(name).exists()),
+        [true, false]
+    );
     user.run(&deploy.replace("deploy", "diff")).await.ends(0, &["nothing to change"]);
 
-    let test = with(&object("ConfigMap", "check", ""), "metadata annotations", json!({"helm.sh/hook": "test"}));
+    let test = with(
+        &object("ConfigMap", "check", ""),
+        "metadata annotations",
+        json!({"helm.sh/hook": "test"}),
+    );
     user.write("tested.yaml", &format!("{test}\n{}", config_map("tested", "1")));
     user.run("switchyard deploy -y --name tested -f tested.yaml --context east").await.ends(0, &[]);
     let tested = user.run("switchyard test --name tested --context east,west").await;
@@ -441,7 +577,11 @@ async fn clusters_with_other_output_share_one_run_and_one_question() {
 
     let web = with(&object("Deployment", "web", ""), "metadata namespace", "default");
     let [east, west] = [0, 1].map(|ix| &control_plane.clusters()[ix]);
-    let edit = json!([{"op": "replace", "path": "/spec/template/spec/containers/0/image", "value": "hotfix"}]);
+    let edit = json!([{
+        "op": "replace",
+        "path": "/spec/template/spec/containers/0/image",
+        "value": "hotfix",
+    }]);
     Api::of(east).await.patch(&web, &edit).await.unwrap();
     let image_on_west = async || {
         let mut live = Api::of(west).await.send("GET", &path(&web), &Value::Null).await.unwrap();

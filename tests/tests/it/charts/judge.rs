@@ -1,4 +1,5 @@
-//! Random charts go through their life with helm on one cluster and with the command on another, and both clusters have to agree.
+//! Random charts go through their life with helm on one cluster and with the command on another,
+//! and both clusters have to agree.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -35,11 +36,23 @@ const POLICIES: [&str; 6] = [
 ];
 
 fn object(name: &str, is_job: bool, annotations: Value) -> String {
-    let metadata = json!({"name": name, "labels": {"version": "v{{ .Values.version }}"}, "annotations": annotations});
-    let pod = json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "i:{{ .Values.version }}"}]});
+    let metadata = json!({
+        "name": name,
+        "labels": {"version": "v{{ .Values.version }}"},
+        "annotations": annotations,
+    });
+    let pod = json!({
+        "restartPolicy": "Never",
+        "containers": [{"name": "c", "image": "i:{{ .Values.version }}"}],
+    });
     match is_job {
         true => {
-            json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": {"template": {"spec": pod}}})
+            json!({
+                "apiVersion": "batch/v1",
+                "kind": "Job",
+                "metadata": metadata,
+                "spec": {"template": {"spec": pod}},
+            })
         }
         false => json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}),
     }
@@ -57,10 +70,12 @@ fn hook(dice: &mut Dice, name: &str, events: &[&str], is_job: bool) -> String {
     object(name, is_job, annotations)
 }
 
-/// Returns templates with two hooks for each event at least. Version 1 has an object that the others lack, and a hook of version 3 fails.
+/// Returns templates with two hooks for each event at least. Version 1 has an object that the
+/// others lack, and a hook of version 3 fails.
 fn templates(dice: &mut Dice) -> Vec<(String, String)> {
-    let only_in =
-        |version: u8, text: String| format!("{{{{ if eq (int .Values.version) {version} }}}}\n{text}\n{{{{ end }}}}");
+    let only_in = |version: u8, text: String| {
+        format!("{{{{ if eq (int .Values.version) {version} }}}}\n{text}\n{{{{ end }}}}")
+    };
     let event = *dice.one_of(&["pre-upgrade", "post-upgrade"]);
     let mut texts = vec![
         object("app", false, json!({})),
@@ -68,15 +83,23 @@ fn templates(dice: &mut Dice) -> Vec<(String, String)> {
         only_in(3, hook(dice, "hook-m-fails", &[event], true)),
     ];
     for (number, event) in EVENTS.iter().enumerate() {
-        let mut events: Vec<_> =
-            EVENTS.iter().filter(|_| dice.percent(15)).chain([event, &EVENTS[(number + 1) % 9]]).copied().collect();
+        let mut events: Vec<_> = EVENTS
+            .iter()
+            .filter(|_| dice.percent(15))
+            .chain([event, &EVENTS[(number + 1) % 9]])
+            .copied()
+            .collect();
         events.sort_unstable();
         events.dedup();
         let name = format!("hook-{}{number}", dice.one_of(&["a", "z"]));
         let is_job = dice.percent(35);
         texts.push(hook(dice, &name, &events, is_job));
     }
-    texts.into_iter().enumerate().map(|(number, text)| (format!("templates/{number}.yaml"), text)).collect()
+    texts
+        .into_iter()
+        .enumerate()
+        .map(|(number, text)| (format!("templates/{number}.yaml"), text))
+        .collect()
 }
 
 pub(super) async fn list(api: &Api, path: &str) -> Vec<Value> {
@@ -86,7 +109,11 @@ pub(super) async fn list(api: &Api, path: &str) -> Vec<Value> {
 pub(super) async fn run_jobs(cluster: &Cluster) {
     let api = Api::of(cluster).await;
     loop {
-        for job in list(&api, "/apis/batch/v1/jobs").await.iter().filter(|job| job["status"]["conditions"].is_null()) {
+        for job in list(&api, "/apis/batch/v1/jobs")
+            .await
+            .iter()
+            .filter(|job| job["status"]["conditions"].is_null())
+        {
             let job = with(&with(job, "apiVersion", "batch/v1"), "kind", "Job");
             end_job(&api, &job, job["metadata"]["name"] != "hook-m-fails").await;
         }
@@ -94,20 +121,34 @@ pub(super) async fn run_jobs(cluster: &Cluster) {
     }
 }
 
-/// Returns the version of each object, and the order in which hooks were created and the application was written.
+/// Returns the version of each object, and the order in which hooks were created and the
+/// application was written.
 async fn seen(cluster: &Cluster, namespace: &str) -> (BTreeMap<String, String>, Vec<String>) {
     let api = Api::of(cluster).await;
     let marker = uuid::Uuid::new_v4().to_string();
     let mut objects = list(&api, &format!("/apis/batch/v1/namespaces/{namespace}/jobs")).await;
-    objects.extend(list(&api, &format!("/api/v1/namespaces/{namespace}/configmaps?mark={marker}")).await);
+    objects.extend(
+        list(&api, &format!("/api/v1/namespaces/{namespace}/configmaps?mark={marker}")).await,
+    );
     let version = |object: &Value| {
-        (text(&object["metadata"]["name"]).to_owned(), text(&object["metadata"]["labels"]["version"]).to_owned())
+        (
+            text(&object["metadata"]["name"]).to_owned(),
+            text(&object["metadata"]["labels"]["version"]).to_owned(),
+        )
     };
     cluster.audit_has(LIMIT, |event| event.uri.contains(&marker)).await.unwrap();
-    let writes = cluster.audit().unwrap().into_iter().filter(|event| event.is_write() && !event.uri.contains("dryRun"));
+    let writes = cluster
+        .audit()
+        .unwrap()
+        .into_iter()
+        .filter(|event| event.is_write() && !event.uri.contains("dryRun"));
     let mut order: Vec<_> = writes
-        .filter_map(|event| Some((event.code(), event.object.filter(|object| object.namespace == namespace)?.name)))
-        .filter(|(code, name)| (name.starts_with("hook-") && *code == 201) || (name == "app" && *code < 300))
+        .filter_map(|event| {
+            Some((event.code(), event.object.filter(|object| object.namespace == namespace)?.name))
+        })
+        .filter(|(code, name)| {
+            (name.starts_with("hook-") && *code == 201) || (name == "app" && *code < 300)
+        })
         .map(|(_, name)| name)
         .collect();
     order.dedup_by(|one, other| one == other && one == "app");
@@ -116,7 +157,8 @@ async fn seen(cluster: &Cluster, namespace: &str) -> (BTreeMap<String, String>, 
 
 async fn agree(seeds: std::ops::Range<u64>) {
     let _turn = heavy().await;
-    let control_plane = ControlPlane::builder().cluster("theirs").cluster("ours").audit().start().await.unwrap();
+    let control_plane =
+        ControlPlane::builder().cluster("theirs").cluster("ours").audit().start().await.unwrap();
     let [theirs, ours] = ["theirs", "ours"].map(|name| control_plane.cluster(name).unwrap());
     tokio::select! {
         _ = async { tokio::join!(run_jobs(theirs), run_jobs(ours)) } => {}
@@ -124,7 +166,11 @@ async fn agree(seeds: std::ops::Range<u64>) {
     }
 }
 
-async fn compare(control_plane: &ControlPlane, [theirs, ours]: [&Cluster; 2], seeds: std::ops::Range<u64>) {
+async fn compare(
+    control_plane: &ControlPlane,
+    [theirs, ours]: [&Cluster; 2],
+    seeds: std::ops::Range<u64>,
+) {
     for seed in seeds {
         let user = User::new(&control_plane.kubeconfig().to_string());
         user.install(if seed % 2 == 0 { Tool::Helm } else { Tool::Helm3 }, "helm").await;
@@ -140,8 +186,16 @@ async fn compare(control_plane: &ControlPlane, [theirs, ours]: [&Cluster; 2], se
                 format!("{deploy} {place} --create-namespace --set version=1"),
                 true,
             ),
-            ("upgrade shop chart --set version=2", format!("{deploy} {place} --set version=2"), true),
-            ("upgrade shop chart --set version=3", format!("{deploy} {place} --set version=3"), false),
+            (
+                "upgrade shop chart --set version=2",
+                format!("{deploy} {place} --set version=2"),
+                true,
+            ),
+            (
+                "upgrade shop chart --set version=3",
+                format!("{deploy} {place} --set version=3"),
+                false,
+            ),
             ("rollback shop 1", "rollback -y --prune --to FIRST".into(), true),
             ("test shop", format!("test {place}"), true),
             ("uninstall shop", format!("undeploy -y {place}"), true),
@@ -151,13 +205,21 @@ async fn compare(control_plane: &ControlPlane, [theirs, ours]: [&Cluster; 2], se
                 format!("switchyard {}", switchyard.replace("FIRST", &first)),
             ];
             let (by_helm, by_us) = tokio::join!(user.run(&lines[0]), user.run(&lines[1]));
-            let told = format!("seed {seed}, {helm}\n{by_helm:?}\n{}{}\n{templates:#?}", by_us.out, by_us.err);
-            assert_eq!((by_helm.code == 0, by_us.code), (succeeds, if succeeds { 0 } else { 4 }), "{told}");
+            let told = format!(
+                "seed {seed}, {helm}\n{by_helm:?}\n{}{}\n{templates:#?}",
+                by_us.out, by_us.err
+            );
+            assert_eq!(
+                (by_helm.code == 0, by_us.code),
+                (succeeds, if succeeds { 0 } else { 4 }),
+                "{told}"
+            );
             let expected = seen(theirs, &namespace).await;
             assert!(expected.1.len() >= 5, "{expected:?}");
             assert_eq!(seen(ours, &namespace).await, expected, "{told}");
             if first.is_empty() {
-                first = by_us.out.lines().find_map(|line| line.strip_prefix("run ")).unwrap().into();
+                first =
+                    by_us.out.lines().find_map(|line| line.strip_prefix("run ")).unwrap().into();
             }
         }
     }

@@ -1,5 +1,5 @@
-//! Random charts that depend on their past go through random lives, with helm on one cluster and with the command on another. After
-//! each step, both clusters have to have the same objects.
+//! Random charts that depend on their past go through random lives, with helm on one cluster and
+//! with the command on another. After each step, both clusters have to have the same objects.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,12 @@ struct Step {
 
 impl Step {
     fn new(helm: &str, switchyard: &str) -> Self {
-        Self { helm: helm.into(), switchyard: switchyard.into(), failing_hook: None, is_contested: false }
+        Self {
+            helm: helm.into(),
+            switchyard: switchyard.into(),
+            failing_hook: None,
+            is_contested: false,
+        }
     }
 
     fn succeeds(&self) -> bool {
@@ -43,7 +48,8 @@ impl Step {
 /// `metadata` follows the name, and `value` is a template.
 fn config_map(name: &str, metadata: &str, value: &str) -> String {
     format!(
-        "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: {name}\n{metadata}data:\n  value: {{{{ {value} | quote }}}}\n"
+        "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: {name}\n\
+         {metadata}data:\n  value: {{{{ {value} | quote }}}}\n"
     )
 }
 
@@ -62,7 +68,11 @@ fn templates(dice: &mut Dice) -> Vec<String> {
         when(".Values.claim", &config_map("claim", "", "1")),
     ];
     templates.retain(|_| dice.percent(75));
-    templates.push(config_map("app", "", r#"list (include "version" .) (.Values.mode | default "default")"#));
+    templates.push(config_map(
+        "app",
+        "",
+        r#"list (include "version" .) (.Values.mode | default "default")"#,
+    ));
     templates
 }
 
@@ -73,7 +83,10 @@ fn life(dice: &mut Dice) -> Vec<Step> {
         Step::new(&format!("install shop chart {values} {flags}"), &format!("{DEPLOY} {values}"))
     };
     if dice.percent(60) {
-        steps.push(Step { failing_hook: Some(*dice.one_of(&["pre-install", "post-install"])), ..install("") });
+        steps.push(Step {
+            failing_hook: Some(*dice.one_of(&["pre-install", "post-install"])),
+            ..install("")
+        });
     }
     steps.push(install(if steps.is_empty() { "" } else { "--replace" }));
     for number in 0..3 {
@@ -84,8 +97,10 @@ fn life(dice: &mut Dice) -> Vec<Step> {
             2 => (format!("--reuse-values {set}"), format!("--reuse-values {set}")),
             _ => (set.clone(), set),
         };
-        let upgrade = Step::new(&format!("upgrade shop chart {theirs}"), &format!("{DEPLOY} {ours}"));
-        // Helm would uninstall only the objects of a failed version, and forget those that it lacks.
+        let upgrade =
+            Step::new(&format!("upgrade shop chart {theirs}"), &format!("{DEPLOY} {ours}"));
+        // Helm would uninstall only the objects of a failed version, and forget those that it
+        // lacks.
         let fails = number < 2 && dice.percent(35);
         steps.push(Step { failing_hook: fails.then_some("pre-upgrade"), ..upgrade });
     }
@@ -103,23 +118,35 @@ fn write_chart(user: &User, templates: &[String], version: usize, step: &Step) {
         let pod = json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]});
         let metadata = json!({"name": "hook-m-fails", "annotations": {"helm.sh/hook": event}});
         templates.push(
-            json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": {"template": {"spec": pod}}})
-                .to_string(),
+            json!({
+                "apiVersion": "batch/v1",
+                "kind": "Job",
+                "metadata": metadata,
+                "spec": {"template": {"spec": pod}},
+            })
+            .to_string(),
         );
     }
     if step.is_contested {
         templates.push(config_map("contested", "", r#""mine""#));
     }
     let version = format!(r#"{{{{ define "version" }}}}v{version}{{{{ end }}}}"#);
-    user.chart(&[("templates/_version.tpl", &version), ("templates/all.yaml", &templates.join("\n---\n"))]);
+    user.chart(&[
+        ("templates/_version.tpl", &version),
+        ("templates/all.yaml", &templates.join("\n---\n")),
+    ]);
 }
 
 /// Returns the value and the label `tier` of each ConfigMap.
 async fn objects(cluster: &Cluster, namespace: &str) -> BTreeMap<String, Value> {
-    let all = list(&Api::of(cluster).await, &format!("/api/v1/namespaces/{namespace}/configmaps")).await;
+    let all =
+        list(&Api::of(cluster).await, &format!("/api/v1/namespaces/{namespace}/configmaps")).await;
     let entry = |object: &Value| {
         let metadata = &object["metadata"];
-        (text(&metadata["name"]).to_owned(), json!([object["data"]["value"], metadata["labels"]["tier"]]))
+        (
+            text(&metadata["name"]).to_owned(),
+            json!([object["data"]["value"], metadata["labels"]["tier"]]),
+        )
     };
     all.iter().map(entry).collect()
 }
@@ -133,9 +160,11 @@ async fn live(control_plane: &ControlPlane, [theirs, ours]: [&Cluster; 2], seed:
     let namespace = format!("life-{seed}");
     user.chart(&[("templates/all.yaml", &config_map("contested", "", r#""theirs""#))]);
     for context in ["theirs", "ours"] {
-        user.run(&format!("helm install other chart -n {namespace} --create-namespace --kube-context {context}"))
-            .await
-            .ends(0, &[]);
+        user.run(&format!(
+            "helm install other chart -n {namespace} --create-namespace --kube-context {context}"
+        ))
+        .await
+        .ends(0, &[]);
     }
     for (version, step) in steps.iter().enumerate() {
         write_chart(&user, &templates, version, step);
@@ -144,8 +173,15 @@ async fn live(control_plane: &ControlPlane, [theirs, ours]: [&Cluster; 2], seed:
 
         let (by_helm, by_us) = tokio::join!(user.run(&helm), user.run(&switchyard));
 
-        let told = format!("seed {seed}, step {version} of {steps:#?}\n{by_helm:?}\n{}{}", by_us.out, by_us.err);
-        assert_eq!((by_helm.code == 0, by_us.code), (step.succeeds(), if step.succeeds() { 0 } else { 4 }), "{told}");
+        let told = format!(
+            "seed {seed}, step {version} of {steps:#?}\n{by_helm:?}\n{}{}",
+            by_us.out, by_us.err
+        );
+        assert_eq!(
+            (by_helm.code == 0, by_us.code),
+            (step.succeeds(), if step.succeeds() { 0 } else { 4 }),
+            "{told}"
+        );
         assert_eq!(objects(ours, &namespace).await, objects(theirs, &namespace).await, "{told}");
     }
     assert_eq!(objects(ours, &namespace).await["contested"][0], "theirs");
@@ -155,7 +191,8 @@ async fn live(control_plane: &ControlPlane, [theirs, ours]: [&Cluster; 2], seed:
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_a_chart_sees_of_its_history_is_what_helm_shows_it() {
     let _turn = heavy().await;
-    let control_plane = ControlPlane::builder().cluster("theirs").cluster("ours").start().await.unwrap();
+    let control_plane =
+        ControlPlane::builder().cluster("theirs").cluster("ours").start().await.unwrap();
     let clusters = ["theirs", "ours"].map(|name| control_plane.cluster(name).unwrap());
     let lives = async {
         for seed in seeds().unwrap_or(0..4) {

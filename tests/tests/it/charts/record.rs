@@ -7,7 +7,8 @@ use super::case::{Case, WEB, hook, when};
 use crate::{command::config_map, deletion::object};
 
 const DEPLOY: &str = "deploy -y --chart chart";
-const LOGIN: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData: {pin: '{{ .Values.pin }}'}\n";
+const LOGIN: &str = "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\n\
+                     stringData: {pin: '{{ .Values.pin }}'}\n";
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
@@ -21,10 +22,18 @@ async fn deployment_without_values_prunes_nothing_until_the_user_confirms_the_de
 
     // The second time, the last revision has no values either.
     for _ in 0..2 {
-        case.run(&format!("{DEPLOY} --prune")).await.ends(0, &["left over"]).notes(&["nothing is pruned"]);
+        case.run(&format!("{DEPLOY} --prune"))
+            .await
+            .ends(0, &["left over"])
+            .notes(&["nothing is pruned"]);
     }
-    case.run(&format!("{DEPLOY} --prune --reuse-values --set mode=b")).await.ends(0, &["1 configured, 1 unchanged"]);
-    assert_eq!(case.run("get values -o json").await.ends(0, &[]).json(), [json!({"mode": "b", "persist": true})]);
+    case.run(&format!("{DEPLOY} --prune --reuse-values --set mode=b"))
+        .await
+        .ends(0, &["1 configured, 1 unchanged"]);
+    assert_eq!(
+        case.run("get values -o json").await.ends(0, &[]).json(),
+        [json!({"mode": "b", "persist": true})]
+    );
     case.run(&format!("{DEPLOY} --prune --reset-values")).await.ends(0, &["1 deleted"]);
 }
 
@@ -42,7 +51,10 @@ async fn revision_is_read_back_and_secret_values_are_shown_only_on_request() {
     let comment = case.run(&format!("{DEPLOY} {values} -o markdown")).await;
     assert!(!comment.ends(0, &["2 configured"]).notes(&["two takes"]).out.contains("canary"));
 
-    assert_eq!(case.run("get manifests --show-secrets").await.ends(0, &["image: two"]).out, rendered.out);
+    assert_eq!(
+        case.run("get manifests --show-secrets").await.ends(0, &["image: two"]).out,
+        rendered.out
+    );
     for (arguments, wanted) in [
         ("get values", "image: two"),
         ("get values --revision 1", "image: one"),
@@ -53,7 +65,11 @@ async fn revision_is_read_back_and_secret_values_are_shown_only_on_request() {
     ] {
         let printed = case.run(arguments).await;
         printed.ends(0, &[wanted]);
-        assert!(!printed.out.contains("canary") && !printed.out.contains("Y2FuYXJ5"), "{}", printed.out);
+        assert!(
+            !printed.out.contains("canary") && !printed.out.contains("Y2FuYXJ5"),
+            "{}",
+            printed.out
+        );
     }
     case.run("get values --revision 3").await.ends(3, &[]).notes(&["one of 1, 2"]);
     case.given("switchyard rollback $ID 1 -y").await;
@@ -64,10 +80,15 @@ async fn revision_counts_the_changes(helm: Tool) {
     let case = Case::new("chart-revision", helm).await;
     case.user.chart(&[
         ("templates/web.yaml", WEB),
-        ("templates/job.yaml", &config_map("migrate-{{ .Release.Revision }}", "{{ .Release.IsInstall }}")),
+        (
+            "templates/job.yaml",
+            &config_map("migrate-{{ .Release.Revision }}", "{{ .Release.IsInstall }}"),
+        ),
     ]);
     case.run(&format!("{DEPLOY} --set image=a")).await.ends(0, &["/migrate-1"]);
-    case.run(&format!("{DEPLOY} --set image=b --prune")).await.ends(0, &["/migrate-2", "1 created", "1 deleted"]);
+    case.run(&format!("{DEPLOY} --set image=b --prune"))
+        .await
+        .ends(0, &["/migrate-2", "1 created", "1 deleted"]);
     case.run("diff --chart chart --set image=b --prune").await.ends(0, &["nothing to change"]);
     case.run(&format!("{DEPLOY} --set image=b --prune")).await.ends(0, &["2 unchanged"]);
     case.run(&format!("{DEPLOY} --set image=c")).await.ends(0, &["/migrate-3"]);
@@ -91,7 +112,10 @@ async fn failed_install_is_repeated_with_its_hooks_and_a_lost_hook_comes_back() 
     let case = Case::new("chart-retry", Tool::Helm).await;
     case.user.chart(&[
         ("templates/web.yaml", WEB),
-        ("templates/wrong.yaml", &when(".Values.wrong", &(config_map("wrong", "1") + "nonsense: 1"))),
+        (
+            "templates/wrong.yaml",
+            &when(".Values.wrong", &(config_map("wrong", "1") + "nonsense: 1")),
+        ),
         ("templates/init.yaml", &when(".Release.IsInstall", &hook("init", "post-install"))),
         ("templates/settings.yaml", &hook("settings", "pre-install,pre-upgrade")),
     ]);
@@ -111,11 +135,14 @@ async fn failed_install_is_repeated_with_its_hooks_and_a_lost_hook_comes_back() 
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn revisions_go_with_their_namespace_and_with_an_undeploy_that_keeps_objects() {
     let case = Case::new("chart-tenant", Tool::Helm).await;
-    case.user.chart(&[("templates/login.yaml", LOGIN), ("templates/one.yaml", &config_map("one", "a"))]);
+    case.user
+        .chart(&[("templates/login.yaml", LOGIN), ("templates/one.yaml", &config_map("one", "a"))]);
     case.run(&format!("{DEPLOY} --set pin=former-tenant")).await.ends(0, &[]);
     case.given("kubectl delete namespace $ID --timeout 10m").await;
 
-    case.run(&format!("{DEPLOY} --set pin=present-tenant --create-namespace")).await.ends(0, &["2 created"]);
+    case.run(&format!("{DEPLOY} --set pin=present-tenant --create-namespace"))
+        .await
+        .ends(0, &["2 created"]);
 
     case.run("rollback -y").await.ends(3, &[]).notes(&["no earlier revision"]);
     case.given("kubectl annotate configmap one helm.sh/resource-policy=keep").await;
@@ -129,10 +156,10 @@ async fn chart_sees_its_own_crds_and_objects_as_with_helm() {
     let group = format!("{}.example", case.id);
     let crd = widget_crd(&group);
     let has_crd = format!(".Capabilities.APIVersions.Has \"{group}/v1\"");
-    let beside = config_map("one", "a") + &when(&has_crd, &format!("---\n{}", object("Widget", "asked", &case.id)));
+    let beside = config_map("one", "a")
+        + &when(&has_crd, &format!("---\n{}", object("Widget", "asked", &case.id)));
     let look = "{{ $old := lookup \"v1\" \"ConfigMap\" .Release.Namespace \"data\" }}";
-    let is_own =
-        r#"or (not $old) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $old) .Release.Name)"#;
+    let is_own = r#"or (not $old) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $old) .Release.Name)"#;
     case.user.chart(&[
         ("crds/widgets.yaml", &format!("---\n# Source: upstream/templates/crds.yaml\n{crd}\n")),
         ("templates/requires.yaml", &when(&format!("not ({has_crd})"), "{{ fail \"no CRD\" }}")),

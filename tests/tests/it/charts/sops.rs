@@ -11,7 +11,8 @@ use crate::{
     world::{LIMIT, eventually},
 };
 
-const SECRET: &str = "apiVersion: v1\nkind: Secret\nmetadata:\n  name: login\nstringData:\n  pin: canary-pin\n";
+const SECRET: &str =
+    "apiVersion: v1\nkind: Secret\nmetadata:\n  name: login\nstringData:\n  pin: canary-pin\n";
 
 fn with_argument() -> String {
     NEVER_READY.replace("image: nginx", "image: nginx, args: ['{{ .Values.word }}']")
@@ -34,7 +35,8 @@ async fn with_key(test: &str) -> Option<Case> {
 
 async fn encrypt(case: &Case, file: &str, text: &str, flags: &str) {
     case.user.write(file, text);
-    case.given(&format!("sops --encrypt --in-place --age $(age-keygen -y key) {flags} {file}")).await;
+    case.given(&format!("sops --encrypt --in-place --age $(age-keygen -y key) {flags} {file}"))
+        .await;
 }
 
 #[track_caller]
@@ -80,15 +82,23 @@ async fn decrypted_value_is_deployed_and_in_no_output_argument_or_file() {
     }
 
     // The API server quotes what it refuses.
-    case.user.chart(&[("templates/one.yaml", &(config_map("one", "a") + "  '{{ .Values.word }} !': a\n"))]);
+    case.user.chart(&[(
+        "templates/one.yaml",
+        &(config_map("one", "a") + "  '{{ .Values.word }} !': a\n"),
+    )]);
     let refused = case.run(&format!("deploy -y {chart} -o json --report run.html")).await;
     assert_masked(&refused.ends(4, &["[redacted] !"]).out);
     let events = refused.json();
     let trace = events.iter().find_map(|event| event["runStarted"]["traceId"].as_str()).unwrap();
-    collector.wait_for(trace, LIMIT, |trace| trace.named("step one").next().is_some()).await.unwrap();
+    collector
+        .wait_for(trace, LIMIT, |trace| trace.named("step one").next().is_some())
+        .await
+        .unwrap();
     assert_masked(&collector.trace_text(trace).await.unwrap());
     case.user.chart(&[("templates/one.yaml", "{{ fail .Values.word }}")]);
-    assert_masked(&case.run(&format!("deploy -y {chart}")).await.ends(2, &[]).notes(&["[redacted]"]).err);
+    assert_masked(
+        &case.run(&format!("deploy -y {chart}")).await.ends(2, &[]).notes(&["[redacted]"]).err,
+    );
     assert_no_file_has_it(&case).await;
 }
 
@@ -106,7 +116,8 @@ async fn signals_leave_no_decrypted_value_behind_and_a_hangup_rolls_back() {
     assert_no_file_has_it(&case).await;
 
     // The tests themselves may run under nohup.
-    let mut waiting = case.user.start(&format!("env --default-signal=HUP {deploy} --atomic --timeout 1h")).await;
+    let mut waiting =
+        case.user.start(&format!("env --default-signal=HUP {deploy} --atomic --timeout 1h")).await;
     waiting.until(&format!("Deployment {}/web on ", case.id)).await;
     case.given(&format!("kill -HUP {}", waiting.pid())).await;
     assert_masked(&waiting.end().await.ends(130, &["rolled back"]).out);
@@ -120,14 +131,18 @@ async fn manifests_and_the_files_of_a_kustomization_are_decrypted() {
     case.given("mkdir app").await;
     encrypt(&case, "app/login.yaml", SECRET, "--encrypted-regex '^stringData$'").await;
     encrypt(&case, "app/one.env", "mode=canary-env\n", "").await;
-    let generator = "configMapGenerator: [{name: one, envs: [one.env], options: {disableNameSuffixHash: true}}]";
+    let generator = "configMapGenerator: [{name: one, envs: [one.env], options: \
+                     {disableNameSuffixHash: true}}]";
     case.user.write("app/kustomization.yaml", &format!("resources: [login.yaml]\n{generator}\n"));
 
     case.run("deploy -y -f app/login.yaml").await.ends(0, &["1 created"]);
     case.run("deploy -y -k app").await.ends(0, &["1 created, 1 unchanged"]);
 
     assert_eq!(case.get("Secret", "login").await.unwrap()["data"]["pin"], "Y2FuYXJ5LXBpbg==");
-    assert_eq!(case.get("ConfigMap", "one").await.unwrap()["data"], serde_json::json!({"mode": "canary-env"}));
+    assert_eq!(
+        case.get("ConfigMap", "one").await.unwrap()["data"],
+        serde_json::json!({"mode": "canary-env"})
+    );
     assert_masked(&case.run("render -k app").await.ends(0, &["mode: \"[redacted]\""]).out);
 }
 
@@ -135,18 +150,32 @@ async fn manifests_and_the_files_of_a_kustomization_are_decrypted() {
 async fn ciphertext_is_never_deployed_and_validate_needs_no_key() {
     let Some(case) = with_key("sops-no-key").await else { return };
     encrypt(&case, "login.yaml", SECRET, "").await;
-    case.given("kubectl create secret generic login --from-file login.yaml --dry-run=client -o yaml > wrapped.yaml")
-        .await;
-    case.run("deploy -y -f wrapped.yaml").await.ends(2, &[]).notes(&["switchyard.dev/allow-ciphertext"]);
+    case.given(
+        "kubectl create secret generic login --from-file login.yaml --dry-run=client -o yaml > \
+         wrapped.yaml",
+    )
+    .await;
+    case.run("deploy -y -f wrapped.yaml")
+        .await
+        .ends(2, &[])
+        .notes(&["switchyard.dev/allow-ciphertext"]);
 
-    for (loss, cause) in [("rm key", "sops cannot decrypt login.yaml"), ("rm bin/sops", "sops is not on PATH")] {
+    for (loss, cause) in
+        [("rm key", "sops cannot decrypt login.yaml"), ("rm bin/sops", "sops is not on PATH")]
+    {
         case.given(loss).await;
         case.run("deploy -y -f login.yaml").await.ends(2, &[]).notes(&[cause]);
-        case.run("validate -f login.yaml").await.ends(0, &["valid"]).notes(&[cause, "placeholders"]);
+        case.run("validate -f login.yaml")
+            .await
+            .ends(0, &["valid"])
+            .notes(&[cause, "placeholders"]);
     }
     assert!(case.get("Secret", "login").await.is_none());
 
-    case.given("kubectl annotate --local -f wrapped.yaml switchyard.dev/allow-ciphertext=true -o yaml > meant.yaml")
-        .await;
+    case.given(
+        "kubectl annotate --local -f wrapped.yaml switchyard.dev/allow-ciphertext=true -o yaml > \
+         meant.yaml",
+    )
+    .await;
     case.run("deploy -y -f meant.yaml").await.ends(0, &["1 created"]);
 }

@@ -9,7 +9,8 @@ const DEPLOY: &str = "deploy -y --chart chart";
 
 /// Returns the commands of the manual.
 fn commands() -> &'static str {
-    let (_, section) = include_str!("../../../../docs/guides/migrating.md").split_once("## Back to Helm").unwrap();
+    let (_, section) =
+        include_str!("../../../../docs/guides/migrating.md").split_once("## Back to Helm").unwrap();
     section.split("```").nth(1).unwrap().strip_prefix("sh\n").unwrap()
 }
 
@@ -23,16 +24,19 @@ async fn has_ownership_metadata(case: &Case, kind: &str, name: &str) -> bool {
 async fn helm_gets_the_objects_as_they_are_and_can_change_and_delete_them() {
     for (test, helm) in [("back-three", Tool::Helm3), ("back-four", Tool::Helm)] {
         let case = Case::new(test, helm).await;
-        let generated = "{{ if .Release.IsInstall }}{{ randAlpha 12 }}{{ else }}\
-                         {{ (lookup \"v1\" \"ConfigMap\" .Release.Namespace \"generated\").data.mode }}{{ end }}";
-        let settings = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\ndata: {{ .Values.data | toJson }}";
+        let generated = "{{ if .Release.IsInstall }}{{ randAlpha 12 }}{{ else }}{{ (lookup \"v1\" \
+                         \"ConfigMap\" .Release.Namespace \"generated\").data.mode }}{{ end }}";
+        let settings = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\n\
+                        data: {{ .Values.data | toJson }}";
         case.user.chart(&[
             ("templates/web.yaml", WEB),
             ("templates/generated.yaml", &config_map("generated", generated)),
             ("templates/settings.yaml", settings),
             ("templates/hook.yaml", &hook("unwanted", "pre-upgrade,pre-delete")),
         ]);
-        case.run(&format!("{DEPLOY} --set image=web:1,data.mode=a,data.old=a")).await.ends(0, &["3 created"]);
+        case.run(&format!("{DEPLOY} --set image=web:1,data.mode=a,data.old=a"))
+            .await
+            .ends(0, &["3 created"]);
         let generated = case.mode("generated").await;
         let web = case.get("Deployment", "web").await.unwrap();
         case.run("undeploy --keep-objects --dry-run").await.ends(0, &["3 to disown"]);
@@ -41,7 +45,10 @@ async fn helm_gets_the_objects_as_they_are_and_can_change_and_delete_them() {
         case.given(&commands().replace("shop", &case.id)).await;
 
         let now = case.get("Deployment", "web").await.unwrap();
-        assert_eq!((&now["metadata"]["uid"], &now["spec"]), (&web["metadata"]["uid"], &web["spec"]));
+        assert_eq!(
+            (&now["metadata"]["uid"], &now["spec"]),
+            (&web["metadata"]["uid"], &web["spec"])
+        );
         assert_eq!((case.mode("generated").await, case.mode("unwanted").await), (generated, None));
         assert!(!has_ownership_metadata(&case, "Deployment", "web").await, "{now}");
         let left = case.user.run("kubectl get secrets,leases -o name").await.out;
@@ -49,7 +56,10 @@ async fn helm_gets_the_objects_as_they_are_and_can_change_and_delete_them() {
         case.run("status").await.ends(3, &[]);
 
         case.given("helm upgrade $ID chart --no-hooks --set image=web:2,data.mode=b").await;
-        assert_eq!(case.get("ConfigMap", "settings").await.unwrap()["data"].to_string(), r#"{"mode":"b"}"#);
+        assert_eq!(
+            case.get("ConfigMap", "settings").await.unwrap()["data"].to_string(),
+            r#"{"mode":"b"}"#
+        );
         case.given("helm uninstall $ID").await;
         assert_eq!(case.get("Deployment", "web").await, None);
     }
@@ -58,7 +68,10 @@ async fn helm_gets_the_objects_as_they_are_and_can_change_and_delete_them() {
 #[tokio::test]
 async fn undeploy_that_keeps_objects_asks_first_and_deletes_none() {
     let case = Case::new("keep-objects", Tool::Helm).await;
-    case.user.write("app.yaml", &format!("{}\n{}", config_map("settings", "a"), hook("wipe", "pre-delete")));
+    case.user.write(
+        "app.yaml",
+        &format!("{}\n{}", config_map("settings", "a"), hook("wipe", "pre-delete")),
+    );
     for input in ["", "-f app.yaml"] {
         case.run("deploy -y -f app.yaml").await.ends(0, &[]);
         assert!(has_ownership_metadata(&case, "ConfigMap", "settings").await);
@@ -70,7 +83,10 @@ async fn undeploy_that_keeps_objects_asks_first_and_deletes_none() {
         going.end().await.ends(0, &["1 disowned"]);
 
         assert!(!has_ownership_metadata(&case, "ConfigMap", "settings").await);
-        assert_eq!((case.mode("settings").await.as_deref(), case.mode("wipe").await), (Some("a"), None));
+        assert_eq!(
+            (case.mode("settings").await.as_deref(), case.mode("wipe").await),
+            (Some("a"), None)
+        );
         case.run("history").await.ends(3, &[]);
     }
 }
@@ -79,7 +95,8 @@ async fn undeploy_that_keeps_objects_asks_first_and_deletes_none() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn takeover_that_is_rolled_back_leaves_no_ownership_metadata() {
     let case = Case::new("atomic-takeover", Tool::Helm).await;
-    let invalid = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: invalid}\ndata: {'not a key': a}";
+    let invalid =
+        "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: invalid}\ndata: {'not a key': a}";
     case.user.chart(&[
         ("templates/settings.yaml", &config_map("settings", "a")),
         ("templates/old.yaml", &when("not .Values.new", &config_map("old", "a"))),
@@ -101,9 +118,17 @@ async fn takeover_that_is_rolled_back_leaves_no_ownership_metadata() {
 async fn object_that_another_deployment_uses_stays_with_that_one() {
     let case = Case::new("keep-shared", Tool::Helm).await;
     case.user.write("app.yaml", &config_map("settings", "a"));
-    case.given("for name in a b c; do switchyard deploy $ID-$name -f app.yaml --existing share -y || exit; done").await;
+    case.given(
+        "for name in a b c; do switchyard deploy $ID-$name -f app.yaml --existing share -y || \
+         exit; done",
+    )
+    .await;
 
-    case.given("switchyard undeploy $ID-b --keep-objects -y && switchyard undeploy $ID-a --keep-objects -y").await;
+    case.given(
+        "switchyard undeploy $ID-b --keep-objects -y && switchyard undeploy $ID-a --keep-objects \
+         -y",
+    )
+    .await;
 
     case.given("switchyard diff $ID-c && switchyard undeploy $ID-c -y").await;
     assert_eq!(case.mode("settings").await, None);

@@ -24,8 +24,13 @@ async fn nothing_is_written_without_a_yes() {
     }
     assert!(maps.get_opt("one").await.unwrap().is_some());
 
-    let again = user.on_terminal("NO_COLOR=1 switchyard deploy -f a.yaml --name ask").await.end().await;
-    assert!(!again.ends(0, &["nothing to change"]).out.contains(ASKS) && !again.out.contains("\x1b[32m"), "{again:?}");
+    let again =
+        user.on_terminal("NO_COLOR=1 switchyard deploy -f a.yaml --name ask").await.end().await;
+    assert!(
+        !again.ends(0, &["nothing to change"]).out.contains(ASKS)
+            && !again.out.contains("\x1b[32m"),
+        "{again:?}"
+    );
 }
 
 #[tokio::test]
@@ -37,9 +42,12 @@ async fn object_that_changes_while_the_question_is_open_is_not_overwritten() {
     user.write("a.yaml", &config_map("one", "b"));
     let maps = config_maps(cluster, &ns).await;
 
-    let mut going = user.on_terminal("switchyard deploy -f a.yaml --name stale --force-conflicts").await;
+    let mut going =
+        user.on_terminal("switchyard deploy -f a.yaml --name stale --force-conflicts").await;
     going.until(ASKS).await;
-    maps.patch("one", &PatchParams::default(), &Patch::Merge(json!({"data": {"mode": "hotfix"}}))).await.unwrap();
+    maps.patch("one", &PatchParams::default(), &Patch::Merge(json!({"data": {"mode": "hotfix"}})))
+        .await
+        .unwrap();
     going.types("y\n").await;
 
     going.end().await.ends(3, &["hotfix"]);
@@ -52,7 +60,10 @@ async fn only_the_deletions_that_were_shown_are_approved() {
     let (user, ns) = User::of(cluster, "command-prune").await;
     let maps = config_maps(cluster, &ns).await;
     let deploy = async |names: &[&str]| {
-        user.write("other.yaml", &names.iter().map(|name| config_map(name, "a")).collect::<String>());
+        user.write(
+            "other.yaml",
+            &names.iter().map(|name| config_map(name, "a")).collect::<String>(),
+        );
         user.run("switchyard deploy -f other.yaml --name prune -y").await.ends(0, &[]);
     };
     let approve = async |line: &str, meanwhile: &[&str]| {
@@ -69,8 +80,13 @@ async fn only_the_deletions_that_were_shown_are_approved() {
     let prune = "switchyard deploy -f a.yaml --name prune --prune";
 
     approve(prune, &["one", "two"]).await.ends(0, &["1 left over"]);
-    approve(prune, &["one", "new", "two", "three"]).await.ends(3, &["- DELETE", "changed since the preview"]);
-    assert!(maps.get_opt("two").await.unwrap().is_some() && maps.get_opt("three").await.unwrap().is_some());
+    approve(prune, &["one", "new", "two", "three"])
+        .await
+        .ends(3, &["- DELETE", "changed since the preview"]);
+    assert!(
+        maps.get_opt("two").await.unwrap().is_some()
+            && maps.get_opt("three").await.unwrap().is_some()
+    );
     approve(prune, &[]).await.ends(0, &["2 to DELETE", "2 deleted"]);
     approve("switchyard undeploy --name prune", &[]).await.ends(0, &["2 to DELETE", "2 deleted"]);
 }

@@ -1,5 +1,5 @@
-//! The credential and the jobs of `docs/guides/ci.md`, with the rights that the manual grants. `rollouts::ci` has those for rollouts,
-//! and `tests/dist` the steps of the GitHub Action.
+//! The credential and the jobs of `docs/guides/ci.md`, with the rights that the manual grants.
+//! `rollouts::ci` has those for rollouts, and `tests/dist` the steps of the GitHub Action.
 
 use serde_json::Value;
 use switchyard_tests::{programs, sandbox::Tool};
@@ -23,12 +23,22 @@ async fn jobs_for_github_work_without_a_warning_on_fresh_runners() {
     let [github, _] = workflows();
     let script_of_step = |step: &Value| match step["with"]["diff"].as_str() {
         // What the action does with its input, which the workflow has between single quotes.
-        Some(input) => format!("switchyard diff {} -o markdown || [ $? = 1 ]\n", input.split('\'').nth(1).unwrap()),
+        Some(input) => format!(
+            "switchyard diff {} -o markdown || [ $? = 1 ]\n",
+            input.split('\'').nth(1).unwrap()
+        ),
         None => format!("{}\n", step["run"].as_str().unwrap_or_default()),
     };
-    let start = format!("export SECRET=\"$(cat secret)\" KUBECONFIG={}\n", github["env"]["KUBECONFIG"]);
+    let start =
+        format!("export SECRET=\"$(cat secret)\" KUBECONFIG={}\n", github["env"]["KUBECONFIG"]);
     let script = |job: &str| {
-        start.clone() + &github["jobs"][job]["steps"].as_array().unwrap().iter().map(script_of_step).collect::<String>()
+        start.clone()
+            + &github["jobs"][job]["steps"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(script_of_step)
+                .collect::<String>()
     };
     run_jobs("github", ["review", "deploy", "drift"].map(script)).await;
 }
@@ -51,7 +61,8 @@ async fn action_posts_the_diff_of_the_real_command() {
     let mut python = tokio::process::Command::new("python3");
     python.arg("-B").arg(root().join("tests/dist/real_command.py"));
     python.env("SWITCHYARD_TEST_COMMAND", programs::command().await.unwrap());
-    let output = python.env("KUBECONFIG", user.folder.path().join(".kube/config")).output().await.unwrap();
+    let output =
+        python.env("KUBECONFIG", user.folder.path().join(".kube/config")).output().await.unwrap();
     let report = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && report.contains("Ran 1 test"), "{report}");
 }
@@ -62,8 +73,14 @@ async fn run_jobs(system: &str, [review, merge, drift]: [String; 3]) {
     let ns = format!("ci-{system}");
     let admin = User::new(&cluster.kubeconfig_admin().to_string());
     admin.install(Tool::Kubectl, "kubectl").await;
-    admin.write("rights.yaml", &examples("docs/reference/rights.md", "yaml").concat().replace("shop", &ns));
-    admin.run(&format!("set -e{}", examples(PAGE, "sh")[0].replace("shop", &ns))).await.ends(0, &[]);
+    admin.write(
+        "rights.yaml",
+        &examples("docs/reference/rights.md", "yaml").concat().replace("shop", &ns),
+    );
+    admin
+        .run(&format!("set -e{}", examples(PAGE, "sh")[0].replace("shop", &ns)))
+        .await
+        .ends(0, &[]);
     let kubeconfig = std::fs::read_to_string(admin.folder.path().join("ci.kubeconfig")).unwrap();
     let job = async |script: &str, version: &str, manifests: &str| {
         let runner = User::new("");
@@ -71,8 +88,13 @@ async fn run_jobs(system: &str, [review, merge, drift]: [String; 3]) {
         std::fs::create_dir(runner.folder.path().join("manifests")).unwrap();
         runner.write("manifests/all.yaml", manifests);
         let script = script.replace(" web ", &format!(" {ns} ")).replace("shop", &ns);
-        let ran = runner.run(&format!("set -e; GITHUB_SHA={version}; CI_COMMIT_SHA={version}\n{script}")).await;
-        assert!(!format!("{ran:?}").to_lowercase().replace(" 0 warnings", "").contains("warning"), "{ran:?}");
+        let ran = runner
+            .run(&format!("set -e; GITHUB_SHA={version}; CI_COMMIT_SHA={version}\n{script}"))
+            .await;
+        assert!(
+            !format!("{ran:?}").to_lowercase().replace(" 0 warnings", "").contains("warning"),
+            "{ran:?}"
+        );
         ran
     };
     let by_hand = async |line: &str, manifests: &str| {
@@ -81,11 +103,15 @@ async fn run_jobs(system: &str, [review, merge, drift]: [String; 3]) {
     let first = read("tests/examples/web.yaml");
     let second = first.replace("nginx:1.29", "nginx:1.30") + &super::config_map("added", "a");
 
-    for (version, manifests, wanted) in [("1.0", &first, "3 to create"), ("1.1", &second, "nginx:1.30")] {
+    for (version, manifests, wanted) in
+        [("1.0", &first, "3 to create"), ("1.1", &second, "nginx:1.30")]
+    {
         job(&review, version, manifests).await.ends(0, &[wanted]);
         job(&merge, version, manifests).await.ends(0, &["succeeded"]);
         let facts = format!("version {version}, revision ");
-        by_hand("status web", "").await.ends(0, &[&facts, &format!("by system:serviceaccount:{ns}:ci"), "\nhealthy: "]);
+        by_hand("status web", "")
+            .await
+            .ends(0, &[&facts, &format!("by system:serviceaccount:{ns}:ci"), "\nhealthy: "]);
     }
     job(&drift, "", "").await.ends(0, &[" unchanged"]);
     by_hand("history web", "").await.ends(0, &["1.0 deployed"]);

@@ -21,8 +21,12 @@ impl User {
 async fn status_shows_what_is_missing_late_left_over_or_changed_by_hand() {
     let cluster = World::shared().await.cluster();
     let (user, ns) = User::of(cluster, "status").await;
-    let deploy = format!("switchyard deploy -f a.yaml --name {ns} -y --app-version 1.2 --labels team=web");
-    user.write("a.yaml", &(config_map("one", "a") + &config_map("two", "a") + &config_map("old", "a")));
+    let deploy =
+        format!("switchyard deploy -f a.yaml --name {ns} -y --app-version 1.2 --labels team=web");
+    user.write(
+        "a.yaml",
+        &(config_map("one", "a") + &config_map("two", "a") + &config_map("old", "a")),
+    );
     user.run(&deploy).await.ends(0, &[]);
     let colleague = User::new(&cluster.kubeconfig_admin().to_string());
     let status = format!("switchyard status {ns}");
@@ -34,7 +38,8 @@ async fn status_shows_what_is_missing_late_left_over_or_changed_by_hand() {
     user.write("a.yaml", &(config_map("one", "a") + &config_map("two", "a") + NEVER_READY));
     user.run(&deploy).await.ends(0, &[]);
     let maps = config_maps(cluster, &ns).await;
-    let by_hand = PatchParams { field_manager: Some("kubectl-edit".into()), ..PatchParams::default() };
+    let by_hand =
+        PatchParams { field_manager: Some("kubectl-edit".into()), ..PatchParams::default() };
     maps.patch("one", &by_hand, &Patch::Merge(json!({"data": {"mode": "edited"}}))).await.unwrap();
     maps.delete("two", &DeleteParams::default()).await.unwrap();
 
@@ -48,13 +53,17 @@ async fn status_shows_what_is_missing_late_left_over_or_changed_by_hand() {
         format!("missing ConfigMap {ns}/two"),
         format!("not ready Deployment {ns}/web: "),
     ];
-    colleague
-        .run(&status)
-        .await
-        .ends(4, &[&each[0], &each[1], &each[2], "changed by kubectl-edit at ", ": data.mode", total]);
+    colleague.run(&status).await.ends(
+        4,
+        &[&each[0], &each[1], &each[2], "changed by kubectl-edit at ", ": data.mode", total],
+    );
     let by_id = colleague.run(&format!("switchyard status {} -o json", derived::id(&ns, ""))).await;
     assert_eq!(by_id.ends(4, &[]).json()[0]["health"], "HEALTH_UNHEALTHY");
-    colleague.run(&format!("{status}-typo")).await.ends(3, &[]).notes(&["there is no deployment", "`switchyard list`"]);
+    colleague
+        .run(&format!("{status}-typo"))
+        .await
+        .ends(3, &[])
+        .notes(&["there is no deployment", "`switchyard list`"]);
     assert!(!colleague.folder.path().join("state").exists());
 }
 
@@ -63,12 +72,16 @@ async fn list_has_a_row_for_each_copy_and_for_a_cluster_that_is_down() {
     let control_plane = Sandbox::shared().await.unwrap().control_plane();
     let names: Vec<_> = control_plane.clusters().iter().map(Cluster::name).take(2).collect();
     // Nothing listens on this port.
-    let down = json!({"clusters": [{"name": "down", "cluster": {"server": "http://127.0.0.1:1"}}], "users": [{"name": "down"}],
-        "contexts": [{"name": "down", "context": {"cluster": "down", "user": "down"}}]});
+    let down = json!({
+        "clusters": [{"name": "down", "cluster": {"server": "http://127.0.0.1:1"}}],
+        "users": [{"name": "down"}],
+        "contexts": [{"name": "down", "context": {"cluster": "down", "user": "down"}}],
+    });
     let user = User::new(&control_plane.kubeconfig().to_string());
     user.write("down", &down.to_string());
     user.write("a.yaml", &config_map("one", "a"));
-    let flags = |copy: &str| format!("--name listed -y --context {} -n listed-{copy}", names.join(","));
+    let flags =
+        |copy: &str| format!("--name listed -y --context {} -n listed-{copy}", names.join(","));
     for (copy, version) in [("prod", "1.0"), ("test", "2.0")] {
         let more = format!("--create-namespace --labels suite=listed --app-version {version}");
         user.run(&format!("switchyard deploy -f a.yaml {} {more}", flags(copy))).await.ends(0, &[]);
@@ -86,13 +99,21 @@ async fn list_has_a_row_for_each_copy_and_for_a_cluster_that_is_down() {
         );
     }
     listed.ends(5, &["down - - - - cannot be read", "cluster down cannot be read: ", "refused"]);
-    user.run(&all("status listed -n listed-test")).await.ends(5, &["healthy: 1 ready", "cluster down cannot be read"]);
+    user.run(&all("status listed -n listed-test"))
+        .await
+        .ends(5, &["healthy: 1 ready", "cluster down cannot be read"]);
 
     user.run(&format!("switchyard undeploy {}", flags("test"))).await.ends(0, &["2 deleted"]);
     let left = user.found("listed").await;
-    assert_eq!(left.iter().map(|deployment| &deployment["namespace"]).collect::<Vec<_>>(), ["listed-prod"]);
+    assert_eq!(
+        left.iter().map(|deployment| &deployment["namespace"]).collect::<Vec<_>>(),
+        ["listed-prod"]
+    );
     let first = control_plane.first();
-    assert_eq!(records(first, "listed").await, ["Lease kube-system", "Lease listed-prod", "Secret listed-prod"]);
+    assert_eq!(
+        records(first, "listed").await,
+        ["Lease kube-system", "Lease listed-prod", "Secret listed-prod"]
+    );
     user.run(&format!("switchyard undeploy {}", flags("prod"))).await.ends(0, &["2 deleted"]);
     assert_eq!(records(first, "listed").await, [""; 0]);
 }
@@ -104,9 +125,20 @@ async fn clash_names_the_other_deployment_and_an_id_is_enough_to_undeploy() {
     let (user, ns) = User::of(cluster, "clash").await;
     let id = uuid::Uuid::new_v4().to_string();
     let model = json!({"name": "kubernetes"});
-    let component = json!({"id": "one", "displayName": "one", "component": {"kind": "ConfigMap", "version": "v1"}, "model": model,
-        "configuration": {"data": {"mode": "a"}}});
-    let design = json!({"id": id, "name": ns, "version": "0.3.0", "schemaVersion": "designs.meshery.io/v1beta1", "components": [component]});
+    let component = json!({
+        "id": "one",
+        "displayName": "one",
+        "component": {"kind": "ConfigMap", "version": "v1"},
+        "model": model,
+        "configuration": {"data": {"mode": "a"}},
+    });
+    let design = json!({
+        "id": id,
+        "name": ns,
+        "version": "0.3.0",
+        "schemaVersion": "designs.meshery.io/v1beta1",
+        "components": [component],
+    });
     user.write("design.json", &design.to_string());
     user.write("a.yaml", &config_map("one", "b"));
     let other = format!("{ns}-other");
@@ -128,8 +160,10 @@ async fn clash_names_the_other_deployment_and_an_id_is_enough_to_undeploy() {
 async fn run_in_progress_is_shown_and_a_killed_one_is_not_shown_as_deployed() {
     let (user, ns) = User::of(World::shared().await.cluster(), "in-progress").await;
     user.write("a.yaml", NEVER_READY);
-    let line =
-        format!("env SWITCHYARD_TEST_LEASE_HELD_FOR=8 switchyard deploy -f a.yaml --name {ns} --wait --timeout 1h -y");
+    let line = format!(
+        "env SWITCHYARD_TEST_LEASE_HELD_FOR=8 switchyard deploy -f a.yaml --name {ns} --wait \
+         --timeout 1h -y"
+    );
     let mut going = user.start(&line).await;
     going.until(&format!("Deployment {ns}/web on ")).await;
     let list = format!("switchyard list -n {ns}");
@@ -146,7 +180,8 @@ async fn run_in_progress_is_shown_and_a_killed_one_is_not_shown_as_deployed() {
         .await
         .ends(4, &[&format!("not ready Deployment {ns}/web"), "left-overs are not shown"]);
 
-    // The killed run has stored a revision that no record names, and revisions hold the values of Secrets.
+    // The killed run has stored a revision that no record names, and revisions hold the values of
+    // Secrets.
     let revisions = async || {
         let mut found = super::records(World::shared().await.cluster(), &ns).await;
         found.retain(|record| record.starts_with("Secret"));

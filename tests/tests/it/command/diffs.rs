@@ -11,7 +11,12 @@ fn role(resources: &[&str]) -> String {
         .iter()
         .map(|resource| json!({"apiGroups": [""], "resources": [resource], "verbs": ["get"]}))
         .collect();
-    let role = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "app"}, "rules": rules});
+    let role = json!({
+        "apiVersion": "rbac.authorization.k8s.io/v1",
+        "kind": "Role",
+        "metadata": {"name": "app"},
+        "rules": rules,
+    });
     format!("---\n{role}\n")
 }
 
@@ -28,14 +33,21 @@ async fn diff_preview_and_deploy_show_the_same_change() {
 
     let markdown = user.run("switchyard diff -f a.yaml --name diffs-same -o markdown").await;
     markdown.ends(1, &["### Diff of `diffs-same`", "```diff", "- limit 1\n+ limit 2"]);
-    for (verb, code) in [("diff", 1), ("deploy --dry-run", 0), ("deploy -y --show-diff --report r.html", 0)] {
+    for (verb, code) in
+        [("diff", 1), ("deploy --dry-run", 0), ("deploy -y --show-diff --report r.html", 0)]
+    {
         let ran = user.run(&format!("switchyard {verb} -f a.yaml --name diffs-same")).await;
         ran.ends(code, &["rules[0]", "secrets", "line 299", "- limit 1", "+ limit 2"]);
-        assert!(!["pods", "services", "line 200"].iter().any(|unwanted| ran.out.contains(unwanted)), "{}", ran.out);
+        assert!(
+            !["pods", "services", "line 200"].iter().any(|unwanted| ran.out.contains(unwanted)),
+            "{}",
+            ran.out
+        );
     }
 
     let runs = user.run("switchyard runs -o json").await.json();
-    let stored = format!("switchyard report {} -o stored.html", runs[0]["run"]["runId"].as_str().unwrap());
+    let stored =
+        format!("switchyard report {} -o stored.html", runs[0]["run"]["runId"].as_str().unwrap());
     user.run(&stored).await.ends(0, &[]);
     for file in ["r.html", "stored.html"] {
         user.run(&format!("cat {file}")).await.ends(0, &["limit 1", "limit 2"]);
@@ -47,30 +59,46 @@ async fn rotated_secret_is_in_no_output_whoever_has_created_it() {
     let (user, _) = User::of(World::shared().await.cluster(), "diffs-rotation").await;
     let secret = |own: &str| {
         format!(
-            "---\napiVersion: v1\nkind: Secret\nmetadata: {{name: login}}\nstringData: {{key: ISSUERPREFIX00{own}}}\n"
+            "---\napiVersion: v1\nkind: Secret\nmetadata: {{name: login}}\n\
+             stringData: {{key: ISSUERPREFIX00{own}}}\n"
         )
     };
-    let repeating = |own: &str| config_map("client", &format!("retries 3\\nauth ISSUERPREFIX00{own} for db\\n"));
-    // The second one repeats the old value, which only the Secret in the cluster tells from other text.
+    let repeating = |own: &str| {
+        config_map("client", &format!("retries 3\\nauth ISSUERPREFIX00{own} for db\\n"))
+    };
+    // The second one repeats the old value, which only the Secret in the cluster tells from other
+    // text.
     user.write(
         "a.yaml",
-        &(secret("CANARYOLD") + &repeating("CANARYOLD") + &config_map("other", "was ISSUERPREFIX00CANARYOLD")),
+        &(secret("CANARYOLD")
+            + &repeating("CANARYOLD")
+            + &config_map("other", "was ISSUERPREFIX00CANARYOLD")),
     );
     user.run("switchyard deploy -f a.yaml --name rotated -y").await.ends(0, &[]);
-    user.write("a.yaml", &(secret("CANARYNEW") + &repeating("CANARYNEW") + &config_map("other", "is gone")));
+    user.write(
+        "a.yaml",
+        &(secret("CANARYNEW") + &repeating("CANARYNEW") + &config_map("other", "is gone")),
+    );
 
     let mut lines = Vec::new();
     for name in ["rotated", "rotated-too --take-ownership"] {
         for format in ["text", "json", "markdown"] {
-            lines.extend(["diff", "deploy --dry-run"].map(|verb| format!("{verb} --name {name} -o {format}")));
+            lines.extend(
+                ["diff", "deploy --dry-run"]
+                    .map(|verb| format!("{verb} --name {name} -o {format}")),
+            );
         }
     }
     lines.push("deploy --name rotated -y --show-diff".into());
     for line in lines {
-        let ran = user.run(&format!("switchyard {line} -f a.yaml --report r.html; cat r.html")).await;
+        let ran =
+            user.run(&format!("switchyard {line} -f a.yaml --report r.html; cat r.html")).await;
         let all = ran.out + &ran.err;
         assert!(all.contains("[redacted]") && all.contains("is gone"), "{line}: {all}");
-        assert!(!["CANARY", "ISSUERPREFIX", "SVNTVUVS"].iter().any(|secret| all.contains(secret)), "{line}: {all}");
+        assert!(
+            !["CANARY", "ISSUERPREFIX", "SVNTVUVS"].iter().any(|secret| all.contains(secret)),
+            "{line}: {all}"
+        );
     }
 }
 
@@ -79,14 +107,24 @@ async fn diff_reports_what_the_server_would_refuse_if_it_may_ask() {
     let cluster = World::shared().await.cluster();
     let (user, ns) = User::of(cluster, "diffs-refused").await;
     let service = |name: &str, port: u32| {
-        format!("---\napiVersion: v1\nkind: Service\nmetadata: {{name: {name}}}\nspec: {{ports: [{{port: {port}}}]}}\n")
+        format!(
+            "---\napiVersion: v1\nkind: Service\nmetadata: {{name: {name}}}\n\
+             spec: {{ports: [{{port: {port}}}]}}\n"
+        )
     };
     user.write("a.yaml", &service("old", 80));
     user.run("switchyard deploy -f a.yaml --name diffs-refused -y").await.ends(0, &[]);
     user.write("a.yaml", &(service("old", 80_000) + &service("new", 90_000)));
 
     let ran = user.run("switchyard diff -f a.yaml --name diffs-refused").await;
-    ran.ends(4, &[&format!("would fail Service {ns}/old"), &format!("would fail Service {ns}/new"), "65535"]);
+    ran.ends(
+        4,
+        &[
+            &format!("would fail Service {ns}/old"),
+            &format!("would fail Service {ns}/new"),
+            "65535",
+        ],
+    );
 
     let (token, reader) = World::DEPLOYER;
     cluster.grant_in(&ns, reader, &["get", "list"], "", &["services"]).await.unwrap();

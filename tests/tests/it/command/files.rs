@@ -14,10 +14,16 @@ async fn problem_shows_file_line_and_source() {
     user.run("switchyard diff -f in --name a").await.ends(2, &[]).notes(&["no current context"]);
 
     user.write("in/deep/b.yaml", "apiVersion: v1\nkind: Service\nmetadata:\n  name: [web]\n");
-    user.run("switchyard validate -f in").await.ends(2, &[]).notes(&["in/deep/b.yaml:4:9", "4 | name: [web]"]);
+    user.run("switchyard validate -f in")
+        .await
+        .ends(2, &[])
+        .notes(&["in/deep/b.yaml:4:9", "4 | name: [web]"]);
     let problems = user.run("switchyard validate -f in --name a -o json").await;
     assert_eq!(problems.ends(2, &[]).json()[0]["problem"]["files"][0], "in/deep/b.yaml");
-    user.run("switchyard validate -f missing.yaml").await.ends(2, &[]).notes(&["cannot read missing.yaml"]);
+    user.run("switchyard validate -f missing.yaml")
+        .await
+        .ends(2, &[])
+        .notes(&["cannot read missing.yaml"]);
 }
 
 #[tokio::test]
@@ -27,8 +33,13 @@ async fn design_with_an_unknown_model_is_planned_directly_and_a_line_says_so() {
     user.write("registry.yaml", &read("tests/examples/registry.yaml"));
 
     let direct = user.run("switchyard plan -f shop.yaml").await;
-    direct.ends(0, &["NetworkPolicy shop/db-access every cluster"]).notes(&["every model is applied directly"]);
-    assert_eq!(user.run("switchyard plan -f shop.yaml --registry registry.yaml").await.ends(0, &[]).err, "");
+    direct
+        .ends(0, &["NetworkPolicy shop/db-access every cluster"])
+        .notes(&["every model is applied directly"]);
+    assert_eq!(
+        user.run("switchyard plan -f shop.yaml --registry registry.yaml").await.ends(0, &[]).err,
+        ""
+    );
 }
 
 #[tokio::test]
@@ -45,7 +56,8 @@ async fn files_of_settings_are_read_as_windows_saves_them_and_endless_ones_are_r
     ];
     let deploy = "switchyard deploy saved -f a.yaml --yes --store sqlite://runs.db";
     let all_flags: String = files.iter().map(|(flag, _)| format!(" --{flag} {flag}")).collect();
-    let utf16: fn(String) -> Vec<u8> = |text| text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let utf16: fn(String) -> Vec<u8> =
+        |text| text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for encode in [String::into_bytes, utf16] {
         for (name, text) in &files {
             let saved = encode(format!("\u{feff}{}", text.replace('\n', "\r\n")));
@@ -61,6 +73,7 @@ async fn files_of_settings_are_read_as_windows_saves_them_and_endless_ones_are_r
 
 #[tokio::test]
 async fn completion_script_loads_in_bash() {
-    let line = "switchyard completion bash > script && bash -c '. ./script && complete -p switchyard'";
+    let line =
+        "switchyard completion bash > script && bash -c '. ./script && complete -p switchyard'";
     User::new("").run(line).await.ends(0, &["_switchyard"]);
 }

@@ -24,7 +24,12 @@ impl User {
     /// Runs a line that deploys, and returns the id that its summary shows.
     async fn deployed(&self, line: &str) -> String {
         let ran = self.run(line).await;
-        ran.ends(0, &[]).out.lines().find_map(|line| line.strip_prefix("run ")).expect("the id of the run").to_owned()
+        ran.ends(0, &[])
+            .out
+            .lines()
+            .find_map(|line| line.strip_prefix("run "))
+            .expect("the id of the run")
+            .to_owned()
     }
 
     async fn runs(&self, flags: &str) -> Vec<Value> {
@@ -40,9 +45,13 @@ impl User {
 #[tokio::test]
 async fn runs_are_listed_and_reported_later_and_no_file_has_their_secrets() {
     let (user, ns) = User::of(World::shared().await.cluster(), "command-history").await;
-    let secret = "---\napiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData: {pin: planted-secret}\n";
+    let secret = "---\napiVersion: v1\nkind: Secret\nmetadata: {name: login}\n\
+                  stringData: {pin: planted-secret}\n";
     user.write("a.yaml", &(config_map("one", "a") + secret));
-    user.write("bad.yaml", "apiVersion: v1\nkind: Service\nmetadata: {name: web}\nspec: {ports: [{port: 80000}]}\n");
+    user.write(
+        "bad.yaml",
+        "apiVersion: v1\nkind: Service\nmetadata: {name: web}\nspec: {ports: [{port: 80000}]}\n",
+    );
     let deploy = "switchyard deploy -f a.yaml --name history";
     user.run(&format!("{deploy} --dry-run")).await.ends(0, &[]);
     user.run("switchyard diff -f a.yaml --name history").await.ends(1, &[]);
@@ -61,23 +70,40 @@ async fn runs_are_listed_and_reported_later_and_no_file_has_their_secrets() {
     assert_eq!(user.ids("--verdict failed").await, all[1..2]);
     assert_eq!(user.ids(&format!("--name history --before {}", all[1])).await, all[2..]);
     assert_eq!(user.ids(&format!("--before {third:.8}")).await, all[1..]);
-    user.run("switchyard runs --max 1").await.ends(0, &["deploy history"]).notes(&[&format!("--before {third}")]);
+    user.run("switchyard runs --max 1")
+        .await
+        .ends(0, &["deploy history"])
+        .notes(&[&format!("--before {third}")]);
 
     let failed = &all[1];
-    user.run(&format!("switchyard watch {failed:.8}")).await.ends(4, &[&format!("Service {ns}/web"), "1 failed"]);
-    user.run(&format!("switchyard report {failed:.8}")).await.ends(0, &[&format!("run-{failed}.html")]);
+    user.run(&format!("switchyard watch {failed:.8}"))
+        .await
+        .ends(4, &[&format!("Service {ns}/web"), "1 failed"]);
+    user.run(&format!("switchyard report {failed:.8}"))
+        .await
+        .ends(0, &[&format!("run-{failed}.html")]);
     let page = fs::read_to_string(user.folder.path().join(format!("run-{failed}.html"))).unwrap();
     assert!(page.contains(failed) && page.contains("spec.ports[0].port"), "{page}");
-    user.run(&format!("switchyard report {first} -o a.yaml")).await.ends(2, &[]).notes(&["not an .html file"]);
+    user.run(&format!("switchyard report {first} -o a.yaml"))
+        .await
+        .ends(2, &[])
+        .notes(&["not an .html file"]);
     user.run("switchyard report no-such-run").await.ends(3, &[]).notes(&["run not found"]);
     user.run("switchyard cancel ''").await.ends(2, &[]);
 
     assert_eq!(user.state().metadata().unwrap().permissions().mode() & 0o777, 0o700);
-    let files: Vec<_> =
-        fs::read_dir(user.state()).unwrap().map(|entry| fs::read(entry.unwrap().path()).unwrap()).collect();
-    let is_anywhere =
-        |text: &str| files.iter().any(|file| file.windows(text.len()).any(|window| window == text.as_bytes()));
-    assert!(is_anywhere(&first) && !is_anywhere("planted-secret") && !is_anywhere("cGxhbnRlZC1zZWNyZXQ"));
+    let files: Vec<_> = fs::read_dir(user.state())
+        .unwrap()
+        .map(|entry| fs::read(entry.unwrap().path()).unwrap())
+        .collect();
+    let is_anywhere = |text: &str| {
+        files.iter().any(|file| file.windows(text.len()).any(|window| window == text.as_bytes()))
+    };
+    assert!(
+        is_anywhere(&first)
+            && !is_anywhere("planted-secret")
+            && !is_anywhere("cGxhbnRlZC1zZWNyZXQ")
+    );
 }
 
 #[tokio::test]
@@ -95,12 +121,16 @@ async fn rollback_previews_asks_and_prunes_only_on_request() {
 
     user.run(&rollback).await.ends(2, &[]).notes(&["--yes"]);
     let change = format!("~ change ConfigMap {ns}/one");
-    user.run(&format!("{rollback} --dry-run")).await.ends(0, &[&change, r#""b" → "a""#, "1 left over"]);
+    user.run(&format!("{rollback} --dry-run"))
+        .await
+        .ends(0, &[&change, r#""b" → "a""#, "1 left over"]);
     assert_eq!(mode().await, "b");
 
     let mut going = user.on_terminal(&format!("{rollback} --force-conflicts")).await;
     going.until("[y/N]").await;
-    maps.patch("one", &PatchParams::default(), &Patch::Merge(json!({"data": {"mode": "hotfix"}}))).await.unwrap();
+    maps.patch("one", &PatchParams::default(), &Patch::Merge(json!({"data": {"mode": "hotfix"}})))
+        .await
+        .unwrap();
     going.types("y\n").await;
     going.end().await.ends(3, &["hotfix"]);
     user.run(&format!("{rollback} -y")).await.ends(4, &["[CONFLICT]"]);
@@ -116,7 +146,10 @@ async fn rollback_previews_asks_and_prunes_only_on_request() {
     user.run("switchyard runs").await.ends(0, &[&format!("rollback to {first:.8}")]);
 
     let gone = user.deployed("switchyard undeploy --name rollback -y").await;
-    user.run(&format!("switchyard rollback --to {gone} -y")).await.ends(2, &[]).notes(&["was an undeploy"]);
+    user.run(&format!("switchyard rollback --to {gone} -y"))
+        .await
+        .ends(2, &[])
+        .notes(&["was an undeploy"]);
     user.run(&format!("{rollback} -y")).await.ends(0, &["1 created"]);
 }
 
@@ -124,22 +157,35 @@ async fn rollback_previews_asks_and_prunes_only_on_request() {
 async fn rollback_works_through_an_executor_that_has_a_store() {
     let cluster = World::shared().await.cluster();
     let (user, ns) = User::of(cluster, "command-rollback-server").await;
-    let executor = || Program::Executor.prepare().arg("--kubeconfig").arg(user.folder.path().join(".kube/config"));
+    let executor = || {
+        Program::Executor.prepare().arg("--kubeconfig").arg(user.folder.path().join(".kube/config"))
+    };
     let store = format!("sqlite://{}/server.db", user.folder.path().display());
     let with = executor().arg("--store").arg(store).start().await.unwrap();
     let without = executor().start().await.unwrap();
     let remote = format!("--executor {}", with.address());
-    let deploy = format!("switchyard deploy -f a.yaml --name remote -n {ns} --context {} -y {remote}", cluster.name());
+    let deploy = format!(
+        "switchyard deploy -f a.yaml --name remote -n {ns} --context {} -y {remote}",
+        cluster.name()
+    );
     user.write("a.yaml", &config_map("one", "a"));
     let first = user.deployed(&deploy).await;
     user.write("a.yaml", &config_map("one", "b"));
     user.deployed(&deploy).await;
 
     let rollback = format!("switchyard rollback --to {first:.8} -y");
-    user.run(&format!("{rollback} --executor {}", without.address())).await.ends(2, &[]).notes(&["--store"]);
-    user.run(&format!("{rollback} {remote}")).await.ends(0, &[&format!("configured ConfigMap {ns}/one")]);
+    user.run(&format!("{rollback} --executor {}", without.address()))
+        .await
+        .ends(2, &[])
+        .notes(&["--store"]);
+    user.run(&format!("{rollback} {remote}"))
+        .await
+        .ends(0, &[&format!("configured ConfigMap {ns}/one")]);
 
-    assert_eq!(config_maps(cluster, &ns).await.get("one").await.unwrap().data.unwrap()["mode"], "a");
+    assert_eq!(
+        config_maps(cluster, &ns).await.get("one").await.unwrap().data.unwrap()["mode"],
+        "a"
+    );
     assert_eq!(user.ids(&remote).await.len(), 3);
     assert!(!user.state().exists());
 }
@@ -154,7 +200,8 @@ async fn commands_share_a_new_store_and_one_cancels_the_run_of_another() {
         })
         .collect();
     user.write("a.yaml", NEVER_READY);
-    let mut going = user.start("switchyard deploy -f a.yaml --name at-once --wait --timeout 1h -y").await;
+    let mut going =
+        user.start("switchyard deploy -f a.yaml --name at-once --wait --timeout 1h -y").await;
     let mut ids = join_all(lines.iter().map(|line| user.deployed(line))).await;
     going.until(&format!("Deployment {ns}/web on ")).await;
 
@@ -175,10 +222,13 @@ async fn commands_share_a_new_store_and_one_cancels_the_run_of_another() {
 async fn run_of_a_killed_command_is_ended_by_a_later_one_and_never_continued() {
     let cluster = World::shared().await.cluster();
     let (user, ns) = User::of(cluster, "command-killed").await;
-    let depends = format!("  annotations: {{config.kubernetes.io/depends-on: apps/namespaces/{ns}/Deployment/web}}");
+    let depends = format!(
+        "  annotations: {{config.kubernetes.io/depends-on: apps/namespaces/{ns}/Deployment/web}}"
+    );
     let after = config_map("after", "a").replace("\ndata:", &format!("\n{depends}\ndata:"));
     user.write("a.yaml", &(config_map("one", "a") + NEVER_READY + &after));
-    let mut going = user.start("switchyard deploy -f a.yaml --name killed --wait --timeout 1h -y").await;
+    let mut going =
+        user.start("switchyard deploy -f a.yaml --name killed --wait --timeout 1h -y").await;
     going.until(&format!("{ns}/one")).await;
     going.until(&format!("Deployment {ns}/web on ")).await;
     going.kill().await;
@@ -201,17 +251,35 @@ async fn default_store_may_be_missing_but_not_damaged() {
     user.write("a.yaml", &config_map("one", "a"));
     let deploy = "switchyard deploy -f a.yaml --name no-store -y --kubeconfig .kube/config";
 
-    user.run(&format!("{deploy} --store sqlite://$PWD/a.yaml/runs.db")).await.ends(3, &[]).notes(&["--store none"]);
+    user.run(&format!("{deploy} --store sqlite://$PWD/a.yaml/runs.db"))
+        .await
+        .ends(3, &[])
+        .notes(&["--store none"]);
     let ran = user.run(&format!("{deploy} --store mysql://me:hunter2@localhost/runs")).await;
     assert!(!ran.ends(3, &[]).notes(&["--store none"]).err.contains("hunter2"), "{ran:?}");
-    user.run(&format!("env -u HOME -u XDG_STATE_HOME {deploy}")).await.ends(0, &["1 created"]).notes(&["not recorded"]);
-    user.run(&format!("XDG_STATE_HOME=$PWD/a.yaml {deploy}")).await.ends(0, &[]).notes(&["not recorded"]);
-    user.run("XDG_STATE_HOME=$PWD/a.yaml switchyard runs").await.ends(2, &[]).notes(&["no history"]);
+    user.run(&format!("env -u HOME -u XDG_STATE_HOME {deploy}"))
+        .await
+        .ends(0, &["1 created"])
+        .notes(&["not recorded"]);
+    user.run(&format!("XDG_STATE_HOME=$PWD/a.yaml {deploy}"))
+        .await
+        .ends(0, &[])
+        .notes(&["not recorded"]);
+    user.run("XDG_STATE_HOME=$PWD/a.yaml switchyard runs")
+        .await
+        .ends(2, &[])
+        .notes(&["no history"]);
 
-    user.run("switchyard runs --store sqlite://typo.db").await.ends(2, &[]).notes(&["typo.db does not exist"]);
+    user.run("switchyard runs --store sqlite://typo.db")
+        .await
+        .ends(2, &[])
+        .notes(&["typo.db does not exist"]);
     let ran = user.run("switchyard runs --store sqlite://me:hunter2@localhost/runs").await;
     assert!(!ran.ends(3, &[]).notes(&["the path of a file"]).err.contains("hunter2"), "{ran:?}");
-    user.run(&format!("{deploy} --store sqlite://~/runs.db")).await.ends(3, &[]).notes(&["write $HOME"]);
+    user.run(&format!("{deploy} --store sqlite://~/runs.db"))
+        .await
+        .ends(3, &[])
+        .notes(&["write $HOME"]);
     assert!(!["typo.db", "~"].iter().any(|name| user.folder.path().join(name).exists()));
 
     let damaged = "not a database ".repeat(500);

@@ -1,4 +1,5 @@
-//! Meshery's registry as it is: routing, charts, `switchyard registry`, and the summary of a design.
+//! Meshery's registry as it is: routing, charts, `switchyard registry`, and the summary of a
+//! design.
 
 use serde_json::{Value, json};
 use switchyard_tests::{chart, registration, sandbox::Sandbox};
@@ -6,17 +7,32 @@ use switchyard_tests::{chart, registration, sandbox::Sandbox};
 use super::{User, config_map};
 
 fn model(name: &str, version: &str, registrant: &str) -> Value {
-    json!({"schemaVersion": "models.meshery.io/v1beta1", "name": name, "model": {"version": version}, "registrant": {"kind": registrant}})
+    json!({
+        "schemaVersion": "models.meshery.io/v1beta1",
+        "name": name,
+        "model": {"version": version},
+        "registrant": {"kind": registrant},
+    })
 }
 
 /// `what` is the model, its version, the apiVersion and the kind.
 fn component(id: &str, what: &str) -> Value {
-    let [name, version, api_version, kind] = what.split(' ').collect::<Vec<_>>()[..] else { panic!("{what}") };
-    json!({"id": id, "displayName": "one", "component": {"kind": kind, "version": api_version}, "model": model(name, version, "")})
+    let [name, version, api_version, kind] = what.split(' ').collect::<Vec<_>>()[..] else {
+        panic!("{what}")
+    };
+    json!({
+        "id": id,
+        "displayName": "one",
+        "component": {"kind": kind, "version": api_version},
+        "model": model(name, version, ""),
+    })
 }
 
 fn design(user: &User, components: &[Value]) {
-    user.write("design.yml", &json!({"id": uuid::Uuid::new_v4().to_string(), "components": components}).to_string());
+    user.write(
+        "design.yml",
+        &json!({"id": uuid::Uuid::new_v4().to_string(), "components": components}).to_string(),
+    );
 }
 
 #[tokio::test]
@@ -29,13 +45,23 @@ async fn models_route_by_kind_and_nearest_version_as_they_are_and_imported() {
     ];
     for version in ["1.0.0", "10.0.0", "10.2.0"] {
         let mut its = component("", &format!("tool {version} tool.example/v1 Tool"));
-        its["metadata"] = json!({"source_uri": format!("https://me:planted@charts.example/tool-{version}.tgz")});
+        its["metadata"] =
+            json!({"source_uri": format!("https://me:planted@charts.example/tool-{version}.tgz")});
         all.extend([its, model("tool", version, "artifacthub")]);
     }
-    all.push(json!({"schemaVersion": "relationships.meshery.io/v1alpha3", "kind": "edge", "model": model("tool", "", "github")}));
-    for (port, name, kind) in [(1, "mesh", "Install"), (2, "mesh", "Addon"), (3, "alone", "Install")] {
-        let entity =
-            json!({"kind": kind, "apiVersion": "mesh.example/v1", "model": {"name": name, "version": "2.0.0"}});
+    all.push(json!({
+        "schemaVersion": "relationships.meshery.io/v1alpha3",
+        "kind": "edge",
+        "model": model("tool", "", "github"),
+    }));
+    for (port, name, kind) in
+        [(1, "mesh", "Install"), (2, "mesh", "Addon"), (3, "alone", "Install")]
+    {
+        let entity = json!({
+            "kind": kind,
+            "apiVersion": "mesh.example/v1",
+            "model": {"name": name, "version": "2.0.0"},
+        });
         all.push(registration::body(([127, 0, 0, 1], port).into(), &entity));
     }
     user.write("models.json", &Value::from(all).to_string());
@@ -53,7 +79,8 @@ async fn models_route_by_kind_and_nearest_version_as_they_are_and_imported() {
             ("alone 2.0.0 mesh.example/v1 Route", "127.0.0.1:3", "no kind \"Route\""),
         ] {
             design(&user, &[component("a", what)]);
-            let ran = user.run(&format!("switchyard plan -f design.yml --registry {registry}")).await;
+            let ran =
+                user.run(&format!("switchyard plan -f design.yml --registry {registry}")).await;
             assert_eq!(
                 ran.ends(0, &[target]).notes(&[warning]).err.contains("MODEL_CHOSEN"),
                 !warning.is_empty(),
@@ -62,16 +89,22 @@ async fn models_route_by_kind_and_nearest_version_as_they_are_and_imported() {
         }
         let ran = user.run(&format!("switchyard registry list --registry {registry}")).await;
         assert!(
-            !ran.ends(0, &["tool 10.2.0 and 2 more 1 the executor", "charts.example/tool-10.2.0.tgz"])
-                .out
-                .contains("planted")
+            !ran.ends(
+                0,
+                &["tool 10.2.0 and 2 more 1 the executor", "charts.example/tool-10.2.0.tgz"]
+            )
+            .out
+            .contains("planted")
         );
     }
     assert_eq!(
         user.run("switchyard registry list tool --registry imported -o json").await.json()[2]["file"],
         "all.json"
     );
-    user.run("switchyard registry import imported -o models.json").await.ends(2, &[]).notes(&["has not written"]);
+    user.run("switchyard registry import imported -o models.json")
+        .await
+        .ends(2, &[])
+        .notes(&["has not written"]);
     design(&user, &[component("a", "unknown 1 v1 ConfigMap")]);
     let validate = "switchyard validate -f design.yml --registry imported";
     user.run(validate).await.ends(2, &[]).notes(&["add --default-registrant kubernetes"]);
@@ -89,7 +122,9 @@ async fn an_imported_cluster_takes_its_custom_resources_and_the_summary_names_th
         .await
         .ends(0, &[])
         .notes(&["cluster east"]);
-    user.run("switchyard registry list --registry registry").await.ends(0, &["the executor cluster east (east.json)"]);
+    user.run("switchyard registry list --registry registry")
+        .await
+        .ends(0, &["the executor cluster east (east.json)"]);
 
     design(
         &user,
@@ -98,12 +133,25 @@ async fn an_imported_cluster_takes_its_custom_resources_and_the_summary_names_th
             component("b", "kubernetes v1.25.2 v1 ConfigMap"),
         ],
     );
-    let ran = user.run("switchyard deploy -f design.yml --registry registry --yes --report run.html && grep -o 'model gadgetry[^<]*' run.html").await;
-    ran.ends(0, &["/one gadgetry east succeeded", "/one kubernetes east succeeded", "model gadgetry 1.0.0"])
-        .notes(&["cluster \"east\" serves it"]);
-    for what in [format!("gadgetry 1.0.0 {group}/v1 Other"), "gadgetry 1.0.0 apps/v1 Deployment".into()] {
+    let ran = user
+        .run(
+            "switchyard deploy -f design.yml --registry registry --yes --report run.html && grep \
+             -o 'model gadgetry[^<]*' run.html",
+        )
+        .await;
+    ran.ends(
+        0,
+        &["/one gadgetry east succeeded", "/one kubernetes east succeeded", "model gadgetry 1.0.0"],
+    )
+    .notes(&["cluster \"east\" serves it"]);
+    for what in
+        [format!("gadgetry 1.0.0 {group}/v1 Other"), "gadgetry 1.0.0 apps/v1 Deployment".into()]
+    {
         design(&user, &[component("a", &what)]);
-        user.run("switchyard validate -f design.yml --registry registry").await.ends(2, &[]).notes(&["NO_REGISTRANT"]);
+        user.run("switchyard validate -f design.yml --registry registry")
+            .await
+            .ends(2, &[])
+            .notes(&["NO_REGISTRANT"]);
     }
 }
 
@@ -114,12 +162,19 @@ async fn the_chart_of_a_design_is_offered_as_a_line_that_the_registry_takes() {
     tool["metadata"] = json!({"source_uri": "https://me:planted@charts.example/tool-1.0.0.tgz"});
     design(&user, &[tool]);
     let ran = user.run("switchyard deploy -f design.yml --include-dependencies --dry-run").await;
-    let line = ran.ends(0, &[]).err.lines().find_map(|line| line.split_once("under `models`: ")).unwrap().1;
+    let line = ran
+        .ends(0, &[])
+        .err
+        .lines()
+        .find_map(|line| line.split_once("under `models`: "))
+        .unwrap()
+        .1;
     assert!(!line.contains("planted"), "{line}");
     user.write("registry.yaml", &format!("models:\n{line}"));
-    user.run("switchyard registry list --registry registry.yaml")
-        .await
-        .ends(0, &["tool any all the executor registry.yaml https://charts.example/tool-1.0.0.tgz"]);
+    user.run("switchyard registry list --registry registry.yaml").await.ends(
+        0,
+        &["tool any all the executor registry.yaml https://charts.example/tool-1.0.0.tgz"],
+    );
 }
 
 #[tokio::test]
@@ -127,7 +182,10 @@ async fn a_folder_of_the_catalog_with_copies_of_an_object_is_valid() {
     let user = User::new("");
     design(
         &user,
-        &[component("a", "kubernetes v1.25.2 v1 Namespace"), component("b", "kubernetes v1.32.0 v1 Namespace")],
+        &[
+            component("a", "kubernetes v1.25.2 v1 Namespace"),
+            component("b", "kubernetes v1.32.0 v1 Namespace"),
+        ],
     );
     user.write("artifacthub-pkg.yml", "name: entry\nversion: 0.0.1\n");
     user.run("switchyard validate -f .").await.ends(0, &["1 component"]).notes(&["IDENTICAL_COPY"]);

@@ -32,10 +32,14 @@ async fn another_machine_rolls_back_to_the_last_good_revision() {
     let (user, ns) = User::of(cluster, "revisions").await;
     let deploy = async |version: &str, more: &str, flags: &str| {
         let secret = format!(
-            "---\napiVersion: v1\nkind: Secret\nmetadata: {{name: login}}\nstringData: {{pin: planted-pin-{version}}}\n"
+            "---\napiVersion: v1\nkind: Secret\nmetadata: {{name: login}}\n\
+             stringData: {{pin: planted-pin-{version}}}\n"
         );
         user.write("a.yaml", &(config_map("one", version) + &secret + more));
-        user.run(&format!("switchyard deploy -f a.yaml --name {ns} -y --app-version {version} {flags}")).await
+        user.run(&format!(
+            "switchyard deploy -f a.yaml --name {ns} -y --app-version {version} {flags}"
+        ))
+        .await
     };
     deploy("a", "", "").await.ends(0, &[]);
     deploy("a", "", "--wait").await.ends(0, &["2 unchanged"]);
@@ -51,25 +55,42 @@ async fn another_machine_rolls_back_to_the_last_good_revision() {
     preview
         .ends(0, &[r#"data.mode: "c" → "b""#, "data.pin", "1 to DELETE"])
         .notes(&["prod: going back to revision 2 (version b)"]);
-    assert!(!preview.out.contains("planted-pin") && !preview.out.contains(&STANDARD.encode("planted-pin-b")));
+    assert!(
+        !preview.out.contains("planted-pin")
+            && !preview.out.contains(&STANDARD.encode("planted-pin-b"))
+    );
     runner.run(&format!("{rollback} --prune -y")).await.ends(0, &["1 deleted"]);
     assert_eq!(mode(cluster, &ns).await, "b");
     let history = runner.run(&format!("switchyard history {ns}")).await;
     history.ends(
         0,
-        &["\n3 c failed, partly changed", "\n4 b deployed", "current, rollback to 2", "default of rollback\n2 b"],
+        &[
+            "\n3 c failed, partly changed",
+            "\n4 b deployed",
+            "current, rollback to 2",
+            "default of rollback\n2 b",
+        ],
     );
     runner.run("switchyard runs").await.ends(0, &[&format!("rollback to revision 2 {ns}")]);
-    runner.run(&format!("{rollback} --to 9 -y")).await.ends(3, &[]).notes(&["no revision 9", "1, 2, 3, 4"]);
+    runner
+        .run(&format!("{rollback} --to 9 -y"))
+        .await
+        .ends(3, &[])
+        .notes(&["no revision 9", "1, 2, 3, 4"]);
     runner.run(&format!("{rollback} --to 1 -y")).await.ends(0, &[]);
     assert_eq!(mode(cluster, &ns).await, "a");
 
     deploy("e", "", "--history-max 0").await.ends(0, &[]);
-    assert_eq!((numbers(&user, &ns).await.len(), &user.found(&ns).await[0]["revision"]), (5, &Value::Null));
+    assert_eq!(
+        (numbers(&user, &ns).await.len(), &user.found(&ns).await[0]["revision"]),
+        (5, &Value::Null)
+    );
     deploy("f", "", "--history-max 2").await.ends(0, &[]);
     assert_eq!((numbers(&user, &ns).await, secrets(cluster, &ns).await), (vec![5, 6], 2));
     deploy("g", NEVER_READY, &format!("--atomic --timeout {RUNS_OUT}s")).await.ends(4, &[]);
-    user.run(&format!("switchyard list -n {ns}")).await.ends(0, &[&format!("{ns} f 6 failed, rolled back")]);
+    user.run(&format!("switchyard list -n {ns}"))
+        .await
+        .ends(0, &[&format!("{ns} f 6 failed, rolled back")]);
 
     user.run(&format!("switchyard undeploy --name {ns} -y")).await.ends(0, &[]);
     assert_eq!(records(cluster, &ns).await, [""; 0]);
@@ -81,9 +102,12 @@ async fn large_revision_is_split_and_one_that_lacks_a_part_is_refused() {
     let cluster = World::shared().await.cluster();
     let (user, ns) = User::of(cluster, "large-revision").await;
     let noise = |seed: u32| {
-        (0..14_000_u32).map(|ix| STANDARD.encode(Sha256::digest(format!("{seed} {ix}")))).collect::<String>()
+        (0..14_000_u32)
+            .map(|ix| STANDARD.encode(Sha256::digest(format!("{seed} {ix}"))))
+            .collect::<String>()
     };
-    let large: String = (0..3).map(|seed| config_map(&format!("large-{seed}"), &noise(seed))).collect();
+    let large: String =
+        (0..3).map(|seed| config_map(&format!("large-{seed}"), &noise(seed))).collect();
     for (version, more) in [("a", &*large), ("b", "")] {
         user.write("a.yaml", &(config_map("one", version) + more));
         user.run(&format!("switchyard deploy -f a.yaml --name {ns} -y --prune")).await.ends(0, &[]);
@@ -94,14 +118,26 @@ async fn large_revision_is_split_and_one_that_lacks_a_part_is_refused() {
     let api = Api::of(cluster).await;
     let id = derived::id(&ns, "");
     let path = format!("/api/v1/namespaces/{ns}/secrets");
-    let all =
-        api.send("GET", &format!("{path}?labelSelector=switchyard.dev/revision-of={id}"), &Value::Null).await.unwrap();
-    let mut names =
-        all["items"].as_array().unwrap().iter().map(|revision| revision["metadata"]["name"].as_str().unwrap());
-    api.send("DELETE", &format!("{path}/{}", names.find(|name| name.ends_with("-2")).unwrap()), &Value::Null)
+    let all = api
+        .send("GET", &format!("{path}?labelSelector=switchyard.dev/revision-of={id}"), &Value::Null)
         .await
         .unwrap();
-    user.run(&format!("switchyard rollback --name {ns} --to 1 -y")).await.ends(2, &[]).notes(&["gone or damaged"]);
+    let mut names = all["items"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|revision| revision["metadata"]["name"].as_str().unwrap());
+    api.send(
+        "DELETE",
+        &format!("{path}/{}", names.find(|name| name.ends_with("-2")).unwrap()),
+        &Value::Null,
+    )
+    .await
+    .unwrap();
+    user.run(&format!("switchyard rollback --name {ns} --to 1 -y"))
+        .await
+        .ends(2, &[])
+        .notes(&["gone or damaged"]);
     user.run(&format!("switchyard undeploy --name {ns} -y")).await.ends(0, &[]);
     assert_eq!(records(cluster, &ns).await, [""; 0]);
 }
@@ -117,7 +153,8 @@ async fn each_cluster_goes_back_to_its_own_revision_and_has_only_its_own_objects
     for (version, contexts) in [("a", &*placed), ("b", east.name()), ("c", &*placed)] {
         user.write("a.yaml", &(config_map("one", version) + &config_map("only", version)));
         user.run(&format!(
-            "switchyard deploy -f a.yaml --name {ns} -n {ns} --create-namespace -y --context {contexts} --app-version v-{version}"
+            "switchyard deploy -f a.yaml --name {ns} -n {ns} --create-namespace -y --context \
+             {contexts} --app-version v-{version}"
         ))
         .await
         .ends(0, &[]);
@@ -127,7 +164,10 @@ async fn each_cluster_goes_back_to_its_own_revision_and_has_only_its_own_objects
 
     assert_eq!(back.ends(0, &[]).out.matches("succeeded in").count(), 1);
     let listed = user.run(&format!("switchyard list --context {both} -n {ns}")).await;
-    listed.ends(0, &[&format!("east {ns} {ns} v-b 4 deployed"), &format!("west {ns} {ns} v-a 3 deployed")]);
+    listed.ends(
+        0,
+        &[&format!("east {ns} {ns} v-b 4 deployed"), &format!("west {ns} {ns} v-a 3 deployed")],
+    );
     assert_eq!([mode(east, ns).await, mode(west, ns).await], ["b", "a"]);
     assert!(super::config_maps(west, ns).await.get_opt("only").await.unwrap().is_none());
 }
@@ -139,7 +179,9 @@ async fn undeploy_of_one_copy_keeps_the_revisions_of_another_that_the_lock_has_f
     let flags = |copy: &str| format!("--name {name} -n {name}-{copy} -y");
     for (copy, version) in [("prod", "a"), ("prod", "b"), ("test", "a")] {
         user.write("a.yaml", &config_map("one", version));
-        user.run(&format!("switchyard deploy -f a.yaml --create-namespace {}", flags(copy))).await.ends(0, &[]);
+        user.run(&format!("switchyard deploy -f a.yaml --create-namespace {}", flags(copy)))
+            .await
+            .ends(0, &[]);
     }
     Api::of(cluster).await.delete(&lease(&derived::id(&name, ""))).await;
 

@@ -5,12 +5,20 @@ use switchyard_tests::sandbox::Cluster;
 use super::{NEVER_READY, User, config_map, mode, records};
 use crate::world::World;
 
-async fn member(cluster: &Cluster, namespace: &str, name: &str, verbs: &[&str], resources: &[&str]) -> User {
+async fn member(
+    cluster: &Cluster,
+    namespace: &str,
+    name: &str,
+    verbs: &[&str],
+    resources: &[&str],
+) -> User {
     for group in ["", "apps", "coordination.k8s.io"] {
         cluster.grant_in(namespace, name, verbs, group, resources).await.unwrap();
     }
     let kubeconfig = cluster.kubeconfig_for(name, &[]).unwrap().to_string();
-    User::new(&kubeconfig.replace("  context:\n", &format!("  context:\n    namespace: {namespace}\n")))
+    User::new(
+        &kubeconfig.replace("  context:\n", &format!("  context:\n    namespace: {namespace}\n")),
+    )
 }
 
 #[tokio::test]
@@ -23,17 +31,32 @@ async fn developer_and_administrator_find_and_exclude_each_other() {
     for (first, second, version) in [(&admin, &developer, "a"), (&developer, &admin, "b")] {
         first.write("a.yaml", &(config_map("one", version) + NEVER_READY));
         second.write("a.yaml", &config_map("one", "never"));
-        let mut going = first.start(&format!("{deploy} --wait --timeout 1h --app-version {version}")).await;
+        let mut going =
+            first.start(&format!("{deploy} --wait --timeout 1h --app-version {version}")).await;
         going.until(&format!("Deployment {ns}/web on ")).await;
-        second.run(&deploy).await.ends(3, &[]).notes(&[&format!("is already working on the deployment {ns} (design ")]);
+        second
+            .run(&deploy)
+            .await
+            .ends(3, &[])
+            .notes(&[&format!("is already working on the deployment {ns} (design ")]);
         going.interrupt();
         assert!(!going.end().await.ends(130, &[]).out.contains("Lease"));
-        assert_eq!((&second.found(&ns).await[0]["version"], &*mode(cluster, &ns).await), (&version.into(), version));
+        assert_eq!(
+            (&second.found(&ns).await[0]["version"], &*mode(cluster, &ns).await),
+            (&version.into(), version)
+        );
     }
     assert_eq!(admin.found(&ns).await[0]["caller"], "developer");
-    let each = ["Lease kube-system".to_owned(), format!("Lease {ns}"), format!("Secret {ns}"), format!("Secret {ns}")];
+    let each = [
+        "Lease kube-system".to_owned(),
+        format!("Lease {ns}"),
+        format!("Secret {ns}"),
+        format!("Secret {ns}"),
+    ];
     assert_eq!(records(cluster, &ns).await, each);
-    let preview = async |revision: u32| developer.run(&format!("switchyard rollback {ns} {revision} --dry-run")).await;
+    let preview = async |revision: u32| {
+        developer.run(&format!("switchyard rollback {ns} {revision} --dry-run")).await
+    };
     preview(1).await.ends(0, &[r#""b" → "a""#]);
 
     // A revision with objects of another namespace is not for the users of this one.
@@ -56,7 +79,8 @@ async fn reader_needs_no_secrets_and_is_told_what_it_cannot_see() {
     let cluster = World::shared().await.cluster();
     let (admin, ns) = User::of(cluster, "reader").await;
     let reader = member(cluster, &ns, "reader", &["get", "list"], &["configmaps", "leases"]).await;
-    let objects = config_map("one", "a") + "---\napiVersion: v1\nkind: Secret\nmetadata: {name: login}\n";
+    let objects =
+        config_map("one", "a") + "---\napiVersion: v1\nkind: Secret\nmetadata: {name: login}\n";
     let deploy = format!("switchyard deploy -f a.yaml --name {ns} -y");
     let status = format!("switchyard status {ns}");
     admin.write("a.yaml", &objects);
@@ -70,7 +94,10 @@ async fn reader_needs_no_secrets_and_is_told_what_it_cannot_see() {
     reader.run(&format!("switchyard history {ns}")).await.ends(0, &["current"]);
     reader.run(&status).await.ends(
         0,
-        &[&format!("unknown Secret {ns}/login: the credentials may not read it"), "healthy: 1 ready, 1 unknown"],
+        &[
+            &format!("unknown Secret {ns}/login: the credentials may not read it"),
+            "healthy: 1 ready, 1 unknown",
+        ],
     );
     reader.run("switchyard list -n default").await.ends(5, &["may not list leases"]);
 
@@ -86,14 +113,24 @@ async fn lease_beside_the_objects_follows_them_and_keeps_no_namespace() {
     let (admin, name) = User::of(cluster, "moving").await;
     let within = |ns: &str| {
         format!(
-            "---\napiVersion: v1\nkind: Namespace\nmetadata: {{name: {ns}}}\n---\napiVersion: v1\nkind: ConfigMap\nmetadata: {{name: one, namespace: {ns}}}\n"
+            "---\napiVersion: v1\nkind: Namespace\nmetadata: {{name: {ns}}}\n---\napiVersion: v1\n\
+             kind: ConfigMap\nmetadata: {{name: one, namespace: {ns}}}\n"
         )
     };
     for ns in [format!("{name}-a"), format!("{name}-b")] {
         admin.write("a.yaml", &within(&ns));
-        admin.run(&format!("switchyard deploy -f a.yaml --name {name} -y --history-max 0")).await.ends(0, &[]);
-        assert_eq!(records(cluster, &name).await, ["Lease kube-system".to_owned(), format!("Lease {ns}")]);
+        admin
+            .run(&format!("switchyard deploy -f a.yaml --name {name} -y --history-max 0"))
+            .await
+            .ends(0, &[]);
+        assert_eq!(
+            records(cluster, &name).await,
+            ["Lease kube-system".to_owned(), format!("Lease {ns}")]
+        );
     }
-    admin.run(&format!("switchyard undeploy --name {name} -y --timeout 5m")).await.ends(0, &["4 deleted"]);
+    admin
+        .run(&format!("switchyard undeploy --name {name} -y --timeout 5m"))
+        .await
+        .ends(0, &["4 deleted"]);
     assert_eq!(records(cluster, &name).await, [""; 0]);
 }

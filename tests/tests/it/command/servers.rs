@@ -12,7 +12,8 @@ async fn run_is_resumed_over_tls_listed_cancelled_and_watched() {
     let authority = Authority::new("services").unwrap();
     let server = authority.server(&["127.0.0.1"]).unwrap();
     let client = authority.client("me", &[]).unwrap();
-    let files = [("ca", authority.certificate()), ("cert", &server.certificate), ("key", &server.key)];
+    let files =
+        [("ca", authority.certificate()), ("cert", &server.certificate), ("key", &server.key)];
     files
         .iter()
         .chain(&[("my-cert", &*client.certificate), ("my-key", &*client.key)])
@@ -24,17 +25,25 @@ async fn run_is_resumed_over_tls_listed_cancelled_and_watched() {
         })
     };
     let planner = secured(Program::Planner).start().await.unwrap();
-    let executor = secured(Program::Executor).arg("--kubeconfig").arg(user.folder.path().join(".kube/config"));
+    let executor =
+        secured(Program::Executor).arg("--kubeconfig").arg(user.folder.path().join(".kube/config"));
     let executor = executor.start().await.unwrap();
     let relay = Relay::before(executor.address()).await.unwrap();
-    let remote = format!("--executor {} --tls-ca ca --tls-cert my-cert --tls-key my-key", relay.address());
+    let remote =
+        format!("--executor {} --tls-ca ca --tls-cert my-cert --tls-key my-key", relay.address());
     user.write("a.yaml", &(config_map("one", "a") + NEVER_READY));
-    let deploy =
-        format!("switchyard deploy -f a.yaml --name servers -n {ns} -y --planner {} {remote}", planner.address());
+    let deploy = format!(
+        "switchyard deploy -f a.yaml --name servers -n {ns} -y --planner {} {remote}",
+        planner.address()
+    );
     user.run(&deploy).await.ends(2, &[]).notes(&["--executor needs --context"]);
 
-    let mut going =
-        user.start(&format!("{deploy} --context {} --wait --timeout 1h --labels team=web", cluster.name())).await;
+    let mut going = user
+        .start(&format!(
+            "{deploy} --context {} --wait --timeout 1h --labels team=web",
+            cluster.name()
+        ))
+        .await;
     going.until(&format!("{ns}/one")).await;
     relay.cut();
     going.until("connecting again").await;
@@ -43,9 +52,19 @@ async fn run_is_resumed_over_tls_listed_cancelled_and_watched() {
     user.run(&format!("switchyard cancel {id} {remote}")).await.ends(0, &[&id]);
 
     let ran = going.end().await;
-    assert_eq!(ran.ends(4, &["stopped by: caller"]).out.matches(&format!("{ns}/one")).count(), 1, "{}", ran.out);
+    assert_eq!(
+        ran.ends(4, &["stopped by: caller"]).out.matches(&format!("{ns}/one")).count(),
+        1,
+        "{}",
+        ran.out
+    );
     let created = format!("created ConfigMap {ns}/one");
-    user.run(&format!("switchyard watch {id} {remote}")).await.ends(4, &[&created, "stopped by: caller"]);
+    user.run(&format!("switchyard watch {id} {remote}"))
+        .await
+        .ends(4, &[&created, "stopped by: caller"]);
     user.run(&format!("switchyard runs {remote}")).await.ends(0, &["deploy servers"]);
-    user.run(&format!("switchyard watch no-such-run {remote}")).await.ends(3, &[]).notes(&["run not found"]);
+    user.run(&format!("switchyard watch no-such-run {remote}"))
+        .await
+        .ends(3, &[])
+        .notes(&["run not found"]);
 }

@@ -1,6 +1,7 @@
 //! The whole output of the command, so that a review shows every change of wording.
 //!
-//! `INSTA_UPDATE=always cargo test --workspace --test it snapshots` rewrites the files in `snapshots/`.
+//! `INSTA_UPDATE=always cargo test --workspace --test it snapshots` rewrites the files in
+//! `snapshots/`.
 
 use regex::Regex;
 
@@ -14,7 +15,8 @@ const VARYING: [(&str, &str); 3] = [
     (r"\b[0-9.]+ (ms|s)\b", "0 ms"),
 ];
 
-/// Runs each line, and returns it with its exit code and its output. Lines of standard error begin with `2>`.
+/// Runs each line, and returns it with its exit code and its output. Lines of standard error begin
+/// with `2>`.
 async fn transcript(user: &User, lines: &[&str]) -> String {
     let mut text = String::new();
     for line in lines {
@@ -34,7 +36,8 @@ fn without_varying(mut text: String) -> String {
         text = Regex::new(pattern).unwrap().replace_all(&text, replacement).into_owned();
     }
     // A line on progress appears only if the machine is slow.
-    let is_progress = |line: &str| line.contains(" on main: waiting for ") || line.starts_with("2> still ");
+    let is_progress =
+        |line: &str| line.contains(" on main: waiting for ") || line.starts_with("2> still ");
     let mut lines: Vec<_> = text.lines().filter(|line| !is_progress(line)).collect();
     // Objects are written concurrently, so their results come in any order.
     for results in lines.chunk_by_mut(|one, next| one.ends_with("0 ms") && next.ends_with("0 ms")) {
@@ -49,7 +52,8 @@ fn body_of(user: &User, file: &str) -> String {
     page[page.find("<body>").unwrap()..page.find("</main>").unwrap()].to_owned()
 }
 
-/// Returns a user whose store has the runs and rollouts of a release, so that their ids and times are always the same.
+/// Returns a user whose store has the runs and rollouts of a release, so that their ids and times
+/// are always the same.
 async fn user_with_store(file: &str) -> User {
     let user = recorded::user("snapshots", &[]).await;
     recorded::copy_store(&user, &format!("tests/releases/a56267d/{file}"));

@@ -16,21 +16,31 @@ async fn command_is_one_trace_over_http_and_a_failed_export_is_only_a_warning() 
     let deploy = |otlp: &str| {
         format!(
             "OTEL_EXPORTER_OTLP_ENDPOINT={otlp} OTEL_EXPORTER_OTLP_PROTOCOL=http/protobuf \
-             OTEL_EXPORTER_OTLP_COMPRESSION=gzip switchyard deploy -f a.yaml --name traces -n {ns} -y -o json"
+             OTEL_EXPORTER_OTLP_COMPRESSION=gzip switchyard deploy -f a.yaml --name traces -n \
+             {ns} -y -o json"
         )
     };
     let executor = Program::Executor.prepare().traced(&collector.otlp_http_url());
     let executor = executor.env("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf");
-    let executor = executor.arg("--kubeconfig").arg(user.folder.path().join(".kube/config")).start().await.unwrap();
+    let executor = executor
+        .arg("--kubeconfig")
+        .arg(user.folder.path().join(".kube/config"))
+        .start()
+        .await
+        .unwrap();
     let remote = format!("--executor {} --context {}", executor.address(), cluster.name());
 
     for (flags, service) in [("", "switchyard"), (&*remote, "switchyard-executor")] {
         let ran = user.run(&format!("{} {flags}", deploy(&collector.otlp_http_url()))).await;
         let events = ran.ends(0, &[]).json();
         assert!(!ran.err.contains("INFO"), "{}", ran.err);
-        let id = events.iter().find_map(|event| event["runStarted"]["traceId"].as_str()).expect(&ran.out);
+        let id = events
+            .iter()
+            .find_map(|event| event["runStarted"]["traceId"].as_str())
+            .expect(&ran.out);
         let whole = collector.wait_for(id, LIMIT, |trace| {
-            let below_command = |span| trace.named("deploy traces").any(|command| trace.is_below(span, command));
+            let below_command =
+                |span| trace.named("deploy traces").any(|command| trace.is_below(span, command));
             trace.of(service).filter(|span| span.name == "step one").any(below_command)
         });
         whole.await.unwrap();

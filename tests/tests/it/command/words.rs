@@ -32,7 +32,11 @@ async fn short_help_has_only_the_usual_flags_and_the_version_names_a_commit() {
     let mut git = std::process::Command::new("git");
     git.args(["ls-files", "--error-unmatch", "Cargo.toml"]).current_dir(crate::readme::root());
     let is_in_git = git.output().is_ok_and(|output| output.status.success());
-    let pattern = if is_in_git { r"^switchyard [\d.]+ \([0-9a-f]{7,}(-modified)?\)\n$" } else { r"^switchyard [\d.]+" };
+    let pattern = if is_in_git {
+        r"^switchyard [\d.]+ \([0-9a-f]{7,}(-modified)?\)\n$"
+    } else {
+        r"^switchyard [\d.]+"
+    };
     assert!(regex::Regex::new(pattern).unwrap().is_match(&version.ends(0, &[]).out), "{version:?}");
 }
 
@@ -47,9 +51,15 @@ async fn wrong_value_of_a_flag_is_reported_with_that_flag() {
         ("--instance", "A_B"),
         ("--only", "two"),
     ] {
-        let ran = user.run(&format!("switchyard deploy words-flags -f a.yaml --dry-run {flag} {value}")).await;
+        let ran = user
+            .run(&format!("switchyard deploy words-flags -f a.yaml --dry-run {flag} {value}"))
+            .await;
         ran.ends(2, &[]).notes(&[flag]);
-        assert!(!["options.", "start.", "request"].iter().any(|word| ran.err.contains(word)), "{}", ran.err);
+        assert!(
+            !["options.", "start.", "request"].iter().any(|word| ran.err.contains(word)),
+            "{}",
+            ran.err
+        );
     }
 }
 
@@ -58,7 +68,9 @@ async fn refusal_is_json_too_and_advice_names_a_flag() {
     let (user, ns) = User::of(World::shared().await.cluster(), "words-refusal").await;
     user.write("a.yaml", &config_map("one", "a"));
     let error = async |flags: &str, code: i32| {
-        let ran = user.run(&format!("switchyard deploy -f a.yaml --name words-refusal -o json {flags}")).await;
+        let ran = user
+            .run(&format!("switchyard deploy -f a.yaml --name words-refusal -o json {flags}"))
+            .await;
         let [only] = &ran.ends(code, &[]).json()[..] else { panic!("{ran:?}") };
         assert_eq!(only["error"]["exitCode"], code);
         only["error"].clone()
@@ -67,7 +79,11 @@ async fn refusal_is_json_too_and_advice_names_a_flag() {
     let unknown = error(&format!("-y -n {ns} --context nowhere"), 3).await;
     assert!(unknown["reason"].is_string() && unknown.to_string().contains("nowhere"), "{unknown}");
 
-    let ran = user.run(&format!("COLUMNS=80 switchyard deploy -f a.yaml --name words-refusal -y -n {ns}-absent")).await;
+    let ran = user
+        .run(&format!(
+            "COLUMNS=80 switchyard deploy -f a.yaml --name words-refusal -y -n {ns}-absent"
+        ))
+        .await;
     ran.ends(4, &["--create-namespace"]);
     assert!(!ran.out.contains("create_namespaces") && !ran.out.contains("\\\""), "{}", ran.out);
 }
@@ -77,38 +93,73 @@ async fn crashing_container_shows_the_end_of_its_log_without_secrets() {
     let cluster = World::shared().await.cluster();
     let (user, ns) = User::of(cluster, "words-crash").await;
     let api = Api::of(cluster).await;
-    let secret = "---\napiVersion: v1\nkind: Secret\nmetadata: {name: db}\nstringData: {key: canary-of-the-plan}\n";
+    let secret = "---\napiVersion: v1\nkind: Secret\nmetadata: {name: db}\n\
+                  stringData: {key: canary-of-the-plan}\n";
     user.write("a.yaml", &format!("{NEVER_READY}{secret}"));
     user.run("switchyard deploy -f a.yaml --name words-crash -y").await.ends(0, &[]);
     let pods = format!("/api/v1/namespaces/{ns}/pods");
-    let pod = async || api.send("GET", &pods, &json!(null)).await.unwrap()["items"][0]["metadata"]["name"].clone();
+    let pod = async || {
+        api.send("GET", &pods, &json!(null)).await.unwrap()["items"][0]["metadata"]["name"].clone()
+    };
     eventually("a pod is created", async || pod().await.is_string()).await;
     let path = format!("{pods}/{}", pod().await.as_str().unwrap());
-    let container = json!({"name": "web", "image": "i", "imageID": "", "ready": false, "restartCount": 4,
-        "state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": {"terminated": {"exitCode": 3}}});
-    api.send("PATCH", &format!("{path}/status"), &json!({"status": {"containerStatuses": [container]}})).await.unwrap();
+    let container = json!({
+        "name": "web",
+        "image": "i",
+        "imageID": "",
+        "ready": false,
+        "restartCount": 4,
+        "state": {"waiting": {"reason": "CrashLoopBackOff"}},
+        "lastState": {"terminated": {"exitCode": 3}},
+    });
+    api.send(
+        "PATCH",
+        &format!("{path}/status"),
+        &json!({"status": {"containerStatuses": [container]}}),
+    )
+    .await
+    .unwrap();
     let proxy = Proxy::before(cluster).await.unwrap();
     let log = "login with canary-of-the-plan\nno such table\n";
     proxy.add(Rule::get(&format!("{path}/log"), Fault::Respond(Canned::status(200).text(log))));
     user.write("proxy", &proxy.kubeconfig().to_string());
 
     let deploy = format!(
-        "switchyard deploy -f a.yaml --name words-crash -y --wait --timeout {RUNS_OUT}s --kubeconfig proxy -n {ns}"
+        "switchyard deploy -f a.yaml --name words-crash -y --wait --timeout {RUNS_OUT}s \
+         --kubeconfig proxy -n {ns}"
     );
     let ran = user.run(&format!("{deploy} --report r.html")).await;
 
-    ran.ends(4, &[&format!("not ready: Deployment {ns}/web"), "| login with [redacted]", "| no such table"]);
+    ran.ends(
+        4,
+        &[&format!("not ready: Deployment {ns}/web"), "| login with [redacted]", "| no such table"],
+    );
     let report = user.run("cat r.html").await.out;
     assert!(report.contains("no such table") && !report.contains("canary"));
 
-    // The kubelet has restarted the container, or has removed its log, and has not reported that yet.
+    // The kubelet has restarted the container, or has removed its log, and has not reported that
+    // yet.
     let mut ended = container;
     ended["state"] = json!({"terminated": {"exitCode": 3, "finishedAt": "2026-01-01T00:00:05Z"}});
-    api.send("PATCH", &format!("{path}/status"), &json!({"status": {"containerStatuses": [ended]}})).await.unwrap();
-    for misleading in ["2026-01-01T00:00:15.2Z starting\n", r#"failed to open log file "/var/log/pods/4.log""#] {
+    api.send(
+        "PATCH",
+        &format!("{path}/status"),
+        &json!({"status": {"containerStatuses": [ended]}}),
+    )
+    .await
+    .unwrap();
+    for misleading in
+        ["2026-01-01T00:00:15.2Z starting\n", r#"failed to open log file "/var/log/pods/4.log""#]
+    {
         let proxy = Proxy::before(cluster).await.unwrap();
         for response in [misleading, "2026-01-01T00:00:05.9Z no such table\n"] {
-            proxy.add(Rule::get(&format!("{path}/log"), Fault::Respond(Canned::status(200).text(response))).times(1));
+            proxy.add(
+                Rule::get(
+                    &format!("{path}/log"),
+                    Fault::Respond(Canned::status(200).text(response)),
+                )
+                .times(1),
+            );
         }
         user.write("proxy", &proxy.kubeconfig().to_string());
         user.run(&format!("switchyard status words-crash --kubeconfig proxy -n {ns}"))

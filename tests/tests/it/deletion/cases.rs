@@ -52,8 +52,8 @@ async fn copy_with_another_default_namespace_leaves_the_first_alone() {
         let case = Case::new("copies").await;
         let data = object(PVC, "data", "");
         let role = case.cluster_scoped("ClusterRole");
-        let [prod, staging] =
-            [&case.id, &case.second()].map(|namespace| case.of(&[&data, &role]).default_namespace(namespace));
+        let [prod, staging] = [&case.id, &case.second()]
+            .map(|namespace| case.of(&[&data, &role]).default_namespace(namespace));
         prod.run(Succeeded).await;
         if loses_lease {
             case.api.delete(&lease(&case.id)).await;
@@ -65,7 +65,11 @@ async fn copy_with_another_default_namespace_leaves_the_first_alone() {
             "the copies do not overwrite each other"
         );
         for reason in ["SHARED", "OTHER_INSTANCE"] {
-            staging.clone().undeploy().expect(Succeeded, &[(&data, "OTHER_INSTANCE"), (&role, reason)]).await;
+            staging
+                .clone()
+                .undeploy()
+                .expect(Succeeded, &[(&data, "OTHER_INSTANCE"), (&role, reason)])
+                .await;
         }
         assert!(!case.api.has(&with(&data, "metadata namespace", case.second())).await);
         prod.undeploy().expect(Succeeded, &[(&data, "REMOVED"), (&role, "REMOVED")]).await;
@@ -77,9 +81,20 @@ async fn instances_have_labels_managers_and_leases_of_their_own() {
     let case = Case::new("instances").await;
     let a = case.object(PVC, "a");
     let b = case.object(PVC, "b");
-    let instance = |name: &str, object: &Value| Request(PlanRequest { instance: name.into(), ..case.of(&[object]).0 });
+    let instance = |name: &str, object: &Value| {
+        Request(PlanRequest { instance: name.into(), ..case.of(&[object]).0 })
+    };
     case.of(&[&a]).run(Succeeded).await;
-    let id = instance("two", &b).prune().expect(Succeeded, &[]).await.started().unwrap().design.clone().unwrap().id;
+    let id = instance("two", &b)
+        .prune()
+        .expect(Succeeded, &[])
+        .await
+        .started()
+        .unwrap()
+        .design
+        .clone()
+        .unwrap()
+        .id;
     let metadata = &case.api.get(&b).await.unwrap()["metadata"];
     assert_eq!(
         (&metadata["labels"][LABEL], &metadata["managedFields"][0]["manager"]),
@@ -87,7 +102,8 @@ async fn instances_have_labels_managers_and_leases_of_their_own() {
     );
     assert!(id != case.id && case.api.has(&lease(&id)).await);
     instance("three", &a).undeploy().expect(Failed, &[(&a, "NOT_OURS")]).await;
-    let refused = World::shared().await.client().await.plan(instance("Not valid", &a).0).await.unwrap_err();
+    let refused =
+        World::shared().await.client().await.plan(instance("Not valid", &a).0).await.unwrap_err();
     assert!(refused.message().contains("instance"), "{refused:?}");
 }
 
@@ -96,12 +112,16 @@ async fn designs_with_one_name_and_no_id_never_prune_each_other() {
     let case = Case::new("untitled").await;
     let space = case.cluster_scoped("Namespace");
     let [a, b, c] = ["a", "b", "c"].map(|name| case.object("ConfigMap", name));
-    let untitled =
-        |objects: &[&Value]| Request::of(&with(&design(&uuid::Uuid::nil().to_string(), objects), "name", &*case.id));
+    let untitled = |objects: &[&Value]| {
+        Request::of(&with(&design(&uuid::Uuid::nil().to_string(), objects), "name", &*case.id))
+    };
     untitled(&[&space, &a]).run(Succeeded).await;
     untitled(&[&space, &b, &c]).prune().expect(Partial, &[(&a, "IMPLAUSIBLE_PLAN")]).await;
     // By now the second design has objects in common with what is there: its own.
-    untitled(&[&space, &b]).prune().expect(Partial, &[(&a, "IMPLAUSIBLE_PLAN"), (&c, "REMOVED")]).await;
+    untitled(&[&space, &b])
+        .prune()
+        .expect(Partial, &[(&a, "IMPLAUSIBLE_PLAN"), (&c, "REMOVED")])
+        .await;
     untitled(&[&space, &b])
         .undeploy()
         .expect(Partial, &[(&a, "IMPLAUSIBLE_PLAN"), (&b, "REMOVED"), (&space, "STILL_NEEDED")])
@@ -119,7 +139,10 @@ async fn responses_with_different_outer_ids_are_different_designs() {
     for id in [case.id.clone(), case.second()] {
         let map = case.object("ConfigMap", &id);
         let inner = with(&design("", &[&map]), "name", &*case.id);
-        Request::of(&json!({"id": id, "patternFile": inner.to_string()})).prune().expect(Succeeded, &[]).await;
+        Request::of(&json!({"id": id, "patternFile": inner.to_string()}))
+            .prune()
+            .expect(Succeeded, &[])
+            .await;
         assert_eq!(case.api.get(&map).await.unwrap()["metadata"]["labels"][LABEL], id);
     }
 }
@@ -129,14 +152,17 @@ async fn plan_without_steps_prunes_nothing() {
     let case = Case::new("empty").await;
     let data = case.object(PVC, "data");
     case.of(&[&data]).run(Succeeded).await;
-    let typo =
-        serde_json::from_str(&design(&case.id, &[&data]).to_string().replace("components", "Components")).unwrap();
+    let typo = serde_json::from_str(
+        &design(&case.id, &[&data]).to_string().replace("components", "Components"),
+    )
+    .unwrap();
     let drawing = with(
         &design(&case.id, &[]),
         "components",
         json!([{"displayName": "note", "metadata": {"isAnnotation": true}}]),
     );
-    let refused = World::shared().await.client().await.plan(Request::of(&typo).prune().0).await.unwrap_err();
+    let refused =
+        World::shared().await.client().await.plan(Request::of(&typo).prune().0).await.unwrap_err();
     assert!(refused.message().contains("did you mean `components`"), "{refused}");
     for request in [case.of(&[]), case.of(&[]).undeploy(), Request::of(&drawing)] {
         request.prune().expect(Partial, &[(&data, "IMPLAUSIBLE_PLAN")]).await;
@@ -153,15 +179,21 @@ async fn working_deployment_stays_while_its_successor_is_stalled() {
     let case = Case::new("stalled").await;
     let blue = case.object("Deployment", "blue");
     let green = with(&case.object("Deployment", "green"), "spec replicas", 1);
-    let green = with(&with(&green, "spec progressDeadlineSeconds", 1), "spec template spec nodeSelector no", "node");
+    let green = with(
+        &with(&green, "spec progressDeadlineSeconds", 1),
+        "spec template spec nodeSelector no",
+        "node",
+    );
     case.of(&[&blue]).run(Succeeded).await;
     let next = case.of(&[&green]).prune().options(|options| options.require_ready = true);
     assert_eq!(fates(&next.run(Partial).await)["blue"], "RUN_INCOMPLETE");
-    // A pod that is created after the deadline counts as progress, and the Deployment is then not stalled for a moment.
+    // A pod that is created after the deadline counts as progress, and the Deployment is then not
+    // stalled for a moment.
     until(async || {
         let status = case.api.get(&green).await.unwrap()["status"].take();
         let is_stalled = |condition: &Value| condition["reason"] == "ProgressDeadlineExceeded";
-        status["updatedReplicas"] == 1 && status["conditions"].as_array().is_some_and(|all| all.iter().any(is_stalled))
+        status["updatedReplicas"] == 1
+            && status["conditions"].as_array().is_some_and(|all| all.iter().any(is_stalled))
     })
     .await;
     next.expect(Partial, &[(&blue, "RUN_INCOMPLETE")]).await;
@@ -177,7 +209,8 @@ async fn copies_and_objects_that_inherited_the_label_are_foreign() {
     request.run(Succeeded).await;
     let backup = Case::new("backup").await;
     let copy = with(&case.api.get(&data).await.unwrap(), "metadata namespace", backup.id);
-    let inherited = with(&case.object(PVC, "of-operator"), "metadata labels", json!({LABEL: case.id}));
+    let inherited =
+        with(&case.object(PVC, "of-operator"), "metadata labels", json!({LABEL: case.id}));
     for object in [&copy, &inherited] {
         case.api.restore(object).await.unwrap();
     }
@@ -186,7 +219,9 @@ async fn copies_and_objects_that_inherited_the_label_are_foreign() {
         .undeploy()
         .expect(Partial, &[(&copy, "COPY"), (&inherited, "NOT_OURS"), (&space, "FOREIGN_CONTENTS")])
         .await;
-    assert!(case.api.has(&copy).await && case.api.has(&inherited).await && !case.api.has(&data).await);
+    assert!(
+        case.api.has(&copy).await && case.api.has(&inherited).await && !case.api.has(&data).await
+    );
 }
 
 #[tokio::test]
@@ -197,7 +232,8 @@ async fn kept_object_keeps_its_namespace_its_crd_and_what_it_depends_on() {
     let other = object("ClusterRole", &case.second(), "");
     let operator = case.object("Deployment", "operator");
     let widget = with(&case.object("Widget", "w"), "dependsOn", ["operator"]);
-    let data = with(&case.object(PVC, "data"), "metadata annotations helm.sh/resource-policy", "keep");
+    let data =
+        with(&case.object(PVC, "data"), "metadata annotations helm.sh/resource-policy", "keep");
     let all = case.of(&[&space, &crd, &operator, &widget, &data, &other]);
     all.run(Succeeded).await;
     case.api.edit(&widget, json!({"annotations": {"switchyard.dev/keep": "true"}})).await;
@@ -222,10 +258,15 @@ async fn kept_object_keeps_its_namespace_its_crd_and_what_it_depends_on() {
 #[tokio::test]
 async fn keep_annotation_counts_in_the_design_alone_and_in_a_rollback() {
     let case = Case::new("keep-declared").await;
-    let keep = |name| with(&case.object(PVC, name), "metadata annotations switchyard.dev/keep", "true");
+    let keep =
+        |name| with(&case.object(PVC, name), "metadata annotations switchyard.dev/keep", "true");
     case.of(&[&case.object(PVC, "old")]).run(Succeeded).await;
-    case.of(&[&keep("old")]).undeploy().expect(Succeeded, &[(&keep("old"), "KEEP_ANNOTATION")]).await;
-    let broken = with(&with(&case.object("ConfigMap", "broken"), "data !", "x"), "dependsOn", ["new"]);
+    case.of(&[&keep("old")])
+        .undeploy()
+        .expect(Succeeded, &[(&keep("old"), "KEEP_ANNOTATION")])
+        .await;
+    let broken =
+        with(&with(&case.object("ConfigMap", "broken"), "data !", "x"), "dependsOn", ["new"]);
     let outcome = case
         .of(&[&keep("new"), &broken])
         .options(|options| options.set_on_failure(OnFailure::RollBack))
@@ -254,8 +295,14 @@ async fn shared_objects_pass_to_the_other_design_which_deletes_them() {
     second(&data).run(Succeeded).await;
     case.of(&[&role]).prune().expect(Succeeded, &[(&data, "SHARED"), (&space, "SHARED")]).await;
     second(&with(&data, "metadata labels", json!({"a": "2"}))).run(Succeeded).await;
-    assert_eq!(case.api.get(&data).await.unwrap()["metadata"]["labels"], json!({"a": "2", LABEL: case.second()}));
-    second(&data).undeploy().expect(Succeeded, &[(&data, "REMOVED"), (&own, "REMOVED"), (&space, "REMOVED")]).await;
+    assert_eq!(
+        case.api.get(&data).await.unwrap()["metadata"]["labels"],
+        json!({"a": "2", LABEL: case.second()})
+    );
+    second(&data)
+        .undeploy()
+        .expect(Succeeded, &[(&data, "REMOVED"), (&own, "REMOVED"), (&space, "REMOVED")])
+        .await;
 }
 
 #[tokio::test]
@@ -286,7 +333,10 @@ async fn dropped_claim_stays_while_the_plan_mounts_it_and_a_namespace_goes_with_
     let web = with(&case.object("Deployment", "web"), "spec template spec volumes", volumes);
     case.of(&[&space, &data, &web]).run(Succeeded).await;
     case.of(&[&space, &web]).prune().expect(Succeeded, &[(&data, "STILL_NEEDED")]).await;
-    case.of(&[&role]).prune().expect(Succeeded, &[(&data, "REMOVED"), (&web, "REMOVED"), (&space, "REMOVED")]).await;
+    case.of(&[&role])
+        .prune()
+        .expect(Succeeded, &[(&data, "REMOVED"), (&web, "REMOVED"), (&space, "REMOVED")])
+        .await;
 }
 
 #[tokio::test]
@@ -318,7 +368,11 @@ async fn dropped_secret_is_found_or_the_run_says_what_it_could_not_search() {
     }
 
     let verbs = ["get", "list", "create", "patch", "delete"];
-    world.cluster().grant_in(&case.id, &case.id, &verbs, "", &["configmaps", "secrets"]).await.unwrap();
+    world
+        .cluster()
+        .grant_in(&case.id, &case.id, &verbs, "", &["configmaps", "secrets"])
+        .await
+        .unwrap();
     let outcome = pruned(world.cluster().kubeconfig_for(&case.id, &[]).unwrap().to_string()).await;
     assert_eq!(fates(&outcome)["secret"], "REMOVED");
     assert!(
@@ -332,7 +386,8 @@ async fn dropped_secret_is_found_or_the_run_says_what_it_could_not_search() {
 async fn namespace_default_is_used_by_many_designs_and_owned_by_none() {
     let case = Case::new("default").await;
     let space = object("Namespace", "default", "");
-    let of = |id: &str| Request::of(&design(id, &[&with(&space, "metadata labels", json!({id: "x"}))]));
+    let of =
+        |id: &str| Request::of(&design(id, &[&with(&space, "metadata labels", json!({id: "x"}))]));
     let first = &case.second();
     let second = &format!("{}-3", case.id);
     for id in [first, second] {
@@ -347,7 +402,10 @@ async fn namespace_default_is_used_by_many_designs_and_owned_by_none() {
     );
     of(first).undeploy().expect(Succeeded, &[(&space, "PROTECTED")]).await;
     let live = case.api.get(&space).await.unwrap();
-    assert!(!live.to_string().contains(first) && live["metadata"]["labels"][LABEL].is_null(), "{live}");
+    assert!(
+        !live.to_string().contains(first) && live["metadata"]["labels"][LABEL].is_null(),
+        "{live}"
+    );
     assert_eq!(live["metadata"]["labels"][second], "x");
     Request::of(&design(second, &[&case.object("ConfigMap", "a")]))
         .prune()
@@ -361,12 +419,20 @@ async fn what_openshift_puts_into_a_namespace_does_not_keep_it() {
     let case = Case::new("openshift").await;
     let space = case.cluster_scoped("Namespace");
     case.of(&[&space]).run(Succeeded).await;
-    let bindings = ["system:deployers", "system:image-builders", "system:image-pullers"].map(|name| {
-        let binding = with(&case.object("RoleBinding", name), "apiVersion", "rbac.authorization.k8s.io/v1");
-        with(&binding, "roleRef", json!({"kind": "ClusterRole", "name": "view"}))
-    });
-    let others =
-        [("ServiceAccount", "builder"), ("ServiceAccount", "deployer"), ("ConfigMap", "openshift-service-ca.crt")];
+    let bindings =
+        ["system:deployers", "system:image-builders", "system:image-pullers"].map(|name| {
+            let binding = with(
+                &case.object("RoleBinding", name),
+                "apiVersion",
+                "rbac.authorization.k8s.io/v1",
+            );
+            with(&binding, "roleRef", json!({"kind": "ClusterRole", "name": "view"}))
+        });
+    let others = [
+        ("ServiceAccount", "builder"),
+        ("ServiceAccount", "deployer"),
+        ("ConfigMap", "openshift-service-ca.crt"),
+    ];
     for object in others.map(|(kind, name)| case.object(kind, name)).iter().chain(&bindings) {
         case.api.restore(object).await.unwrap();
     }
@@ -379,7 +445,8 @@ async fn rollback_ends_a_use_that_was_recorded_without_a_response() {
     let case = Case::new("lost-use").await;
     let data = case.object(PVC, "data");
     case.of(&[&data]).run(Succeeded).await;
-    let broken = with(&with(&case.object("ConfigMap", "broken"), "data !", "x"), "dependsOn", ["data"]);
+    let broken =
+        with(&with(&case.object("ConfigMap", "broken"), "data !", "x"), "dependsOn", ["data"]);
     let request = Request::of(&design(&case.second(), &[&data, &broken])).options(|options| {
         options.set_existing(Existing::Share);
         options.set_on_failure(OnFailure::RollBack);
@@ -397,12 +464,17 @@ async fn rollback_ends_a_use_that_was_recorded_without_a_response() {
     case.of(&[&data]).undeploy().expect(Succeeded, &[(&data, "REMOVED")]).await;
 }
 
-/// An aggregated API and a webhook whose backends never run. Both affect the whole cluster, so the test has its own.
+/// An aggregated API and a webhook whose backends never run. Both affect the whole cluster, so the
+/// test has its own.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn design_with_backends_that_never_run_is_deployed_again_and_removed_whole() {
     let _turn = crate::world::heavy().await;
-    let control_plane = switchyard_tests::sandbox::ControlPlane::builder().controller_manager().start().await.unwrap();
+    let control_plane = switchyard_tests::sandbox::ControlPlane::builder()
+        .controller_manager()
+        .start()
+        .await
+        .unwrap();
     let world = World::shared().await;
     let cluster = control_plane.first();
     let access = || vec![client::kubeconfig("main", cluster.kubeconfig_admin().to_string())];
@@ -410,13 +482,37 @@ async fn design_with_backends_that_never_run_is_deployed_again_and_removed_whole
     let namespace = object("Namespace", "shop", "");
     let anchor = object("ClusterRole", "anchor", "");
     let settings = with(&object("ConfigMap", "settings", ""), "metadata namespace", "shop");
-    let service = json!({"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService", "metadata": {"name": "v1.a.example"},
-        "dependsOn": ["settings"], "spec": {"group": "a.example", "version": "v1", "groupPriorityMinimum": 100, "versionPriority": 100,
-        "insecureSkipTLSVerify": true, "service": backend}});
-    let webhook = json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration",
-        "metadata": {"name": "guard"}, "webhooks": [{"name": "guard.a.example", "clientConfig": {"service": backend},
-        "sideEffects": "None", "admissionReviewVersions": ["v1"], "rules": [
-            {"apiGroups": ["*"], "apiVersions": ["v1"], "operations": ["DELETE"], "resources": ["apiservices"]}]}]});
+    let service = json!({
+        "apiVersion": "apiregistration.k8s.io/v1",
+        "kind": "APIService",
+        "metadata": {"name": "v1.a.example"},
+        "dependsOn": ["settings"],
+        "spec": {
+            "group": "a.example",
+            "version": "v1",
+            "groupPriorityMinimum": 100,
+            "versionPriority": 100,
+            "insecureSkipTLSVerify": true,
+            "service": backend,
+        },
+    });
+    let webhook = json!({
+        "apiVersion": "admissionregistration.k8s.io/v1",
+        "kind": "ValidatingWebhookConfiguration",
+        "metadata": {"name": "guard"},
+        "webhooks": [{
+            "name": "guard.a.example",
+            "clientConfig": {"service": backend},
+            "sideEffects": "None",
+            "admissionReviewVersions": ["v1"],
+            "rules": [{
+                "apiGroups": ["*"],
+                "apiVersions": ["v1"],
+                "operations": ["DELETE"],
+                "resources": ["apiservices"],
+            }],
+        }],
+    });
     let all = [&anchor, &namespace, &settings, &service, &webhook];
     let whole = Request::of(&design("backends", &all));
     let run = async |request: Request| {
@@ -426,7 +522,12 @@ async fn design_with_backends_that_never_run_is_deployed_again_and_removed_whole
     };
 
     run(whole.clone()).await;
-    assert!(run(whole.clone().prune()).await.targets().all(|target| target.change() == Change::Unchanged));
+    assert!(
+        run(whole.clone().prune())
+            .await
+            .targets()
+            .all(|target| target.change() == Change::Unchanged)
+    );
     let client = world.client().await;
     let compared = client.compare(client.plan(whole.0).await.unwrap(), access()).await.unwrap();
     assert_eq!(compared.verdict(), Succeeded, "{:#?}", compared.events);

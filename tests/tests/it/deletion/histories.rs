@@ -1,5 +1,5 @@
-//! Seeded sequences of runs on two clusters that differ, and of what others do between them. Each cluster is checked against a model
-//! of its own.
+//! Seeded sequences of runs on two clusters that differ, and of what others do between them. Each
+//! cluster is checked against a model of its own.
 //!
 //! `SWITCHYARD_HISTORIES=100..600` chooses the seeds.
 
@@ -29,11 +29,13 @@ use super::{
 use crate::{dice::Dice, world::heavy};
 
 const RUNS: usize = 7;
-/// Histories mostly wait, for the namespace controller above all. On a busy machine, more of them would only queue in their API server.
+/// Histories mostly wait, for the namespace controller above all. On a busy machine, more of them
+/// would only queue in their API server.
 const AT_ONCE: usize = 8;
 const CLUSTERS: [&str; 2] = ["east", "west"];
 /// Design, instance and default namespace of each deployment.
-const DEPLOYMENTS: [(&str, &str, usize); 4] = [("a", "", 0), ("a", "", 1), ("a", "two", 1), ("b", "", 0)];
+const DEPLOYMENTS: [(&str, &str, usize); 4] =
+    [("a", "", 0), ("a", "", 1), ("a", "two", 1), ("b", "", 0)];
 
 struct History<'a> {
     sites: [Site<'a>; 2],
@@ -58,7 +60,8 @@ async fn nothing_is_deleted_that_must_stay_and_the_rest_goes_as_the_dry_run_says
     let histories = stream::iter(seeds().unwrap_or(12..24)).map(async |seed| {
         let tag = format!("h{seed}");
         let sites = [0, 1].map(|ix| Site::new(&clusters[ix], &apis[ix], &tag));
-        let mut history = History { sites, client, dice: Dice(seed), tag, log: Vec::new(), fates: Vec::new() };
+        let mut history =
+            History { sites, client, dice: Dice(seed), tag, log: Vec::new(), fates: Vec::new() };
         let result = history.play().await;
         if let Err(error) = &result {
             eprintln!("seed {seed}: {error:#}\n  {}", history.log.join("\n  "));
@@ -72,7 +75,15 @@ async fn nothing_is_deleted_that_must_stay_and_the_rest_goes_as_the_dry_run_says
     fates.into_iter().flatten().for_each(|fate| *counts.entry(fate).or_default() += 1);
     eprintln!("{counts:?}");
     assert_eq!(failed.into_iter().flatten().collect::<Vec<_>>(), [0_u64; 0], "seeds that failed");
-    for fate in ["REMOVED", "SHARED", "KEEP_ANNOTATION", "COPY", "NOT_OURS", "OTHER_INSTANCE", "STILL_NEEDED"] {
+    for fate in [
+        "REMOVED",
+        "SHARED",
+        "KEEP_ANNOTATION",
+        "COPY",
+        "NOT_OURS",
+        "OTHER_INSTANCE",
+        "STILL_NEEDED",
+    ] {
         assert!(seeds().is_some() || counts.contains_key(fate), "no history led to {fate}");
     }
 }
@@ -81,7 +92,9 @@ impl History<'_> {
     async fn play(&mut self) -> anyhow::Result<()> {
         let few = [(); 3].map(|()| self.dice.below(DEPLOYMENTS.len()));
         for site in &mut self.sites {
-            site.begin_with((0..COMPONENTS.len()).filter(|&ix| self.dice.percent(if ix < 3 { 40 } else { 85 })));
+            site.begin_with(
+                (0..COMPONENTS.len()).filter(|&ix| self.dice.percent(if ix < 3 { 40 } else { 85 })),
+            );
         }
         for number in 0..RUNS {
             let who = *self.dice.one_of(&few);
@@ -125,7 +138,9 @@ impl History<'_> {
             Existing::Refuse,
         ]);
         let user = (self.id(who), default_namespace.clone());
-        self.log.push(format!("{user:?} undeploy={undeploys} prune={prunes} rollback={rolls_back} {existing:?}"));
+        self.log.push(format!(
+            "{user:?} undeploy={undeploys} prune={prunes} rollback={rolls_back} {existing:?}"
+        ));
 
         let mut designs = Vec::new();
         let mut plans = Vec::new();
@@ -140,14 +155,22 @@ impl History<'_> {
                 self.log.push(format!("  {}: removed the finalizers", site.cluster.name()));
             }
             self.log.push(format!("  {}: {:?}", site.cluster.name(), plan.keys()));
-            designs.push(design(&format!("{}{name}", self.tag), &objects.iter().collect::<Vec<_>>()));
+            designs
+                .push(design(&format!("{}{name}", self.tag), &objects.iter().collect::<Vec<_>>()));
             plans.push(plan);
         }
-        let mut request = Request::of(&designs[0]).default_namespace(&default_namespace).options(|options| {
-            options.set_existing(existing);
-            options.set_on_failure(if rolls_back { OnFailure::RollBack } else { OnFailure::Continue });
-        });
-        request.0.design = Some(client::by_cluster(CLUSTERS.into_iter().zip(designs.iter().map(Value::to_string))));
+        let mut request =
+            Request::of(&designs[0]).default_namespace(&default_namespace).options(|options| {
+                options.set_existing(existing);
+                options.set_on_failure(if rolls_back {
+                    OnFailure::RollBack
+                } else {
+                    OnFailure::Continue
+                });
+            });
+        request.0.design = Some(client::by_cluster(
+            CLUSTERS.into_iter().zip(designs.iter().map(Value::to_string)),
+        ));
         request.0.clusters = CLUSTERS.map(String::from).into();
         request.0.instance = instance.into();
         request = if prunes { request.prune() } else { request };
@@ -175,13 +198,16 @@ impl History<'_> {
         Ok(runs)
     }
 
-    /// Returns the outcomes of the dry run and of the run. Now and then, a cluster throttles a list during the run.
+    /// Returns the outcomes of the dry run and of the run. Now and then, a cluster throttles a list
+    /// during the run.
     async fn try_and_run(&mut self, mut request: Request) -> anyhow::Result<(Outcome, Outcome)> {
-        let direct =
-            |site: &Site<'_>| client::kubeconfig(site.cluster.name(), site.cluster.kubeconfig_admin().to_string());
+        let direct = |site: &Site<'_>| {
+            client::kubeconfig(site.cluster.name(), site.cluster.kubeconfig_admin().to_string())
+        };
         let mut access: Vec<ClusterAccess> = self.sites.iter().map(direct).collect();
         let dry = self.client.run(request.dry(), access.clone()).await.context("dry run")?;
-        // Only the run waits for a finalizer. A dry run that timed out would not name all that the run deletes.
+        // Only the run waits for a finalizer. A dry run that timed out would not name all that the
+        // run deletes.
         if self.sites.iter().any(Site::has_finalizer) {
             request = request.timeout(HISTORY_TIMEOUT);
         }
@@ -207,9 +233,20 @@ impl History<'_> {
 
     fn log_outcome(&mut self, what: &str, outcome: &Outcome) {
         let errors = left_overs(outcome).flat_map(|left| &left.error).map(|error| &error.message);
-        let notes = outcome.summary.rows.iter().map(|row| &row.because).chain(errors).chain(&outcome.summary.warnings);
-        let notes: Vec<_> = notes.filter(|note| !note.is_empty()).map(|note| format!("{note:.200}")).collect();
-        self.log.push(format!("  {what}: {:?} {:?} {notes:?}", outcome.verdict(), super::fates(outcome)));
+        let notes = outcome
+            .summary
+            .rows
+            .iter()
+            .map(|row| &row.because)
+            .chain(errors)
+            .chain(&outcome.summary.warnings);
+        let notes: Vec<_> =
+            notes.filter(|note| !note.is_empty()).map(|note| format!("{note:.200}")).collect();
+        self.log.push(format!(
+            "  {what}: {:?} {:?} {notes:?}",
+            outcome.verdict(),
+            super::fates(outcome)
+        ));
     }
 }
 

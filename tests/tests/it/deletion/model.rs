@@ -1,4 +1,5 @@
-//! What may and what must be deleted, from who has deployed what. The model reads none of the executor's annotations.
+//! What may and what must be deleted, from who has deployed what. The model reads none of the
+//! executor's annotations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,7 +52,8 @@ fn label(object: &Value) -> &str {
 }
 
 pub(super) fn holds(container: &Value, object: &Value) -> bool {
-    (container["kind"] == "Namespace" && container["metadata"]["name"] == object["metadata"]["namespace"])
+    (container["kind"] == "Namespace"
+        && container["metadata"]["name"] == object["metadata"]["namespace"])
         || (container["kind"] == "CustomResourceDefinition" && object["kind"] == "Widget")
 }
 
@@ -59,11 +61,15 @@ impl Run {
     /// Returns the objects that the run has deleted.
     pub(super) fn deleted(&self) -> BTreeSet<&String> {
         let lives = |key: &String, was: &Value| {
-            self.after
-                .get(key)
-                .is_some_and(|live| live["metadata"]["uid"] == was["metadata"]["uid"] && !is_terminating(live))
+            self.after.get(key).is_some_and(|live| {
+                live["metadata"]["uid"] == was["metadata"]["uid"] && !is_terminating(live)
+            })
         };
-        self.before.iter().filter(|(key, was)| !is_terminating(was) && !lives(key, was)).map(|(key, _)| key).collect()
+        self.before
+            .iter()
+            .filter(|(key, was)| !is_terminating(was) && !lives(key, was))
+            .map(|(key, _)| key)
+            .collect()
     }
 
     fn is_here(&self, result: &v1::TargetResult) -> bool {
@@ -71,7 +77,10 @@ impl Run {
     }
 
     fn result<'a>(&self, outcome: &'a Outcome, key: &str) -> Option<&'a v1::StepResult> {
-        outcome.results.iter().find(|result| self.plan.get(key).is_some_and(|object| object["id"] == result.step_id))
+        outcome
+            .results
+            .iter()
+            .find(|result| self.plan.get(key).is_some_and(|object| object["id"] == result.step_id))
     }
 
     /// Returns what an outcome says about the removal of an object.
@@ -82,9 +91,12 @@ impl Run {
                 fate(target.change(), target.kept.as_ref(), target.error.as_ref())
             }));
         }
-        let left = left_overs(outcome)
-            .find(|left_over| self.before[key]["metadata"]["uid"] == left_over.object.as_ref().unwrap().uid);
-        left.map(|left_over| fate(left_over.change(), left_over.kept.as_ref(), left_over.error.as_ref()))
+        let left = left_overs(outcome).find(|left_over| {
+            self.before[key]["metadata"]["uid"] == left_over.object.as_ref().unwrap().uid
+        });
+        left.map(|left_over| {
+            fate(left_over.change(), left_over.kept.as_ref(), left_over.error.as_ref())
+        })
     }
 
     fn is_annotated(&self, key: &str) -> bool {
@@ -101,7 +113,10 @@ impl Run {
 
     /// Returns the id of the component that an object of the plan depends on.
     fn dependency(&self, object: &Value) -> Value {
-        let needed = self.plan.values().find(|planned| planned["metadata"]["name"] == object["dependsOn"][0]);
+        let needed = self
+            .plan
+            .values()
+            .find(|planned| planned["metadata"]["name"] == object["dependsOn"][0]);
         needed.map(|dependency| dependency["id"].clone()).unwrap_or_default()
     }
 }
@@ -116,17 +131,22 @@ impl Model {
         self.users.get(key).cloned().unwrap_or_default()
     }
 
-    /// Reports whether a user is the run's own deployment. Under another default namespace it is, if the plan finds its namespaced
-    /// objects in place: some, and none in another namespace than the planned one.
+    /// Reports whether a user is the run's own deployment. Under another default namespace it is,
+    /// if the plan finds its namespaced objects in place: some, and none in another namespace than
+    /// the planned one.
     fn is_own(&self, run: &Run, user: &User) -> bool {
         let is_its = |(key, object): &(&String, &Value)| {
             object["metadata"]["namespace"].is_string() && self.users(key).contains(user)
         };
         let (planned, dropped): (Vec<_>, Vec<_>) =
             run.before.iter().filter(is_its).partition(|(key, _)| run.plan.contains_key(*key));
-        let has_moved =
-            |object: &Value| run.plan.values().any(|planned| planned["metadata"]["name"] == object["metadata"]["name"]);
-        let is_in_place = !planned.is_empty() && !dropped.iter().any(|(_, object)| has_moved(object));
+        let has_moved = |object: &Value| {
+            run.plan
+                .values()
+                .any(|planned| planned["metadata"]["name"] == object["metadata"]["name"])
+        };
+        let is_in_place =
+            !planned.is_empty() && !dropped.iter().any(|(_, object)| has_moved(object));
         *user == run.user || (user.0 == run.user.0 && !user.1.is_empty() && is_in_place)
     }
 
@@ -148,16 +168,18 @@ impl Model {
             let users = self.users(key);
             let is_own = !users.is_empty() && users.iter().all(|user| self.is_own(run, user));
             ensure!(is_own, "{key} was deleted, and its users are {users:?}");
-            ensure!(is_to_go(key) && !run.is_annotated(key), "{key} was deleted, and is planned or annotated");
-            let went_with = run.undeploys && deleted.iter().any(|holder| holds(&run.before[*holder], &run.before[key]));
-            let may_prune = run.prunes && !run.plan.is_empty() && (run.undeploys || !run.has_failed());
+            ensure!(
+                is_to_go(key) && !run.is_annotated(key),
+                "{key} was deleted, and is planned or annotated"
+            );
+            let went_with = run.undeploys
+                && deleted.iter().any(|holder| holds(&run.before[*holder], &run.before[key]));
+            let may_prune =
+                run.prunes && !run.plan.is_empty() && (run.undeploys || !run.has_failed());
             ensure!(run.plan.contains_key(key) || went_with || may_prune, "{key} was pruned");
-            for other in run
-                .before
-                .keys()
-                .filter(stays)
-                .filter(|dependent| self.users(dependent) == alone && self.depends(run, dependent, key))
-            {
+            for other in run.before.keys().filter(stays).filter(|dependent| {
+                self.users(dependent) == alone && self.depends(run, dependent, key)
+            }) {
                 let is_known = run.fate(&run.real, other).is_some();
                 ensure!(
                     !is_known || !(run.is_annotated(other) || is_terminating(&run.after[other])),
@@ -166,13 +188,16 @@ impl Model {
             }
         }
 
-        for key in run.before.keys().filter(stays).filter(|key| self.users(key).contains(&run.user)) {
+        for key in run.before.keys().filter(stays).filter(|key| self.users(key).contains(&run.user))
+        {
             let object = &run.before[key];
             let is_asked = run.prunes || run.plan.contains_key(key);
-            let has_contents = run.after.values().chain(run.plan.values()).any(|content| holds(object, content));
+            let has_contents =
+                run.after.values().chain(run.plan.values()).any(|content| holds(object, content));
             let fate = run.fate(&run.real, key);
             let is_justified = match fate.as_deref() {
-                // Without a prune, neither shared objects nor the kinds of a Lease that was lost without a trace are searched for.
+                // Without a prune, neither shared objects nor the kinds of a Lease that was lost
+                // without a trace are searched for.
                 None => {
                     !run.real.summary.warnings.is_empty()
                         || (!is_asked && (label(object) != run.user.0 || run.has_lost_lease))
@@ -183,12 +208,24 @@ impl Model {
                 Some("IMPLAUSIBLE_PLAN") => run.plan.is_empty(),
                 Some("FOREIGN_CONTENTS") => has_contents,
                 Some("STILL_NEEDED") => {
-                    has_contents || run.before.keys().filter(stays).any(|dependent| self.depends(run, dependent, key))
+                    has_contents
+                        || run
+                            .before
+                            .keys()
+                            .filter(stays)
+                            .any(|dependent| self.depends(run, dependent, key))
                 }
-                Some("REMOVED" | "NOT_OURS" | "COPY" | "POSSIBLE_COPY" | "OTHER_INSTANCE" | "IN_PLAN") => false,
+                Some(
+                    "REMOVED" | "NOT_OURS" | "COPY" | "POSSIBLE_COPY" | "OTHER_INSTANCE"
+                    | "IN_PLAN",
+                ) => false,
                 Some(_) => run.real.verdict() != Verdict::Succeeded,
             };
-            ensure!(is_justified, "{key} stays as {fate:?}, and its users are {:?}", self.users(key));
+            ensure!(
+                is_justified,
+                "{key} stays as {fate:?}, and its users are {:?}",
+                self.users(key)
+            );
         }
 
         let warnings: String = run
@@ -202,18 +239,21 @@ impl Model {
         let is_named = |key: &&String| {
             let metadata = &run.before[*key]["metadata"];
             let name = format!(" {}/{},", text(&metadata["namespace"]), text(&metadata["name"]));
-            run.fate(&run.dry, key).is_some_and(|fate| fate == "REMOVED") || warnings.contains(&name)
+            run.fate(&run.dry, key).is_some_and(|fate| fate == "REMOVED")
+                || warnings.contains(&name)
         };
         let named: BTreeSet<_> = run.before.keys().filter(is_named).collect();
-        // No dry run can know that a finalizer will hang, or whether a step fails of which it says that it cannot tell.
+        // No dry run can know that a finalizer will hang, or whether a step fails of which it says
+        // that it cannot tell.
         let mut errors = run
             .real
             .targets()
             .flat_map(|target| &target.error)
             .chain(left_overs(&run.real).flat_map(|left_over| &left_over.error));
-        let is_unforeseen = errors
-            .any(|failure| failure.retryable && !["CANCELLED", "STILL_NEEDED"].contains(&failure.reason.as_str()))
-            || (run.has_failed() && run.dry.targets().any(|target| target.outcome() == v1::Outcome::Indeterminate));
+        let is_unforeseen = errors.any(|failure| {
+            failure.retryable && !["CANCELLED", "STILL_NEEDED"].contains(&failure.reason.as_str())
+        }) || (run.has_failed()
+            && run.dry.targets().any(|target| target.outcome() == v1::Outcome::Indeterminate));
         ensure!(
             named == deleted || (is_unforeseen && deleted.is_subset(&named)),
             "the dry run names {named:?}, the run deleted {deleted:?}"
@@ -222,22 +262,34 @@ impl Model {
     }
 
     pub(super) fn update(&mut self, run: &Run) {
-        for key in run.before.keys().filter(|key| run.fate(&run.real, key).is_some_and(|fate| fate == "SHARED")) {
+        for key in run
+            .before
+            .keys()
+            .filter(|key| run.fate(&run.real, key).is_some_and(|fate| fate == "SHARED"))
+        {
             self.users.entry(key.clone()).or_default().remove(&run.user);
         }
         for (key, object) in run.plan.iter().filter(|_| !run.undeploys) {
-            let (Some(result), Some(now)) = (run.result(&run.real, key), run.after.get(key)) else { continue };
-            let is_stuck = result.rolled_back.iter().any(|target| run.is_here(target) && target.error.is_some());
+            let (Some(result), Some(now)) = (run.result(&run.real, key), run.after.get(key)) else {
+                continue;
+            };
+            let is_stuck = result
+                .rolled_back
+                .iter()
+                .any(|target| run.is_here(target) && target.error.is_some());
             let is_reverted = run.rolls_back && run.has_failed() && !is_stuck;
-            let is_written =
-                result.targets.iter().any(|target| run.is_here(target) && target.change() != Change::Unspecified);
+            let is_written = result
+                .targets
+                .iter()
+                .any(|target| run.is_here(target) && target.change() != Change::Unspecified);
             let is_applied = is_written && !is_reverted;
             let former = run.before.get(key).map(label);
             if is_applied || former != Some(label(now)) {
                 let users = self.users.entry(path(object)).or_default();
                 // A takeover ends the use by the former owner.
                 users.retain(|(id, _)| id == label(now) || Some(id.as_str()) != former);
-                // A copy that is only shared stays with whoever made it, until the design in its label applies it.
+                // A copy that is only shared stays with whoever made it, until the design in its
+                // label applies it.
                 let maker = (label(now).to_owned(), String::new());
                 if maker.0 == run.user.0 {
                     users.remove(&maker);
@@ -245,8 +297,10 @@ impl Model {
                     users.insert(maker);
                 }
                 users.insert(run.user.clone());
-                self.components
-                    .insert((key.clone(), run.user.0.clone()), (object["id"].clone(), run.dependency(object)));
+                self.components.insert(
+                    (key.clone(), run.user.0.clone()),
+                    (object["id"].clone(), run.dependency(object)),
+                );
             }
         }
     }

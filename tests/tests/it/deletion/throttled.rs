@@ -17,16 +17,15 @@ fn results(outcome: &Outcome) -> BTreeSet<String> {
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     let targets = outcome.results.iter().flat_map(|result| {
         let name = &result.component.as_ref().unwrap().name;
-        result
-            .targets
-            .iter()
-            .map(move |target| format!("{name}: {:?} {:?} {:?}", target.outcome(), target.change(), target.warnings))
+        result.targets.iter().map(move |target| {
+            format!("{name}: {:?} {:?} {:?}", target.outcome(), target.change(), target.warnings)
+        })
     });
     targets.chain([format!("{:?} {:?}", fates(outcome), outcome.summary.warnings)]).collect()
 }
 
-/// Deploys, redeploys, prunes and undeploys. In each run the request with this number is throttled. Returns the results, and the
-/// highest number of requests of a run.
+/// Deploys, redeploys, prunes and undeploys. In each run the request with this number is throttled.
+/// Returns the results, and the highest number of requests of a run.
 async fn life_cycle(cluster: &Cluster, throttled: Option<u32>) -> (Vec<BTreeSet<String>>, usize) {
     let map = object("ConfigMap", "map", "default");
     let secret = object("Secret", "secret", "default");
@@ -40,7 +39,11 @@ async fn life_cycle(cluster: &Cluster, throttled: Option<u32>) -> (Vec<BTreeSet<
         proxy.clear();
         proxy.forget();
         if let Some(number) = throttled {
-            proxy.add(Rule::any("/", Fault::Respond(Canned::status(429).retry_after(0))).after(number).times(1));
+            proxy.add(
+                Rule::any("/", Fault::Respond(Canned::status(429).retry_after(0)))
+                    .after(number)
+                    .times(1),
+            );
         }
         let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
         all.push(results(&World::shared().await.run_with(request.0, access).await));
@@ -59,6 +62,10 @@ async fn one_throttled_request_changes_no_result() {
     let (undisturbed, requests) = life_cycle(cluster, None).await;
     assert!(requests > 5, "{requests}");
     for number in 0..u32::try_from(requests).unwrap() {
-        assert_eq!(life_cycle(cluster, Some(number)).await.0, undisturbed, "request {number} of {requests}");
+        assert_eq!(
+            life_cycle(cluster, Some(number)).await.0,
+            undisturbed,
+            "request {number} of {requests}"
+        );
     }
 }

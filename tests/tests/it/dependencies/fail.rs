@@ -8,7 +8,8 @@ use switchyard_proto::v1::{Outcome, Verdict};
 use super::{install::install_by_hand, *};
 use crate::world::heavy;
 
-/// Case 105: a failed install withholds nothing; if the component fails because of it, both are reported.
+/// Case 105: a failed install withholds nothing; if the component fails because of it, both are
+/// reported.
 #[tokio::test]
 async fn failure_of_what_is_needed_withholds_nothing() {
     let stand = Stand::shared().await;
@@ -38,7 +39,11 @@ async fn failure_of_what_is_needed_withholds_nothing() {
     assert_eq!(target.error.as_ref().unwrap().reason, "KIND_UNKNOWN");
     assert_eq!(failure(&outcome, "widget").0, "CHART_UNFETCHABLE");
     let row = outcome.summary.rows.iter().find(|row| row.component == "widget").unwrap();
-    assert!(row.because.contains("does not serve kind Widget") && row.because.contains("404"), "{}", row.because);
+    assert!(
+        row.because.contains("does not serve kind Widget") && row.because.contains("404"),
+        "{}",
+        row.because
+    );
     assert_eq!(outcome.result("follower").unwrap().withheld.as_ref().unwrap().component, "widget");
 }
 
@@ -53,7 +58,8 @@ async fn helm_that_is_not_there_is_the_reason() {
     std::fs::remove_file(&helm).unwrap();
     let namespace = namespace("charts_no_helm").await;
     let design = Design::new().needs("m", "component", &namespace, &[]);
-    let request = deploy(&design, &["east"], &[("m", &format!("oci://{}/x", closed_address()), "1.0.0")]);
+    let request =
+        deploy(&design, &["east"], &[("m", &format!("oci://{}/x", closed_address()), "1.0.0")]);
     let outcome = stand.run(request.clone()).await;
     let (reason, message) = failure(&outcome, "component");
     assert_eq!(reason, "HELM_MISSING");
@@ -70,8 +76,8 @@ async fn helm_that_is_not_there_is_the_reason() {
     assert!(message.contains("not in PATH"), "{message}");
 }
 
-/// Case 103: a hook that never ends is stopped by the timeout, the component is applied, and the next attempt is not blocked by
-/// it.
+/// Case 103: a hook that never ends is stopped by the timeout, the component is applied, and the
+/// next attempt is not blocked by it.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn hook_that_never_ends_is_bounded_and_does_not_block_the_next_try() {
@@ -104,7 +110,8 @@ async fn hook_that_never_ends_is_bounded_and_does_not_block_the_next_try() {
 #[tokio::test]
 async fn cancelled_install_leaves_a_failed_release() {
     let stand = Stand::shared().await;
-    let Hanging { mut execution, namespace, release } = Hanging::begin(stand, "charts_cancel").await;
+    let Hanging { mut execution, namespace, release } =
+        Hanging::begin(stand, "charts_cancel").await;
     let east = stand.pair.world.east();
     execution.cancel("enough").await;
     let outcome = execution.finish().await.unwrap();
@@ -147,7 +154,10 @@ async fn pending_release_is_reported_and_left_alone() {
     let advice = format!("helm uninstall {name} --namespace {namespace}");
     assert!(message.contains("is pending-install") && message.contains(&advice), "{message}");
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
-    assert_eq!(releases(stand.pair.world.east(), &namespace).await, [one(&name, 1, "pending-install")]);
+    assert_eq!(
+        releases(stand.pair.world.east(), &namespace).await,
+        [one(&name, 1, "pending-install")]
+    );
 }
 
 /// Case 100: objects that do not belong to helm are not taken over.
@@ -158,16 +168,25 @@ async fn objects_that_are_there_without_helms_ownership_metadata_are_not_taken_o
     let namespace = namespace("charts_there").await;
     let first = Design::new().config_map("settings", &namespace, &[]);
     stand.run(client::deploy(first.text(), &["east"])).await;
-    let url = stand.registry.push(&Chart::new(&unique("there")).config_map("settings", "a")).await.unwrap();
+    let url = stand
+        .registry
+        .push(&Chart::new(&unique("there")).config_map("settings", "a"))
+        .await
+        .unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]);
     let outcome = stand.run(deploy(&design, &["east"], &[("m", &url, "")])).await;
     let (reason, message) = failure(&outcome, "a");
     assert_eq!(reason, "CHART_CONFLICT");
-    assert!(message.contains("ConfigMap \"settings\"") && message.contains("belongs to no release"), "{message}");
+    assert!(
+        message.contains("ConfigMap \"settings\"") && message.contains("belongs to no release"),
+        "{message}"
+    );
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     let settings = get(stand.pair.world.east(), &namespace, "settings").await.unwrap();
     assert_eq!(settings.data.unwrap()["colour"], "blue");
-    assert!(settings.metadata.annotations.unwrap().keys().all(|key| !key.starts_with("meta.helm.sh/")));
+    assert!(
+        settings.metadata.annotations.unwrap().keys().all(|key| !key.starts_with("meta.helm.sh/"))
+    );
 }
 
 /// Case 98: a chart whose record is too large for an object.

@@ -8,8 +8,8 @@ use switchyard_tests::sandbox::closed_address;
 use super::*;
 use crate::world::heavy;
 
-/// Case 106: a host that is silent, slow, redirects in a circle or has no chart is reported within the time, and the component is
-/// applied.
+/// Case 106: a host that is silent, slow, redirects in a circle or has no chart is reported within
+/// the time, and the component is applied.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn host_that_does_not_deliver_is_reported_within_the_time() {
@@ -56,8 +56,10 @@ async fn host_without_time_is_asked_again() {
     let bytes = Bytes::from(std::fs::read(path).unwrap());
     let soon = host.respond_with("soon.tgz", Serving::Busy(2, bytes.clone()));
     let never = host.respond_with("never.tgz", Serving::Busy(usize::MAX, bytes));
-    let design = Design::new().needs("soon", "a", &namespace, &[]).needs("never", "b", &namespace, &[]);
-    let outcome = stand.run(deploy(&design, &["east"], &[("soon", &soon, ""), ("never", &never, "")])).await;
+    let design =
+        Design::new().needs("soon", "a", &namespace, &[]).needs("never", "b", &namespace, &[]);
+    let outcome =
+        stand.run(deploy(&design, &["east"], &[("soon", &soon, ""), ("never", &never, "")])).await;
     assert_eq!(need(&outcome, "a", "east").outcome(), v1::Outcome::Succeeded, "{outcome:#?}");
     assert_eq!(host.asked("soon.tgz"), 3);
     let (reason, message) = failure(&outcome, "b");
@@ -72,12 +74,16 @@ async fn archive_of_another_version_than_the_registry_names_is_refused() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_version").await;
     let host = stand.host().await;
-    let url = host.serve(&Chart::new(&unique("version")).config_map("settings", "a")).await.unwrap();
+    let url =
+        host.serve(&Chart::new(&unique("version")).config_map("settings", "a")).await.unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]);
     let outcome = stand.run(deploy(&design, &["east"], &[("m", &url, "1.2.0")])).await;
     let (reason, message) = failure(&outcome, "a");
     assert_eq!(reason, "CHART_REFUSED");
-    assert!(message.contains("names version 1.2.0") && message.contains("it is 1.0.0"), "{message}");
+    assert!(
+        message.contains("names version 1.2.0") && message.contains("it is 1.0.0"),
+        "{message}"
+    );
     let outcome = stand.run(deploy(&design, &["east"], &[("m", &url, "v1.0.0")])).await;
     assert_eq!(need(&outcome, "a", "east").outcome(), v1::Outcome::Succeeded, "{outcome:#?}");
 }
@@ -124,7 +130,8 @@ async fn hostile_archive_is_refused() {
     // Slightly more than the limit.
     let bomb = archive().zeros("hostile/bomb", 128 << 20).unwrap().bytes().unwrap();
     assert!(bomb.len() < 2 << 20, "{} bytes", bomb.len());
-    let crowd = (0..10_001).fold(archive(), |archive, ix| archive.file_at(&format!("hostile/{ix}"), "").unwrap());
+    let crowd = (0..10_001)
+        .fold(archive(), |archive, ix| archive.file_at(&format!("hostile/{ix}"), "").unwrap());
     let whole = archive().zeros("hostile/file", 1 << 16).unwrap().bytes().unwrap();
     let cases = [
         ("bomb", bomb, "unpacks to more than"),
@@ -134,15 +141,27 @@ async fn hostile_archive_is_refused() {
             archive().link("hostile/link", "/etc/passwd").unwrap().bytes().unwrap(),
             "neither a file nor a folder",
         ),
-        ("up", archive().file_at("hostile/../../x", "x").unwrap().bytes().unwrap(), "leads out of its folder"),
-        ("root", archive().file_at("/tmp/x", "x").unwrap().bytes().unwrap(), "leads out of its folder"),
+        (
+            "up",
+            archive().file_at("hostile/../../x", "x").unwrap().bytes().unwrap(),
+            "leads out of its folder",
+        ),
+        (
+            "root",
+            archive().file_at("/tmp/x", "x").unwrap().bytes().unwrap(),
+            "leads out of its folder",
+        ),
         ("half", whole.slice(..whole.len() / 2), "cannot be read as a chart"),
         ("html", Bytes::from_static(b"<html>nothing here</html>"), "cannot be read as a chart"),
     ];
-    let served: Vec<_> =
-        cases.iter().map(|(name, bytes, _)| (*name, host.respond_with(name, Serving::Bytes(bytes.clone())))).collect();
+    let served: Vec<_> = cases
+        .iter()
+        .map(|(name, bytes, _)| (*name, host.respond_with(name, Serving::Bytes(bytes.clone()))))
+        .collect();
     let models: Vec<_> = served.iter().map(|(name, url)| (*name, url.as_str(), "")).collect();
-    let design = models.iter().fold(Design::new(), |design, (name, ..)| design.needs(name, name, &namespace, &[]));
+    let design = models
+        .iter()
+        .fold(Design::new(), |design, (name, ..)| design.needs(name, name, &namespace, &[]));
     let outcome = stand.run(deploy(&design, &["east"], &models)).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     for (name, _, wanted) in &cases {
@@ -167,7 +186,8 @@ async fn only_https_and_oci_are_fetched_from() {
     for url in [&*plain, "file:///etc/passwd", "--post-renderer=sh", "/etc/passwd"] {
         let mut plan = plan.clone();
         plan.steps[0].chart.as_mut().unwrap().url = url.into();
-        let outcome = client.execute(plan.resealed(), vec![]).await.unwrap().finish().await.unwrap();
+        let outcome =
+            client.execute(plan.resealed(), vec![]).await.unwrap().finish().await.unwrap();
         let (reason, message) = failure(&outcome, "a");
         assert_eq!(reason, "CHART_REFUSED", "{message}");
         assert_eq!(outcome.verdict(), Verdict::Succeeded);

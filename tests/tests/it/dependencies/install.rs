@@ -7,8 +7,8 @@ use switchyard_tests::adapter::{self, Adapter};
 
 use super::*;
 
-/// S19, D17, case 101: one install per cluster for ten components of a kind that the chart defines, before the first of them. One
-/// model's chart is in a registry, the other's on a host.
+/// S19, D17, case 101: one install per cluster for ten components of a kind that the chart defines,
+/// before the first of them. One model's chart is in a registry, the other's on a host.
 #[tokio::test]
 async fn chart_is_installed_once_a_cluster_however_many_need_it() {
     let stand = Stand::shared().await;
@@ -34,10 +34,20 @@ async fn chart_is_installed_once_a_cluster_however_many_need_it() {
     for cluster in BOTH {
         for name in &names {
             let need = need(&outcome, name, cluster);
-            assert_eq!((need.outcome(), need.change()), (Outcome::Succeeded, Change::Created), "{need:#?}");
-            assert_eq!((need.release.as_str(), need.note.as_str()), (&*tag, &*format!("{tag}-1.0.0 was installed")));
+            assert_eq!(
+                (need.outcome(), need.change()),
+                (Outcome::Succeeded, Change::Created),
+                "{need:#?}"
+            );
+            assert_eq!(
+                (need.release.as_str(), need.note.as_str()),
+                (&*tag, &*format!("{tag}-1.0.0 was installed"))
+            );
             let chart = need.chart.clone().unwrap();
-            assert_eq!((chart.url, chart.version, chart.namespace), (oci.clone(), "1.0.0".into(), namespace.clone()));
+            assert_eq!(
+                (chart.url, chart.version, chart.namespace),
+                (oci.clone(), "1.0.0".into(), namespace.clone())
+            );
         }
     }
     for cluster in stand.clusters() {
@@ -47,12 +57,19 @@ async fn chart_is_installed_once_a_cluster_however_many_need_it() {
         let settings = get(cluster, &namespace, "widget-settings").await.unwrap();
         assert_eq!(settings.data.unwrap()["value"], "a");
         let events = cluster.audit().unwrap();
-        let records = events.iter().filter(|event| event.verb == "create" && event.is_about("secrets", &namespace));
+        let records = events
+            .iter()
+            .filter(|event| event.verb == "create" && event.is_about("secrets", &namespace));
         assert_eq!(records.count(), 2, "one install a chart");
-        let first = |wanted: &str| events.iter().position(|event| event.is_write() && event.uri.contains(wanted));
+        let first = |wanted: &str| {
+            events.iter().position(|event| event.is_write() && event.uri.contains(wanted))
+        };
         // Helm 4.2 creates a definition with a POST, whose path lacks the name.
         let crd = events.iter().position(|event| {
-            let names_it = event.object.as_ref().is_some_and(|object| object.name == format!("widgets.{group}"));
+            let names_it = event
+                .object
+                .as_ref()
+                .is_some_and(|object| object.name == format!("widgets.{group}"));
             event.is_write() && event.is_about("customresourcedefinitions", "") && names_it
         });
         assert!(crd.is_some() && crd < first(&format!("/{namespace}/widgets/")), "{crd:?}");
@@ -63,8 +80,15 @@ async fn chart_is_installed_once_a_cluster_however_many_need_it() {
     let outcome = stand.run(request).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     let again = need(&outcome, "plain", "west");
-    assert_eq!((again.outcome(), again.change()), (Outcome::Succeeded, Change::Unchanged), "{again:#?}");
-    assert_eq!((again.note.as_str(), again.release.as_str()), ("installed already", other.as_str()));
+    assert_eq!(
+        (again.outcome(), again.change()),
+        (Outcome::Succeeded, Change::Unchanged),
+        "{again:#?}"
+    );
+    assert_eq!(
+        (again.note.as_str(), again.release.as_str()),
+        ("installed already", other.as_str())
+    );
     assert_eq!(host.asked(&format!("{other}-1.0.0.tgz")), 1);
 }
 
@@ -83,7 +107,11 @@ async fn two_runs_that_need_one_chart_install_it_once() {
     let (first, second) = tokio::join!(stand.run(request("first")), stand.run(request("second")));
     let first = need(&first, "first", "east");
     let second = need(&second, "second", "east");
-    assert_eq!([first.outcome(), second.outcome()], [Outcome::Succeeded; 2], "{first:#?} {second:#?}");
+    assert_eq!(
+        [first.outcome(), second.outcome()],
+        [Outcome::Succeeded; 2],
+        "{first:#?} {second:#?}"
+    );
     let mut changes = [first.change(), second.change()];
     changes.sort();
     assert_eq!(changes, [Change::Created, Change::Unchanged]);
@@ -98,21 +126,33 @@ async fn chart_that_is_there_is_upgraded_only_when_asked() {
     let name = unique("upgraded");
     let old = Chart::new(&name).config_map("settings", "old");
     let url = stand.registry.push(&old).await.unwrap();
-    stand.registry.push(&Chart::new(&name).version("1.1.0").config_map("settings", "new")).await.unwrap();
+    stand
+        .registry
+        .push(&Chart::new(&name).version("1.1.0").config_map("settings", "new"))
+        .await
+        .unwrap();
     let design = Design::new().needs("m", "component", &namespace, &[]);
     let at = |version| deploy(&design, &["east"], &[("m", &url, version)]);
-    let value =
-        async || get(stand.pair.world.east(), &namespace, "settings").await.unwrap().data.unwrap()["value"].clone();
+    let value = async || {
+        get(stand.pair.world.east(), &namespace, "settings").await.unwrap().data.unwrap()["value"]
+            .clone()
+    };
     stand.run(at("1.0.0")).await;
 
     let outcome = stand.run(at("1.1.0")).await;
     assert_eq!(need(&outcome, "component", "east").change(), Change::Unchanged);
     assert_eq!(value().await, "old");
 
-    let upgrade = |version| with(at(version), RunOptions { upgrade_dependencies: true, ..RunOptions::default() });
+    let upgrade = |version| {
+        with(at(version), RunOptions { upgrade_dependencies: true, ..RunOptions::default() })
+    };
     let outcome = stand.run(upgrade("1.1.0")).await;
     let upgraded = need(&outcome, "component", "east");
-    assert_eq!((upgraded.outcome(), upgraded.change()), (Outcome::Succeeded, Change::Configured), "{upgraded:#?}");
+    assert_eq!(
+        (upgraded.outcome(), upgraded.change()),
+        (Outcome::Succeeded, Change::Configured),
+        "{upgraded:#?}"
+    );
     assert_eq!(upgraded.note, format!("it was upgraded to {name}-1.1.0"));
     assert_eq!(value().await, "new");
 
@@ -122,7 +162,8 @@ async fn chart_that_is_there_is_upgraded_only_when_asked() {
     assert_eq!(releases(stand.pair.world.east(), &namespace).await, wanted);
 }
 
-/// Case 104: an upgrade does not overwrite changes by others; that is reported, and the component is applied.
+/// Case 104: an upgrade does not overwrite changes by others; that is reported, and the component
+/// is applied.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn upgrade_that_conflicts_with_somebody_else_is_reported() {
@@ -130,28 +171,44 @@ async fn upgrade_that_conflicts_with_somebody_else_is_reported() {
     let namespace = namespace("charts_conflict").await;
     let name = unique("conflict");
     let url = stand.registry.push(&Chart::new(&name).config_map("settings", "old")).await.unwrap();
-    stand.registry.push(&Chart::new(&name).version("1.1.0").config_map("settings", "new")).await.unwrap();
+    stand
+        .registry
+        .push(&Chart::new(&name).version("1.1.0").config_map("settings", "new"))
+        .await
+        .unwrap();
     let design = Design::new().needs("m", "component", &namespace, &[]);
     let at = |version| deploy(&design, &["east"], &[("m", &url, version)]);
     stand.run(at("1.0.0")).await;
     let east = stand.pair.world.east();
-    let by_hand =
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "settings"}, "data": {"value": "mine"}});
+    let by_hand = json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "settings"},
+        "data": {"value": "mine"},
+    });
     let api = Api::<ConfigMap>::namespaced(east.client().await.unwrap(), &namespace);
-    api.patch("settings", &PatchParams::apply("somebody").force(), &Patch::Apply(&by_hand)).await.unwrap();
+    api.patch("settings", &PatchParams::apply("somebody").force(), &Patch::Apply(&by_hand))
+        .await
+        .unwrap();
 
     let options = RunOptions { upgrade_dependencies: true, ..RunOptions::default() };
     let outcome = stand.run(with(at("1.1.0"), options)).await;
     let (reason, message) = failure(&outcome, "component");
     assert_eq!(reason, "CHART_FAILED");
-    assert!(message.contains("was not upgraded") && message.contains("conflict with \"somebody\""), "{message}");
+    assert!(
+        message.contains("was not upgraded") && message.contains("conflict with \"somebody\""),
+        "{message}"
+    );
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     assert_eq!(get(east, &namespace, "settings").await.unwrap().data.unwrap()["value"], "mine");
     // The objects are no longer as installed, which is reported.
     let outcome = stand.run(at("1.1.0")).await;
     let (reason, message) = failure(&outcome, "component");
     assert_eq!(reason, "CHART_FAILED");
-    assert!(message.contains("the last upgrade of") && message.contains("upgrade_dependencies"), "{message}");
+    assert!(
+        message.contains("the last upgrade of") && message.contains("upgrade_dependencies"),
+        "{message}"
+    );
 }
 
 /// Case 99: helm does not change existing definitions, which is reported.
@@ -165,17 +222,23 @@ async fn upgrade_leaves_crds_as_they_are_and_says_so() {
     let url = stand.registry.push(&Chart::new(&name).widgets(&group)).await.unwrap();
     stand.registry.push(&Chart::new(&name).version("1.1.0").widgets(&group)).await.unwrap();
     let widget = format!("{{metadata: {{namespace: {namespace}}}}}");
-    let design = Design::new().of_model("m", "widget", (&format!("{group}/v1"), "Widget"), &[], &widget);
+    let design =
+        Design::new().of_model("m", "widget", (&format!("{group}/v1"), "Widget"), &[], &widget);
     let at = |version| deploy(&design, &["east"], &[("m", &url, version)]);
     stand.run(at("1.0.0")).await;
     let options = RunOptions { upgrade_dependencies: true, ..RunOptions::default() };
     let outcome = stand.run(with(at("1.1.0"), options)).await;
     let upgraded = need(&outcome, "widget", "east");
     assert_eq!(upgraded.change(), Change::Configured, "{upgraded:#?}");
-    assert!(upgraded.note.contains("definitions in its crds, which stay as they are"), "{}", upgraded.note);
+    assert!(
+        upgraded.note.contains("definitions in its crds, which stay as they are"),
+        "{}",
+        upgraded.note
+    );
 }
 
-/// D17 on the adapter path: the dependencies of a component are installed on every cluster before its adapter is called.
+/// D17 on the adapter path: the dependencies of a component are installed on every cluster before
+/// its adapter is called.
 #[tokio::test]
 async fn component_of_an_adapter_has_its_chart_on_every_cluster() {
     let stand = Stand::shared().await;
@@ -185,7 +248,8 @@ async fn component_of_an_adapter_has_its_chart_on_every_cluster() {
     let adapter = Adapter::prepare().start().await.unwrap();
     let mut registry = adapter::registry(adapter.address(), v1::AdapterProtocol::Auto);
     registry.models[0].chart = Some(v1::Chart { url, ..v1::Chart::default() });
-    let design = Design::new().of_model("mesh", "a", ("v1", "ConfigMap"), &[], &config_map(&namespace));
+    let design =
+        Design::new().of_model("mesh", "a", ("v1", "ConfigMap"), &[], &config_map(&namespace));
     let request = deploy(&design, &BOTH, &[]);
     let outcome = stand.run(PlanRequest { registry: Some(registry), ..request }).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
@@ -212,7 +276,11 @@ async fn release_that_somebody_else_installed_is_left_as_it_is() {
     let request = deploy(&design, &["east"], &[("m", &url, "")]);
     let outcome = stand.run(request.clone()).await;
     let found = need(&outcome, "component", "east");
-    assert_eq!((found.outcome(), found.change()), (Outcome::Succeeded, Change::Unchanged), "{found:#?}");
+    assert_eq!(
+        (found.outcome(), found.change()),
+        (Outcome::Succeeded, Change::Unchanged),
+        "{found:#?}"
+    );
     assert_eq!(found.note, format!("installed already, from {name}-1.0.0"));
 
     // It is not removed by us either.
@@ -227,8 +295,13 @@ async fn release_that_somebody_else_installed_is_left_as_it_is() {
 async fn nothing_is_installed_that_is_not_carried_or_not_asked_for() {
     let stand = Stand::shared().await;
     let namespace = namespace("charts_none").await;
-    let url = stand.registry.push(&Chart::new(&unique("none")).config_map("settings", "a")).await.unwrap();
-    let design = Design::new().needs("m", "component", &namespace, &[]).config_map("plain", &namespace, &[]);
+    let url = stand
+        .registry
+        .push(&Chart::new(&unique("none")).config_map("settings", "a"))
+        .await
+        .unwrap();
+    let design =
+        Design::new().needs("m", "component", &namespace, &[]).config_map("plain", &namespace, &[]);
     let asked = deploy(&design, &["east"], &[("m", &url, "")]);
     let outcome = stand.run(PlanRequest { include_dependencies: false, ..asked }).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
@@ -236,7 +309,8 @@ async fn nothing_is_installed_that_is_not_carried_or_not_asked_for() {
     assert_eq!(releases(stand.pair.world.east(), &namespace).await, []);
 }
 
-/// S22: the dry run shows what would be installed; components that need it are indeterminate. Nothing changes anywhere.
+/// S22: the dry run shows what would be installed; components that need it are indeterminate.
+/// Nothing changes anywhere.
 #[tokio::test]
 async fn dry_run_asks_what_would_be_installed_and_installs_nothing() {
     let stand = Stand::shared().await;
@@ -248,19 +322,23 @@ async fn dry_run_asks_what_would_be_installed_and_installs_nothing() {
     let broken = Chart::new(&unique("broken")).file("templates/x.yaml", "a: {{ fail `no` }}");
     let broken = stand.registry.push(&broken).await.unwrap();
     let widget = format!("{{metadata: {{namespace: {namespace}}}}}");
-    let design = Design::new().of_model("m", "widget", (&format!("{group}/v1"), "Widget"), &[], &widget).needs(
-        "broken",
-        "plain",
-        &namespace,
-        &[],
-    );
+    let design = Design::new()
+        .of_model("m", "widget", (&format!("{group}/v1"), "Widget"), &[], &widget)
+        .needs("broken", "plain", &namespace, &[]);
     let request = deploy(&design, &["east"], &[("m", &url, ""), ("broken", &broken, "")]);
     let outcome = stand.run(PlanRequest { dry_run: true, ..request }).await;
     let would = need(&outcome, "widget", "east");
-    assert_eq!((would.outcome(), would.change()), (Outcome::Succeeded, Change::Created), "{would:#?}");
+    assert_eq!(
+        (would.outcome(), would.change()),
+        (Outcome::Succeeded, Change::Created),
+        "{would:#?}"
+    );
     assert_eq!(
         would.note,
-        format!("{name}-1.0.0 would be installed; it was rendered, and its objects and hooks were not tried")
+        format!(
+            "{name}-1.0.0 would be installed; it was rendered, and its objects and hooks were not \
+             tried"
+        )
     );
     let reported = outcome.target("widget", "east").unwrap();
     assert_eq!(reported.outcome(), Outcome::Indeterminate);
@@ -294,7 +372,8 @@ async fn what_helm_does_is_in_the_trace() {
     let parent = TraceParent::random();
     stand.traced(deploy(&design, &["east"], &[("m", &url, "")]), &parent).await;
     let collector = stand.pair.world.collector();
-    let complete = |trace: &switchyard_tests::sandbox::Trace| trace.named("step component").count() == 1;
+    let complete =
+        |trace: &switchyard_tests::sandbox::Trace| trace.named("step component").count() == 1;
     let trace = collector.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let step = trace.named("step component").next().unwrap();
     let install = trace.named("helm install").next().unwrap();
@@ -312,9 +391,18 @@ async fn what_helm_does_is_in_the_trace() {
     let span = format!("chart {name} on east");
     let chart = trace.named(&span).next().unwrap();
     assert!(trace.is_below(install, chart) && trace.is_below(chart, step), "{}", trace.tree());
-    assert_eq!(chart.attribute("switchyard.chart.note"), Some(&*format!("{name}-1.0.0 was installed")));
-    let calls = ["helm list", "helm pull", "helm install"].into_iter().flat_map(|call| trace.named(call));
-    assert_eq!(calls.filter(|call| call.attribute("error.type").is_some()).count(), 0, "{}", trace.tree());
+    assert_eq!(
+        chart.attribute("switchyard.chart.note"),
+        Some(&*format!("{name}-1.0.0 was installed"))
+    );
+    let calls =
+        ["helm list", "helm pull", "helm install"].into_iter().flat_map(|call| trace.named(call));
+    assert_eq!(
+        calls.filter(|call| call.attribute("error.type").is_some()).count(),
+        0,
+        "{}",
+        trace.tree()
+    );
 
     let parent = TraceParent::random();
     stand.traced(deploy(&design, &["east"], &[("m", &url, "")]), &parent).await;
@@ -331,10 +419,17 @@ pub(super) async fn install_by_hand(
     flags: &[&str],
 ) -> (std::process::Child, Folder) {
     let (path, folder) = chart.package().await.unwrap();
-    let kubeconfig = folder.write("kubeconfig", &stand.pair.world.east().kubeconfig_admin().to_string()).unwrap();
+    let kubeconfig = folder
+        .write("kubeconfig", &stand.pair.world.east().kubeconfig_admin().to_string())
+        .unwrap();
     let name = path.file_stem().unwrap().to_string_lossy().replace("-1.0.0", "");
     let mut command = std::process::Command::new(real_helm().await);
-    command.arg("install").arg(name).arg(&path).args(["--namespace", namespace, "--kubeconfig"]).arg(kubeconfig);
+    command
+        .arg("install")
+        .arg(name)
+        .arg(&path)
+        .args(["--namespace", namespace, "--kubeconfig"])
+        .arg(kubeconfig);
     command.args(flags).env("HOME", folder.path()).stdout(std::process::Stdio::null());
     let child = command.spawn().unwrap();
     wait_for_any_release(stand.pair.world.east(), namespace).await;
@@ -360,9 +455,11 @@ async fn user_of_one_namespace_installs_a_chart_there_with_helm_at_a_relative_pa
     let user = unique("tenant");
     let east = stand.pair.world.east();
     east.grant_in(&namespace, &user, &["*"], "*", &["*"]).await.unwrap();
-    let access = vec![client::kubeconfig("east", east.kubeconfig_for(&user, &[]).unwrap().to_string())];
+    let access =
+        vec![client::kubeconfig("east", east.kubeconfig_for(&user, &[]).unwrap().to_string())];
     let url = stand.registry.push(&Chart::new(&release).config_map("settings", "a")).await.unwrap();
-    let request = deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
+    let request =
+        deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
 
     let outcome = stand.client().await.run(request, access).await.unwrap();
 

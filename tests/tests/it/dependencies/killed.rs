@@ -13,13 +13,14 @@ fn processes_in(folder: &std::path::Path) -> Vec<i32> {
     let folder = folder.canonicalize().unwrap();
     let processes = std::fs::read_dir("/proc").unwrap().flatten();
     let numbers = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    let works_there =
-        |pid: &i32| std::fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd.starts_with(&folder));
+    let works_there = |pid: &i32| {
+        std::fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd.starts_with(&folder))
+    };
     numbers.filter(works_there).collect()
 }
 
-/// Waits until a new executor has cleaned up: it listens as soon as its address is written, and cleans up before its first
-/// answer.
+/// Waits until a new executor has cleaned up: it listens as soon as its address is written, and
+/// cleans up before its first answer.
 async fn wait_for_scratch(stand: &Stand, wanted: impl Fn(&[String]) -> bool) {
     let deadline = Instant::now() + LIMIT;
     while !wanted(&stand.scratch()) {
@@ -28,7 +29,8 @@ async fn wait_for_scratch(stand: &Stand, wanted: impl Fn(&[String]) -> bool) {
     }
 }
 
-/// Helm ends with a killed executor, the release is marked as failed, and the next executor removes the files that are left.
+/// Helm ends with a killed executor, the release is marked as failed, and the next executor removes
+/// the files that are left.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn executor_that_is_killed_leaves_no_helm_no_pending_release_and_no_kubeconfig() {
@@ -60,7 +62,8 @@ async fn executor_that_is_killed_leaves_no_helm_no_pending_release_and_no_kubeco
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn executor_that_starts_leaves_the_folders_of_another_that_is_at_work() {
     let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
-    let Hanging { mut execution, namespace, release } = Hanging::begin(&stand, "charts_sweep").await;
+    let Hanging { mut execution, namespace, release } =
+        Hanging::begin(&stand, "charts_sweep").await;
     let before = stand.scratch().len();
     assert!(before > 0, "helm works in a folder");
     let nobodys = stand.folder.path().join("scratch/switchyard-private-zzz");
@@ -88,9 +91,15 @@ async fn chart_url_without_a_file_name_leaves_nothing_on_disk() {
     let (path, _folder) = Chart::new(&name).config_map("settings", "a").package().await.unwrap();
     let bytes = Bytes::from(std::fs::read(path).unwrap());
     let serve = |file: &str| host.respond_with(file, Serving::Bytes(bytes.clone()));
-    let cases = [("root", serve(""), true), ("up", serve("charts/%2e%2e"), true), ("slash", serve("charts/"), false)];
+    let cases = [
+        ("root", serve(""), true),
+        ("up", serve("charts/%2e%2e"), true),
+        ("slash", serve("charts/"), false),
+    ];
     let models: Vec<_> = cases.iter().map(|(name, url, _)| (*name, url.as_str(), "")).collect();
-    let design = models.iter().fold(Design::new(), |design, (name, ..)| design.needs(name, name, &namespace, &[]));
+    let design = models
+        .iter()
+        .fold(Design::new(), |design, (name, ..)| design.needs(name, name, &namespace, &[]));
     let outcome = stand.run(deploy(&design, &["east"], &models)).await;
     for (component, url, refused) in &cases {
         if *refused {

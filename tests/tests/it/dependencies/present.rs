@@ -35,7 +35,8 @@ async fn define(cluster: &Cluster, group: &str) -> CustomResourceDefinition {
     api.patch(&name, &params, &Patch::Apply(&crd)).await.unwrap()
 }
 
-/// Cases 101, 341: helm leaves definitions behind when it removes a release, and clusters have some of their own.
+/// Cases 101, 341: helm leaves definitions behind when it removes a release, and clusters have some
+/// of their own.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn crds_are_no_proof_of_a_chart() {
@@ -43,7 +44,11 @@ async fn crds_are_no_proof_of_a_chart() {
     let namespace = namespace("charts_again").await;
     let name = unique("widgets");
     let group = format!("{}.example", unique("g"));
-    let url = stand.registry.push(&Chart::new(&name).widgets(&group).config_map("settings", "a")).await.unwrap();
+    let url = stand
+        .registry
+        .push(&Chart::new(&name).widgets(&group).config_map("settings", "a"))
+        .await
+        .unwrap();
     let request = deploy(&widget("m", &group, &namespace), &["east"], &[("m", &url, "")]);
     for round in 1..=2 {
         let outcome = stand.run(request.clone()).await;
@@ -56,7 +61,8 @@ async fn crds_are_no_proof_of_a_chart() {
     }
 }
 
-/// Case 341: existing definitions of a chart stay unchanged, missing ones are added, and an upgrade continues from there.
+/// Case 341: existing definitions of a chart stay unchanged, missing ones are added, and an upgrade
+/// continues from there.
 #[tokio::test]
 async fn crds_that_are_there_stay_as_they_are() {
     let stand = Stand::shared().await;
@@ -68,7 +74,8 @@ async fn crds_that_are_there_stay_as_they_are() {
     let before = define(east, &group).await;
     let chart = |version: &str, value: &str| {
         let second = chart::widget_crd(&second).to_string();
-        let chart = Chart::new(&name).version(version).widgets(&group).file("crds/second.yaml", second);
+        let chart =
+            Chart::new(&name).version(version).widgets(&group).file("crds/second.yaml", second);
         chart.config_map("settings", value)
     };
     let url = stand.registry.push(&chart("1.0.0", "old")).await.unwrap();
@@ -76,10 +83,18 @@ async fn crds_that_are_there_stay_as_they_are() {
     let at = |version| deploy(&widget("m", &group, &namespace), &["east"], &[("m", &url, version)]);
     let outcome = stand.run(at("1.0.0")).await;
     let installed = need(&outcome, "widget", "east");
-    assert_eq!((installed.outcome(), installed.change()), (Outcome::Succeeded, Change::Created), "{installed:#?}");
+    assert_eq!(
+        (installed.outcome(), installed.change()),
+        (Outcome::Succeeded, Change::Created),
+        "{installed:#?}"
+    );
     let outcome = stand.run(upgrading(at("1.1.0"))).await;
     let upgraded = need(&outcome, "widget", "east");
-    assert_eq!((upgraded.outcome(), upgraded.change()), (Outcome::Succeeded, Change::Configured), "{upgraded:#?}");
+    assert_eq!(
+        (upgraded.outcome(), upgraded.change()),
+        (Outcome::Succeeded, Change::Configured),
+        "{upgraded:#?}"
+    );
     assert_eq!(get(east, &namespace, "settings").await.unwrap().data.unwrap()["value"], "new");
     let api = crds(east).await;
     let after = api.get(&format!("widgets.{group}")).await.unwrap();
@@ -99,24 +114,35 @@ async fn crd_of_another_release_or_of_none_is_reported_by_its_name() {
     let first = format!("{}.example", unique("g"));
     let second = format!("{}.example", unique("h"));
     define(stand.pair.world.east(), &first).await;
-    install_as(stand, &Chart::new(&other).widgets_of_the_release(&second), &other, &namespace).await;
-    let first_url = stand.registry.push(&Chart::new(&nobodys).widgets_of_the_release(&first)).await.unwrap();
-    let second_url = stand.registry.push(&Chart::new(&anothers).widgets_of_the_release(&second)).await.unwrap();
-    let design = Design::new().needs("first", "a", &namespace, &[]).needs("second", "b", &namespace, &[]);
-    let request = deploy(&design, &["east"], &[("first", &first_url, ""), ("second", &second_url, "")]);
+    install_as(stand, &Chart::new(&other).widgets_of_the_release(&second), &other, &namespace)
+        .await;
+    let first_url =
+        stand.registry.push(&Chart::new(&nobodys).widgets_of_the_release(&first)).await.unwrap();
+    let second_url =
+        stand.registry.push(&Chart::new(&anothers).widgets_of_the_release(&second)).await.unwrap();
+    let design =
+        Design::new().needs("first", "a", &namespace, &[]).needs("second", "b", &namespace, &[]);
+    let request =
+        deploy(&design, &["east"], &[("first", &first_url, ""), ("second", &second_url, "")]);
     for request in [PlanRequest { dry_run: true, ..request.clone() }, request] {
         let outcome = stand.run(request).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded);
         let belongs = format!("belongs to release {other}");
-        for (component, group, whose) in [("a", &first, "belongs to no release"), ("b", &second, belongs.as_str())] {
+        for (component, group, whose) in
+            [("a", &first, "belongs to no release"), ("b", &second, belongs.as_str())]
+        {
             let (reason, message) = failure(&outcome, component);
             assert_eq!(reason, "CHART_CONFLICT", "{message}");
-            assert!(message.contains(&format!("\"widgets.{group}\"")) && message.contains(whose), "{message}");
+            assert!(
+                message.contains(&format!("\"widgets.{group}\"")) && message.contains(whose),
+                "{message}"
+            );
         }
     }
 }
 
-/// Case 343: a release of another chart with the same name is neither accepted nor replaced, whatever its state.
+/// Case 343: a release of another chart with the same name is neither accepted nor replaced,
+/// whatever its state.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_of_another_chart_under_the_name_is_reported_and_left_as_it_is() {
@@ -126,20 +152,26 @@ async fn release_of_another_chart_under_the_name_is_reported_and_left_as_it_is()
     let other = unique("other");
     install_as(stand, &Chart::new(&other).config_map("precious", "a"), &name, &namespace).await;
     let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
-    let request = deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
+    let request =
+        deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
     let east = stand.pair.world.east();
     for request in [request.clone(), upgrading(request)] {
         let outcome = stand.run(request).await;
         let (reason, message) = failure(&outcome, "a");
         assert_eq!(reason, "CHART_CONFLICT", "{message}");
-        assert!(message.contains(&format!("{other}-1.0.0")) && message.contains(&format!("{name}-1.0.0")), "{message}");
+        assert!(
+            message.contains(&format!("{other}-1.0.0"))
+                && message.contains(&format!("{name}-1.0.0")),
+            "{message}"
+        );
         assert_eq!(outcome.verdict(), Verdict::Succeeded);
         assert_eq!(releases(east, &namespace).await, [one(&name, 1, "deployed")]);
         assert!(get(east, &namespace, "precious").await.is_some());
     }
 }
 
-/// Case 343: a release of the same chart by somebody else is not upgraded, and not replaced if it failed.
+/// Case 343: a release of the same chart by somebody else is not upgraded, and not replaced if it
+/// failed.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_of_somebody_else_is_neither_upgraded_nor_replaced() {
@@ -147,24 +179,41 @@ async fn release_of_somebody_else_is_neither_upgraded_nor_replaced() {
     let namespace = namespace("charts_theirs").await;
     let good = unique("good");
     let bad = unique("bad");
-    let chart = |name: &str, version: &str| Chart::new(name).version(version).config_map(name, version);
+    let chart =
+        |name: &str, version: &str| Chart::new(name).version(version).config_map(name, version);
     install_as(stand, &chart(&good, "1.0.0"), &good, &namespace).await;
     let (path, _folder) = chart(&bad, "1.0.0").endless_hook().package().await.unwrap();
     let mut install = tokio::process::Command::new(real_helm().await);
     let files = Folder::new("their").unwrap();
     let kubeconfig = stand.pair.world.east().kubeconfig_admin().to_string();
     let kubeconfig = files.write("kubeconfig", &kubeconfig).unwrap();
-    install.args(["install", &bad]).arg(path).args(["--namespace", &namespace, "--timeout=1s", "--kubeconfig"]);
-    assert!(!install.arg(kubeconfig).env("HOME", files.path()).output().await.unwrap().status.success());
+    install.args(["install", &bad]).arg(path).args([
+        "--namespace",
+        &namespace,
+        "--timeout=1s",
+        "--kubeconfig",
+    ]);
+    assert!(
+        !install.arg(kubeconfig).env("HOME", files.path()).output().await.unwrap().status.success()
+    );
 
     let good_url = stand.registry.push(&chart(&good, "1.1.0")).await.unwrap();
     let bad_url = stand.registry.push(&chart(&bad, "1.1.0")).await.unwrap();
-    let design = Design::new().needs("good", "a", &namespace, &[]).needs("bad", "b", &namespace, &[]);
+    let design =
+        Design::new().needs("good", "a", &namespace, &[]).needs("bad", "b", &namespace, &[]);
     let request = deploy(&design, &["east"], &[("good", &good_url, ""), ("bad", &bad_url, "")]);
     let outcome = stand.run(upgrading(request)).await;
     let left = need(&outcome, "a", "east");
-    assert_eq!((left.outcome(), left.change()), (Outcome::Succeeded, Change::Unchanged), "{left:#?}");
-    assert!(left.note.contains("not by Switchyard") && left.note.contains("1.1.0"), "{}", left.note);
+    assert_eq!(
+        (left.outcome(), left.change()),
+        (Outcome::Succeeded, Change::Unchanged),
+        "{left:#?}"
+    );
+    assert!(
+        left.note.contains("not by Switchyard") && left.note.contains("1.1.0"),
+        "{}",
+        left.note
+    );
     let (reason, message) = failure(&outcome, "b");
     assert_eq!(reason, "CHART_CONFLICT", "{message}");
     assert!(message.contains("has failed and was not installed by Switchyard"), "{message}");
@@ -197,7 +246,11 @@ async fn older_version_is_put_in_place_of_a_newer_one_only_when_it_is_named() {
 
     let outcome = stand.run(upgrading(at(&old, "1.9.0"))).await;
     let back = need(&outcome, "a", "east");
-    assert_eq!((back.outcome(), back.change()), (Outcome::Succeeded, Change::Configured), "{back:#?}");
+    assert_eq!(
+        (back.outcome(), back.change()),
+        (Outcome::Succeeded, Change::Configured),
+        "{back:#?}"
+    );
     assert_eq!(back.note, format!("it was downgraded to {name}-1.9.0"));
     assert_eq!(get(east, &namespace, "settings").await.unwrap().data.unwrap()["value"], "1.9.0");
 }
@@ -227,36 +280,51 @@ async fn release_is_found_again_after_an_upgrade_and_removed() {
     assert_eq!(need(&outcome, "a", "east").note, "installed already");
     let outcome = stand.run(removing(&at(&new))).await;
     let gone = need(&outcome, "a", "east");
-    assert_eq!((gone.change(), gone.release.as_str()), (Change::Removed, name.as_str()), "{gone:#?}");
+    assert_eq!(
+        (gone.change(), gone.release.as_str()),
+        (Change::Removed, name.as_str()),
+        "{gone:#?}"
+    );
     assert_eq!(releases(stand.pair.world.east(), &namespace).await, []);
 }
 
-/// Case 345: a chart with cluster-wide objects is installed once, in the first namespace that needs it, and stays until no
-/// namespace needs it. Components of other designs and other runs see it too.
+/// Case 345: a chart with cluster-wide objects is installed once, in the first namespace that needs
+/// it, and stays until no namespace needs it. Components of other designs and other runs see it
+/// too.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_for_the_whole_cluster_is_installed_in_one_namespace() {
     let stand = Stand::shared().await;
     let namespaces = [namespace("charts_here").await, namespace("charts_there").await];
     let name = unique("operator");
-    let url = stand.registry.push(&Chart::new(&name).cluster_role(&name).config_map("settings", "a")).await.unwrap();
+    let url = stand
+        .registry
+        .push(&Chart::new(&name).cluster_role(&name).config_map("settings", "a"))
+        .await
+        .unwrap();
     let design = |names: [&str; 2]| {
-        names
-            .iter()
-            .zip(&namespaces)
-            .fold(Design::new(), |design, (name, namespace)| design.needs("m", name, namespace, &[]))
+        names.iter().zip(&namespaces).fold(Design::new(), |design, (name, namespace)| {
+            design.needs("m", name, namespace, &[])
+        })
     };
-    let requests = [["a", "b"], ["c", "d"]].map(|names| deploy(&design(names), &["east"], &[("m", &url, "")]));
-    let (first, second) = tokio::join!(stand.run(requests[0].clone()), stand.run(requests[1].clone()));
-    let needs =
-        [need(&first, "a", "east"), need(&first, "b", "east"), need(&second, "c", "east"), need(&second, "d", "east")];
+    let requests =
+        [["a", "b"], ["c", "d"]].map(|names| deploy(&design(names), &["east"], &[("m", &url, "")]));
+    let (first, second) =
+        tokio::join!(stand.run(requests[0].clone()), stand.run(requests[1].clone()));
+    let needs = [
+        need(&first, "a", "east"),
+        need(&first, "b", "east"),
+        need(&second, "c", "east"),
+        need(&second, "d", "east"),
+    ];
     assert!(needs.iter().all(|need| need.outcome() == Outcome::Succeeded), "{needs:#?}");
     let created: Vec<_> = needs.iter().filter(|need| need.change() == Change::Created).collect();
     assert_eq!(created.len(), 1, "{needs:#?}");
     let place = created[0].chart.clone().unwrap().namespace;
     for need in needs.iter().filter(|need| need.chart.as_ref().unwrap().namespace != place) {
         assert!(
-            need.note.starts_with(&format!("installed already, as release {name} in namespace {place}")),
+            need.note
+                .starts_with(&format!("installed already, as release {name} in namespace {place}")),
             "{need:#?}"
         );
         assert!(need.note.contains("components disagree on its namespace"), "{}", need.note);
@@ -273,8 +341,8 @@ async fn chart_for_the_whole_cluster_is_installed_in_one_namespace() {
     assert_eq!(releases(east, &place).await, []);
 }
 
-/// D17, case 345: a chart without cluster-wide objects is installed in each namespace that needs it; one that somebody else
-/// installed for the whole cluster is not installed again.
+/// D17, case 345: a chart without cluster-wide objects is installed in each namespace that needs
+/// it; one that somebody else installed for the whole cluster is not installed again.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_a_release_has_for_the_whole_cluster_decides_whether_one_is_enough() {
@@ -291,18 +359,32 @@ async fn what_a_release_has_for_the_whole_cluster_decides_whether_one_is_enough(
         .needs("narrow", "a", &namespaces[0], &[])
         .needs("narrow", "b", &namespaces[1], &[])
         .needs("wide", "c", &namespaces[0], &[]);
-    let request = deploy(&design, &["east"], &[("narrow", &narrow_url, ""), ("wide", &wide_url, "")]);
+    let request =
+        deploy(&design, &["east"], &[("narrow", &narrow_url, ""), ("wide", &wide_url, "")]);
     let outcome = stand.run(request).await;
     for component in ["a", "b"] {
         let need = need(&outcome, component, "east");
-        assert_eq!((need.outcome(), need.change()), (Outcome::Succeeded, Change::Created), "{need:#?}");
+        assert_eq!(
+            (need.outcome(), need.change()),
+            (Outcome::Succeeded, Change::Created),
+            "{need:#?}"
+        );
     }
     let there = need(&outcome, "c", "east");
-    assert_eq!((there.outcome(), there.change()), (Outcome::Succeeded, Change::Unchanged), "{there:#?}");
-    assert!(there.note.contains(&format!("as release by-somebody in namespace {}", namespaces[1])), "{}", there.note);
+    assert_eq!(
+        (there.outcome(), there.change()),
+        (Outcome::Succeeded, Change::Unchanged),
+        "{there:#?}"
+    );
+    assert!(
+        there.note.contains(&format!("as release by-somebody in namespace {}", namespaces[1])),
+        "{}",
+        there.note
+    );
 }
 
-/// Cases 345, 350: two executors that need the same chart install it once, in the same namespace and in different ones.
+/// Cases 345, 350: two executors that need the same chart install it once, in the same namespace
+/// and in different ones.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn executors_install_a_chart_once_between_them() {
@@ -313,12 +395,17 @@ async fn executors_install_a_chart_once_between_them() {
     let namespaces = [namespace("charts_pair_a").await, namespace("charts_pair_b").await];
     let narrow = unique("narrow");
     let wide = unique("wide");
-    let narrow_url = stand.registry.push(&Chart::new(&narrow).config_map("narrow", "a")).await.unwrap();
+    let narrow_url =
+        stand.registry.push(&Chart::new(&narrow).config_map("narrow", "a")).await.unwrap();
     let wide_chart = Chart::new(&wide).cluster_role(&wide).config_map("wide", "a");
     let wide_url = stand.registry.push(&wide_chart).await.unwrap();
     let request = |names: [&str; 2], namespace: &str| {
-        let design =
-            Design::new().needs("narrow", names[0], &namespaces[0], &[]).needs("wide", names[1], namespace, &[]);
+        let design = Design::new().needs("narrow", names[0], &namespaces[0], &[]).needs(
+            "wide",
+            names[1],
+            namespace,
+            &[],
+        );
         deploy(&design, &["east"], &[("narrow", &narrow_url, ""), ("wide", &wide_url, "")])
     };
     let (first, second) = tokio::join!(

@@ -20,7 +20,8 @@ pub(super) async fn watched(folder: &Folder) -> PathBuf {
     let log = folder.path().join("helm.log");
     let real = real_helm().await;
     let script = format!(
-        "#!/bin/sh\n{{ echo \"arguments $*\"; env; stat -c 'mode %a %n' . *; }} >> {} 2>/dev/null\nexec {} \"$@\"\n",
+        "#!/bin/sh\n{{ echo \"arguments $*\"; env; stat -c 'mode %a %n' . *; }} >> {} 2>/dev/null\n\
+         exec {} \"$@\"\n",
         log.display(),
         real.display()
     );
@@ -29,8 +30,8 @@ pub(super) async fn watched(folder: &Folder) -> PathBuf {
     path
 }
 
-/// D25: kubeconfig and credentials are passed to helm in private files that are removed afterwards, and nothing else is passed
-/// on.
+/// D25: kubeconfig and credentials are passed to helm in private files that are removed afterwards,
+/// and nothing else is passed on.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
@@ -46,13 +47,18 @@ async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
     let host = stand.host().await;
     let (path, _folder) = Chart::new(&second).config_map("second", "a").package().await.unwrap();
     let bytes = Bytes::from(std::fs::read(path).unwrap());
-    let wrong = host.respond_with("other.tgz", Serving::Guarded(bytes.clone(), format!("robot:{PASSWORD}")));
-    let wrong = wrong.replace("https://", &format!("https://robot:{ENCODED}@")).replace("canary-", "canary-wrong-");
+    let wrong = host
+        .respond_with("other.tgz", Serving::Guarded(bytes.clone(), format!("robot:{PASSWORD}")));
+    let wrong = wrong
+        .replace("https://", &format!("https://robot:{ENCODED}@"))
+        .replace("canary-", "canary-wrong-");
     let third = unique("signed");
     let (path, _folder) = Chart::new(&third).config_map("third", "a").package().await.unwrap();
-    let signed = host.respond_with("signed.tgz", Serving::Bytes(std::fs::read(path).unwrap().into()));
+    let signed =
+        host.respond_with("signed.tgz", Serving::Bytes(std::fs::read(path).unwrap().into()));
     let signed = format!("{signed}?X-Amz-Signature={SIGNATURE}");
-    let https = host.respond_with("basic.tgz", Serving::Guarded(bytes, format!("robot:{PASSWORD}")));
+    let https =
+        host.respond_with("basic.tgz", Serving::Guarded(bytes, format!("robot:{PASSWORD}")));
     let https = https.replace("https://", &format!("https://robot:{ENCODED}@"));
     let hook = unique("hook");
     let hook = stand.registry.push(&Chart::new(&hook).endless_hook()).await.unwrap();
@@ -78,7 +84,8 @@ async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
     let access = vec![client::kubeconfig("east", kubeconfig)];
     let parent = TraceParent::random();
     let client = stand.client().await.traced(parent.clone());
-    let outcome = client.run(within(deploy(&design, &["east"], &models), 40), access).await.unwrap();
+    let outcome =
+        client.run(within(deploy(&design, &["east"], &models), 40), access).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     for (component, release) in [("oci", &first), ("https", &second), ("signed", &third)] {
         let installed = need(&outcome, component, "east");
@@ -120,7 +127,8 @@ async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
         "OLDPWD=",
         "HTTP_PROXY=http://127.0.0.1:1",
     ];
-    let variables = log.lines().filter(|line| !line.starts_with("mode ") && !line.starts_with("arguments "));
+    let variables =
+        log.lines().filter(|line| !line.starts_with("mode ") && !line.starts_with("arguments "));
     for variable in variables {
         assert!(known.iter().any(|known| variable.starts_with(known)), "{variable} reached helm");
     }

@@ -18,8 +18,11 @@ async fn run_whose_charts_hang_does_not_hold_up_another() {
     for name in &names {
         urls.push(stand.registry.push(&Chart::new(name).endless_hook()).await.unwrap());
     }
-    let models: Vec<_> = names.iter().zip(&urls).map(|(name, url)| (name.as_str(), url.as_str(), "")).collect();
-    let design = names.iter().fold(Design::new(), |design, name| design.needs(name, name, &namespaces[0], &[]));
+    let models: Vec<_> =
+        names.iter().zip(&urls).map(|(name, url)| (name.as_str(), url.as_str(), "")).collect();
+    let design = names
+        .iter()
+        .fold(Design::new(), |design, name| design.needs(name, name, &namespaces[0], &[]));
     let client = stand.client().await;
     let plan = client.plan(within(deploy(&design, &["east"], &models), 3_600)).await.unwrap();
     let mut hanging = client.execute(plan, vec![]).await.unwrap();
@@ -36,7 +39,11 @@ async fn run_whose_charts_hang_does_not_hold_up_another() {
     let design = Design::new().needs("m", "a", &namespaces[1], &[]);
     let outcome = stand.run(within(deploy(&design, &["east"], &[("m", &url, "")]), 120)).await;
     let beside = need(&outcome, "a", "east");
-    assert_eq!((beside.outcome(), beside.change()), (Outcome::Succeeded, Change::Created), "{beside:#?}");
+    assert_eq!(
+        (beside.outcome(), beside.change()),
+        (Outcome::Succeeded, Change::Created),
+        "{beside:#?}"
+    );
     assert_eq!(releases(east, &namespaces[0]).await.len(), 4, "the others wait for their turn");
     hanging.cancel("enough").await;
     let outcome = hanging.finish().await.unwrap();
@@ -55,8 +62,10 @@ async fn time_of_a_chart_begins_with_its_turn_and_the_wait_is_reported() {
     for name in &names {
         urls.push(stand.registry.push(&Chart::new(name).endless_hook()).await.unwrap());
     }
-    let models: Vec<_> = names.iter().zip(&urls).map(|(name, url)| (name.as_str(), url.as_str(), "")).collect();
-    let design = names.iter().fold(Design::new(), |design, name| design.needs(name, name, &namespace, &[]));
+    let models: Vec<_> =
+        names.iter().zip(&urls).map(|(name, url)| (name.as_str(), url.as_str(), "")).collect();
+    let design =
+        names.iter().fold(Design::new(), |design, name| design.needs(name, name, &namespace, &[]));
     let outcome = stand.run(within(deploy(&design, &["east"], &models), 25)).await;
     let messages: Vec<_> = names.iter().map(|name| failure(&outcome, name).1).collect();
     assert!(messages.iter().all(|message| message.contains("was not installed")), "{messages:#?}");
@@ -64,7 +73,8 @@ async fn time_of_a_chart_begins_with_its_turn_and_the_wait_is_reported() {
     let seconds_in_line = |message: &String| -> Option<f64> {
         message.split_once("it had waited in line for ")?.1.strip_suffix('s')?.parse().ok()
     };
-    let waited = messages.iter().filter_map(seconds_in_line).filter(|seconds| *seconds > 10.0).count();
+    let waited =
+        messages.iter().filter_map(seconds_in_line).filter(|seconds| *seconds > 10.0).count();
     assert_eq!(waited, 2, "{messages:#?}");
     // All of them were started.
     assert_eq!(releases(stand.pair.world.east(), &namespace).await.len(), names.len());

@@ -23,8 +23,16 @@ async fn undeploy_leaves_charts_installed_and_says_so() {
     for component in ["a", "b"] {
         for cluster in BOTH {
             let left = need(&outcome, component, cluster);
-            assert_eq!((left.outcome(), left.change()), (Outcome::Succeeded, Change::Unchanged), "{left:#?}");
-            assert!(left.note.starts_with(&format!("left installed: release {name}")), "{}", left.note);
+            assert_eq!(
+                (left.outcome(), left.change()),
+                (Outcome::Succeeded, Change::Unchanged),
+                "{left:#?}"
+            );
+            assert!(
+                left.note.starts_with(&format!("left installed: release {name}")),
+                "{}",
+                left.note
+            );
             assert_eq!(left.release, name);
         }
     }
@@ -57,7 +65,10 @@ async fn undeploy_removes_a_chart_when_asked_after_the_last_that_needs_it() {
     assert_eq!(needed.change(), Change::Unchanged);
     assert!(needed.note.ends_with("still needed by a"), "{}", needed.note);
     let gone = need(&outcome, "a", "east");
-    assert_eq!((gone.outcome(), gone.change(), gone.release.as_str()), (Outcome::Succeeded, Change::Removed, &*name));
+    assert_eq!(
+        (gone.outcome(), gone.change(), gone.release.as_str()),
+        (Outcome::Succeeded, Change::Removed, &*name)
+    );
     // Case 271 in an undeploy.
     for row in &outcome.summary.rows {
         assert_eq!(row.prerequisites, outcome.result(&row.component).unwrap().prerequisites);
@@ -67,8 +78,8 @@ async fn undeploy_removes_a_chart_when_asked_after_the_last_that_needs_it() {
     assert!(get(east, &namespace, "settings").await.is_none());
 }
 
-/// Case 342: definitions that belong to a release are removed with it, and with them all objects of their kinds, also those of
-/// others.
+/// Case 342: definitions that belong to a release are removed with it, and with them all objects of
+/// their kinds, also those of others.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_stays_while_its_crds_hold_objects_of_others() {
@@ -93,7 +104,10 @@ async fn release_stays_while_its_crds_hold_objects_of_others() {
     let kept = |outcome: &client::Outcome| {
         let (reason, message) = failure(outcome, "mine");
         assert_eq!(reason, "FOREIGN_CONTENTS", "{message}");
-        assert!(message.contains(&format!("{namespace}/theirs")) && message.contains("delete_foreign"), "{message}");
+        assert!(
+            message.contains(&format!("{namespace}/theirs")) && message.contains("delete_foreign"),
+            "{message}"
+        );
     };
     // An upgrade to a chart without the definition would have the same effect.
     let upgrade = deploy(&design, &["east"], &[("m", &url, "1.1.0")]);
@@ -106,7 +120,8 @@ async fn release_stays_while_its_crds_hold_objects_of_others() {
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "it is still there: {:#?}", outcome.summary);
 
     stand.run(client::deploy(other.text(), &["east"])).await;
-    let options = RunOptions { remove_dependencies: true, delete_foreign: true, ..RunOptions::default() };
+    let options =
+        RunOptions { remove_dependencies: true, delete_foreign: true, ..RunOptions::default() };
     let outcome = stand.run(undeploy(&with(request, options))).await;
     assert_eq!(need(&outcome, "mine", "east").change(), Change::Removed, "{outcome:#?}");
     assert_eq!(releases(east, &namespace).await, []);
@@ -127,7 +142,10 @@ async fn chart_stays_while_a_component_that_needs_it_is_still_there() {
     let design = Design::new().needs("m", "a", &namespace, &[]);
     let request = deploy(&design, &["east"], &[("m", &url, "")]);
     stand.run(request.clone()).await;
-    Api::<ConfigMap>::namespaced(client, &namespace).create(&PostParams::default(), &object).await.unwrap();
+    Api::<ConfigMap>::namespaced(client, &namespace)
+        .create(&PostParams::default(), &object)
+        .await
+        .unwrap();
     let both = design.needs("m", "foreign", &namespace, &[]);
     let request = deploy(&both, &["east"], &[("m", &url, "")]);
     let outcome = stand.run(removing(&request)).await;

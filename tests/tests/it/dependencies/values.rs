@@ -5,12 +5,14 @@ use switchyard_proto::v1::Change;
 use super::{secret::watched, *};
 use crate::{command::User, world::heavy};
 
-/// Returns a chart that writes its values as JSON into the ConfigMap `settings`. It fails with the value `fails` as its message,
-/// and uses the value `key` as a key, which the API server quotes if it is invalid.
+/// Returns a chart that writes its values as JSON into the ConfigMap `settings`. It fails with the
+/// value `fails` as its message, and uses the value `key` as a key, which the API server quotes if
+/// it is invalid.
 fn chart(name: &str) -> Chart {
-    let template = "{{ with .Values.fails }}{{ fail (print \"no \" . \" \" (b64enc .)) }}{{ end }}\napiVersion: v1\n\
-                    kind: ConfigMap\nmetadata: {name: settings}\ndata:\n  values: {{ omit .Values \"sub\" | toJson | quote }}\n  \
-                    {{ .Values.key | default \"other\" | quote }}: x\n";
+    let template = "{{ with .Values.fails }}{{ fail (print \"no \" . \" \" (b64enc .)) }}{{ end \
+                    }}\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\ndata:\n  \
+                    values: {{ omit .Values \"sub\" | toJson | quote }}\n  {{ .Values.key | \
+                    default \"other\" | quote }}: x\n";
     Chart::new(name)
         .file("values.yaml", "colour: grey\nsize: 1\n")
         .file("templates/settings.yaml", template)
@@ -33,7 +35,10 @@ fn valued(request: &PlanRequest, values: &[&str]) -> PlanRequest {
 
 /// Returns the values that the chart was rendered with.
 async fn rendered(cluster: &Cluster, namespace: &str) -> serde_json::Value {
-    serde_json::from_str(&get(cluster, namespace, "settings").await.unwrap().data.unwrap()["values"]).unwrap()
+    serde_json::from_str(
+        &get(cluster, namespace, "settings").await.unwrap().data.unwrap()["values"],
+    )
+    .unwrap()
 }
 
 async fn result(stand: &Stand, request: PlanRequest) -> (Change, String) {
@@ -50,20 +55,29 @@ async fn only_other_values_cause_an_upgrade(tool: Tool) {
     let name = unique("values");
     let east = stand.pair.world.east();
     let url = stand.registry.push(&chart(&name)).await.unwrap();
-    let request = deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
+    let request =
+        deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
     let upgrade = |values| upgrading(valued(&request, &[values]));
 
-    let first = "colour: \"blue\\n{{ é }}\"\nsize: null\ntls: no\nnumbers: [1.0, 1e3, 0.10]\nsub: {a: null, id: 9007199254740993}";
+    let first = "colour: \"blue\\n{{ é }}\"\nsize: null\ntls: no\nnumbers: [1.0, 1e3, 0.10]\n\
+                 sub: {a: null, id: 9007199254740993}";
     assert_eq!(result(&stand, valued(&request, &[first])).await.0, Change::Created);
-    let wanted = serde_json::json!({"colour": "blue\n{{ é }}", "tls": false, "numbers": [1, 1000, 0.1]});
+    let wanted =
+        serde_json::json!({"colour": "blue\n{{ é }}", "tls": false, "numbers": [1, 1000, 0.1]});
     assert_eq!(rendered(east, &namespace).await, wanted);
     let equal = r#"{"sub": {"id": 9007199254740993, "a": null}, "numbers": [1, 1000, 0.1], "tls": false, "size": null,
                     "colour": "blue\n{{ é }}"}"#;
     assert_eq!(result(&stand, upgrade(equal)).await.0, Change::Unchanged);
 
     let (change, note) = result(&stand, valued(&request, &["size: 2"])).await;
-    assert!(change == Change::Unchanged && note.contains("other values; set upgrade_dependencies"), "{note}");
-    assert_eq!(result(&stand, PlanRequest { dry_run: true, ..upgrade("size: 2") }).await.0, Change::Configured);
+    assert!(
+        change == Change::Unchanged && note.contains("other values; set upgrade_dependencies"),
+        "{note}"
+    );
+    assert_eq!(
+        result(&stand, PlanRequest { dry_run: true, ..upgrade("size: 2") }).await.0,
+        Change::Configured
+    );
     assert_eq!(releases(east, &namespace).await, [one(&name, 1, "deployed")]);
 
     let upgraded = (Change::Configured, format!("{name}-1.0.0 was upgraded to other values"));
@@ -100,7 +114,8 @@ async fn values_that_were_set_with_helm_stay_while_the_registry_has_none() {
     let of = |version| upgrading(deploy(&design, &["east"], &[("m", &url, version)]));
     assert_eq!(result(stand, of("1.0.0")).await.0, Change::Created);
     let (path, _folder) = chart(&name).package().await.unwrap();
-    by_hand(stand, &namespace, &["upgrade", &name, &path.to_string_lossy(), "--set", "colour=red"]).await;
+    by_hand(stand, &namespace, &["upgrade", &name, &path.to_string_lossy(), "--set", "colour=red"])
+        .await;
 
     assert_eq!(result(stand, of("1.0.0")).await.0, Change::Unchanged);
     assert_eq!(result(stand, of("1.1.0")).await.0, Change::Configured);
@@ -115,11 +130,15 @@ async fn release_of_somebody_else_keeps_its_values() {
     let name = unique("theirs");
     let url = stand.registry.push(&chart(&name)).await.unwrap();
     install_as(stand, &chart(&name), &name, &namespace).await;
-    let request = deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
+    let request =
+        deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
 
     let (change, note) = result(stand, upgrading(valued(&request, &["size: 2"]))).await;
 
-    assert!(change == Change::Unchanged && note.ends_with("not changed to the registry's values"), "{note}");
+    assert!(
+        change == Change::Unchanged && note.ends_with("not changed to the registry's values"),
+        "{note}"
+    );
     assert_eq!(releases(stand.pair.world.east(), &namespace).await, [one(&name, 1, "deployed")]);
 }
 
@@ -136,10 +155,16 @@ async fn models_that_share_a_release_must_agree_on_its_values() {
     for values in [["size: 2", "size: 3"], ["", "size: 3"]] {
         let (reason, message) = failure(&stand.run(valued(&request, &values)).await, "b");
         assert_eq!(reason, "CHART_CONFLICT");
-        assert!(message.contains("components a and b") && message.contains("different values"), "{message}");
+        assert!(
+            message.contains("components a and b") && message.contains("different values"),
+            "{message}"
+        );
     }
     assert_eq!(releases(east, &namespace).await, []);
-    assert_eq!(result(stand, valued(&request, &["{x: 1, z: 2}", "{z: 2, x: 1}"])).await.0, Change::Created);
+    assert_eq!(
+        result(stand, valued(&request, &["{x: 1, z: 2}", "{z: 2, x: 1}"])).await.0,
+        Change::Created
+    );
 }
 
 #[tokio::test]
@@ -150,7 +175,8 @@ async fn values_reach_helm_in_a_private_file_and_are_never_shown() {
     let stand = Stand::with_helm(watched(&folder).await.to_str().unwrap()).await;
     let namespace = namespace("charts_masked").await;
     let url = stand.registry.push(&chart(&unique("masked"))).await.unwrap();
-    let request = deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
+    let request =
+        deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
     let collector = stand.pair.world.collector();
     let mut shown = Vec::new();
     for (request, masked) in [
@@ -165,11 +191,20 @@ async fn values_reach_helm_in_a_private_file_and_are_never_shown() {
         let need = need(&outcome, "a", "east");
         assert_eq!(need.chart.as_ref().unwrap().values, "");
         assert_eq!(need.error.is_some(), masked.is_some(), "{need:#?}");
-        assert!(need.error.iter().zip(masked).all(|(error, masked)| error.message.contains(masked)), "{need:#?}");
-        collector.wait_for(parent.trace_id(), LIMIT, |trace| trace.named("run").count() == 1).await.unwrap();
+        assert!(
+            need.error.iter().zip(masked).all(|(error, masked)| error.message.contains(masked)),
+            "{need:#?}"
+        );
+        collector
+            .wait_for(parent.trace_id(), LIMIT, |trace| trace.named("run").count() == 1)
+            .await
+            .unwrap();
         shown.push(collector.trace_text(parent.trace_id()).await.unwrap());
         shown.extend(
-            outcome.events.iter().map(|event| String::from_utf8_lossy(&prost::Message::encode_to_vec(event)).into()),
+            outcome
+                .events
+                .iter()
+                .map(|event| String::from_utf8_lossy(&prost::Message::encode_to_vec(event)).into()),
         );
     }
     let log = std::fs::read_to_string(folder.path().join("helm.log")).unwrap();
@@ -192,13 +227,16 @@ async fn command_installs_with_the_values_of_a_registry_file_and_prints_none() {
         let chart = format!("{{url: '{url}', values: {values}}}");
         user.write(
             "registry.yaml",
-            &format!("registrants: [{{name: r}}]\nmodels: [{{name: m, registrant: r, chart: {chart}}}]"),
+            &format!(
+                "registrants: [{{name: r}}]\nmodels: [{{name: m, registrant: r, chart: {chart}}}]"
+            ),
         );
     };
     let input = "-f design.yaml --registry registry.yaml --include-dependencies";
     let helm = real_helm().await.display().to_string();
     let deploy = format!(
-        "SSL_CERT_FILE=$PWD/authority.pem switchyard deploy {input} --upgrade-dependencies --yes --helm {helm} --report out.html"
+        "SSL_CERT_FILE=$PWD/authority.pem switchyard deploy {input} --upgrade-dependencies --yes \
+         --helm {helm} --report out.html"
     );
     registry("{colour: canary-colour, tls: off}");
     let installed = user.run(&format!("{deploy} && cat out.html")).await;

@@ -9,7 +9,8 @@ use crate::world::heavy;
 
 /// Returns a chart whose ConfigMap `settings` has these entries.
 fn chart(name: &str, version: &str, data: &str) -> Chart {
-    let text = format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: settings}}\ndata: {data}\n");
+    let text =
+        format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: settings}}\ndata: {data}\n");
     Chart::new(name).version(version).file("templates/settings.yaml", text)
 }
 
@@ -35,9 +36,21 @@ async fn life_of_a_release(tool: Tool) {
     let name = unique("life");
     let east = stand.pair.world.east();
     let group = format!("{}.example", unique("g"));
-    let url = stand.registry.push(&chart(&name, "1.0.0", "{a: one}").widgets_of_the_release(&group)).await.unwrap();
-    stand.registry.push(&chart(&name, "1.1.0", "{a: two}").widgets_of_the_release(&group)).await.unwrap();
-    stand.registry.push(&chart(&name, "1.2.0", "{'no key': x}").widgets_of_the_release(&group)).await.unwrap();
+    let url = stand
+        .registry
+        .push(&chart(&name, "1.0.0", "{a: one}").widgets_of_the_release(&group))
+        .await
+        .unwrap();
+    stand
+        .registry
+        .push(&chart(&name, "1.1.0", "{a: two}").widgets_of_the_release(&group))
+        .await
+        .unwrap();
+    stand
+        .registry
+        .push(&chart(&name, "1.2.0", "{'no key': x}").widgets_of_the_release(&group))
+        .await
+        .unwrap();
     let design = Design::new().needs("m", "a", &namespace, &[]);
     let of = |version| deploy(&design, &["east"], &[("m", &url, version)]);
 
@@ -53,13 +66,22 @@ async fn life_of_a_release(tool: Tool) {
 
     let (reason, message) = failure(&stand.run(upgrading(of("1.2.0"))).await, "a");
     assert_eq!(reason, "CHART_FAILED");
-    assert!(message.contains("was not upgraded") && message.contains("a valid config key"), "{message}");
+    assert!(
+        message.contains("was not upgraded") && message.contains("a valid config key"),
+        "{message}"
+    );
     let (_, message) = failure(&stand.run(of("1.1.0")).await, "a");
-    assert!(message.contains("the last upgrade") && message.contains("a valid config key"), "{message}");
+    assert!(
+        message.contains("the last upgrade") && message.contains("a valid config key"),
+        "{message}"
+    );
     assert_eq!(change(&stand, upgrading(of("1.1.0"))).await, Change::Configured);
 
     assert_eq!(change(&stand, removing(&of("1.1.0"))).await, Change::Removed);
-    assert_eq!((releases(east, &namespace).await, settings(&stand, &namespace).await), (vec![], None));
+    assert_eq!(
+        (releases(east, &namespace).await, settings(&stand, &namespace).await),
+        (vec![], None)
+    );
     assert_eq!(change(&stand, removing(&of("1.1.0"))).await, Change::Absent);
 }
 
@@ -75,7 +97,8 @@ async fn helm_4_installs_upgrades_and_removes_a_chart() {
     life_of_a_release(Tool::Helm).await;
 }
 
-/// Helm 3 writes with patches and Helm 4 with server-side apply, so they own fields under different entries.
+/// Helm 3 writes with patches and Helm 4 with server-side apply, so they own fields under different
+/// entries.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn each_version_changes_and_removes_the_fields_that_the_other_wrote() {
@@ -94,11 +117,14 @@ async fn each_version_changes_and_removes_the_fields_that_the_other_wrote() {
     for stands in [[&three, four], [four, &three]] {
         let namespace = namespace("charts_both").await;
         let design = Design::new().needs("m", "a", &namespace, &[]);
-        let of = |round: usize| upgrading(deploy(&design, &["east"], &[("m", &url, &format!("1.{round}.0"))]));
+        let of = |round: usize| {
+            upgrading(deploy(&design, &["east"], &[("m", &url, &format!("1.{round}.0"))]))
+        };
         for round in 0..4 {
             let wanted = if round == 0 { Change::Created } else { Change::Configured };
             assert_eq!(change(stands[round % 2], of(round)).await, wanted, "round {round}");
-            let data = serde_json::json!({"changes": format!("r{round}"), format!("only-{round}"): "x"});
+            let data =
+                serde_json::json!({"changes": format!("r{round}"), format!("only-{round}"): "x"});
             assert_eq!(settings(four, &namespace).await, Some(data), "round {round}");
         }
         assert_eq!(change(stands[0], of(3)).await, Change::Unchanged);
@@ -117,13 +143,22 @@ async fn helm_3_reports_what_is_in_the_way() {
     let (mut child, _files) = install_by_hand(&stand, &pending, &namespace, &[]).await;
     child.kill().unwrap();
     child.wait().unwrap();
-    stand.run(client::deploy(Design::new().config_map("settings", &namespace, &[]).text(), &["east"])).await;
+    stand
+        .run(client::deploy(
+            Design::new().config_map("settings", &namespace, &[]).text(),
+            &["east"],
+        ))
+        .await;
     let pending = stand.registry.push(&pending).await.unwrap();
     let taken = stand.registry.push(&chart(&unique("taken"), "1.0.0", "{}")).await.unwrap();
-    let models = [("pending", pending.as_str(), ""), ("taken", &taken, ""), ("missing", &taken, "9.0.0")];
-    for (model, wanted) in models.into_iter().zip(["CHART_PENDING", "CHART_CONFLICT", "CHART_UNFETCHABLE"]) {
+    let models =
+        [("pending", pending.as_str(), ""), ("taken", &taken, ""), ("missing", &taken, "9.0.0")];
+    for (model, wanted) in
+        models.into_iter().zip(["CHART_PENDING", "CHART_CONFLICT", "CHART_UNFETCHABLE"])
+    {
         let design = Design::new().needs(model.0, model.0, &namespace, &[]);
-        let (reason, message) = failure(&stand.run(deploy(&design, &["east"], &[model])).await, model.0);
+        let (reason, message) =
+            failure(&stand.run(deploy(&design, &["east"], &[model])).await, model.0);
         assert_eq!(reason, wanted, "{message}");
     }
 }
@@ -134,7 +169,9 @@ async fn helm_that_is_too_old_is_the_reason_and_its_replacement_is_asked_once() 
     let folder = Folder::new("old-helm").unwrap();
     let log = folder.path().join("commands");
     let put = |line: &str| {
-        let new = folder.write("new", &format!("#!/bin/sh\necho $1 >> {}\n{line}\n", log.display())).unwrap();
+        let new = folder
+            .write("new", &format!("#!/bin/sh\necho $1 >> {}\n{line}\n", log.display()))
+            .unwrap();
         std::fs::set_permissions(&new, std::fs::Permissions::from_mode(0o700)).unwrap();
         std::fs::rename(new, folder.path().join("helm")).unwrap();
     };
@@ -142,11 +179,15 @@ async fn helm_that_is_too_old_is_the_reason_and_its_replacement_is_asked_once() 
     let stand = Stand::with_helm(folder.path().join("helm").to_str().unwrap()).await;
     let namespace = namespace("charts_old").await;
     let url = stand.registry.push(&chart(&unique("old"), "1.0.0", "{}")).await.unwrap();
-    let request = deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
+    let request =
+        deploy(&Design::new().needs("m", "a", &namespace, &[]), &["east"], &[("m", &url, "")]);
     for request in [request.clone(), upgrading(request.clone())] {
         let (reason, message) = failure(&stand.run(request).await, "a");
         assert_eq!(reason, "HELM_MISSING");
-        assert!(message.ends_with("/helm is not helm 3.16 or newer: it is version 3.15"), "{message}");
+        assert!(
+            message.ends_with("/helm is not helm 3.16 or newer: it is version 3.15"),
+            "{message}"
+        );
     }
     assert_eq!(std::fs::read_to_string(&log).unwrap(), "version\nversion\n");
 
@@ -163,12 +204,19 @@ async fn helm_4_installs_and_upgrades_a_chart_that_repeats_a_variable() {
     let stand = Stand::with_tool(Tool::Helm).await;
     let namespace = namespace("charts_lax").await;
     let name = unique("lax");
-    let pod = "apiVersion: v1\nkind: PodTemplate\nmetadata: {name: 'lax-{{ .Chart.Version }}'}\ntemplate: \
-               {spec: {containers: [{name: app, image: app, env: [{name: A, value: a}, {name: A, value: b}]}]}}\n";
+    let pod = "apiVersion: v1\nkind: PodTemplate\nmetadata: {name: 'lax-{{ .Chart.Version \
+               }}'}\ntemplate: {spec: {containers: [{name: app, image: app, env: [{name: A, \
+               value: a}, {name: A, value: b}]}]}}\n";
     let design = Design::new().needs("m", "a", &namespace, &[]);
     for (version, expected) in [("1.0.0", Change::Created), ("1.1.0", Change::Configured)] {
-        let url =
-            stand.registry.push(&chart(&name, version, "{a: one}").file("templates/lax.yaml", pod)).await.unwrap();
-        assert_eq!(change(&stand, upgrading(deploy(&design, &["east"], &[("m", &url, version)]))).await, expected);
+        let url = stand
+            .registry
+            .push(&chart(&name, version, "{a: one}").file("templates/lax.yaml", pod))
+            .await
+            .unwrap();
+        assert_eq!(
+            change(&stand, upgrading(deploy(&design, &["east"], &[("m", &url, version)]))).await,
+            expected
+        );
     }
 }

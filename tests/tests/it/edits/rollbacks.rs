@@ -45,7 +45,10 @@ async fn restored_workload_is_waited_for() {
     let outcome = atomic(&id, &[&next, &broken(&next)], LIMIT.as_secs()).run(Verdict::Failed).await;
 
     let result = outcome.result("web").unwrap();
-    assert_eq!((result.outcome(), result.rolled_back[0].readiness()), (Outcome::RolledBack, Readiness::Ready));
+    assert_eq!(
+        (result.outcome(), result.rolled_back[0].readiness()),
+        (Outcome::RolledBack, Readiness::Ready)
+    );
     let live = Api::of(World::shared().await.cluster()).await.get(&web).await.unwrap();
     assert_eq!(live["status"]["observedGeneration"], live["metadata"]["generation"]);
 }
@@ -62,8 +65,14 @@ async fn stateful_set_whose_pod_stays_on_the_bad_revision_is_reported_as_not_rea
     let result = outcome.result("web").unwrap();
     let because = &row(&outcome, "web").because;
     assert_eq!(result.outcome(), Outcome::RolledBack);
-    assert!(matches!(result.rolled_back[0].readiness(), Readiness::Progressing | Readiness::Stalled), "{because}");
-    assert!(because.split_once("after the rollback").is_some_and(|(_, note)| note.contains("delete")), "{because}");
+    assert!(
+        matches!(result.rolled_back[0].readiness(), Readiness::Progressing | Readiness::Stalled),
+        "{because}"
+    );
+    assert!(
+        because.split_once("after the rollback").is_some_and(|(_, note)| note.contains("delete")),
+        "{because}"
+    );
 }
 
 #[tokio::test]
@@ -71,15 +80,26 @@ async fn field_that_only_the_new_version_of_a_kind_has_is_rolled_back_too() {
     let cluster = World::shared().await.cluster();
     let id = cluster.namespace_for("restored-version").await.unwrap();
     let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "elsewhere"});
-    let old = json!({"apiVersion": "autoscaling/v1", "kind": "HorizontalPodAutoscaler",
-        "metadata": {"name": "w", "namespace": id}, "spec": {"scaleTargetRef": target, "maxReplicas": 3}});
+    let old = json!({
+        "apiVersion": "autoscaling/v1",
+        "kind": "HorizontalPodAutoscaler",
+        "metadata": {"name": "w", "namespace": id},
+        "spec": {"scaleTargetRef": target, "maxReplicas": 3},
+    });
     Request::of(&design(&id, &[&old])).run(Verdict::Succeeded).await;
-    let new = with(&with(&old, "apiVersion", "autoscaling/v2"), "spec behavior scaleDown selectPolicy", "Min");
+    let new = with(
+        &with(&old, "apiVersion", "autoscaling/v2"),
+        "spec behavior scaleDown selectPolicy",
+        "Min",
+    );
     let api = Api::of(cluster).await;
     let before = api.get(&new).await.unwrap();
 
     let request = Request::of(&design(&id, &[&new, &broken(&new)]));
-    let outcome = request.options(|options| options.set_on_failure(OnFailure::RollBack)).run(Verdict::Failed).await;
+    let outcome = request
+        .options(|options| options.set_on_failure(OnFailure::RollBack))
+        .run(Verdict::Failed)
+        .await;
 
     assert_eq!(row(&outcome, "w").outcome(), Outcome::RolledBack, "{}", row(&outcome, "w").because);
     assert_eq!(api.get(&new).await.unwrap()["spec"], before["spec"]);
@@ -88,34 +108,56 @@ async fn field_that_only_the_new_version_of_a_kind_has_is_rolled_back_too() {
 #[tokio::test]
 async fn change_that_cannot_be_undone_is_not_called_rolled_back() {
     let id = World::shared().await.cluster().namespace_for("restored-never").await.unwrap();
-    let old = with(&with(&object("ConfigMap", "c", ""), "metadata namespace", id.as_str()), "data a", "1");
+    let old = with(
+        &with(&object("ConfigMap", "c", ""), "metadata namespace", id.as_str()),
+        "data a",
+        "1",
+    );
     Request::of(&design(&id, &[&old])).run(Verdict::Succeeded).await;
     let new = with(&with(&old, "data a", "2"), "immutable", true);
 
     let outcome = atomic(&id, &[&new, &broken(&new)], LIMIT.as_secs()).run(Verdict::Partial).await;
 
     let row = row(&outcome, "c");
-    assert!(row.outcome() == Outcome::Succeeded && row.because.contains("could not be rolled back"), "{row:?}");
+    assert!(
+        row.outcome() == Outcome::Succeeded && row.because.contains("could not be rolled back"),
+        "{row:?}"
+    );
 }
 
 #[tokio::test]
 async fn fields_that_were_taken_over_and_removed_go_back_to_their_manager() {
     let cluster = World::shared().await.cluster();
     let id = cluster.namespace_for("restored-taken").await.unwrap();
-    let ours = with(&with(&object("ConfigMap", "c", ""), "metadata namespace", id.as_str()), "data a", "2");
+    let ours = with(
+        &with(&object("ConfigMap", "c", ""), "metadata namespace", id.as_str()),
+        "data a",
+        "2",
+    );
     let maps = kube::Api::<ConfigMap>::namespaced(cluster.client().await.unwrap(), &id);
     let theirs = with(&ours, "data", json!({"a": "1", "dropped": "1"}));
     let before = maps.patch("c", &PatchParams::apply("helm"), &Patch::Apply(theirs)).await.unwrap();
 
     let request = atomic(&id, &[&ours, &broken(&ours)], LIMIT.as_secs());
-    let outcome =
-        request.options(|options| options.take_over_managers = vec!["helm".into()]).run(Verdict::Failed).await;
+    let outcome = request
+        .options(|options| options.take_over_managers = vec!["helm".into()])
+        .run(Verdict::Failed)
+        .await;
 
     assert_eq!(row(&outcome, "c").outcome(), Outcome::RolledBack, "{}", row(&outcome, "c").because);
     let state = |config_map: ConfigMap| {
-        let owners =
-            config_map.metadata.managed_fields.into_iter().flatten().map(|entry| (entry.manager, entry.fields_v1));
-        (config_map.data, config_map.metadata.labels, config_map.metadata.annotations, owners.collect::<Vec<_>>())
+        let owners = config_map
+            .metadata
+            .managed_fields
+            .into_iter()
+            .flatten()
+            .map(|entry| (entry.manager, entry.fields_v1));
+        (
+            config_map.data,
+            config_map.metadata.labels,
+            config_map.metadata.annotations,
+            owners.collect::<Vec<_>>(),
+        )
     };
     assert_eq!(state(maps.get("c").await.unwrap()), state(before));
 }

@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use crate::dice::Dice;
 
-pub(super) const KINDS: [&str; 5] = ["Deployment", "StatefulSet", "Service", "Job", "HorizontalPodAutoscaler"];
+pub(super) const KINDS: [&str; 5] =
+    ["Deployment", "StatefulSet", "Service", "Job", "HorizontalPodAutoscaler"];
 /// Number of choices for each object.
 const CHOICES: usize = 6;
 
@@ -18,14 +19,21 @@ impl Version {
     }
 
     pub(super) fn edited(&self, dice: &mut Dice) -> Self {
-        Self(self.0.map(|choices| choices.map(|choice| if dice.percent(35) { dice.below(4) } else { choice })))
+        Self(self.0.map(|choices| {
+            choices.map(|choice| if dice.percent(35) { dice.below(4) } else { choice })
+        }))
     }
 
     pub(super) fn objects(&self, namespace: &str) -> Vec<Value> {
         let objects = KINDS.iter().zip(self.0).map(|(kind, choices)| {
             let (api_version, spec) = spec(kind, choices);
             let metadata = json!({"name": kind.to_lowercase(), "namespace": namespace});
-            without_nulls(json!({"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec}))
+            without_nulls(json!({
+                "apiVersion": api_version,
+                "kind": kind,
+                "metadata": metadata,
+                "spec": spec,
+            }))
         });
         objects.collect()
     }
@@ -40,54 +48,92 @@ fn spec(kind: &str, [a, b, c, d, e, f]: [usize; CHOICES]) -> (&'static str, Valu
     let labels = json!({"app": kind.to_lowercase()});
     let x = json!({"name": "X", "value": "1"});
     let y = json!({"name": "Y", "value": "2"});
-    let template = json!({"metadata": {"labels": labels}, "spec": {
-        "serviceAccountName": pick(a, json!(["one", "two"])),
-        "containers": [{
-            "name": "main", "image": format!("app:{}", b % 2), "env": pick(c, json!([[x], [x, y], [y, x]])),
-            "resources": pick(b, json!([{"limits": {"cpu": "0.5"}}, {"requests": {"memory": "1024Mi"}}])),
-            "readinessProbe": pick(d, json!([{"httpGet": {"port": 80}}, {"tcpSocket": {"port": 80}}])),
-        }],
-    }});
-    let workload = json!({"replicas": f % 2, "selector": {"matchLabels": labels}, "template": template});
+    let template = json!({
+        "metadata": {"labels": labels},
+        "spec": {
+            "serviceAccountName": pick(a, json!(["one", "two"])),
+            "containers": [{
+                "name": "main",
+                "image": format!("app:{}", b % 2),
+                "env": pick(c, json!([[x], [x, y], [y, x]])),
+                "resources": pick(
+                    b,
+                    json!([{"limits": {"cpu": "0.5"}}, {"requests": {"memory": "1024Mi"}}]),
+                ),
+                "readinessProbe": pick(
+                    d,
+                    json!([{"httpGet": {"port": 80}}, {"tcpSocket": {"port": 80}}]),
+                ),
+            }],
+        },
+    });
+    let workload =
+        json!({"replicas": f % 2, "selector": {"matchLabels": labels}, "template": template});
     let with = |mut spec: Value, key: &str, value| {
         spec[key] = value;
         spec
     };
     match kind {
         "Deployment" => {
-            let strategies = json!([{"type": "Recreate"}, {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 2}}]);
+            let strategies = json!([
+                {"type": "Recreate"},
+                {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 2}},
+            ]);
             ("apps/v1", with(workload, "strategy", pick(e, strategies)))
         }
         "StatefulSet" => {
-            let strategies =
-                json!([{"type": "OnDelete"}, {"type": "RollingUpdate", "rollingUpdate": {"partition": 1}}]);
-            ("apps/v1", with(with(workload, "serviceName", "service".into()), "updateStrategy", pick(e, strategies)))
+            let strategies = json!([
+                {"type": "OnDelete"},
+                {"type": "RollingUpdate", "rollingUpdate": {"partition": 1}},
+            ]);
+            (
+                "apps/v1",
+                with(
+                    with(workload, "serviceName", "service".into()),
+                    "updateStrategy",
+                    pick(e, strategies),
+                ),
+            )
         }
-        "Service" if a == 0 && f == 0 => ("v1", json!({"type": "ExternalName", "externalName": "db.example"})),
+        "Service" if a == 0 && f == 0 => {
+            ("v1", json!({"type": "ExternalName", "externalName": "db.example"}))
+        }
         "Service" => {
-            let ports: Vec<_> =
-                (b / 2..=c.max(1)).map(|ix| json!({"name": format!("p{ix}"), "port": 80 + ix})).collect();
+            let ports: Vec<_> = (b / 2..=c.max(1))
+                .map(|ix| json!({"name": format!("p{ix}"), "port": 80 + ix}))
+                .collect();
             let spec = json!({
-                "type": pick(a, json!(["ClusterIP", "NodePort", "LoadBalancer"])), "ports": ports,
-                "sessionAffinity": pick(d, json!(["ClientIP", "None"])), "selector": pick(e, json!([{"a": "1"}, {"b": "2"}])),
+                "type": pick(a, json!(["ClusterIP", "NodePort", "LoadBalancer"])),
+                "ports": ports,
+                "sessionAffinity": pick(d, json!(["ClientIP", "None"])),
+                "selector": pick(e, json!([{"a": "1"}, {"b": "2"}])),
             });
             ("v1", spec)
         }
         "Job" => {
-            let containers = json!([{"name": "main", "image": format!("job:{}", usize::from(a == 0))}]);
+            let containers =
+                json!([{"name": "main", "image": format!("job:{}", usize::from(a == 0))}]);
             let spec = json!({
-                "template": {"spec": {"restartPolicy": "Never", "containers": containers}}, "completions": 3,
-                "parallelism": pick(b, json!([0, 2])), "activeDeadlineSeconds": pick(c, json!([90_000, 99_000])),
+                "template": {"spec": {"restartPolicy": "Never", "containers": containers}},
+                "completions": 3,
+                "parallelism": pick(b, json!([0, 2])),
+                "activeDeadlineSeconds": pick(c, json!([90_000, 99_000])),
             });
             ("batch/v1", spec)
         }
         _ => {
             let target = json!({"type": "Utilization", "averageUtilization": 50});
-            let metric = |name| json!({"type": "Resource", "resource": {"name": name, "target": target}});
+            let metric =
+                |name| json!({"type": "Resource", "resource": {"name": name, "target": target}});
             // It scales nothing, so that the replicas of the workloads stay the design's.
             let spec = json!({
-                "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "elsewhere"},
-                "minReplicas": pick(a, json!([2, 3])), "maxReplicas": 5 + b,
+                "scaleTargetRef": {
+                    "apiVersion": "apps/v1",
+                    "kind": "Deployment",
+                    "name": "elsewhere",
+                },
+                "minReplicas": pick(a, json!([2, 3])),
+                "maxReplicas": 5 + b,
                 "metrics": pick(c, json!([[metric("cpu")], [metric("memory"), metric("cpu")]])),
                 "behavior": pick(d, json!([{"scaleDown": {"stabilizationWindowSeconds": 60}}])),
             });
@@ -98,9 +144,11 @@ fn spec(kind: &str, [a, b, c, d, e, f]: [usize; CHOICES]) -> (&'static str, Valu
 
 fn without_nulls(value: Value) -> Value {
     match value {
-        Value::Object(map) => {
-            map.into_iter().filter(|entry| !entry.1.is_null()).map(|(key, field)| (key, without_nulls(field))).collect()
-        }
+        Value::Object(map) => map
+            .into_iter()
+            .filter(|entry| !entry.1.is_null())
+            .map(|(key, field)| (key, without_nulls(field)))
+            .collect(),
         Value::Array(items) => items.into_iter().map(without_nulls).collect(),
         value => value,
     }

@@ -33,7 +33,8 @@ fn resource_version(object: &Value) -> &str {
     object["metadata"]["resourceVersion"].as_str().unwrap()
 }
 
-/// Cases 32 and 52, D13: a field of another manager is a conflict that names both, unless it is to be taken over.
+/// Cases 32 and 52, D13: a field of another manager is a conflict that names both, unless it is to
+/// be taken over.
 #[tokio::test]
 async fn a_field_of_another_manager_is_not_taken_without_being_asked() {
     let stage = Stage::set("conflict").await;
@@ -45,9 +46,17 @@ async fn a_field_of_another_manager_is_not_taken_without_being_asked() {
     let with = design.apply("web", &[], &deployment(&stage, "web", &json!({"replicas": 1})));
 
     let refused = stage.run(&with).await;
-    assert_failed(&refused, "web", "CONFLICT", &["autoscaler", ".spec.replicas", "force_conflicts"]);
+    assert_failed(
+        &refused,
+        "web",
+        "CONFLICT",
+        &["autoscaler", ".spec.replicas", "force_conflicts"],
+    );
     let cause = &failure(&refused, "web", "east").causes[0];
-    assert_eq!((cause.field.as_str(), cause.reason.as_str()), (".spec.replicas", "FieldManagerConflict"));
+    assert_eq!(
+        (cause.field.as_str(), cause.reason.as_str()),
+        (".spec.replicas", "FieldManagerConflict")
+    );
     assert_eq!(refused.target("web", "east").unwrap().attempts, 1);
 
     assert_applied(&stage.run(&without).await, "web", Change::Unchanged);
@@ -58,17 +67,21 @@ async fn a_field_of_another_manager_is_not_taken_without_being_asked() {
     assert_eq!(stage.object("apps/v1/deployments", "web").await.unwrap()["spec"]["replicas"], 1);
 }
 
-/// Case 291: only the cluster knows that the kind has no namespaces, so two components are one object.
+/// Case 291: only the cluster knows that the kind has no namespaces, so two components are one
+/// object.
 #[tokio::test]
 async fn two_components_that_met_one_object_are_reported() {
     let stage = Stage::set("met").await;
     let role = |namespace: &str| {
         json!({
-            "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole",
-            "metadata": {"name": format!("{}-met", stage.namespace), "namespace": namespace}, "rules": [],
+            "apiVersion": "rbac.authorization.k8s.io/v1",
+            "kind": "ClusterRole",
+            "metadata": {"name": format!("{}-met", stage.namespace), "namespace": namespace},
+            "rules": [],
         })
     };
-    let draft = Draft::on(&["east"]).apply("one", &[], &role("a")).apply("two", &["one"], &role("b"));
+    let draft =
+        Draft::on(&["east"]).apply("one", &[], &role("a")).apply("two", &["one"], &role("b"));
     let outcome = stage.run(&draft).await;
     let warned = |step: &str| {
         let warnings = &outcome.target(step, "east").unwrap().warnings;
@@ -77,7 +90,8 @@ async fn two_components_that_met_one_object_are_reported() {
     assert!(!warned("one") && warned("two"), "{:#?}", outcome.results);
 }
 
-/// Case 33, S18: deploying again never conflicts with the first deployment, and without changes nothing is written.
+/// Case 33, S18: deploying again never conflicts with the first deployment, and without changes
+/// nothing is written.
 #[tokio::test]
 async fn deploying_again_leaves_one_entry_and_writes_only_what_changed() {
     let stage = Stage::set("again").await;
@@ -92,13 +106,23 @@ async fn deploying_again_leaves_one_entry_and_writes_only_what_changed() {
         (resource_version(&object).to_owned(), managed)
     };
 
-    assert_applied(&stage.run(&design.clone().apply("map", &[], &first)).await, "map", Change::Created);
+    assert_applied(
+        &stage.run(&design.clone().apply("map", &[], &first)).await,
+        "map",
+        Change::Created,
+    );
     let changed = stage.run(&design.clone().apply("map", &[], &second)).await;
     assert_applied(&changed, "map", Change::Configured);
     let (version, managed) = entries().await;
     assert_eq!(managed.len(), 1, "{managed:?}");
-    assert_eq!((&managed[0]["manager"], &managed[0]["operation"]), (&json!(manager), &json!("Apply")));
-    assert_eq!(changed.target("map", "east").unwrap().object.as_ref().unwrap().resource_version, version);
+    assert_eq!(
+        (&managed[0]["manager"], &managed[0]["operation"]),
+        (&json!(manager), &json!("Apply"))
+    );
+    assert_eq!(
+        changed.target("map", "east").unwrap().object.as_ref().unwrap().resource_version,
+        version
+    );
 
     assert_applied(&stage.run(&design.apply("map", &[], &second)).await, "map", Change::Unchanged);
     assert_eq!(entries().await.0, version);
@@ -111,13 +135,21 @@ async fn a_list_whose_keys_repeat_is_refused_with_its_path() {
     let stage = Stage::set("list-keys").await;
     let pod = |name: &str, ports: Value| {
         json!({
-            "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": stage.namespace},
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {"name": name, "namespace": stage.namespace},
             "spec": {"containers": [{"name": "main", "image": "nginx", "ports": ports}]},
         })
     };
-    let twice = json!([{"containerPort": 93, "hostPort": 1093}, {"containerPort": 93, "hostPort": 2093}]);
-    let both = json!([{"containerPort": 53, "protocol": "TCP"}, {"containerPort": 53, "protocol": "UDP"}]);
-    let draft = Draft::on(&["east"]).apply("twice", &[], &pod("twice", twice)).apply("both", &[], &pod("both", both));
+    let twice =
+        json!([{"containerPort": 93, "hostPort": 1093}, {"containerPort": 93, "hostPort": 2093}]);
+    let both =
+        json!([{"containerPort": 53, "protocol": "TCP"}, {"containerPort": 53, "protocol": "UDP"}]);
+    let draft = Draft::on(&["east"]).apply("twice", &[], &pod("twice", twice)).apply(
+        "both",
+        &[],
+        &pod("both", both),
+    );
 
     let outcome = stage.run(&draft).await;
 
@@ -126,7 +158,8 @@ async fn a_list_whose_keys_repeat_is_refused_with_its_path() {
     assert_eq!(stage.east.count(Seen::is_write), 2);
 }
 
-/// Case 37: the user's fields are sent unchanged; a field that is left out the second time is removed.
+/// Case 37: the user's fields are sent unchanged; a field that is left out the second time is
+/// removed.
 #[tokio::test]
 async fn objects_are_sent_as_they_are_and_what_is_dropped_goes() {
     let stage = Stage::set("as-written").await;
@@ -134,7 +167,13 @@ async fn objects_are_sent_as_they_are_and_what_is_dropped_goes() {
         json!({
             "spec": {
                 "volumes": [{"name": "scratch", "emptyDir": {}}],
-                "containers": [{"name": "main", "image": "nginx", "env": [], "args": args, "resources": {}}],
+                "containers": [{
+                    "name": "main",
+                    "image": "nginx",
+                    "env": [],
+                    "args": args,
+                    "resources": {},
+                }],
             },
         })
     };
@@ -147,12 +186,15 @@ async fn objects_are_sent_as_they_are_and_what_is_dropped_goes() {
     let mut without = with.clone();
     without["spec"]["template"]["spec"]["containers"][0].as_object_mut().unwrap().remove("args");
     let empty = json!({
-        "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "empty", "namespace": stage.namespace},
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "empty", "namespace": stage.namespace},
         "data": {"k": ""},
     });
     let design = Draft::on(&["east"]);
 
-    let first = stage.run(&design.clone().apply("web", &[], &with).apply("empty", &[], &empty)).await;
+    let first =
+        stage.run(&design.clone().apply("web", &[], &with).apply("empty", &[], &empty)).await;
     assert_eq!(first.summary.counts["succeeded"], 2, "{:?}", first.summary.rows);
     let sent = stage.east.seen().into_iter().find(|seen| seen.is_apply_of("/web")).unwrap();
     // Except for the annotation with the applied manifest (L4).
@@ -162,14 +204,19 @@ async fn objects_are_sent_as_they_are_and_what_is_dropped_goes() {
     assert_eq!(format!("{head}{tail}"), with.to_string());
     assert_eq!(stage.object("v1/configmaps", "empty").await.unwrap()["data"], json!({"k": ""}));
 
-    assert_applied(&stage.run(&design.apply("web", &[], &without)).await, "web", Change::Configured);
+    assert_applied(
+        &stage.run(&design.apply("web", &[], &without)).await,
+        "web",
+        Change::Configured,
+    );
     let live = stage.object("apps/v1/deployments", "web").await.unwrap();
     let live = &live["spec"]["template"]["spec"];
     assert_eq!(live["containers"][0]["args"], Value::Null);
     assert_eq!(live["volumes"][0]["emptyDir"], json!({}));
 }
 
-/// Case 38: a default that forbids a change is removed. The same field in the design is refused, with the API server's message.
+/// Case 38: a default that forbids a change is removed. The same field in the design is refused,
+/// with the API server's message.
 #[tokio::test]
 async fn a_default_does_not_block_a_change_and_a_declared_field_does() {
     let stage = Stage::set("default-blocks").await;
@@ -177,12 +224,20 @@ async fn a_default_does_not_block_a_change_and_a_declared_field_does() {
     let with = |spec: Value| design.clone().apply("web", &[], &deployment(&stage, "web", &spec));
     assert_applied(&stage.run(&with(json!({}))).await, "web", Change::Created);
 
-    let refused = stage.run(&with(json!({"strategy": {"type": "Recreate", "rollingUpdate": {"maxSurge": 1}}}))).await;
+    let refused = stage
+        .run(&with(json!({"strategy": {"type": "Recreate", "rollingUpdate": {"maxSurge": 1}}})))
+        .await;
     assert_failed(&refused, "web", "INVALID", &["spec.strategy.rollingUpdate", "Forbidden"]);
     assert_eq!(failure(&refused, "web", "east").causes[0].field, "spec.strategy.rollingUpdate");
 
-    for strategy in [json!({"type": "Recreate"}), json!({"type": "Recreate", "rollingUpdate": null})] {
-        assert_applied(&stage.run(&with(json!({"strategy": strategy}))).await, "web", Change::Configured);
+    for strategy in
+        [json!({"type": "Recreate"}), json!({"type": "Recreate", "rollingUpdate": null})]
+    {
+        assert_applied(
+            &stage.run(&with(json!({"strategy": strategy}))).await,
+            "web",
+            Change::Configured,
+        );
         assert_applied(&stage.run(&with(json!({}))).await, "web", Change::Configured);
     }
 }
@@ -193,20 +248,34 @@ async fn a_change_to_an_immutable_field_fails_and_deletes_nothing() {
     let stage = Stage::set("immutable").await;
     let job = |image: &str| {
         json!({
-            "apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "job", "namespace": stage.namespace},
-            "spec": {"template": {"spec": {
-                "restartPolicy": "Never", "containers": [{"name": "main", "image": image}],
-            }}},
+            "apiVersion": "batch/v1",
+            "kind": "Job",
+            "metadata": {"name": "job", "namespace": stage.namespace},
+            "spec": {
+                "template": {
+                    "spec": {
+                        "restartPolicy": "Never",
+                        "containers": [{"name": "main", "image": image}],
+                    },
+                },
+            },
         })
     };
     let design = Draft::on(&["east"]);
-    assert_applied(&stage.run(&design.clone().apply("job", &[], &job("one"))).await, "job", Change::Created);
+    assert_applied(
+        &stage.run(&design.clone().apply("job", &[], &job("one"))).await,
+        "job",
+        Change::Created,
+    );
 
-    let changed = design.apply("job", &[], &job("two")).apply("after", &["job"], &stage.config_map("after"));
+    let changed =
+        design.apply("job", &[], &job("two")).apply("after", &["job"], &stage.config_map("after"));
     let outcome = stage.run(&changed).await;
 
     assert_failed(&outcome, "job", "IMMUTABLE", &["spec.template", "immutable"]);
-    assert!(failure(&outcome, "job", "east").causes.iter().any(|cause| cause.field == "spec.template"));
+    assert!(
+        failure(&outcome, "job", "east").causes.iter().any(|cause| cause.field == "spec.template")
+    );
     assert_eq!(outcome.outcomes()["after"], Outcome::Withheld);
     assert_eq!(stage.east.count(|seen| seen.method == http::Method::DELETE), 0);
     let live = stage.object("batch/v1/jobs", "job").await.unwrap();
@@ -232,7 +301,8 @@ async fn a_missing_namespace_is_named_and_not_created() {
 async fn a_missing_namespace_is_created_exactly_once_when_that_is_wanted() {
     let stage = Stage::set("ns-created").await;
     let new = format!("{}-new", stage.namespace);
-    let mut draft = Draft::on(&["east", "west"]).options(|options| options.create_namespaces = true);
+    let mut draft =
+        Draft::on(&["east", "west"]).options(|options| options.create_namespaces = true);
     for number in 0..20 {
         let name = format!("map-{number}");
         draft = draft.apply(&name, &[], &config_map(&new, &name));
@@ -242,29 +312,49 @@ async fn a_missing_namespace_is_created_exactly_once_when_that_is_wanted() {
 
     assert_eq!(outcome.summary.counts["succeeded"], 20, "{:?}", outcome.summary.rows);
     for proxy in [&stage.east, &stage.west] {
-        assert_eq!(proxy.count(|seen| seen.is_write() && seen.path == format!("/api/v1/namespaces/{new}")), 1);
+        assert_eq!(
+            proxy.count(|seen| seen.is_write() && seen.path == format!("/api/v1/namespaces/{new}")),
+            1
+        );
     }
-    assert!(stage.read(stage.world.west(), &format!("/api/v1/namespaces/{new}/configmaps/map-19")).await.is_some());
+    assert!(
+        stage
+            .read(stage.world.west(), &format!("/api/v1/namespaces/{new}/configmaps/map-19"))
+            .await
+            .is_some()
+    );
 }
 
 fn namespace(name: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
 }
 
-/// Case 42: a write that is refused because its namespace is being deleted is repeated when the namespace exists again.
+/// Case 42: a write that is refused because its namespace is being deleted is repeated when the
+/// namespace exists again.
 #[tokio::test]
 async fn a_namespace_that_is_being_terminated_is_waited_for() {
     let stage = Stage::set("ns-terminating").await;
     let terminating = Canned::refusal(
         403,
         "Forbidden",
-        "configmaps \"map\" is forbidden: unable to create new content in namespace x because it is being terminated",
-        json!({"name": "map", "kind": "configmaps", "causes": [
-            {"reason": "NamespaceTerminating", "message": "namespace x is being terminated", "field": "metadata.namespace"},
-        ]}),
+        "configmaps \"map\" is forbidden: unable to create new content in namespace x because it \
+         is being terminated",
+        json!({
+            "name": "map",
+            "kind": "configmaps",
+            "causes": [{
+                "reason": "NamespaceTerminating",
+                "message": "namespace x is being terminated",
+                "field": "metadata.namespace",
+            }],
+        }),
     );
-    let gone =
-        Canned::refusal(404, "NotFound", "namespaces \"x\" not found", json!({"name": "x", "kind": "namespaces"}));
+    let gone = Canned::refusal(
+        404,
+        "NotFound",
+        "namespaces \"x\" not found",
+        json!({"name": "x", "kind": "namespaces"}),
+    );
     stage.east.add(Rule::patch("/map", Fault::Respond(terminating)).times(5));
     stage.east.add(Rule::patch("/map", Fault::Respond(gone)).times(2));
     let draft = Draft::on(&["east"]).apply("namespace", &[], &namespace(&stage.namespace)).apply(
@@ -278,8 +368,8 @@ async fn a_namespace_that_is_being_terminated_is_waited_for() {
     assert_applied(&outcome, "map", Change::Created);
 }
 
-/// Case 42: a namespace that stays in deletion is a failure with that reason. Dependents are withheld, and other components
-/// report the cause.
+/// Case 42: a namespace that stays in deletion is a failure with that reason. Dependents are
+/// withheld, and other components report the cause.
 #[tokio::test]
 async fn a_namespace_that_stays_terminating_fails_what_needs_it() {
     let stage = Stage::set("ns-stuck").await;
@@ -306,7 +396,8 @@ async fn a_namespace_that_stays_terminating_fails_what_needs_it() {
 #[tokio::test]
 async fn missing_rights_are_not_tried_again() {
     let stage = Stage::set("no-rights").await;
-    let forbidden = Canned::refusal(403, "Forbidden", "configmaps \"map\" is forbidden: no", Value::Null);
+    let forbidden =
+        Canned::refusal(403, "Forbidden", "configmaps \"map\" is forbidden: no", Value::Null);
     stage.east.add(Rule::patch("/map", Fault::Respond(forbidden)));
     let draft = Draft::on(&["east"]).apply("map", &[], &stage.config_map("map"));
 
@@ -316,7 +407,8 @@ async fn missing_rights_are_not_tried_again() {
     assert_eq!(stage.east.count(Seen::is_write), 1);
 }
 
-/// Case 44: each of the four size limits is reported in a sentence, and objects below them are applied.
+/// Case 44: each of the four size limits is reported in a sentence, and objects below them are
+/// applied.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_is_too_large_is_reported_and_what_is_not_is_applied() {
@@ -350,7 +442,8 @@ async fn what_is_too_large_is_reported_and_what_is_not_is_applied() {
     assert_applied(&outcome, "definition", Change::Created);
     assert_applied(&outcome, "fits", Change::Created);
     assert_failed(&outcome, "object", "INVALID", &["422", "1048576 bytes"]);
-    for (name, reason) in [("object", "INVALID"), ("database", "INVALID"), ("request", "TOO_LARGE")] {
+    for (name, reason) in [("object", "INVALID"), ("database", "INVALID"), ("request", "TOO_LARGE")]
+    {
         assert_eq!(outcome.outcomes()[name], Outcome::Failed);
         let failure = failure(&outcome, name, "east");
         assert!(failure.reason == reason && !failure.retryable, "{name}: {failure:?}");
@@ -364,25 +457,38 @@ async fn what_is_too_large_is_reported_and_what_is_not_is_applied() {
 
 /// Returns the names of an object's annotations.
 fn annotations(object: &Value) -> Vec<&String> {
-    object["metadata"]["annotations"].as_object().map_or_else(Vec::new, |annotations| annotations.keys().collect())
+    object["metadata"]["annotations"]
+        .as_object()
+        .map_or_else(Vec::new, |annotations| annotations.keys().collect())
 }
 
-/// Case 45: a key that is dropped from a Secret is removed (the planner has turned `stringData` into `data`).
+/// Case 45: a key that is dropped from a Secret is removed (the planner has turned `stringData`
+/// into `data`).
 #[tokio::test]
 async fn a_key_that_is_dropped_from_a_secret_goes() {
     let stage = Stage::set("secret-keys").await;
     let secret = |data: Value| {
         json!({
-            "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "secret", "namespace": stage.namespace},
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "metadata": {"name": "secret", "namespace": stage.namespace},
             "data": data,
         })
     };
     let design = Draft::on(&["east"]);
 
     let both = secret(json!({"a": "YQ==", "b": "Yg=="}));
-    assert_applied(&stage.run(&design.clone().apply("secret", &[], &both)).await, "secret", Change::Created);
+    assert_applied(
+        &stage.run(&design.clone().apply("secret", &[], &both)).await,
+        "secret",
+        Change::Created,
+    );
     let one = secret(json!({"a": "YQ=="}));
-    assert_applied(&stage.run(&design.apply("secret", &[], &one)).await, "secret", Change::Configured);
+    assert_applied(
+        &stage.run(&design.apply("secret", &[], &one)).await,
+        "secret",
+        Change::Configured,
+    );
 
     let live = stage.object("v1/secrets", "secret").await.unwrap();
     assert_eq!(live["data"], json!({"a": "YQ=="}));
@@ -398,7 +504,11 @@ async fn an_object_that_is_on_its_way_out_is_no_success() {
     kept["metadata"]["finalizers"] = json!(["example.com/kept"]);
     stage.create(stage.world.east(), &stage.path("v1/configmaps", ""), &kept).await;
     stage.delete(stage.world.east(), &stage.path("v1/configmaps", "kept")).await;
-    let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply("kept", &[], &stage.config_map("kept"));
+    let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply(
+        "kept",
+        &[],
+        &stage.config_map("kept"),
+    );
 
     let outcome = stage.run(&draft).await;
 
@@ -411,26 +521,33 @@ async fn fields_that_kubectl_apply_left_behind_are_named() {
     let stage = Stage::set("left-by-kubectl").await;
     let mut before = stage.config_map("map");
     before["data"]["old"] = json!("x");
-    let path =
-        format!("{}?fieldManager=kubectl-client-side-apply", stage.path("v1/configmaps", "").trim_end_matches('/'));
+    let path = format!(
+        "{}?fieldManager=kubectl-client-side-apply",
+        stage.path("v1/configmaps", "").trim_end_matches('/')
+    );
     stage.create(stage.world.east(), &path, &before).await;
-    let outcome = stage.run(&Draft::on(&["east"]).apply("map", &[], &stage.config_map("map"))).await;
+    let outcome =
+        stage.run(&Draft::on(&["east"]).apply("map", &[], &stage.config_map("map"))).await;
     assert_applied(&outcome, "map", Change::Configured);
     let warnings = &outcome.target("map", "east").unwrap().warnings;
-    let named = |warning: &String| warning.contains("kubectl-client-side-apply") && warning.contains("data.old");
+    let named = |warning: &String| {
+        warning.contains("kubectl-client-side-apply") && warning.contains("data.old")
+    };
     assert!(warnings.iter().any(named), "{warnings:?}");
 }
 
-/// Case 295: with `force_conflicts`, the fields from client-side kubectl are taken over. Those that the design lacks are removed,
-/// and fields of other managers stay.
+/// Case 295: with `force_conflicts`, the fields from client-side kubectl are taken over. Those that
+/// the design lacks are removed, and fields of other managers stay.
 #[tokio::test]
 async fn fields_that_kubectl_apply_left_behind_go_when_conflicts_are_forced() {
     let stage = Stage::set("taken-from-kubectl").await;
     let mut before = stage.config_map("map");
     before["data"]["old"] = json!("x");
-    before["metadata"]["annotations"] = json!({"kubectl.kubernetes.io/last-applied-configuration": before.to_string()});
-    let path =
-        |manager: &str| format!("{}?fieldManager={manager}", stage.path("v1/configmaps", "").trim_end_matches('/'));
+    before["metadata"]["annotations"] =
+        json!({"kubectl.kubernetes.io/last-applied-configuration": before.to_string()});
+    let path = |manager: &str| {
+        format!("{}?fieldManager={manager}", stage.path("v1/configmaps", "").trim_end_matches('/'))
+    };
     stage.create(stage.world.east(), &path("kubectl-client-side-apply"), &before).await;
     let mut of_another = stage.config_map("map");
     of_another["data"] = json!({"another": "y"});
@@ -444,7 +561,9 @@ async fn fields_that_kubectl_apply_left_behind_go_when_conflicts_are_forced() {
     let asked = stage.run(&draft.clone().dry_run()).await;
     let warnings = &asked.target("map", "east").unwrap().warnings;
     assert!(
-        warnings.iter().any(|warning| warning.contains("would be taken over and removed: data.old")),
+        warnings
+            .iter()
+            .any(|warning| warning.contains("would be taken over and removed: data.old")),
         "{warnings:?}"
     );
 
@@ -452,14 +571,25 @@ async fn fields_that_kubectl_apply_left_behind_go_when_conflicts_are_forced() {
 
     assert_applied(&outcome, "map", Change::Configured);
     let warnings = &outcome.target("map", "east").unwrap().warnings;
-    assert!(warnings.iter().any(|warning| warning.contains("taken over and removed: data.old")), "{warnings:?}");
+    assert!(
+        warnings.iter().any(|warning| warning.contains("taken over and removed: data.old")),
+        "{warnings:?}"
+    );
     let object = stage.object("v1/configmaps", "map").await.unwrap();
     assert_eq!(object["data"], json!({"key": "value", "another": "y"}));
-    assert_eq!(object["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"], Value::Null);
-    let managers: Vec<_> =
-        object["metadata"]["managedFields"].as_array().unwrap().iter().map(|entry| &entry["manager"]).collect();
+    assert_eq!(
+        object["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"],
+        Value::Null
+    );
+    let managers: Vec<_> = object["metadata"]["managedFields"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|entry| &entry["manager"])
+        .collect();
     assert!(
-        managers.len() == 2 && managers.iter().all(|manager| *manager != "kubectl-client-side-apply"),
+        managers.len() == 2
+            && managers.iter().all(|manager| *manager != "kubectl-client-side-apply"),
         "{managers:?}"
     );
     let again = stage.run(&draft).await;
@@ -497,10 +627,14 @@ async fn an_object_that_a_controller_wrote_meanwhile_is_unchanged() {
 #[tokio::test]
 async fn values_of_which_no_object_can_be_made_are_refused_at_once() {
     let stage = Stage::set("values").await;
-    let containers = json!([{"name": "main", "image": "nginx", "resources": {"limits": {"memory": "1Gb"}}}]);
-    let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": containers}});
+    let containers =
+        json!([{"name": "main", "image": "nginx", "resources": {"limits": {"memory": "1Gb"}}}]);
+    let template =
+        json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": containers}});
     let secret = json!({
-        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "login", "namespace": stage.namespace},
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": "login", "namespace": stage.namespace},
         "data": {"password": "not base64!"},
     });
     let draft = Draft::on(&["east"])

@@ -1,8 +1,11 @@
-//! Group 8: clusters that are missing, go away, are slow, are the wrong ones, or refuse the credentials.
+//! Group 8: clusters that are missing, go away, are slow, are the wrong ones, or refuse the
+//! credentials.
 
 use std::collections::BTreeMap;
 
-use switchyard_proto::v1::{Change, ClusterAccess, Outcome, Verdict, execute_response::Event, target_result};
+use switchyard_proto::v1::{
+    Change, ClusterAccess, Outcome, Verdict, execute_response::Event, target_result,
+};
 use switchyard_service::status::{Reason, reason_of};
 use switchyard_tests::{
     client,
@@ -35,19 +38,26 @@ fn many(stage: &Stage, clusters: &[&str], number: usize) -> Draft {
 fn outcomes_on(outcome: &client::Outcome, cluster: &str) -> BTreeMap<i32, usize> {
     let mut counts = BTreeMap::new();
     for target in outcome.results.iter().flat_map(|result| &result.targets) {
-        if target.target == Some(switchyard_proto::v1::target_result::Target::Cluster(cluster.to_owned())) {
+        if target.target
+            == Some(switchyard_proto::v1::target_result::Target::Cluster(cluster.to_owned()))
+        {
             *counts.entry(target.outcome).or_default() += 1;
         }
     }
     counts
 }
 
-/// Case 86, S14: a step that failed on one cluster has failed, and the result shows the clusters on which it was applied.
+/// Case 86, S14: a step that failed on one cluster has failed, and the result shows the clusters on
+/// which it was applied.
 #[tokio::test]
 async fn failed_on_one_cluster_is_failed_and_says_where() {
     let stage = Stage::set("one-denies").await;
-    let denied =
-        Canned::refusal(403, "Forbidden", "configmaps \"first\" is forbidden: not here", serde_json::Value::Null);
+    let denied = Canned::refusal(
+        403,
+        "Forbidden",
+        "configmaps \"first\" is forbidden: not here",
+        serde_json::Value::Null,
+    );
     stage.west.add(Rule::patch("/first", Fault::Respond(denied)));
     let draft = Draft::on(&["east", "west"])
         .apply("first", &[], &stage.config_map("first"))
@@ -65,7 +75,10 @@ async fn failed_on_one_cluster_is_failed_and_says_where() {
         assert_eq!(stage.east.applies(name) + stage.west.applies(name), 0);
     }
     let withheld = outcome.result("third").unwrap().withheld.clone().unwrap();
-    assert_eq!((withheld.component.as_str(), withheld.root_component.as_str()), ("second", "first"));
+    assert_eq!(
+        (withheld.component.as_str(), withheld.root_component.as_str()),
+        ("second", "first")
+    );
     assert_eq!(outcome.outcomes()["other"], Outcome::Succeeded);
     assert_eq!(outcome.verdict(), Verdict::Partial);
     // Case 272.
@@ -87,7 +100,8 @@ async fn one_api_server_under_two_names_is_refused() {
     assert_eq!(stage.east.count(Seen::is_write), 0);
 }
 
-/// Cases 88 and 94, S17: all unusable clusters are named in one error, each with its own reason, and none is touched.
+/// Cases 88 and 94, S17: all unusable clusters are named in one error, each with its own reason,
+/// and none is touched.
 #[tokio::test]
 async fn all_unusable_clusters_are_named_in_one_error_and_none_is_touched() {
     let stage = Stage::set("all-bad").await;
@@ -110,7 +124,11 @@ async fn all_unusable_clusters_are_named_in_one_error_and_none_is_touched() {
     let bad = [
         ("authority", west.kubeconfig_wrong_authority().unwrap().to_string(), "certificate"),
         ("token", west.kubeconfig_wrong_token().to_string(), "does not accept the credentials"),
-        ("nobody", west.kubeconfig(Credential::Nothing).to_string(), "does not accept the credentials"),
+        (
+            "nobody",
+            west.kubeconfig(Credential::Nothing).to_string(),
+            "does not accept the credentials",
+        ),
         ("gone", gone.kubeconfig().to_string(), "refused"),
         ("web-page", web_page.kubeconfig().to_string(), "not a kubernetes api server"),
         ("slammed", slammed.kubeconfig().to_string(), "cannot be reached"),
@@ -119,7 +137,8 @@ async fn all_unusable_clusters_are_named_in_one_error_and_none_is_touched() {
     let mut names: Vec<_> = bad.iter().map(|(name, ..)| *name).collect();
     names.push("east");
     let draft = Draft::on(&names).apply("map", &[], &stage.config_map("map"));
-    let mut access: Vec<_> = bad.iter().map(|(name, text, _)| client::kubeconfig(name, text.clone())).collect();
+    let mut access: Vec<_> =
+        bad.iter().map(|(name, text, _)| client::kubeconfig(name, text.clone())).collect();
     access.push(client::kubeconfig("east", stage.east.kubeconfig().to_string()));
 
     let status = stage.try_run(&draft, access).await.unwrap_err();
@@ -139,7 +158,10 @@ async fn all_unusable_clusters_are_named_in_one_error_and_none_is_touched() {
 async fn clusters_that_say_nothing_are_waited_for_together() {
     let stage = Stage::set("mute").await;
     stage.west.mute();
-    let others = [Proxy::before(stage.world.west()).await.unwrap(), Proxy::before(stage.world.west()).await.unwrap()];
+    let others = [
+        Proxy::before(stage.world.west()).await.unwrap(),
+        Proxy::before(stage.world.west()).await.unwrap(),
+    ];
     others.iter().for_each(Proxy::mute);
     let draft = Draft::on(&["east", "west", "b", "c"]).apply("map", &[], &stage.config_map("map"));
     let mut access = stage.access();
@@ -162,7 +184,8 @@ async fn clusters_that_say_nothing_are_waited_for_together() {
     assert_eq!(stage.east.count(Seen::is_write), 0);
 }
 
-/// Case 94: kubeconfigs that kubectl accepts are accepted: with a server name for TLS, and with wrapped authority data.
+/// Case 94: kubeconfigs that kubectl accepts are accepted: with a server name for TLS, and with
+/// wrapped authority data.
 #[tokio::test]
 async fn a_server_name_and_wrapped_authority_data_are_honoured() {
     let stage = Stage::set("tls-details").await;
@@ -172,9 +195,16 @@ async fn a_server_name_and_wrapped_authority_data_are_honoured() {
         .map(|line| match line.split_once("certificate-authority-data: ") {
             None => format!("{line}\n"),
             Some((_, data)) => {
-                let lines: Vec<_> = data.as_bytes().chunks(64).map(|part| std::str::from_utf8(part).unwrap()).collect();
+                let lines: Vec<_> = data
+                    .as_bytes()
+                    .chunks(64)
+                    .map(|part| std::str::from_utf8(part).unwrap())
+                    .collect();
                 let lines = lines.join("\n      ");
-                format!("    tls-server-name: localhost\n    certificate-authority-data: |\n      {lines}\n")
+                format!(
+                    "    tls-server-name: localhost\n    certificate-authority-data: |\n      \
+                     {lines}\n"
+                )
             }
         })
         .collect();
@@ -185,7 +215,8 @@ async fn a_server_name_and_wrapped_authority_data_are_honoured() {
     assert_eq!(outcome.outcomes()["map"], Outcome::Succeeded);
 }
 
-/// Case 89: if a cluster goes away during a run, its remaining steps fail; the run goes on to its summary.
+/// Case 89: if a cluster goes away during a run, its remaining steps fail; the run goes on to its
+/// summary.
 #[tokio::test]
 async fn a_cluster_that_goes_away_costs_its_own_part_only() {
     let stage = Stage::set("goes-away").await;
@@ -247,15 +278,17 @@ async fn a_slow_cluster_does_not_hold_up_the_others() {
     assert_eq!((of("east", &outcome), of("west", &outcome)), (100, 100));
 }
 
-/// Case 90: a dead cluster is dialled a few times and not once per component, and requests that were never sent have failed.
+/// Case 90: a dead cluster is dialled a few times and not once per component, and requests that
+/// were never sent have failed.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_dead_cluster_is_dialled_a_few_times_only() {
     let stage = Stage::set("dead").await;
     let gate = Gate::shut();
     stage.west.add(Rule::patch("/configmaps/", Fault::Hold(gate)));
-    let draft =
-        many(&stage, &["east", "west"], 100).step_timeout(RUNS_OUT_MS).options(|options| options.max_in_flight = 10);
+    let draft = many(&stage, &["east", "west"], 100)
+        .step_timeout(RUNS_OUT_MS)
+        .options(|options| options.max_in_flight = 10);
 
     let began = std::time::Instant::now();
     let (outcome, sent) = tokio::join!(stage.run(&draft), async {
@@ -272,12 +305,21 @@ async fn a_dead_cluster_is_dialled_a_few_times_only() {
     assert_eq!(west[&Outcome::Indeterminate.into()], sent, "{west:?}");
     assert_eq!(west[&Outcome::Failed.into()], 100 - sent, "{west:?}");
     let unreachable = outcome.targets().filter(|target| target.outcome() == Outcome::Failed);
-    assert!(unreachable.map(|target| target.error.as_ref().unwrap()).all(|failure| failure.reason == "UNREACHABLE"));
+    assert!(
+        unreachable
+            .map(|target| target.error.as_ref().unwrap())
+            .all(|failure| failure.reason == "UNREACHABLE")
+    );
     // A few at first, and then one every two seconds.
-    assert!(stage.west.dials() as u64 <= 7 + began.elapsed().as_secs() / 2, "{} dials", stage.west.dials());
+    assert!(
+        stage.west.dials() as u64 <= 7 + began.elapsed().as_secs() / 2,
+        "{} dials",
+        stage.west.dials()
+    );
 }
 
-/// Case 90: a restarting API server is waited for, and the results of requests in flight are checked.
+/// Case 90: a restarting API server is waited for, and the results of requests in flight are
+/// checked.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn an_api_server_that_restarts_costs_nothing() {
@@ -285,10 +327,13 @@ async fn an_api_server_that_restarts_costs_nothing() {
     let stage = Stage::set("restarts").await;
     let control_plane = ControlPlane::builder().cluster("main").start().await.unwrap();
     let cluster = control_plane.first();
-    let draft = (0..60).fold(Draft::on(&["main"]).options(|options| options.max_in_flight = 1), |draft, number| {
-        let name = format!("map-{number}");
-        draft.apply(&name, &[], &config_map("default", &name))
-    });
+    let draft = (0..60).fold(
+        Draft::on(&["main"]).options(|options| options.max_in_flight = 1),
+        |draft, number| {
+            let name = format!("map-{number}");
+            draft.apply(&name, &[], &config_map("default", &name))
+        },
+    );
     let access = vec![client::kubeconfig("main", cluster.kubeconfig_admin().to_string())];
     let mut execution = stage.client.execute(draft.seal(), access).await.unwrap();
     let mut outcome = client::Outcome::default();
@@ -305,13 +350,15 @@ async fn an_api_server_that_restarts_costs_nothing() {
     assert_eq!(outcome.summary.counts["succeeded"], 60, "{:?}", outcome.summary.rows);
 }
 
-/// Case 90: API servers that sometimes ask clients to reconnect (`--goaway-chance`), as many do, cause no failures.
+/// Case 90: API servers that sometimes ask clients to reconnect (`--goaway-chance`), as many do,
+/// cause no failures.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn an_api_server_that_sends_clients_elsewhere_costs_nothing() {
     let _cores = heavy().await;
     let stage = Stage::set("goaway").await;
-    let control_plane = ControlPlane::builder().flag("--goaway-chance=0.02").audit().start().await.unwrap();
+    let control_plane =
+        ControlPlane::builder().flag("--goaway-chance=0.02").audit().start().await.unwrap();
     let cluster = control_plane.first();
     let draft = (0..400).fold(Draft::on(&["main"]), |draft, number| {
         let name = format!("map-{number}");
@@ -322,15 +369,18 @@ async fn an_api_server_that_sends_clients_elsewhere_costs_nothing() {
     let outcome = stage.try_run(&draft, access).await.unwrap();
 
     assert_eq!(outcome.summary.counts["succeeded"], 400, "{:?}", outcome.summary.counts);
-    let changes: std::collections::BTreeSet<_> = outcome.targets().map(|target| target.change()).collect();
+    let changes: std::collections::BTreeSet<_> =
+        outcome.targets().map(|target| target.change()).collect();
     assert_eq!(changes.into_iter().collect::<Vec<_>>(), [Change::Created]);
 }
 
-/// Case 91: credentials that expire during a run are reported as such, with one request per component.
+/// Case 91: credentials that expire during a run are reported as such, with one request per
+/// component.
 #[tokio::test]
 async fn credentials_that_expire_are_named_and_not_tried_again() {
     let stage = Stage::set("expires").await;
-    let unauthorised = Canned::refusal(401, "Unauthorized", "Unauthorized", serde_json::Value::Null);
+    let unauthorised =
+        Canned::refusal(401, "Unauthorized", "Unauthorized", serde_json::Value::Null);
     stage.west.add(Rule::any("/configmaps/", Fault::Respond(unauthorised)).after(2));
     let draft = many(&stage, &["east", "west"], 6).options(|options| options.max_in_flight = 1);
 
@@ -347,8 +397,8 @@ async fn credentials_that_expire_are_named_and_not_tried_again() {
     assert_eq!(outcomes_on(&outcome, "east"), BTreeMap::from([(Outcome::Succeeded.into(), 6)]));
 }
 
-/// The contract, Execute: without credentials in the request, a name is a context of the executor's own kubeconfig, and nothing
-/// else is guessed (case 96).
+/// The contract, Execute: without credentials in the request, a name is a context of the executor's
+/// own kubeconfig, and nothing else is guessed (case 96).
 #[tokio::test]
 async fn names_are_contexts_of_the_executors_own_kubeconfig_and_nothing_is_guessed() {
     let folder = switchyard_tests::sandbox::Folder::new("own-kubeconfig").unwrap();
@@ -361,7 +411,9 @@ async fn names_are_contexts_of_the_executors_own_kubeconfig_and_nothing_is_guess
     ));
     let path = folder.write("kubeconfig", &own.to_string()).unwrap();
     let path = path.to_str().unwrap();
-    let stage = Stage::set_with("own-contexts", &["--kubeconfig", path, "--deny-request-kubeconfigs"]).await;
+    let stage =
+        Stage::set_with("own-contexts", &["--kubeconfig", path, "--deny-request-kubeconfigs"])
+            .await;
     let map = stage.config_map("map");
     let run = async |name: &str, access: Vec<ClusterAccess>| {
         stage.try_run(&Draft::on(&[name]).apply("map", &[], &map), access).await
@@ -371,7 +423,9 @@ async fn names_are_contexts_of_the_executors_own_kubeconfig_and_nothing_is_guess
     let renamed = vec![client::context("prod", "east")];
     assert_eq!(run("prod", renamed).await.unwrap().verdict(), Verdict::Succeeded);
 
-    let refused = async |name: &str, access| unusable(&run(name, access).await.unwrap_err()).remove(name).unwrap();
+    let refused = async |name: &str, access| {
+        unusable(&run(name, access).await.unwrap_err()).remove(name).unwrap()
+    };
     let text = refused("north", vec![]).await;
     assert!(text.contains("no access to `north`") && text.contains("east, elsewhere"), "{text}");
     let text = refused("north", vec![client::context("north", "nowhere")]).await;
@@ -391,10 +445,18 @@ async fn a_run_says_which_clusters_it_found() {
 
     let outcome = stage.run(&draft).await;
 
-    let Some(Event::RunStarted(started)) = &outcome.events[0].event else { panic!("{:?}", outcome.events[0]) };
-    let found: Vec<_> =
-        started.clusters.iter().map(|cluster| (cluster.name.as_str(), cluster.server.clone())).collect();
+    let Some(Event::RunStarted(started)) = &outcome.events[0].event else {
+        panic!("{:?}", outcome.events[0])
+    };
+    let found: Vec<_> = started
+        .clusters
+        .iter()
+        .map(|cluster| (cluster.name.as_str(), cluster.server.clone()))
+        .collect();
     assert_eq!(found, [("east", stage.east.url()), ("west", stage.west.url())]);
-    assert!(started.clusters.iter().all(|cluster| cluster.version.starts_with("v1.")), "{started:?}");
+    assert!(
+        started.clusters.iter().all(|cluster| cluster.version.starts_with("v1.")),
+        "{started:?}"
+    );
     assert_applied(&outcome, "map", Change::Created);
 }

@@ -1,8 +1,11 @@
-//! L5: Compare reports how the clusters differ from a plan, and who changed what. It writes nothing.
+//! L5: Compare reports how the clusters differ from a plan, and who changed what. It writes
+//! nothing.
 
 use http::Method;
 use serde_json::{Value, json};
-use switchyard_proto::v1::{Evidence, Outcome, Standing, TargetResult, Verdict, execute_response::Event};
+use switchyard_proto::v1::{
+    Evidence, Outcome, Standing, TargetResult, Verdict, execute_response::Event,
+};
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Rule, Seen},
@@ -29,10 +32,14 @@ impl Shop {
 
     async fn compare(&self, draft: &Draft) -> client::Outcome {
         self.stage.east.forget();
-        let compared = within(self.stage.client.compare(draft.seal(), self.stage.access_for(draft))).await.unwrap();
+        let compared =
+            within(self.stage.client.compare(draft.seal(), self.stage.access_for(draft)))
+                .await
+                .unwrap();
         check(&compared, draft.steps());
         assert!(compared.started().unwrap().comparison);
-        let written = self.stage.east.count(|seen| seen.is_write() && !seen.query.contains("dryRun=All"));
+        let written =
+            self.stage.east.count(|seen| seen.is_write() && !seen.query.contains("dryRun=All"));
         assert_eq!(written, 0, "{:#?}", self.stage.east.seen());
         compared
     }
@@ -40,8 +47,12 @@ impl Shop {
     /// Changes a value the way `kubectl edit` does.
     async fn edit(&self, name: &str, value: &str) {
         let path = self.stage.path("v1/configmaps", name);
-        let edited =
-            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"key": value}});
+        let edited = json!({
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": {"name": name},
+            "data": {"key": value},
+        });
         self.stage.seize_as("kubectl-edit", &path, &edited).await;
     }
 }
@@ -53,7 +64,11 @@ fn owned_config_map(stage: &Stage, name: &str) -> Value {
 }
 
 #[track_caller]
-fn target<'a>(outcome: &'a client::Outcome, component: &str, standing: Standing) -> &'a TargetResult {
+fn target<'a>(
+    outcome: &'a client::Outcome,
+    component: &str,
+    standing: Standing,
+) -> &'a TargetResult {
     let target = outcome.target(component, "east").unwrap();
     assert_eq!(target.standing(), standing, "{target:?}");
     let is_as_asked = standing == Standing::AsAsked;
@@ -74,7 +89,10 @@ async fn comparison_names_field_manager_and_time() {
     let compared = shop.compare(&draft).await;
     assert_eq!(compared.verdict(), Verdict::Succeeded);
     assert_eq!(target(&compared, "a", Standing::AsAsked).evidence(), Evidence::Listed);
-    assert!(shop.stage.east.count(|seen| seen.method == Method::PATCH) == 0, "what the list proves needs no request");
+    assert!(
+        shop.stage.east.count(|seen| seen.method == Method::PATCH) == 0,
+        "what the list proves needs no request"
+    );
 
     shop.edit("b", "by hand").await;
     let compared = shop.compare(&draft).await;
@@ -100,7 +118,8 @@ async fn comparison_names_field_manager_and_time() {
 }
 
 #[tokio::test]
-async fn comparison_distinguishes_what_is_missing_from_what_is_of_another_design_or_being_deleted() {
+async fn comparison_distinguishes_what_is_missing_from_what_is_of_another_design_or_being_deleted()
+{
     let shop = Shop::set("standings").await;
     let stage = &shop.stage;
     let draft = shop.plan(&["a", "b", "c", "d"]);
@@ -158,21 +177,29 @@ async fn comparison_needs_no_more_than_the_right_to_read() {
     target(&compared, "a", Standing::AsAsked);
     let differs = target(&compared, "b", Standing::Differs);
     assert_eq!(differs.diff[0].changed_by.as_ref().unwrap().manager, "kubectl-edit");
-    assert!(differs.warnings.iter().any(|warning| warning.contains("field by field")), "{differs:?}");
+    assert!(
+        differs.warnings.iter().any(|warning| warning.contains("field by field")),
+        "{differs:?}"
+    );
 
     // A field that the design no longer has would be removed.
     let mut object = owned_config_map(&shop.stage, "a");
     object["data"] = json!({"other": "x"});
     let next = Draft::on(&["east"]).design(&shop.stage.design_id()).apply("a", &[], &object);
     let compared = shop.compare(&next).await;
-    let paths = target(&compared, "a", Standing::Differs).diff.iter().map(|field| field.path.as_str());
+    let paths =
+        target(&compared, "a", Standing::Differs).diff.iter().map(|field| field.path.as_str());
     assert_eq!(paths.collect::<Vec<_>>(), ["data.other", "data.key"]);
 
     // If nothing can be read, nothing is claimed.
     shop.stage.east.add(listing);
     let compared = shop.compare(&draft).await;
     let unknown = compared.target("a", "east").unwrap();
-    assert_eq!((unknown.outcome(), unknown.standing()), (Outcome::Indeterminate, Standing::Unknown), "{unknown:?}");
+    assert_eq!(
+        (unknown.outcome(), unknown.standing()),
+        (Outcome::Indeterminate, Standing::Unknown),
+        "{unknown:?}"
+    );
 }
 
 #[tokio::test]
@@ -182,15 +209,20 @@ async fn comparison_runs_beside_a_deployment_and_refuses_an_undeploy() {
     let draft = shop.plan(&["a"]);
     let gate = switchyard_tests::fault::Gate::shut();
     shop.stage.east.add(Rule::patch("/configmaps/a", Fault::Hold(gate.clone())));
-    let deploying = shop.stage.client.execute(draft.seal(), shop.stage.access_for(&draft)).await.unwrap();
-    let is_apply = |seen: &Seen| seen.method == Method::PATCH && seen.path.ends_with("/configmaps/a");
+    let deploying =
+        shop.stage.client.execute(draft.seal(), shop.stage.access_for(&draft)).await.unwrap();
+    let is_apply =
+        |seen: &Seen| seen.method == Method::PATCH && seen.path.ends_with("/configmaps/a");
     shop.stage.east.wait_for(1, is_apply).await.unwrap();
-    let compared = within(shop.stage.client.compare(draft.seal(), shop.stage.access_for(&draft))).await.unwrap();
+    let compared = within(shop.stage.client.compare(draft.seal(), shop.stage.access_for(&draft)))
+        .await
+        .unwrap();
     target(&compared, "a", Standing::Absent);
     gate.open();
     assert_eq!(within(deploying.finish()).await.unwrap().verdict(), Verdict::Succeeded);
 
     let undeploy = draft.undeploy();
-    let refused = within(shop.stage.client.compare(undeploy.seal(), shop.stage.access_for(&undeploy))).await;
+    let refused =
+        within(shop.stage.client.compare(undeploy.seal(), shop.stage.access_for(&undeploy))).await;
     assert_eq!(refused.unwrap_err().code(), tonic::Code::InvalidArgument);
 }

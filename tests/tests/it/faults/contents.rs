@@ -1,4 +1,5 @@
-//! Group A: objects of others that would be lost with a namespace or a definition (D19, cases 201–204, 206).
+//! Group A: objects of others that would be lost with a namespace or a definition (D19, cases
+//! 201–204, 206).
 
 use std::sync::Arc;
 
@@ -20,12 +21,17 @@ fn with_ownership_label(stage: &Stage, mut object: Value) -> Value {
 }
 
 fn namespace(stage: &Stage, name: &str) -> Value {
-    with_ownership_label(stage, json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}))
+    with_ownership_label(
+        stage,
+        json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}),
+    )
 }
 
 fn crd(stage: &Stage, group: &str, plural: &str, version: &Value) -> Value {
     let kind = format!("{}{}", plural[..1].to_uppercase(), &plural[1..plural.len() - 1]);
-    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+    let schema = json!({
+        "openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true},
+    });
     let mut version = version.clone();
     version["schema"] = schema;
     version["storage"] = json!(true);
@@ -48,13 +54,17 @@ const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 async fn with_namespace(stage: &Stage) -> (String, Draft) {
     let name = format!("{}-own", stage.namespace);
     stage.deployed("/api/v1/namespaces", &namespace(stage, &name)).await;
-    let down =
-        Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply("namespace", &[], &namespace(stage, &name));
+    let down = Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply(
+        "namespace",
+        &[],
+        &namespace(stage, &name),
+    );
     (name, down.step_timeout(60_000))
 }
 
-/// Removes the groups of custom resources from discovery. The check of a namespace lists every kind, and lists all of them
-/// again if one fails, so a CRD that another test creates or deletes meanwhile would change the number of requests.
+/// Removes the groups of custom resources from discovery. The check of a namespace lists every
+/// kind, and lists all of them again if one fails, so a CRD that another test creates or deletes
+/// meanwhile would change the number of requests.
 fn hide_custom_kinds(stage: &Stage) {
     let hide = |response: &mut Canned| {
         let mut discovery: Value = serde_json::from_slice(response.body()).unwrap();
@@ -68,20 +78,27 @@ fn hide_custom_kinds(stage: &Stage) {
 }
 
 async fn create_config_map(stage: &Stage, namespace: &str, object: &Value) -> Value {
-    stage.create(stage.world.east(), &format!("/api/v1/namespaces/{namespace}/configmaps"), object).await
+    stage
+        .create(stage.world.east(), &format!("/api/v1/namespaces/{namespace}/configmaps"), object)
+        .await
 }
 
 /// Waits until all discovery endpoints of the API server list a kind.
 async fn served(stage: &Stage, group: &str, plural: &str) {
     eventually(&format!("{plural} to be served"), async || {
         let request = http::Request::get("/apis")
-            .header("accept", "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList")
+            .header(
+                "accept",
+                "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList",
+            )
             .body(Vec::new())
             .unwrap();
-        let all = stage.world.east().client().await.unwrap().request::<Value>(request).await.unwrap();
+        let all =
+            stage.world.east().client().await.unwrap().request::<Value>(request).await.unwrap();
         let groups = all["items"].as_array().unwrap().iter();
-        let versions =
-            groups.filter(|listed| listed["metadata"]["name"] == group).flat_map(|group| group["versions"].as_array());
+        let versions = groups
+            .filter(|listed| listed["metadata"]["name"] == group)
+            .flat_map(|group| group["versions"].as_array());
         versions
             .flatten()
             .flat_map(|version| version["resources"].as_array())
@@ -125,7 +142,8 @@ async fn a_foreign_object_behind_the_first_page_keeps_a_namespace() {
     let list = format!("/api/v1/namespaces/{name}/configmaps");
     let pages = || stage.east.count(|seen| seen.path == list);
     assert_eq!(pages(), 2);
-    let expired = Canned::refusal(410, "Expired", "The provided continue parameter is too old", Value::Null);
+    let expired =
+        Canned::refusal(410, "Expired", "The provided continue parameter is too old", Value::Null);
     stage.east.add(Rule::get(&list, Fault::Respond(expired)).whole().after(1).times(1));
     assert_kept(&stage, &stage.run(&down).await, "namespace", &texts);
     assert_eq!(pages(), 6, "the first page, 410, both pages again");
@@ -143,8 +161,14 @@ async fn a_kind_outside_its_groups_preferred_version_keeps_a_namespace() {
         stage.deployed(CRDS, &object).await;
         served(&stage, &group, plural).await;
     }
-    let legacy = json!({"apiVersion": format!("{group}/v1alpha1"), "kind": "Legacie", "metadata": {"name": "filter"}});
-    stage.create(east, &format!("/apis/{group}/v1alpha1/namespaces/{name}/legacies"), &legacy).await;
+    let legacy = json!({
+        "apiVersion": format!("{group}/v1alpha1"),
+        "kind": "Legacie",
+        "metadata": {"name": "filter"},
+    });
+    stage
+        .create(east, &format!("/apis/{group}/v1alpha1/namespaces/{name}/legacies"), &legacy)
+        .await;
     assert_kept(&stage, &stage.run(&down).await, "namespace", &["legacies", "/filter"]);
 }
 
@@ -156,7 +180,8 @@ fn owned_by(mut object: Value, owner: &Value) -> Value {
     object
 }
 
-/// Case 203: owned objects of a definition's kind count, because their owners are not deleted with it.
+/// Case 203: owned objects of a definition's kind count, because their owners are not deleted with
+/// it.
 #[tokio::test]
 async fn owned_objects_keep_a_crd() {
     let stage = Stage::set("owned-kind").await;
@@ -168,11 +193,24 @@ async fn owned_objects_keep_a_crd() {
     let mut owner = create_config_map(&stage, &stage.namespace, &stage.config_map("theirs")).await;
     owner["apiVersion"] = json!("v1");
     owner["kind"] = json!("ConfigMap");
-    let widget = json!({"apiVersion": format!("{group}/v1"), "kind": "Widget", "metadata": {"name": "certificate"}});
+    let widget = json!({
+        "apiVersion": format!("{group}/v1"),
+        "kind": "Widget",
+        "metadata": {"name": "certificate"},
+    });
     let path = format!("/apis/{group}/v1/namespaces/{}/widgets", stage.namespace);
     stage.create(east, &path, &owned_by(widget, &owner)).await;
-    let down = Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply("definition", &[], &widgets);
-    assert_kept(&stage, &stage.run(&down).await, "definition", &["1 object", "widgets", "/certificate"]);
+    let down = Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply(
+        "definition",
+        &[],
+        &widgets,
+    );
+    assert_kept(
+        &stage,
+        &stage.run(&down).await,
+        "definition",
+        &["1 object", "widgets", "/certificate"],
+    );
 }
 
 /// Case 203: an owner outside the namespace stays, so the objects that it owns would be lost.
@@ -184,12 +222,15 @@ async fn an_object_whose_owner_lies_elsewhere_keeps_a_namespace() {
         "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole",
         "metadata": {"name": format!("{name}-owner")}, "rules": [],
     });
-    let role = stage.create(stage.world.east(), "/apis/rbac.authorization.k8s.io/v1/clusterroles", &role).await;
+    let role = stage
+        .create(stage.world.east(), "/apis/rbac.authorization.k8s.io/v1/clusterroles", &role)
+        .await;
     create_config_map(&stage, &name, &owned_by(config_map(&name, "report"), &role)).await;
     assert_kept(&stage, &stage.run(&down).await, "namespace", &["configmaps", "/report"]);
 }
 
-/// Objects that the garbage collector is about to remove are waited for. They neither count as lost nor block the deletion.
+/// Objects that the garbage collector is about to remove are waited for. They neither count as lost
+/// nor block the deletion.
 #[tokio::test]
 async fn what_lost_its_owner_is_waited_for() {
     let stage = Stage::set("orphans").await;
@@ -248,11 +289,11 @@ async fn a_crd_that_serves_no_version_is_kept() {
     served(&stage, &group, "widgets").await;
     object["spec"]["versions"][0]["served"] = json!(false);
     stage.seize_as("somebody", &format!("{CRDS}/widgets.{group}"), &object).await;
-    let down = Draft::on(&["east"]).design(&stage.design_id()).undeploy().step_timeout(60_000).apply(
-        "definition",
-        &[],
-        &object,
-    );
+    let down = Draft::on(&["east"])
+        .design(&stage.design_id())
+        .undeploy()
+        .step_timeout(60_000)
+        .apply("definition", &[], &object);
     let outcome = stage.run(&down).await;
     assert_failed(&outcome, "definition", "API_UNAVAILABLE", &["is kept", "serves no version"]);
 
@@ -276,8 +317,14 @@ async fn kinds_that_nobody_can_delete_are_in_nobodys_way() {
     let alter: Arc<dyn Fn(&mut Canned) + Send + Sync> = Arc::new(|response: &mut Canned| {
         let mut all: Value = serde_json::from_slice(response.body()).unwrap();
         let view = json!({
-            "resource": "packagemanifests", "scope": "Namespaced", "verbs": ["get", "list"],
-            "responseKind": {"group": "packages.example", "version": "v1", "kind": "PackageManifest"},
+            "resource": "packagemanifests",
+            "scope": "Namespaced",
+            "verbs": ["get", "list"],
+            "responseKind": {
+                "group": "packages.example",
+                "version": "v1",
+                "kind": "PackageManifest",
+            },
         });
         all["items"].as_array_mut().unwrap().push(json!({
             "metadata": {"name": "packages.example"},
@@ -290,12 +337,15 @@ async fn kinds_that_nobody_can_delete_are_in_nobodys_way() {
         "kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1", "metadata": {},
         "items": [{"metadata": {"name": "catalog"}}],
     });
-    stage.east.add(Rule::get("/apis/packages.example", Fault::Respond(Canned::status(200).json(&list))));
+    stage
+        .east
+        .add(Rule::get("/apis/packages.example", Fault::Respond(Canned::status(200).json(&list))));
     run_until_delete(&stage, down).await;
     assert_eq!(deletes(&stage), 1, "the namespace is deleted");
 }
 
-/// Runs an undeploy until it sends a DELETE. No controller finalises a namespace here, so the wait after it is cancelled.
+/// Runs an undeploy until it sends a DELETE. No controller finalises a namespace here, so the wait
+/// after it is cancelled.
 async fn run_until_delete(stage: &Stage, down: Draft) {
     let down = down.step_timeout(600_000);
     let mut execution = stage.client.execute(down.seal(), stage.access_for(&down)).await.unwrap();

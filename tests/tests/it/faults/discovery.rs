@@ -22,12 +22,24 @@ fn own_group(stage: &Stage) -> String {
 fn crd(group: &str, plural: &str, kind: &str) -> Value {
     let schema = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
     json!({
-        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
         "metadata": {"name": format!("{plural}.{group}")},
         "spec": {
-            "group": group, "scope": "Namespaced",
-            "names": {"plural": plural, "singular": kind.to_lowercase(), "kind": kind, "listKind": format!("{kind}List")},
-            "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}}],
+            "group": group,
+            "scope": "Namespaced",
+            "names": {
+                "plural": plural,
+                "singular": kind.to_lowercase(),
+                "kind": kind,
+                "listKind": format!("{kind}List"),
+            },
+            "versions": [{
+                "name": "v1",
+                "served": true,
+                "storage": true,
+                "schema": {"openAPIV3Schema": schema},
+            }],
         },
     })
 }
@@ -41,7 +53,9 @@ fn custom(stage: &Stage, kind: &str, name: &str) -> Value {
 
 fn cluster_role(name: &str) -> Value {
     json!({
-        "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": {"name": name},
+        "apiVersion": "rbac.authorization.k8s.io/v1",
+        "kind": "ClusterRole",
+        "metadata": {"name": name},
         "rules": [{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}],
     })
 }
@@ -50,13 +64,20 @@ fn cluster_role(name: &str) -> Value {
 #[tokio::test]
 async fn a_dead_group_fails_its_own_components_only() {
     let stage = Stage::set("dead-group").await;
-    stage.east.add(Rule::any("/apis/metrics.k8s.io", Fault::Respond(Canned::status(503).text("service unavailable"))));
+    stage.east.add(Rule::any(
+        "/apis/metrics.k8s.io",
+        Fault::Respond(Canned::status(503).text("service unavailable")),
+    ));
     stage.east.add(Rule::get("/apis/dead.example.com", Fault::Ignore));
     let metrics = json!({
         "apiVersion": "metrics.k8s.io/v1beta1", "kind": "PodMetrics",
         "metadata": {"name": "usage", "namespace": stage.namespace},
     });
-    let silent = json!({"apiVersion": "dead.example.com/v1", "kind": "Ghost", "metadata": {"name": "ghost"}});
+    let silent = json!({
+        "apiVersion": "dead.example.com/v1",
+        "kind": "Ghost",
+        "metadata": {"name": "ghost"},
+    });
     let draft = Draft::on(&["east"])
         .step_timeout(RUNS_OUT_MS)
         .apply("metrics", &[], &metrics)
@@ -66,13 +87,19 @@ async fn a_dead_group_fails_its_own_components_only() {
     let outcome = stage.run(&draft).await;
 
     assert_applied(&outcome, "map", Change::Created);
-    assert_failed(&outcome, "metrics", "API_UNAVAILABLE", &["cluster east", "metrics.k8s.io/v1beta1", "503"]);
+    assert_failed(
+        &outcome,
+        "metrics",
+        "API_UNAVAILABLE",
+        &["cluster east", "metrics.k8s.io/v1beta1", "503"],
+    );
     assert_failed(&outcome, "silent", "API_UNAVAILABLE", &["cluster east", "dead.example.com/v1"]);
     assert_eq!(stage.east.count(Seen::is_write), 1);
     assert_eq!(stage.east.count(|seen| seen.path == "/apis"), 0, "nobody asks for all groups");
 }
 
-/// Case 266: if discovery fails for some seconds, its components take those seconds longer, as with failed writes.
+/// Case 266: if discovery fails for some seconds, its components take those seconds longer, as with
+/// failed writes.
 #[tokio::test]
 async fn discovery_that_comes_back_within_seconds_costs_seconds() {
     let stage = Stage::set("shaky-discovery").await;
@@ -88,15 +115,24 @@ async fn discovery_that_comes_back_within_seconds_costs_seconds() {
     assert_applied(&outcome, "reader", Change::Created);
 }
 
-/// Case 251: a run with a short timeout does not wait longer because a run with more time has asked first.
+/// Case 251: a run with a short timeout does not wait longer because a run with more time has asked
+/// first.
 #[tokio::test]
 async fn who_waits_for_anothers_question_waits_until_its_own_deadline() {
     let stage = Stage::set("silent-group").await;
     stage.east.add(Rule::get("/apis/silent.example.com", Fault::Ignore));
-    let ghost = json!({"apiVersion": "silent.example.com/v1", "kind": "Ghost", "metadata": {"name": "ghost"}});
+    let ghost = json!({
+        "apiVersion": "silent.example.com/v1",
+        "kind": "Ghost",
+        "metadata": {"name": "ghost"},
+    });
     let draft = |timeout| Draft::on(&["east"]).step_timeout(timeout).apply("ghost", &[], &ghost);
     let with_long_timeout = draft(120_000);
-    let _first = stage.client.execute(with_long_timeout.seal(), stage.access_for(&with_long_timeout)).await.unwrap();
+    let _first = stage
+        .client
+        .execute(with_long_timeout.seal(), stage.access_for(&with_long_timeout))
+        .await
+        .unwrap();
     stage.east.wait_for(1, |seen| seen.path.contains("silent.example.com")).await.unwrap();
 
     let with_short_timeout = draft(1_000);
@@ -119,17 +155,26 @@ async fn a_cluster_without_discovery_is_named_before_anything_is_written() {
     assert_eq!(stage.west.count(Seen::is_write) + stage.east.count(Seen::is_write), 0);
 }
 
-/// Case 23, D16: a definition and objects of its kind in one plan, with and without declared order, on a cluster with lagging
-/// replicas: discovery lists the kind late, and the path answers 404, then 429 once, then 404 every other time.
+/// Case 23, D16: a definition and objects of its kind in one plan, with and without declared order,
+/// on a cluster with lagging replicas: discovery lists the kind late, and the path answers 404,
+/// then 429 once, then 404 every other time.
 #[tokio::test]
 async fn a_crd_and_its_objects_are_applied_in_one_run() {
     let stage = Stage::set("crd-and-cr").await;
     let group = own_group(&stage);
-    stage.east.add(Rule::get(&format!("/apis/{group}/v1"), Fault::Respond(Canned::status(404))).times(3));
+    stage
+        .east
+        .add(Rule::get(&format!("/apis/{group}/v1"), Fault::Respond(Canned::status(404))).times(3));
     let path = "/widgets/";
-    stage.east.add(Rule::patch(path, Fault::Respond(Canned::status(404).text("404 page not found"))).times(2));
-    let initialising =
-        Canned::refusal(429, "TooManyRequests", "storage is (re)initializing", json!({"retryAfterSeconds": 1}));
+    stage.east.add(
+        Rule::patch(path, Fault::Respond(Canned::status(404).text("404 page not found"))).times(2),
+    );
+    let initialising = Canned::refusal(
+        429,
+        "TooManyRequests",
+        "storage is (re)initializing",
+        json!({"retryAfterSeconds": 1}),
+    );
     stage.east.add(Rule::patch(path, Fault::Respond(initialising)).times(1));
     let draft = Draft::on(&["east"])
         .apply("definition", &[], &crd(&group, "widgets", "Widget"))
@@ -144,7 +189,9 @@ async fn a_crd_and_its_objects_are_applied_in_one_run() {
     }
     assert!(stage.object(&format!("{group}/v1/widgets"), "declared").await.is_some());
     assert!(stage.object(&format!("{group}/v1/widgets"), "undeclared").await.is_some());
-    assert!(stage.east.applies("/widgets/declared") + stage.east.applies("/widgets/undeclared") <= 8);
+    assert!(
+        stage.east.applies("/widgets/declared") + stage.east.applies("/widgets/undeclared") <= 8
+    );
 
     let again = stage.run(&draft).await;
     for name in ["definition", "declared", "undeclared"] {
@@ -152,7 +199,8 @@ async fn a_crd_and_its_objects_are_applied_in_one_run() {
     }
 }
 
-/// Case 24: a definition that is stored but will never be served has failed with the reason, and withholds its objects.
+/// Case 24: a definition that is stored but will never be served has failed with the reason, and
+/// withholds its objects.
 #[tokio::test]
 async fn a_crd_whose_names_are_taken_has_failed() {
     let stage = Stage::set("names-taken").await;
@@ -167,7 +215,10 @@ async fn a_crd_whose_names_are_taken_has_failed() {
     assert_applied(&outcome, "first", Change::Created);
     assert_failed(&outcome, "second", "DEFINITION_REJECTED", &["cluster east", "already in use"]);
     let withheld = outcome.result("object").unwrap().withheld.as_ref().unwrap();
-    assert_eq!((withheld.component.as_str(), withheld.root_component.as_str()), ("second", "second"));
+    assert_eq!(
+        (withheld.component.as_str(), withheld.root_component.as_str()),
+        ("second", "second")
+    );
     assert_eq!(withheld.root_error.as_ref().unwrap().reason, "DEFINITION_REJECTED");
 }
 
@@ -182,23 +233,27 @@ async fn a_crd_that_is_being_deleted_has_failed() {
     let one = format!("{all}/widgets.{group}");
     stage.create(stage.world.east(), all, &with_finalizer).await;
     stage.delete(stage.world.east(), &one).await;
-    let draft =
-        Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply("definition", &[], &crd(&group, "widgets", "Widget"));
+    let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply(
+        "definition",
+        &[],
+        &crd(&group, "widgets", "Widget"),
+    );
 
     let outcome = stage.run(&draft).await;
 
     assert_failed(&outcome, "definition", "BEING_DELETED", &["being deleted", "east"]);
 }
 
-/// Case 25: a kind that appears some time after the component that its objects depend on is found, with a bounded number of
-/// requests for its group only.
+/// Case 25: a kind that appears some time after the component that its objects depend on is found,
+/// with a bounded number of requests for its group only.
 #[tokio::test]
 async fn a_kind_that_appears_during_the_run_is_found() {
     let stage = Stage::set("kind-late").await;
     let group = own_group(&stage);
     let gate = Gate::shut();
     let version = format!("/apis/{group}/v1");
-    // The kind is missed twice. The third request waits for a slow controller that creates the definition.
+    // The kind is missed twice. The third request waits for a slow controller that creates the
+    // definition.
     stage.east.add(Rule::get(&version, Fault::Hold(gate.clone())).whole().after(2));
     let draft = Draft::on(&["east"]).apply("template", &[], &stage.config_map("template")).apply(
         "constraint",
@@ -210,7 +265,10 @@ async fn a_kind_that_appears_during_the_run_is_found() {
         stage.east.wait_for(3, |seen| seen.path == version).await.unwrap();
         let all = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
         stage.create(stage.world.east(), all, &crd(&group, "constraints", "Constraint")).await;
-        eventually("the kind to be served", async || stage.read(stage.world.east(), &version).await.is_some()).await;
+        eventually("the kind to be served", async || {
+            stage.read(stage.world.east(), &version).await.is_some()
+        })
+        .await;
         gate.open();
     });
 
@@ -225,23 +283,40 @@ async fn a_kind_that_is_truly_unknown_fails_within_seconds_and_names_a_near_miss
     let stage = Stage::set("kind-unknown").await;
     let mut plural = stage.config_map("plural");
     plural["kind"] = json!("ConfigMaps");
-    let nowhere = json!({"apiVersion": "nowhere.example.com/v1", "kind": "Thing", "metadata": {"name": "thing"}});
-    let draft = Draft::on(&["east"]).apply("plural", &[], &plural).apply("nowhere", &[], &nowhere).apply(
-        "map",
-        &[],
-        &stage.config_map("map"),
-    );
+    let nowhere = json!({
+        "apiVersion": "nowhere.example.com/v1",
+        "kind": "Thing",
+        "metadata": {"name": "thing"},
+    });
+    let draft = Draft::on(&["east"])
+        .apply("plural", &[], &plural)
+        .apply("nowhere", &[], &nowhere)
+        .apply("map", &[], &stage.config_map("map"));
 
     let outcome = stage.run(&draft).await;
 
-    assert_failed(&outcome, "plural", "KIND_UNKNOWN", &["east", "ConfigMaps", "v1", "did you mean ConfigMap?"]);
-    assert_failed(&outcome, "nowhere", "KIND_UNKNOWN", &["east", "Thing", "nowhere.example.com/v1"]);
+    assert_failed(
+        &outcome,
+        "plural",
+        "KIND_UNKNOWN",
+        &["east", "ConfigMaps", "v1", "did you mean ConfigMap?"],
+    );
+    assert_failed(
+        &outcome,
+        "nowhere",
+        "KIND_UNKNOWN",
+        &["east", "Thing", "nowhere.example.com/v1"],
+    );
     for name in ["plural", "nowhere"] {
         let target = outcome.target(name, "east").unwrap();
         assert_eq!(target.attempts, 0, "no write was sent");
-        assert!(target.elapsed.unwrap().seconds >= 2, "a controller gets time to define it: {target:?}");
+        assert!(
+            target.elapsed.unwrap().seconds >= 2,
+            "a controller gets time to define it: {target:?}"
+        );
     }
-    // The pauses double, so four seconds have room for seven attempts, and half a minute for twelve.
+    // The pauses double, so four seconds have room for seven attempts, and half a minute for
+    // twelve.
     assert!(stage.east.count(|seen| seen.path == "/apis/nowhere.example.com/v1") <= 9);
     assert_applied(&outcome, "map", Change::Created);
     assert!(stage.east.count(Seen::is_discovery) <= 20);
@@ -268,11 +343,15 @@ async fn scope_comes_from_discovery_and_never_from_the_document() {
     assert_eq!(target.object.as_ref().unwrap().namespace, "");
     assert!(target.warnings[0].contains("ClusterRole is cluster-scoped"), "{:?}", target.warnings);
     assert_applied(&outcome, "homeless", Change::Created);
-    assert_eq!(outcome.target("homeless", "east").unwrap().object.as_ref().unwrap().namespace, stage.namespace);
+    assert_eq!(
+        outcome.target("homeless", "east").unwrap().object.as_ref().unwrap().namespace,
+        stage.namespace
+    );
     assert!(stage.object("v1/configmaps", "homeless").await.is_some());
 }
 
-/// Case 29, D12: one PATCH per object and one request per group version, whatever the number of objects.
+/// Case 29, D12: one PATCH per object and one request per group version, whatever the number of
+/// objects.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_hundred_objects_of_five_kinds_take_five_questions_and_two_hundred_writes() {
     let stage = Stage::set_with("counted", &["--max-in-flight", "32"]).await.with_locks_apart();
@@ -305,7 +384,13 @@ async fn two_hundred_objects_of_five_kinds_take_five_questions_and_two_hundred_w
 
     assert_eq!(outcome.summary.counts["succeeded"], 200, "{:?}", outcome.summary.counts);
     assert_eq!(stage.east.count(Seen::is_write), 200);
-    let others: Vec<_> = stage.east.seen().into_iter().filter(|seen| !seen.is_write()).map(|seen| seen.path).collect();
+    let others: Vec<_> = stage
+        .east
+        .seen()
+        .into_iter()
+        .filter(|seen| !seen.is_write())
+        .map(|seen| seen.path)
+        .collect();
     let expected = [
         "/version",
         "/api",
@@ -323,7 +408,8 @@ async fn two_hundred_objects_of_five_kinds_take_five_questions_and_two_hundred_w
     assert!((8..=32).contains(&peak), "{peak}");
 }
 
-/// Case 31: a definition whose conversion webhook is gone breaks only its own kind, and the message names the cause.
+/// Case 31: a definition whose conversion webhook is gone breaks only its own kind, and the message
+/// names the cause.
 #[tokio::test]
 async fn a_broken_conversion_webhook_is_distinguished() {
     let stage = Stage::set("conversion").await;
@@ -335,7 +421,10 @@ async fn a_broken_conversion_webhook_is_distinguished() {
     broken["spec"]["versions"].as_array_mut().unwrap().push(second);
     broken["spec"]["conversion"] = json!({
         "strategy": "Webhook",
-        "webhook": {"conversionReviewVersions": ["v1"], "clientConfig": {"url": format!("https://{}/convert", closed_address())}},
+        "webhook": {
+            "conversionReviewVersions": ["v1"],
+            "clientConfig": {"url": format!("https://{}/convert", closed_address())},
+        },
     });
     let mut object = custom(&stage, "Widget", "object");
     object["apiVersion"] = json!(format!("{group}/v2"));
@@ -368,7 +457,8 @@ async fn a_crd_that_is_waited_for_holds_up_nobody_else() {
         draft = draft.apply(name, &[], &stage.config_map(name));
     }
 
-    // Wait for results, not only for requests: a write in flight when the gate opens may be answered after the definition.
+    // Wait for results, not only for requests: a write in flight when the gate opens may be
+    // answered after the definition.
     let all_reported = |reported: &client::Outcome| {
         if reported.results.len() == 3 {
             gate.open();
@@ -402,15 +492,22 @@ async fn a_crd_that_is_not_served_in_time_has_failed() {
     assert!(failure(&outcome, "definition", "east").retryable);
     assert_eq!(outcome.outcomes()["object"], Outcome::Withheld);
     let stored = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.{group}");
-    eventually("the definition to be stored", async || stage.read(stage.world.east(), &stored).await.is_some()).await;
+    eventually("the definition to be stored", async || {
+        stage.read(stage.world.east(), &stored).await.is_some()
+    })
+    .await;
 }
 
-/// S14: clusters of different versions. A kind that one of them does not serve fails there alone, with the reason, and withholds
-/// its dependents on both.
+/// S14: clusters of different versions. A kind that one of them does not serve fails there alone,
+/// with the reason, and withholds its dependents on both.
 #[tokio::test]
 async fn clusters_that_serve_different_kinds_are_distinguished() {
     let stage = Stage::set("versions").await;
-    let crd_draft = Draft::on(&["east"]).apply("definition", &[], &crd(&own_group(&stage), "engines", "Engine"));
+    let crd_draft = Draft::on(&["east"]).apply(
+        "definition",
+        &[],
+        &crd(&own_group(&stage), "engines", "Engine"),
+    );
     stage.run(&crd_draft).await;
     let draft = Draft::on(&["east", "west"])
         .apply("engine", &[], &custom(&stage, "Engine", "engine"))
@@ -419,7 +516,11 @@ async fn clusters_that_serve_different_kinds_are_distinguished() {
     let outcome = stage.run(&draft).await;
     assert_eq!(outcome.target("engine", "east").unwrap().change(), Change::Created);
     assert_eq!(failure(&outcome, "engine", "west").reason, "KIND_UNKNOWN");
-    assert!(failure(&outcome, "engine", "west").message.contains("cluster west does not serve kind Engine"));
+    assert!(
+        failure(&outcome, "engine", "west")
+            .message
+            .contains("cluster west does not serve kind Engine")
+    );
     let outcomes = outcome.outcomes();
     assert_eq!((outcomes["engine"], outcomes["behind"]), (Outcome::Failed, Outcome::Withheld));
     assert_eq!(outcomes["aside"], Outcome::Succeeded);
@@ -436,49 +537,92 @@ fn many_groups(stage: &Stage) -> Draft {
     };
     let objects = [
         own("v1", "ConfigMap", "map", json!({})),
-        own("networking.k8s.io/v1", "NetworkPolicy", "policy", json!({"spec": {"podSelector": {}}})),
+        own(
+            "networking.k8s.io/v1",
+            "NetworkPolicy",
+            "policy",
+            json!({"spec": {"podSelector": {}}}),
+        ),
         own("rbac.authorization.k8s.io/v1", "Role", "role", json!({"rules": []})),
         own("policy/v1", "PodDisruptionBudget", "budget", json!({"spec": {"maxUnavailable": 1}})),
         own("coordination.k8s.io/v1", "Lease", "lease", json!({"spec": {}})),
-        own("discovery.k8s.io/v1", "EndpointSlice", "slice", json!({"addressType": "IPv4", "endpoints": []})),
+        own(
+            "discovery.k8s.io/v1",
+            "EndpointSlice",
+            "slice",
+            json!({"addressType": "IPv4", "endpoints": []}),
+        ),
         own(
             "batch/v1",
             "CronJob",
             "cron",
-            json!({"spec": {"schedule": "0 0 1 1 *", "suspend": true, "jobTemplate": {"spec": {
-            "template": {"spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]}}}}}}),
+            json!({
+                "spec": {
+                    "schedule": "0 0 1 1 *",
+                    "suspend": true,
+                    "jobTemplate": {
+                        "spec": {
+                            "template": {
+                                "spec": {
+                                    "restartPolicy": "Never",
+                                    "containers": [{"name": "c", "image": "i"}],
+                                },
+                            },
+                        },
+                    },
+                },
+            }),
         ),
     ];
-    objects.iter().fold(Draft::on(&["east"]).options(|options| options.max_in_flight = 1), |draft, object| {
-        draft.apply(object["metadata"]["name"].as_str().unwrap(), &[], object)
-    })
+    objects
+        .iter()
+        .fold(Draft::on(&["east"]).options(|options| options.max_in_flight = 1), |draft, object| {
+            draft.apply(object["metadata"]["name"].as_str().unwrap(), &[], object)
+        })
 }
 
 /// D12: one request answers discovery for all groups of a plan, and later runs need none.
 #[tokio::test]
 async fn many_groups_take_one_question_and_the_next_run_none() {
-    // With Leases all groups are read ahead at once. The core group then comes last, and aggregated discovery does not have it.
+    // With Leases all groups are read ahead at once. The core group then comes last, and aggregated
+    // discovery does not have it.
     asks_for_many_groups(Stage::set("many-groups").await, 5).await;
     asks_for_many_groups(Stage::set_with("many-groups", &["--run-lock", "process"]).await, 4).await;
 }
 
 async fn asks_for_many_groups(stage: Stage, single_requests: usize) {
     let draft = many_groups(&stage);
-    let questions =
-        || stage.east.seen().into_iter().filter(Seen::is_discovery).map(|seen| seen.path).collect::<Vec<_>>();
+    let questions = || {
+        stage
+            .east
+            .seen()
+            .into_iter()
+            .filter(Seen::is_discovery)
+            .map(|seen| seen.path)
+            .collect::<Vec<_>>()
+    };
 
     let outcome = stage.run(&draft).await;
-    assert_eq!(outcome.summary.counts["succeeded"] as usize, draft.steps(), "{:?}", outcome.summary);
+    assert_eq!(
+        outcome.summary.counts["succeeded"] as usize,
+        draft.steps(),
+        "{:?}",
+        outcome.summary
+    );
     let asked = questions();
     assert_eq!(asked.iter().filter(|path| *path == "/apis").count(), 1, "{asked:?}");
-    assert!(asked.iter().filter(|path| path.matches('/').count() > 1).count() <= single_requests, "{asked:?}");
+    assert!(
+        asked.iter().filter(|path| path.matches('/').count() > 1).count() <= single_requests,
+        "{asked:?}"
+    );
 
     stage.east.forget();
     stage.run(&draft).await;
     assert_eq!(questions(), ["/api"], "the proof that the cluster is workable and nothing else");
 }
 
-/// D12: cached discovery is not trusted for ever: a kind that was removed and created again is found.
+/// D12: cached discovery is not trusted for ever: a kind that was removed and created again is
+/// found.
 #[tokio::test]
 async fn kind_that_went_and_came_back_is_found_by_the_next_run() {
     let stage = Stage::set("came-back").await;
@@ -493,13 +637,17 @@ async fn kind_that_went_and_came_back_is_found_by_the_next_run() {
     assert_eq!(stage.run(&draft).await.summary.counts["succeeded"], 2);
     let path = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/engines.{group}");
     stage.delete(stage.world.east(), &path).await;
-    eventually("the definition to be gone", async || stage.read(stage.world.east(), &path).await.is_none()).await;
+    eventually("the definition to be gone", async || {
+        stage.read(stage.world.east(), &path).await.is_none()
+    })
+    .await;
 
     assert_failed(&stage.run(&alone).await, "engine", "KIND_UNKNOWN", &[]);
     assert_eq!(stage.run(&draft).await.summary.counts["succeeded"], 2);
 }
 
-/// Case 20, D12: groups that the aggregated answer lacks, or all groups if that answer never comes, are requested individually.
+/// Case 20, D12: groups that the aggregated answer lacks, or all groups if that answer never comes,
+/// are requested individually.
 #[tokio::test]
 async fn groups_that_are_missing_in_aggregated_discovery_are_requested_one_by_one() {
     let stage = Stage::set("stale-groups").await;
@@ -522,7 +670,12 @@ async fn groups_that_are_missing_in_aggregated_discovery_are_requested_one_by_on
         proxy.add(Rule::get("/apis", fault).whole());
         let access = vec![client::kubeconfig("east", proxy.kubeconfig().to_string())];
         let outcome = stage.try_run(&draft, access).await.unwrap();
-        assert_eq!(outcome.summary.counts["succeeded"] as usize, draft.steps(), "{:?}", outcome.summary);
+        assert_eq!(
+            outcome.summary.counts["succeeded"] as usize,
+            draft.steps(),
+            "{:?}",
+            outcome.summary
+        );
         assert_eq!(proxy.count(|seen| seen.path == "/apis"), 1);
         assert_eq!(proxy.count(|seen| seen.path == "/apis/batch/v1"), 1);
     }
@@ -536,7 +689,10 @@ async fn a_kind_in_another_version_is_reported_with_the_version_that_is_served()
     let crds = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     stage.create(stage.world.east(), crds, &crd(&group, "widgets", "Widget")).await;
     let path = format!("/apis/{group}/v1/namespaces/{}/widgets", stage.namespace);
-    eventually("the kind to be served", async || stage.read(stage.world.east(), &path).await.is_some()).await;
+    eventually("the kind to be served", async || {
+        stage.read(stage.world.east(), &path).await.is_some()
+    })
+    .await;
     let mut object = custom(&stage, "Widget", "w");
     object["apiVersion"] = json!(format!("{group}/v2"));
     let outcome = stage.run(&Draft::on(&["east"]).apply("w", &[], &object)).await;

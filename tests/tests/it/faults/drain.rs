@@ -1,6 +1,8 @@
 //! Group 10, with the real program: a client that does not read, and the shutdown.
 
-use switchyard_proto::v1::{CancelRunRequest, CancelledBy, ListRunsRequest, Outcome, execute_request::Part};
+use switchyard_proto::v1::{
+    CancelRunRequest, CancelledBy, ListRunsRequest, Outcome, execute_request::Part,
+};
 use switchyard_service::status::Reason;
 use switchyard_tests::{
     client,
@@ -15,7 +17,8 @@ use super::{
 };
 use crate::world::{LIMIT, heavy};
 
-/// Case 117: a client that does not read blocks nothing, costs little memory, and misses nothing when it reads again.
+/// Case 117: a client that does not read blocks nothing, costs little memory, and misses nothing
+/// when it reads again.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_slow_reader_holds_up_nothing_and_misses_nothing() {
@@ -24,16 +27,24 @@ async fn a_slow_reader_holds_up_nothing_and_misses_nothing() {
     let stage = Stage::set("slow-reader").await;
     let mut program = Program::Executor.prepare().start().await.unwrap();
     let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
-    let direct = vec![client::kubeconfig("east", stage.world.east().kubeconfig_admin().to_string())];
+    let direct =
+        vec![client::kubeconfig("east", stage.world.east().kubeconfig_admin().to_string())];
     let draft = (0..STEPS).fold(Draft::on(&["east"]), |draft, number| {
         let name = format!("map-{number}");
         draft.apply(&name, &[], &stage.config_map(&name))
     });
-    client.execute(chain(&stage, &["east"], 1).seal(), direct.clone()).await.unwrap().finish().await.unwrap();
+    client
+        .execute(chain(&stage, &["east"], 1).seal(), direct.clone())
+        .await
+        .unwrap()
+        .finish()
+        .await
+        .unwrap();
     let before = resident(&mut program);
 
     let execution = client.execute(draft.seal(), direct).await.unwrap();
-    let mut other = client::Client::connect(&program.url(), &program.url()).await.unwrap().executor();
+    let mut other =
+        client::Client::connect(&program.url(), &program.url()).await.unwrap().executor();
     eventually("the run to end", async || {
         let runs = other.list_runs(ListRunsRequest::default()).await.unwrap().into_inner().runs;
         runs.len() == 2 && runs.iter().all(|run| run.finished.is_some())
@@ -50,13 +61,14 @@ async fn a_slow_reader_holds_up_nothing_and_misses_nothing() {
 
 /// Returns the memory of a program in KiB.
 fn resident(program: &mut Running) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", program.process().id())).unwrap();
+    let status =
+        std::fs::read_to_string(format!("/proc/{}/status", program.process().id())).unwrap();
     let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }
 
-/// Case 118: near the end of the grace period nothing new starts, requests in flight end, the stream is notified, and the program exits cleanly,
-/// whatever other connections there are.
+/// Case 118: near the end of the grace period nothing new starts, requests in flight end, the
+/// stream is notified, and the program exits cleanly, whatever other connections there are.
 #[tokio::test]
 async fn a_drain_lets_writes_end_and_tells_the_client() {
     let stage = Stage::set("drain").await;
@@ -86,7 +98,11 @@ async fn a_drain_lets_writes_end_and_tells_the_client() {
     check(&outcome, 5);
     assert_eq!(outcome.outcomes()["map-1"], Outcome::Succeeded);
     assert_eq!(outcome.summary.counts["cancelled"], 3);
-    assert!(outcome.summary.rows[4].because.contains("shutting down"), "{:?}", outcome.summary.rows[4]);
+    assert!(
+        outcome.summary.rows[4].because.contains("shutting down"),
+        "{:?}",
+        outcome.summary.rows[4]
+    );
     assert_eq!(outcome.summary.cancelled_by(), CancelledBy::Shutdown);
     // Case 368: the next executor may run the same plan.
     assert!(outcome.result("map-4").unwrap().error.as_ref().unwrap().retryable);
@@ -116,13 +132,14 @@ async fn a_drain_lets_a_run_finish() {
     assert!(program.process().wait(LIMIT).await.unwrap().success());
 }
 
-/// Case 118: a hanging write and a client that never reads delay the exit at most by the grace period, and a second signal ends
-/// the program at once.
+/// Case 118: a hanging write and a client that never reads delay the exit at most by the grace
+/// period, and a second signal ends the program at once.
 #[tokio::test]
 async fn a_drain_ends_with_the_grace_period_or_a_second_signal() {
     let stage = Stage::set("drain-hangs").await;
     for (grace, signals) in [("1s", 1), ("10m", 2)] {
-        let mut program = Program::Executor.prepare().arg("--grace-period").arg(grace).start().await.unwrap();
+        let mut program =
+            Program::Executor.prepare().arg("--grace-period").arg(grace).start().await.unwrap();
         let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
         stage.east.forget();
         stage.east.add(Rule::patch("/configmaps/", Fault::Ignore));
@@ -132,7 +149,10 @@ async fn a_drain_ends_with_the_grace_period_or_a_second_signal() {
 
         for _ in 0..signals {
             program.process().signal(rustix::process::Signal::TERM);
-            eventually("the signal to be noticed", async || program.log().contains("received a signal")).await;
+            eventually("the signal to be noticed", async || {
+                program.log().contains("received a signal")
+            })
+            .await;
         }
 
         let status = program.process().wait(LIMIT).await;
@@ -140,18 +160,20 @@ async fn a_drain_ends_with_the_grace_period_or_a_second_signal() {
     }
 }
 
-/// Case 263: a process that shuts down first completes the summary of every run. Writes in flight are indeterminate, the rest is
-/// cancelled, the summary is sent, and the locks are released. This happens shortly before the end of the grace period, or on a
-/// second signal.
+/// Case 263: a process that shuts down first completes the summary of every run. Writes in flight
+/// are indeterminate, the rest is cancelled, the summary is sent, and the locks are released. This
+/// happens shortly before the end of the grace period, or on a second signal.
 #[tokio::test]
 async fn a_drain_that_runs_out_of_time_gives_every_run_its_account() {
     let stage = Stage::set_with("drain-account", &[]).await;
     for (grace, signals) in [("12s", 1), ("10m", 2)] {
-        let mut program = Program::Executor.prepare().arg("--grace-period").arg(grace).start().await.unwrap();
+        let mut program =
+            Program::Executor.prepare().arg("--grace-period").arg(grace).start().await.unwrap();
         let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
         stage.east.forget();
         stage.east.add(Rule::patch("/map-1", Fault::Ignore));
-        let draft = chain(&stage, &["east", "west"], 3).design(&format!("design-{}", uuid::Uuid::new_v4()));
+        let draft =
+            chain(&stage, &["east", "west"], 3).design(&format!("design-{}", uuid::Uuid::new_v4()));
         let draft = draft.step_timeout(3_600_000);
         let mut execution = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
         stage.east.wait_for(1, |seen| seen.path.contains("/map-1")).await.unwrap();
@@ -163,7 +185,10 @@ async fn a_drain_that_runs_out_of_time_gives_every_run_its_account() {
 
         for _ in 0..signals {
             program.process().signal(rustix::process::Signal::TERM);
-            eventually("the signal to be noticed", async || program.log().contains("received a signal")).await;
+            eventually("the signal to be noticed", async || {
+                program.log().contains("received a signal")
+            })
+            .await;
         }
         while let Some(event) = within(execution.next()).await.unwrap() {
             outcome.take(event);
@@ -175,13 +200,21 @@ async fn a_drain_that_runs_out_of_time_gives_every_run_its_account() {
         assert_eq!(outcome.outcomes()["map-2"], Outcome::Cancelled);
         assert_eq!(outcome.target("map-1", "west").unwrap().outcome(), Outcome::Succeeded);
         let error = outcome.target("map-1", "east").unwrap().error.as_ref().unwrap();
-        assert!(error.reason == "ANSWER_LOST" && error.message.contains("cluster east"), "{error:?}");
+        assert!(
+            error.reason == "ANSWER_LOST" && error.message.contains("cluster east"),
+            "{error:?}"
+        );
         assert_eq!(outcome.summary.cancelled_by(), CancelledBy::Shutdown);
-        let frees = |seen: &Seen| seen.path.contains("/leases/") && seen.body.ends_with(br#""value":""}]"#);
+        let frees =
+            |seen: &Seen| seen.path.contains("/leases/") && seen.body.ends_with(br#""value":""}]"#);
         stage.east.wait_for(2, frees).await.unwrap();
         assert_eq!(stage.east.count(frees), 2, "both Leases are released");
         let status = program.process().wait(LIMIT).await;
-        assert!(status.is_some_and(|status| !status.success()), "not all was waited for: {}", program.log());
+        assert!(
+            status.is_some_and(|status| !status.success()),
+            "not all was waited for: {}",
+            program.log()
+        );
     }
 }
 
@@ -203,7 +236,10 @@ async fn runs_are_listed_watched_and_cancelled_while_the_executor_drains() {
     let mut executor = stage.client.executor();
     let runs = executor.list_runs(ListRunsRequest::default()).await.unwrap().into_inner().runs;
     assert_eq!(runs.len(), 1);
-    executor.cancel_run(CancelRunRequest { run_id: run_id.clone(), reason: String::new() }).await.unwrap();
+    executor
+        .cancel_run(CancelRunRequest { run_id: run_id.clone(), reason: String::new() })
+        .await
+        .unwrap();
     gate.open();
     let outcome = watch(&stage, &run_id, 0).await;
     assert_eq!(outcome.outcomes()["map-1"], Outcome::Cancelled);

@@ -24,14 +24,27 @@ fn observed(outcome: &client::Outcome) -> Vec<Expectation> {
     outcome.targets().map(expectation).collect()
 }
 
-async fn run_if(stage: &Stage, expected: Vec<Expectation>, draft: &Draft) -> Result<client::Outcome, Status> {
+async fn run_if(
+    stage: &Stage,
+    expected: Vec<Expectation>,
+    draft: &Draft,
+) -> Result<client::Outcome, Status> {
     stage.east.forget();
-    let run = async { stage.client.execute_if(expected, draft.seal(), stage.access_for(draft)).await?.finish().await };
+    let run = async {
+        stage
+            .client
+            .execute_if(expected, draft.seal(), stage.access_for(draft))
+            .await?
+            .finish()
+            .await
+    };
     within(run).await
 }
 
 fn writes(seen: &Seen) -> bool {
-    seen.method == Method::PATCH && !seen.path.contains("/leases/") && !seen.query.contains("dryRun")
+    seen.method == Method::PATCH
+        && !seen.path.contains("/leases/")
+        && !seen.query.contains("dryRun")
 }
 
 fn plan(stage: &Stage, value: &str) -> Draft {
@@ -49,15 +62,22 @@ async fn run_is_refused_if_anything_changed_since_the_dry_run() {
     let draft = plan(&stage, "1");
     let approved = observed(&stage.run(&draft.clone().dry_run()).await);
     assert_eq!(approved.len(), 2);
-    assert_eq!(run_if(&stage, approved.clone(), &draft).await.unwrap().verdict(), Verdict::Succeeded);
+    assert_eq!(
+        run_if(&stage, approved.clone(), &draft).await.unwrap().verdict(),
+        Verdict::Succeeded
+    );
     // They exist now.
     let refused = run_if(&stage, approved, &draft).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition, "{refused:?}");
 
     let draft = plan(&stage, "2");
     let approved = observed(&stage.run(&draft.clone().dry_run()).await);
-    let edited =
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "b"}, "data": {"key": "by hand"}});
+    let edited = json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "b"},
+        "data": {"key": "by hand"},
+    });
     stage.seize_as("kubectl-edit", &stage.path("v1/configmaps", "b"), &edited).await;
     let refused = run_if(&stage, approved.clone(), &draft).await.unwrap_err();
     assert_eq!(stage.east.count(writes), 0);
@@ -68,7 +88,10 @@ async fn run_is_refused_if_anything_changed_since_the_dry_run() {
     // The other component alone is as it was.
     let of_a = approved.into_iter().filter(|expectation| expectation.step_id == "a").collect();
     let outcome = run_if(&stage, of_a, &draft).await.unwrap();
-    assert_eq!(outcome.target("a", "east").unwrap().outcome(), switchyard_proto::v1::Outcome::Succeeded);
+    assert_eq!(
+        outcome.target("a", "east").unwrap().outcome(),
+        switchyard_proto::v1::Outcome::Succeeded
+    );
 }
 
 /// Changes that would not change the result of the dry run do not matter.
@@ -77,8 +100,15 @@ async fn what_controllers_write_elsewhere_does_not_matter() {
     let stage = Stage::set_with("expected-other", &[]).await;
     let draft = plan(&stage, "1");
     stage.run(&draft).await;
-    let approved = observed(&within(stage.client.compare(draft.seal(), stage.access_for(&draft))).await.unwrap());
-    let other = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": {"other": "x"}});
+    let approved = observed(
+        &within(stage.client.compare(draft.seal(), stage.access_for(&draft))).await.unwrap(),
+    );
+    let other = json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "a"},
+        "data": {"other": "x"},
+    });
     stage.apply_as("somebody", &stage.path("v1/configmaps", "a"), &other).await;
     assert_eq!(run_if(&stage, approved, &draft).await.unwrap().verdict(), Verdict::Succeeded);
 }
@@ -99,12 +129,21 @@ async fn successor_of_an_object_is_not_written() {
             let client = cluster.client().await.unwrap();
             let delete = http::Request::delete(format!("{collection}/a")).body(Vec::new()).unwrap();
             client.request::<serde_json::Value>(delete).await.unwrap();
-            let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}}).to_string();
+            let object =
+                json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}})
+                    .to_string();
             let create = http::Request::post(collection).header("content-type", "application/json");
-            client.request::<serde_json::Value>(create.body(object.into_bytes()).unwrap()).await.unwrap();
+            client
+                .request::<serde_json::Value>(create.body(object.into_bytes()).unwrap())
+                .await
+                .unwrap();
         };
         std::thread::spawn(move || {
-            tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(replaced);
+            tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .unwrap()
+                .block_on(replaced);
         })
         .join()
         .unwrap();
@@ -127,7 +166,9 @@ async fn expectations_that_fit_no_step_are_refused() {
         cluster: cluster.into(),
         observed: "0123".into(),
     };
-    for wrong in [vec![expected("c", "east")], vec![expected("a", "west")], vec![expected("a", "east"); 2]] {
+    for wrong in
+        [vec![expected("c", "east")], vec![expected("a", "west")], vec![expected("a", "east"); 2]]
+    {
         let refused = run_if(&stage, wrong, &draft).await.unwrap_err();
         assert_eq!(refused.code(), Code::InvalidArgument, "{refused:?}");
     }

@@ -11,7 +11,8 @@ use switchyard_tests::{
 
 use super::stage::{Stage, assert_failed, eventually};
 
-/// Most requests of a run in addition to its DELETEs, for example for version, discovery, the lists and the Lease.
+/// Most requests of a run in addition to its DELETEs, for example for version, discovery, the lists
+/// and the Lease.
 const ONCE: usize = 12;
 
 /// A design whose ConfigMaps have been deployed, so that its Lease has a record of it.
@@ -23,7 +24,8 @@ impl Deployed {
     async fn new(test: &str, names: &[&str]) -> Self {
         let stage = Stage::set_with(test, &[]).await;
         let deployed = Self { stage };
-        let draft = names.iter().fold(deployed.draft(), |draft, name| deployed.add(draft, name, &[]));
+        let draft =
+            names.iter().fold(deployed.draft(), |draft, name| deployed.add(draft, name, &[]));
         assert_eq!(deployed.stage.run(&draft).await.verdict(), Verdict::Succeeded);
         deployed.stage.east.forget();
         deployed
@@ -52,7 +54,9 @@ impl Deployed {
     /// Returns the numbers of reads and DELETEs of an object.
     fn requests(&self, name: &str) -> (usize, usize) {
         let path = self.path(name);
-        let count = |method: Method| self.stage.east.count(|seen| seen.method == method && seen.path == path);
+        let count = |method: Method| {
+            self.stage.east.count(|seen| seen.method == method && seen.path == path)
+        };
         (count(Method::GET), count(Method::DELETE))
     }
 
@@ -76,7 +80,11 @@ fn with_metadata(name: &str, metadata: &Value) -> Value {
 fn assert_removed(outcome: &client::Outcome, evidence: Evidence) {
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);
     for target in outcome.targets() {
-        assert_eq!((target.change(), target.evidence()), (Change::Removed, evidence), "{target:#?}");
+        assert_eq!(
+            (target.change(), target.evidence()),
+            (Change::Removed, evidence),
+            "{target:#?}"
+        );
     }
 }
 
@@ -85,15 +93,22 @@ async fn undeploy_costs_one_list_per_kind_and_one_delete_per_object() {
     let names: Vec<_> = (0..200).map(|ix| format!("map-{ix}")).collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
     let deployed = Deployed::new("costs", &names).await;
-    let down = names.iter().fold(deployed.draft().undeploy(), |draft, name| deployed.add(draft, name, &[]));
+    let down = names
+        .iter()
+        .fold(deployed.draft().undeploy(), |draft, name| deployed.add(draft, name, &[]));
     assert_removed(&deployed.stage.run(&down).await, Evidence::Written);
     let prefix = deployed.path("");
     let (of_objects, others): (Vec<_>, Vec<_>) =
         deployed.stage.east.seen().into_iter().partition(|seen| seen.path.starts_with(&prefix));
     assert!(of_objects.iter().all(|seen| seen.method == Method::DELETE));
     assert_eq!(of_objects.len(), names.len());
-    let others: Vec<_> = others.iter().map(|seen| format!("{} {}?{}", seen.method, seen.path, seen.query)).collect();
-    assert_eq!(others.iter().filter(|seen| seen.contains("/configmaps?")).count(), 1, "{others:#?}");
+    let others: Vec<_> =
+        others.iter().map(|seen| format!("{} {}?{}", seen.method, seen.path, seen.query)).collect();
+    assert_eq!(
+        others.iter().filter(|seen| seen.contains("/configmaps?")).count(),
+        1,
+        "{others:#?}"
+    );
     assert!(others.len() <= ONCE, "{others:#?}");
     for name in ["map-0", "map-199"] {
         assert!(!deployed.has(name).await);
@@ -114,23 +129,37 @@ async fn object_that_has_changed_since_the_list_is_checked_again() {
         stage.east.wait_for(1, |seen| seen.method == Method::DELETE).await.unwrap();
         let edit = with_metadata("edited", &json!({"annotations": {"other": "value"}}));
         stage.apply_as("somebody", &deployed.path("edited"), &edit).await;
-        let ownership_label = with_metadata("taken", &json!({"labels": {"design.meshery.io/id": "another"}}));
+        let ownership_label =
+            with_metadata("taken", &json!({"labels": {"design.meshery.io/id": "another"}}));
         stage.seize_as("switchyard/another", &deployed.path("taken"), &ownership_label).await;
         for name in ["deleted", "anew"] {
             stage.delete(stage.world.east(), &deployed.path(name)).await;
         }
         let maps = deployed.path("");
-        stage.create(stage.world.east(), maps.trim_end_matches('/'), &deployed.owned_config_map("anew")).await;
+        stage
+            .create(
+                stage.world.east(),
+                maps.trim_end_matches('/'),
+                &deployed.owned_config_map("anew"),
+            )
+            .await;
         gate.open();
     };
     let (outcome, ()) = tokio::join!(stage.run(&down), others);
     for name in ["edited", "deleted", "anew"] {
-        assert_eq!(outcome.target(name, "east").unwrap().change(), Change::Removed, "{:#?}", outcome.results);
+        assert_eq!(
+            outcome.target(name, "east").unwrap().change(),
+            Change::Removed,
+            "{:#?}",
+            outcome.results
+        );
     }
     assert_failed(&outcome, "taken", "NOT_OURS", &["design another"]);
     let warnings = &outcome.target("anew", "east").unwrap().warnings;
     assert!(warnings.iter().any(|warning| warning.contains("created again")), "{warnings:?}");
-    assert!(deployed.has("taken").await && deployed.has("anew").await && !deployed.has("edited").await);
+    assert!(
+        deployed.has("taken").await && deployed.has("anew").await && !deployed.has("edited").await
+    );
     assert_eq!(rest.map(|name| deployed.requests(name)), [(1, 2), (1, 1), (0, 1), (1, 1)]);
 }
 
@@ -140,7 +169,9 @@ async fn objects_with_finalizers_are_watched_together_until_they_are_gone() {
     let names = ["a", "b", "c", "d"];
     let deployed = Deployed::new("finalizers", &names).await;
     deployed.hold(&names, &["example.com/cleanup"]).await;
-    let down = names.iter().fold(deployed.draft().undeploy(), |draft, name| deployed.add(draft, name, &[]));
+    let down = names
+        .iter()
+        .fold(deployed.draft().undeploy(), |draft, name| deployed.add(draft, name, &[]));
     let controller = async {
         deployed.stage.east.wait_for(1, Seen::is_watch).await.unwrap();
         for name in names {
@@ -156,7 +187,8 @@ async fn objects_with_finalizers_are_watched_together_until_they_are_gone() {
     assert_removed(&outcome, Evidence::Read);
     for name in names {
         let (gets, deletes) = deployed.requests(name);
-        // An object whose DELETE was answered after a later one is read once: the watch may have begun too late for it.
+        // An object whose DELETE was answered after a later one is read once: the watch may have
+        // begun too late for it.
         assert!(gets <= 1 && deletes == 1, "{name}: {gets} GETs, {deletes} DELETEs");
     }
     assert_eq!(deployed.stage.east.count(Seen::is_watch), 1);
@@ -170,7 +202,12 @@ async fn objects_with_finalizers_are_read_where_they_cannot_be_watched() {
     deployed.stage.east.add(Rule::watch("/configmaps", Fault::Respond(refusal)));
     let path = deployed.path("a");
     let controller = async {
-        deployed.stage.east.wait_for(3, |seen| seen.method == Method::GET && seen.path == path).await.unwrap();
+        deployed
+            .stage
+            .east
+            .wait_for(3, |seen| seen.method == Method::GET && seen.path == path)
+            .await
+            .unwrap();
         deployed.hold(&["a"], &[]).await;
     };
     let down = deployed.add(deployed.draft().undeploy(), "a", &[]);
@@ -183,15 +220,19 @@ async fn objects_with_finalizers_are_read_where_they_cannot_be_watched() {
 async fn objects_are_read_first_where_they_cannot_be_listed() {
     let deployed = Deployed::new("no-list", &["a"]).await;
     let refusal = Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null);
-    deployed
-        .stage
-        .east
-        .add(Rule::get(deployed.path("").trim_end_matches('/'), Fault::Respond(refusal.clone())).whole());
+    deployed.stage.east.add(
+        Rule::get(deployed.path("").trim_end_matches('/'), Fault::Respond(refusal.clone())).whole(),
+    );
     deployed.stage.east.add(Rule::get("/api/v1/configmaps", Fault::Respond(refusal)).whole());
     let down = deployed.add(deployed.draft().undeploy(), "a", &[]);
     let outcome = deployed.stage.run(&deployed.add(down, "never-there", &[])).await;
     let change = |name| outcome.target(name, "east").unwrap().change();
-    assert_eq!((change("a"), change("never-there")), (Change::Removed, Change::Absent), "{:#?}", outcome.results);
+    assert_eq!(
+        (change("a"), change("never-there")),
+        (Change::Removed, Change::Absent),
+        "{:#?}",
+        outcome.results
+    );
     assert_eq!((deployed.requests("a"), deployed.requests("never-there")), ((1, 1), (1, 0)));
 }
 
@@ -199,7 +240,9 @@ async fn objects_are_read_first_where_they_cannot_be_listed() {
 #[tokio::test]
 async fn left_overs_cost_one_delete_each() {
     let deployed = Deployed::new("pruned-by-list", &["a", "b", "c", "d"]).await;
-    let less = deployed.add(deployed.draft(), "a", &[]).options(|options| options.set_prune(Prune::Delete));
+    let less = deployed
+        .add(deployed.draft(), "a", &[])
+        .options(|options| options.set_prune(Prune::Delete));
     let outcome = deployed.stage.run(&less).await;
     assert_eq!((outcome.verdict(), outcome.summary.left_overs), (Verdict::Succeeded, 3));
     assert_eq!(outcome.outcomes()["a"], Outcome::Succeeded);

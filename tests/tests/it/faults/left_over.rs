@@ -2,7 +2,9 @@
 
 use http::Method;
 use serde_json::{Value, json};
-use switchyard_proto::v1::{Change, LeftOver, Outcome, Prune, Verdict, execute_response::Event, plan_step::Route};
+use switchyard_proto::v1::{
+    Change, LeftOver, Outcome, Prune, Verdict, execute_response::Event, plan_step::Route,
+};
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Rule},
@@ -66,14 +68,17 @@ fn left_overs(outcome: &client::Outcome) -> Vec<LeftOver> {
 fn reported(outcome: &client::Outcome) -> Vec<(String, Outcome, Change)> {
     let left_overs = left_overs(outcome);
     assert_eq!(outcome.summary.left_overs as usize, left_overs.len());
-    assert!(
-        left_overs
-            .iter()
-            .all(|left_over| left_over.cluster == "east" && !left_over.object.as_ref().unwrap().uid.is_empty())
-    );
+    assert!(left_overs.iter().all(|left_over| left_over.cluster == "east"
+        && !left_over.object.as_ref().unwrap().uid.is_empty()));
     left_overs
         .iter()
-        .map(|left_over| (left_over.object.as_ref().unwrap().name.clone(), left_over.outcome(), left_over.change()))
+        .map(|left_over| {
+            (
+                left_over.object.as_ref().unwrap().name.clone(),
+                left_over.outcome(),
+                left_over.change(),
+            )
+        })
         .collect()
 }
 
@@ -81,13 +86,20 @@ fn reported(outcome: &client::Outcome) -> Vec<(String, Outcome, Change)> {
 async fn what_the_plan_no_longer_has_is_reported_and_stays() {
     let design = Design::new("left-over").await;
     assert_eq!(reported(&design.run(design.chain(&["a", "b"])).await), []);
-    // An object with the same name but another kind is a different object, and those of others are not ours.
+    // An object with the same name but another kind is a different object, and those of others are
+    // not ours.
     let other = json!({
-        "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "theirs", "namespace": design.stage.namespace},
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "theirs", "namespace": design.stage.namespace},
     });
     design
         .stage
-        .create(design.stage.world.east(), &design.stage.path("v1/configmaps", "x").replace("/x", ""), &other)
+        .create(
+            design.stage.world.east(),
+            &design.stage.path("v1/configmaps", "x").replace("/x", ""),
+            &other,
+        )
         .await;
     let outcome = design.run(design.chain(&["a"])).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
@@ -104,7 +116,8 @@ async fn what_the_plan_no_longer_has_is_reported_and_stays() {
 async fn what_the_plan_no_longer_has_is_removed_dependents_first_when_that_is_asked_for() {
     let design = Design::new("pruned").await;
     design.run(design.chain(&["a", "b", "c", "d"])).await;
-    let annotations = design.stage.object("v1/configmaps", "c").await.unwrap()["metadata"]["annotations"].clone();
+    let annotations =
+        design.stage.object("v1/configmaps", "c").await.unwrap()["metadata"]["annotations"].clone();
     assert_eq!(annotations["switchyard.dev/depends-on"], "b");
     let outcome = design.run(pruned(design.chain(&["a"]))).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", left_overs(&outcome));
@@ -115,7 +128,8 @@ async fn what_the_plan_no_longer_has_is_removed_dependents_first_when_that_is_as
     assert_eq!(reported(&design.run(pruned(design.chain(&["a"]))).await), []);
 }
 
-/// A namespace or definition that the plan no longer has stays as long as it holds what the plan still has.
+/// A namespace or definition that the plan no longer has stays as long as it holds what the plan
+/// still has.
 #[tokio::test]
 async fn namespace_with_components_of_the_plan_is_not_pruned() {
     let design = Design::new("pruned-space").await;
@@ -124,14 +138,13 @@ async fn namespace_with_components_of_the_plan_is_not_pruned() {
     let mut map = design.stage.with_ownership_metadata(design.stage.config_map("map"), "map");
     map["metadata"]["namespace"] = json!(space);
     let plan = || Draft::on(&["east"]).design(&design.stage.design_id());
-    let both = plan().apply("space", &[], &design.stage.with_ownership_metadata(namespace, "space")).apply(
-        "map",
-        &["space"],
-        &map,
-    );
+    let both = plan()
+        .apply("space", &[], &design.stage.with_ownership_metadata(namespace, "space"))
+        .apply("map", &["space"], &map);
     assert_eq!(design.run(both).await.verdict(), Verdict::Succeeded);
     for deletes_foreign in [false, true] {
-        let next = pruned(plan().apply("map", &[], &map)).options(|options| options.delete_foreign = deletes_foreign);
+        let next = pruned(plan().apply("map", &[], &map))
+            .options(|options| options.delete_foreign = deletes_foreign);
         let outcome = design.run(next).await;
         assert_eq!(outcome.verdict(), Verdict::Partial);
         let error = left_overs(&outcome)[0].error.clone().unwrap();
@@ -146,10 +159,16 @@ async fn namespace_with_components_of_the_plan_is_not_pruned() {
 async fn objects_of_kinds_that_the_plan_has_no_more_are_found() {
     let design = Design::new("kinds").await;
     let secret = json!({
-        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "secret", "namespace": design.stage.namespace},
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": "secret", "namespace": design.stage.namespace},
         "stringData": {"key": "canary"},
     });
-    let both = design.chain(&["a"]).apply("secret", &[], &design.stage.with_ownership_metadata(secret, "secret"));
+    let both = design.chain(&["a"]).apply(
+        "secret",
+        &[],
+        &design.stage.with_ownership_metadata(secret, "secret"),
+    );
     design.run(both).await;
     let outcome = design.run(pruned(design.chain(&["a"]))).await;
     assert_eq!(reported(&outcome), [("secret".to_owned(), Outcome::Succeeded, Change::Removed)]);
@@ -160,13 +179,18 @@ async fn objects_of_kinds_that_the_plan_has_no_more_are_found() {
 async fn more_than_may_go_stay_all_of_them() {
     let design = Design::new("at-most").await;
     design.run(design.chain(&["a", "b", "c", "d"])).await;
-    let at_most = |most: u32| pruned(design.chain(&["a"])).options(|options| options.prune_at_most = most);
+    let at_most =
+        |most: u32| pruned(design.chain(&["a"])).options(|options| options.prune_at_most = most);
     let outcome = design.run(at_most(2)).await;
     assert_eq!(outcome.verdict(), Verdict::Partial);
-    let wanted = ["b", "c", "d"].map(|name| (name.to_owned(), Outcome::Cancelled, Change::Unspecified));
+    let wanted =
+        ["b", "c", "d"].map(|name| (name.to_owned(), Outcome::Cancelled, Change::Unspecified));
     assert_eq!(reported(&outcome), wanted);
     let error = left_overs(&outcome)[0].error.clone().unwrap();
-    assert!(error.message.contains("3 objects would be removed, and `prune_at_most` is 2"), "{error:?}");
+    assert!(
+        error.message.contains("3 objects would be removed, and `prune_at_most` is 2"),
+        "{error:?}"
+    );
     assert!(design.deleted().is_empty());
     assert_eq!(design.run(at_most(3)).await.verdict(), Verdict::Succeeded);
 }
@@ -177,7 +201,11 @@ async fn nothing_is_removed_unless_every_component_succeeded() {
     design.run(design.chain(&["a", "b"])).await;
     let mut wrong = design.stage.config_map("wrong");
     wrong["data"] = json!({"no such key!": "x"});
-    let draft = pruned(design.chain(&["a"])).apply("wrong", &[], &design.stage.with_ownership_metadata(wrong, "wrong"));
+    let draft = pruned(design.chain(&["a"])).apply(
+        "wrong",
+        &[],
+        &design.stage.with_ownership_metadata(wrong, "wrong"),
+    );
     let outcome = design.run(draft).await;
     assert_eq!(reported(&outcome), [("b".to_owned(), Outcome::Cancelled, Change::Unspecified)]);
     assert_eq!(outcome.verdict(), Verdict::Partial);
@@ -193,15 +221,18 @@ async fn what_cannot_be_removed_is_reported_and_holds_back_what_it_depends_on() 
     design.stage.east.add(Rule::delete("/c", Fault::Respond(forbidden)));
     let outcome = design.run(pruned(design.chain(&["a"]))).await;
     let unspecified = Change::Unspecified;
-    let wanted = [("c".to_owned(), Outcome::Failed, unspecified), ("b".to_owned(), Outcome::Cancelled, unspecified)];
+    let wanted = [
+        ("c".to_owned(), Outcome::Failed, unspecified),
+        ("b".to_owned(), Outcome::Cancelled, unspecified),
+    ];
     assert_eq!(reported(&outcome), wanted);
     assert_eq!(outcome.verdict(), Verdict::Partial);
     assert_eq!(left_overs(&outcome)[0].error.as_ref().unwrap().reason, "FORBIDDEN");
     assert!(design.has("b").await);
 }
 
-/// Marked objects that were not applied by the executor are reported and stay, and so do those that another design has taken
-/// over.
+/// Marked objects that were not applied by the executor are reported and stay, and so do those that
+/// another design has taken over.
 #[tokio::test]
 async fn what_others_have_applied_or_taken_is_left() {
     let design = Design::new("of-others").await;
@@ -211,14 +242,21 @@ async fn what_others_have_applied_or_taken_is_left() {
     design.stage.apply_as("adapter", &path, &made).await;
     let mut taken = design.stage.config_map("taken");
     taken["metadata"]["labels"] = json!({"design.meshery.io/id": "another"});
-    design.stage.seize_as("switchyard/another", &design.stage.path("v1/configmaps", "taken"), &taken).await;
+    design
+        .stage
+        .seize_as("switchyard/another", &design.stage.path("v1/configmaps", "taken"), &taken)
+        .await;
     let outcome = design.run(pruned(design.chain(&["a"]))).await;
-    assert_eq!(reported(&outcome), [("made".to_owned(), Outcome::Unspecified, Change::Unspecified)]);
+    assert_eq!(
+        reported(&outcome),
+        [("made".to_owned(), Outcome::Unspecified, Change::Unspecified)]
+    );
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     assert!(design.has("made").await && design.has("taken").await);
 }
 
-/// On request, an undeploy removes objects of earlier versions; otherwise the Lease stays and keeps the record of them.
+/// On request, an undeploy removes objects of earlier versions; otherwise the Lease stays and keeps
+/// the record of them.
 #[tokio::test]
 async fn undeploy_reports_what_earlier_versions_left_and_removes_it_when_asked() {
     let design = Design::new("down").await;
@@ -233,13 +271,19 @@ async fn undeploy_reports_what_earlier_versions_left_and_removes_it_when_asked()
     let leases = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
     let leases = design.stage.read(design.stage.world.east(), leases).await.unwrap();
     let is_its = |lease: &Value| {
-        let purpose = lease["metadata"]["annotations"]["switchyard.meshery.io/purpose"].as_str().unwrap_or_default();
+        let purpose = lease["metadata"]["annotations"]["switchyard.meshery.io/purpose"]
+            .as_str()
+            .unwrap_or_default();
         purpose.contains(&design.stage.design_id())
     };
-    assert!(!leases["items"].as_array().unwrap().iter().any(is_its), "with the last object goes the Lease");
+    assert!(
+        !leases["items"].as_array().unwrap().iter().any(is_its),
+        "with the last object goes the Lease"
+    );
 }
 
-/// A renamed component leaves an object with its old name; one that moved between the paths does not.
+/// A renamed component leaves an object with its old name; one that moved between the paths does
+/// not.
 #[tokio::test]
 async fn renamed_component_is_left_over_under_its_old_name() {
     let design = Design::new("renamed").await;
@@ -250,6 +294,14 @@ async fn renamed_component_is_left_over_under_its_old_name() {
         assert!(matches!(step.route, Some(Route::Direct(_))));
     }
     let access = design.stage.access().into_iter().filter(|access| access.name == "east").collect();
-    let outcome = design.stage.client.execute(renamed.resealed(), access).await.unwrap().finish().await.unwrap();
+    let outcome = design
+        .stage
+        .client
+        .execute(renamed.resealed(), access)
+        .await
+        .unwrap()
+        .finish()
+        .await
+        .unwrap();
     assert_eq!(reported(&outcome), [("old".to_owned(), Outcome::Unspecified, Change::Unspecified)]);
 }

@@ -25,10 +25,15 @@ use super::{
 /// Returns the executor's Leases of a design on the clusters east or west.
 async fn leases(stage: &Stage, cluster: &str, design: &str) -> Vec<Value> {
     let cluster = if cluster == "east" { stage.world.east() } else { stage.world.west() };
-    let list = stage.read(cluster, "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases").await.unwrap();
+    let list = stage
+        .read(cluster, "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases")
+        .await
+        .unwrap();
     let mut leases = list["items"].as_array().unwrap().clone();
     let purpose = format!("one run of design {design} at a time");
-    leases.retain(|lease| lease["metadata"]["annotations"]["switchyard.meshery.io/purpose"] == purpose.as_str());
+    leases.retain(|lease| {
+        lease["metadata"]["annotations"]["switchyard.meshery.io/purpose"] == purpose.as_str()
+    });
     leases
 }
 
@@ -42,7 +47,8 @@ fn design() -> String {
     format!("design-{}", uuid::Uuid::new_v4())
 }
 
-/// Starts an executor that renews its Leases every second, and relies on a renewal for this number of seconds, if given.
+/// Starts an executor that renews its Leases every second, and relies on a renewal for this number
+/// of seconds, if given.
 async fn with_short_terms(held_for: Option<u64>) -> (Running, client::Client) {
     let mut program = Program::Executor.prepare().env("SWITCHYARD_TEST_LEASE_RENEWAL", "1");
     if let Some(seconds) = held_for {
@@ -59,7 +65,8 @@ fn conflict_with(status: &Status) -> String {
     status.get_details_error_info().unwrap().metadata["run_id"].clone()
 }
 
-/// Case 55: another executor is refused too, and gets the run's id; after the summary the design is free.
+/// Case 55: another executor is refused too, and gets the run's id; after the summary the design is
+/// free.
 #[tokio::test]
 async fn another_executor_is_refused_while_the_design_is_worked_on() {
     let stage = Stage::set_with("two-executors", &[]).await;
@@ -75,31 +82,57 @@ async fn another_executor_is_refused_while_the_design_is_worked_on() {
     let lease = leases(&stage, "east", &id).await.remove(0);
     assert_eq!(lease["spec"]["holderIdentity"], run.as_str());
     let second = chain(&stage, &["west"], 1).design(&id);
-    let status = other.execute(second.seal(), stage.access_for(&second)).await.unwrap().finish().await.unwrap_err();
+    let status = other
+        .execute(second.seal(), stage.access_for(&second))
+        .await
+        .unwrap()
+        .finish()
+        .await
+        .unwrap_err();
     assert_eq!(conflict_with(&status), run);
     assert!(status.message().contains("cluster west"), "{}", status.message());
     // Case 365: all clusters in use are named, by this executor and by the one that has the run.
     let both = chain(&stage, &["east", "west"], 1).design(&id);
     for client in [&other, &stage.client] {
-        let refused = client.execute(both.seal(), stage.access_for(&both)).await.unwrap().finish().await.unwrap_err();
+        let refused = client
+            .execute(both.seal(), stage.access_for(&both))
+            .await
+            .unwrap()
+            .finish()
+            .await
+            .unwrap_err();
         assert_eq!(conflict_with(&refused), run);
         let metadata = refused.get_details_error_info().unwrap().metadata;
         assert_eq!((metadata["cluster"].as_str(), &metadata["design_id"]), ("east", &id));
         let named = refused.get_details_precondition_failure().unwrap().violations;
-        let named: Vec<_> =
-            named.iter().map(|violation| (violation.r#type.as_str(), violation.subject.as_str())).collect();
+        let named: Vec<_> = named
+            .iter()
+            .map(|violation| (violation.r#type.as_str(), violation.subject.as_str()))
+            .collect();
         assert_eq!(named, [("RUN", "east"), ("RUN", "west")]);
         assert!(refused.get_details_retry_info().unwrap().retry_delay.is_some());
     }
     // Another design is not affected.
     let aside = chain(&stage, &["west"], 1).design(&design());
-    let outcome = other.execute(aside.seal(), stage.access_for(&aside)).await.unwrap().finish().await.unwrap();
+    let outcome = other
+        .execute(aside.seal(), stage.access_for(&aside))
+        .await
+        .unwrap()
+        .finish()
+        .await
+        .unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
 
     gate.open();
     within(async { while execution.next().await.unwrap().is_some() {} }).await;
     assert!(is_free(&stage, "east", &id).await);
-    let outcome = other.execute(second.seal(), stage.access_for(&second)).await.unwrap().finish().await.unwrap();
+    let outcome = other
+        .execute(second.seal(), stage.access_for(&second))
+        .await
+        .unwrap()
+        .finish()
+        .await
+        .unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
 }
 
@@ -111,7 +144,10 @@ async fn left_behind(stage: &Stage, design: &str, term: u64) -> String {
     let draft = chain(stage, &["east"], 1).design(design);
     let mut execution = stage.client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
     run_id(&mut execution).await;
-    let name = leases(stage, "east", design).await.remove(0)["metadata"]["name"].as_str().unwrap().to_owned();
+    let name = leases(stage, "east", design).await.remove(0)["metadata"]["name"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     gate.open();
     within(async { while execution.next().await.unwrap().is_some() {} }).await;
     let path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{name}");
@@ -129,7 +165,8 @@ async fn take_over(stage: &Stage, path: &str, holder: &str, term: u64) {
     stage.seize_as(&format!("switchyard-{holder}"), path, &lease).await;
 }
 
-/// The Lease of a dead executor is free when its term has ended by the API server's clock, and not before.
+/// The Lease of a dead executor is free when its term has ended by the API server's clock, and not
+/// before.
 #[tokio::test]
 async fn lock_of_a_dead_executor_ends_by_itself() {
     let stage = Stage::set_with("dead-executor", &[]).await;
@@ -140,9 +177,11 @@ async fn lock_of_a_dead_executor_ends_by_itself() {
     assert_eq!(conflict_with(&status), "dead");
 
     take_over(&stage, &path, "dead", 1).await;
-    eventually("the term to be over", async || match stage.try_run(&draft, stage.access_for(&draft)).await {
-        Ok(outcome) => outcome.verdict() == Verdict::Succeeded,
-        Err(status) => conflict_with(&status) != "dead",
+    eventually("the term to be over", async || {
+        match stage.try_run(&draft, stage.access_for(&draft)).await {
+            Ok(outcome) => outcome.verdict() == Verdict::Succeeded,
+            Err(status) => conflict_with(&status) != "dead",
+        }
     })
     .await;
     assert!(is_free(&stage, "east", &id).await, "it was let go of");
@@ -160,11 +199,15 @@ async fn run_whose_lock_was_taken_over_stops() {
     let mut execution = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
     run_id(&mut execution).await;
     stage.east.wait_for(1, |seen| seen.is_apply_of("/map-0")).await.unwrap();
-    let name = leases(&stage, "east", &id).await.remove(0)["metadata"]["name"].as_str().unwrap().to_owned();
+    let name = leases(&stage, "east", &id).await.remove(0)["metadata"]["name"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     let path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{name}");
     take_over(&stage, &path, "other", 3600).await;
 
-    // The step that was not started is reported as cancelled while the first one is still in flight.
+    // The step that was not started is reported as cancelled while the first one is still in
+    // flight.
     let mut outcome = client::Outcome::default();
     within(async {
         while outcome.results.is_empty() {
@@ -181,7 +224,11 @@ async fn run_whose_lock_was_taken_over_stops() {
     })
     .await;
     assert_eq!(outcome.outcomes()["map-0"], Outcome::Succeeded);
-    assert!(outcome.summary.rows[1].because.contains("run other has taken over cluster east"), "{:?}", outcome.summary);
+    assert!(
+        outcome.summary.rows[1].because.contains("run other has taken over cluster east"),
+        "{:?}",
+        outcome.summary
+    );
     assert_eq!(outcome.summary.cancelled_by(), CancelledBy::LockLost);
     let lease = stage.read(stage.world.east(), &path).await.unwrap();
     assert_eq!(lease["spec"]["holderIdentity"], "other");
@@ -225,7 +272,9 @@ async fn lock_that_nobody_waits_for_is_let_go_of() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn cluster_that_takes_seconds_to_write_a_lease_is_locked() {
     let stage = Stage::set_with("slow-lease", &[]).await;
-    stage.east.add(Rule::patch("/kube-system/leases/", Fault::Delay(Duration::from_secs(6))).times(1));
+    stage
+        .east
+        .add(Rule::patch("/kube-system/leases/", Fault::Delay(Duration::from_secs(6))).times(1));
     let id = design();
 
     let outcome = stage.run(&chain(&stage, &["east"], 1).design(&id)).await;
@@ -234,7 +283,8 @@ async fn cluster_that_takes_seconds_to_write_a_lease_is_locked() {
     assert_eq!(leases(&stage, "east", &id).await.len(), 1);
 }
 
-/// Case 147: without permissions for Leases, deploying still works; a missing namespace is reported.
+/// Case 147: without permissions for Leases, deploying still works; a missing namespace is
+/// reported.
 #[tokio::test]
 async fn lock_needs_its_namespace_and_not_the_right() {
     let stage = Stage::set_with("no-right", &["--lock-namespace", "not-there"]).await;
@@ -244,7 +294,12 @@ async fn lock_needs_its_namespace_and_not_the_right() {
     assert!(why.contains("namespace not-there") && why.contains("--lock-namespace"), "{why}");
 
     let operator = stage.world.east().kubeconfig_with_token(Sandbox::OPERATOR_TOKEN);
-    stage.world.east().grant("operator", &["get", "patch", "create"], "", &["configmaps"]).await.unwrap();
+    stage
+        .world
+        .east()
+        .grant("operator", &["get", "patch", "create"], "", &["configmaps"])
+        .await
+        .unwrap();
     let access = || vec![client::kubeconfig("east", operator.to_string())];
     let stage = Stage::set_with("no-right-either", &[]).await;
     let draft = chain(&stage, &["east"], 1).design(&design());
@@ -252,20 +307,25 @@ async fn lock_needs_its_namespace_and_not_the_right() {
         let outcome = stage.try_run(&draft, access()).await.unwrap();
         // Case 262: it is reported in the run, not only in the log.
         let warnings = &outcome.started().unwrap().warnings;
-        let text = format!("cluster east have no rights to Leases in namespace {} or kube-system", stage.namespace);
+        let text = format!(
+            "cluster east have no rights to Leases in namespace {} or kube-system",
+            stage.namespace
+        );
         assert!(warnings.len() == 1 && warnings[0].contains(&text), "{warnings:?}");
         outcome.verdict() == Verdict::Succeeded
     })
     .await;
 }
 
-/// Case 261: a lock that is held by another run, or may be, is respected even without permission to read it.
+/// Case 261: a lock that is held by another run, or may be, is respected even without permission to
+/// read it.
 #[tokio::test]
 async fn lock_that_is_held_and_cannot_be_looked_at_is_not_passed_by() {
     let stage = Stage::set_with("held-unseen", &[]).await;
     let id = design();
     let path = left_behind(&stage, &id, 3600).await;
-    let forbidden = Canned::refusal(403, "Forbidden", "User cannot get resource \"leases\"", Value::Null);
+    let forbidden =
+        Canned::refusal(403, "Forbidden", "User cannot get resource \"leases\"", Value::Null);
     stage.east.add(Rule::get("/leases/", Fault::Respond(forbidden)));
     let draft = chain(&stage, &["east"], 1).design(&id);
     let status = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap_err();
@@ -279,13 +339,15 @@ async fn lock_that_is_held_and_cannot_be_looked_at_is_not_passed_by() {
 async fn lock_whose_taking_got_no_response_is_taken_and_let_go_of() {
     let stage = Stage::set_with("taking-lost", &[]).await;
     let unavailable = Fault::Respond(Canned::status(503));
-    for (name, fault) in [("lost", Fault::Lose(Loss::BeforeHeaders)), ("unavailable", unavailable)] {
+    for (name, fault) in [("lost", Fault::Lose(Loss::BeforeHeaders)), ("unavailable", unavailable)]
+    {
         let id = design();
         let draft = chain(&stage, &["east"], 1).design(&id);
         // One request creates it, and the other takes the existing one.
-        for rule in
-            [Rule::any("/kube-system/leases", fault.clone()).after(1).times(1), Rule::patch("/leases/", fault).times(1)]
-        {
+        for rule in [
+            Rule::any("/kube-system/leases", fault.clone()).after(1).times(1),
+            Rule::patch("/leases/", fault).times(1),
+        ] {
             stage.east.add(rule);
             let outcome = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap();
             assert_eq!(outcome.verdict(), Verdict::Succeeded, "{name}");
@@ -295,7 +357,8 @@ async fn lock_whose_taking_got_no_response_is_taken_and_let_go_of() {
     }
 }
 
-/// The pause is as long as a run relies on a Lease, so the Leases of both clusters have to be renewed before it begins.
+/// The pause is as long as a run relies on a Lease, so the Leases of both clusters have to be
+/// renewed before it begins.
 #[tokio::test]
 async fn long_retry_after_delays_the_taking_of_a_lease_and_fails_nothing() {
     let stage = Stage::set_with("taking-throttled", &[]).await;
@@ -305,10 +368,17 @@ async fn long_retry_after_delays_the_taking_of_a_lease_and_fails_nothing() {
     let id = design();
     let draft = chain(&stage, &["east", "west"], 1).design(&id);
 
-    let outcome = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap().finish().await.unwrap();
+    let outcome = client
+        .execute(draft.seal(), stage.access_for(&draft))
+        .await
+        .unwrap()
+        .finish()
+        .await
+        .unwrap();
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:?}", outcome.summary);
-    let sent: Vec<_> = stage.east.seen().into_iter().filter(|seen| seen.path.contains(lock)).collect();
+    let sent: Vec<_> =
+        stage.east.seen().into_iter().filter(|seen| seen.path.contains(lock)).collect();
     assert!(sent[1].at - sent[0].at >= Duration::from_secs(10));
     assert!(is_free(&stage, "east", &id).await && is_free(&stage, "west", &id).await);
 }
@@ -320,9 +390,11 @@ async fn long_retry_after_delays_the_release_of_a_lease_and_leaves_none_behind()
     let draft = chain(&stage, &["east"], 1).design(&id);
     assert_eq!(stage.run(&draft).await.verdict(), Verdict::Succeeded);
     // The first PATCH takes the Lease.
-    stage
-        .east
-        .add(Rule::patch("/kube-system/leases/", Fault::Respond(Canned::status(429).retry_after(5))).after(1).times(1));
+    stage.east.add(
+        Rule::patch("/kube-system/leases/", Fault::Respond(Canned::status(429).retry_after(5)))
+            .after(1)
+            .times(1),
+    );
 
     assert_eq!(stage.run(&draft).await.verdict(), Verdict::Succeeded);
 
@@ -365,7 +437,8 @@ impl Locked {
         Self { execution, design, gate }
     }
 
-    /// Reads until the second component has its result, then releases the first one, and reads to the end.
+    /// Reads until the second component has its result, then releases the first one, and reads to
+    /// the end.
     async fn end(self) -> client::Outcome {
         self.end_after(|| {}).await
     }
@@ -391,7 +464,11 @@ impl Locked {
 /// Checks the outcome of a run that lost its lock while its first component was in flight.
 #[track_caller]
 fn assert_lost(stage: &Stage, outcome: &client::Outcome, why: &str) {
-    assert_eq!(outcome.outcomes()["map-0"], Outcome::Succeeded, "what was in flight ends and is recorded");
+    assert_eq!(
+        outcome.outcomes()["map-0"],
+        Outcome::Succeeded,
+        "what was in flight ends and is recorded"
+    );
     assert_eq!(outcome.outcomes()["map-1"], Outcome::Cancelled);
     let because = &outcome.summary.rows[1].because;
     assert!(because.contains(why), "{because}");
@@ -400,27 +477,38 @@ fn assert_lost(stage: &Stage, outcome: &client::Outcome, why: &str) {
     assert_eq!(stage.east.applies("/map-1"), 0, "nothing more is started");
 }
 
-/// Case 261: a run whose renewals fail while its writes succeed starts nothing more before its lock's term ends.
+/// Case 261: a run whose renewals fail while its writes succeed starts nothing more before its
+/// lock's term ends.
 #[tokio::test]
 async fn run_that_cannot_renew_its_lock_starts_nothing_more() {
     let stage = Stage::set_with("no-renewal", &[]).await;
-    stage.east.add(Rule::patch("/kube-system/leases/", Fault::Respond(Canned::status(503))).after(1));
+    stage
+        .east
+        .add(Rule::patch("/kube-system/leases/", Fault::Respond(Canned::status(503))).after(1));
     let (_program, client) = with_short_terms(Some(11)).await;
     let locked = Locked::begin(&stage, &client).await;
     let design = locked.design.clone();
     let outcome = locked.end_after(|| stage.east.clear()).await;
-    assert_lost(&stage, &outcome, "its Lease on cluster east was not renewed for 11 s (it answered 503");
+    assert_lost(
+        &stage,
+        &outcome,
+        "its Lease on cluster east was not renewed for 11 s (it answered 503",
+    );
     assert!(is_free(&stage, "east", &design).await, "it is let go of all the same");
 }
 
-/// Case 261: a deleted Lease is not created again, since another run may have started and ended meanwhile.
+/// Case 261: a deleted Lease is not created again, since another run may have started and ended
+/// meanwhile.
 #[tokio::test]
 async fn run_whose_lock_has_gone_stops_and_makes_none_anew() {
     let stage = Stage::set_with("lock-gone", &[]).await;
     let (_program, client) = with_short_terms(None).await;
     let locked = Locked::begin(&stage, &client).await;
     let design = locked.design.clone();
-    let name = leases(&stage, "east", &design).await.remove(0)["metadata"]["name"].as_str().unwrap().to_owned();
+    let name = leases(&stage, "east", &design).await.remove(0)["metadata"]["name"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     let path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{name}");
     stage.delete(stage.world.east(), &path).await;
     let outcome = locked.end().await;
@@ -432,19 +520,29 @@ async fn run_whose_lock_has_gone_stops_and_makes_none_anew() {
 #[tokio::test]
 async fn renewal_whose_response_is_lost_is_made_up_for() {
     let stage = Stage::set_with("renewal-lost", &[]).await;
-    stage.east.add(Rule::patch("/kube-system/leases/", Fault::Lose(Loss::GatewayTimeout)).after(1).times(1));
+    stage.east.add(
+        Rule::patch("/kube-system/leases/", Fault::Lose(Loss::GatewayTimeout)).after(1).times(1),
+    );
     let (_program, client) = with_short_terms(None).await;
     let locked = Locked::begin(&stage, &client).await;
     let design = locked.design.clone();
     // Two requests create it.
-    within(stage.east.wait_for(3, |seen| seen.is_write() && seen.path.contains("/kube-system/leases"))).await.unwrap();
+    within(
+        stage.east.wait_for(3, |seen| seen.is_write() && seen.path.contains("/kube-system/leases")),
+    )
+    .await
+    .unwrap();
     locked.gate.open();
     let outcome = locked.end().await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
-    assert!(is_free(&stage, "east", &design).await, "it is let go of, though it is newer than was seen");
+    assert!(
+        is_free(&stage, "east", &design).await,
+        "it is let go of, though it is newer than was seen"
+    );
 }
 
-/// Case 261: a process that was paused for longer than its lock's term writes nothing when it resumes, whatever is left to do.
+/// Case 261: a process that was paused for longer than its lock's term writes nothing when it
+/// resumes, whatever is left to do.
 #[tokio::test]
 async fn process_that_was_paused_beyond_its_locks_term_writes_nothing() {
     let stage = Stage::set_with("paused", &[]).await;
@@ -452,7 +550,8 @@ async fn process_that_was_paused_beyond_its_locks_term_writes_nothing() {
     let locked = Locked::begin(&stage, &client).await;
 
     program.process().signal(rustix::process::Signal::STOP);
-    // The answer is waiting for the process, so the next component could start as soon as it resumes.
+    // The answer is waiting for the process, so the next component could start as soon as it
+    // resumes.
     locked.gate.open();
     // The term is shortened too, and still ends after the process has ceased to rely on it.
     let lease = leases(&stage, "east", &locked.design).await.remove(0);
@@ -472,7 +571,10 @@ async fn process_that_was_paused_beyond_its_locks_term_writes_nothing() {
     // Cancelled in time, or stopped at the last moment.
     let second = outcome.outcomes()["map-1"];
     assert!([Outcome::Cancelled, Outcome::Failed].contains(&second), "{:#?}", outcome.summary);
-    assert!(outcome.summary.rows[1].because.contains("Lease") || outcome.summary.rows[1].because.contains("lock"));
+    assert!(
+        outcome.summary.rows[1].because.contains("Lease")
+            || outcome.summary.rows[1].because.contains("lock")
+    );
     assert_eq!(stage.east.applies("/map-1"), 0);
 }
 
@@ -484,5 +586,8 @@ async fn dry_run_takes_no_lock() {
     let outcome = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     // It reads which kinds the design has there.
-    assert_eq!(stage.east.count(|seen| seen.path.contains("/leases") && seen.method != http::Method::GET), 0);
+    assert_eq!(
+        stage.east.count(|seen| seen.path.contains("/leases") && seen.method != http::Method::GET),
+        0
+    );
 }

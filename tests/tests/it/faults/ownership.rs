@@ -30,7 +30,8 @@ impl Two {
         let mut object = object.clone();
         object["metadata"]["labels"]["design.meshery.io/id"] = json!(design);
         object["metadata"]["annotations"] = json!({
-            "design.meshery.io/version": "0.0.1", "component.meshery.io/id": format!("component of {design}"),
+            "design.meshery.io/version": "0.0.1",
+            "component.meshery.io/id": format!("component of {design}"),
         });
         Draft::on(&["east"]).design(design).apply("it", &[], &object)
     }
@@ -75,7 +76,12 @@ async fn an_object_of_another_design_is_refused_and_left_as_it_is() {
     let second = two.plan(b, &two.map("second"));
     assert_applied(&stage.run(&first).await, "it", Change::Created);
     assert_eq!(two.patches(), 1);
-    for second in [second.clone(), force(second.clone()), second.clone().dry_run(), with(second, Existing::Share)] {
+    for second in [
+        second.clone(),
+        force(second.clone()),
+        second.clone().dry_run(),
+        with(second, Existing::Share),
+    ] {
         let refused = stage.run(&second).await;
         assert_failed(&refused, "it", "OWNED_BY_DESIGN", &[a.as_str(), "EXISTING_TAKE_OVER"]);
         assert_eq!(two.map_is_of().await, (a.clone(), "first".to_owned()));
@@ -99,7 +105,8 @@ async fn an_object_that_an_adapter_made_for_another_design_is_not_forced() {
     assert_eq!(two.map_is_of().await, (a.clone(), "first".to_owned()));
 }
 
-/// L1: taking over is reported and complete; fields of managers other than designs are only taken on request.
+/// L1: taking over is reported and complete; fields of managers other than designs are only taken
+/// on request.
 #[tokio::test]
 async fn an_object_is_taken_over_only_when_that_is_asked_for() {
     let two = Two::designs("taken").await;
@@ -120,7 +127,10 @@ async fn an_object_is_taken_over_only_when_that_is_asked_for() {
     let target = taken.target("it", "east").unwrap();
     assert_eq!(target.attempts, 2);
     assert!(
-        target.warnings.iter().any(|warning| warning.contains(&format!("design {a} and was taken over"))),
+        target
+            .warnings
+            .iter()
+            .any(|warning| warning.contains(&format!("design {a} and was taken over"))),
         "{target:?}"
     );
     assert_eq!(two.map_is_of().await, (b.clone(), "second".to_owned()));
@@ -138,7 +148,9 @@ async fn namespaces_and_crds_that_are_as_asked_are_shared() {
         "metadata": {"name": format!("{}-both", stage.namespace), "labels": {"team": "shop"}},
     });
     let group = format!("{}.example.com", stage.namespace);
-    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+    let schema = json!({
+        "openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true},
+    });
     let crd = json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
         "metadata": {"name": format!("widgets.{group}"), "labels": {"team": "shop"}},
@@ -178,14 +190,17 @@ async fn objects_of_other_designs_can_be_shared() {
     assert_eq!(two.map_is_of().await, (a.clone(), "same".to_owned()));
 }
 
-/// L1: existing objects without an owner are adopted, which is reported once; or refused, on request.
+/// L1: existing objects without an owner are adopted, which is reported once; or refused, on
+/// request.
 #[tokio::test]
 async fn an_unowned_object_is_adopted_with_a_warning_or_refused() {
     let two = Two::designs("unmarked").await;
     let Two { stage, a, .. } = &two;
     let path = stage.path("v1/configmaps", "");
     stage.create(stage.world.east(), path.trim_end_matches('/'), &stage.config_map("map")).await;
-    let plan = |value: &str| two.plan(a, &two.map(value)).options(|options| options.force_conflicts = true);
+    let plan = |value: &str| {
+        two.plan(a, &two.map(value)).options(|options| options.force_conflicts = true)
+    };
     for refusing in [plan("new"), plan("new").dry_run()] {
         let refused = stage.run(&with(refusing, Existing::RefuseUnmarked)).await;
         assert_failed(&refused, "it", "NOT_OURS", &["already exists", "EXISTING_REFUSE"]);
@@ -195,7 +210,10 @@ async fn an_unowned_object_is_adopted_with_a_warning_or_refused() {
     let warned = |outcome: &switchyard_tests::client::Outcome| {
         let target = outcome.target("it", "east").unwrap();
         assert_eq!(target.outcome(), Outcome::Succeeded, "{target:?}");
-        target.warnings.iter().any(|warning| warning.contains("existed before and carried no design's mark"))
+        target
+            .warnings
+            .iter()
+            .any(|warning| warning.contains("existed before and carried no design's mark"))
     };
     assert!(warned(&stage.run(&plan("new").dry_run()).await));
     let adopted = stage.run(&plan("new")).await;
@@ -212,15 +230,23 @@ async fn object_whose_migration_is_refused_is_not_recreated() {
     let Two { stage, a, .. } = &two;
     let mut old = two.map("old");
     old["metadata"]["labels"]["design.meshery.io/id"] = json!(a);
-    old["metadata"]["annotations"] = json!({"component.meshery.io/id": format!("component of {a}")});
-    // The field manager of format version 1, with which the first PATCH conflicts. The second one migrates its fields.
+    old["metadata"]["annotations"] =
+        json!({"component.meshery.io/id": format!("component of {a}")});
+    // The field manager of format version 1, with which the first PATCH conflicts. The second one
+    // migrates its fields.
     let before = stage.apply_as("switchyard", &stage.path("v1/configmaps", "map"), &old).await;
-    let immutable = Canned::refusal(422, "Invalid", "data: Forbidden: field is immutable", json!({}));
+    let immutable =
+        Canned::refusal(422, "Invalid", "data: Forbidden: field is immutable", json!({}));
     stage.east.add(Rule::patch("/configmaps/map", Fault::Respond(immutable)).after(1).times(1));
 
-    let outcome = stage.run(&two.plan(a, &two.map("new")).options(|options| options.recreate_immutable = true)).await;
+    let outcome = stage
+        .run(&two.plan(a, &two.map("new")).options(|options| options.recreate_immutable = true))
+        .await;
 
     assert_failed(&outcome, "it", "IMMUTABLE", &[]);
     let after = stage.object("v1/configmaps", "map").await.unwrap();
-    assert_eq!((&after["metadata"]["uid"], &after["data"]), (&before["metadata"]["uid"], &before["data"]));
+    assert_eq!(
+        (&after["metadata"]["uid"], &after["data"]),
+        (&before["metadata"]["uid"], &before["data"])
+    );
 }

@@ -1,4 +1,5 @@
-//! Exec plugins of the executor's own kubeconfig: limited, cached, never quoted, and never blocking others (cases 231, 241).
+//! Exec plugins of the executor's own kubeconfig: limited, cached, never quoted, and never blocking
+//! others (cases 231, 241).
 
 use std::path::Path;
 
@@ -17,21 +18,27 @@ use super::{
     stage::{Stage, assert_applied, eventually, within},
 };
 
-/// Returns an executor whose contexts all lead to the cluster east through the stage's proxy, each with a plugin of its own. A
-/// plugin runs a line of shell.
+/// Returns an executor whose contexts all lead to the cluster east through the stage's proxy, each
+/// with a plugin of its own. A plugin runs a line of shell.
 async fn executor(stage: &Stage, folder: &Folder, contexts: &[(&str, &str)]) -> Running {
     let of_proxy = stage.east.kubeconfig().to_string();
-    let line =
-        |name: &str| of_proxy.lines().find(|line| line.trim_start().starts_with(name)).unwrap().trim().to_owned();
+    let line = |name: &str| {
+        of_proxy.lines().find(|line| line.trim_start().starts_with(name)).unwrap().trim().to_owned()
+    };
     let server = line("server:");
     let authority = line("certificate-authority-data:");
-    let mut text =
-        format!("apiVersion: v1\nkind: Config\nclusters:\n- {{name: east, cluster: {{{server}, {authority}}}}}\n");
+    let mut text = format!(
+        "apiVersion: v1\nkind: Config\nclusters:\n\
+         - {{name: east, cluster: {{{server}, {authority}}}}}\n"
+    );
     let each = |list: &str, entry: &dyn Fn(&str, &str) -> String| {
-        let entries: String = contexts.iter().map(|(name, shell)| format!("- {}\n", entry(name, shell))).collect();
+        let entries: String =
+            contexts.iter().map(|(name, shell)| format!("- {}\n", entry(name, shell))).collect();
         format!("{list}:\n{entries}")
     };
-    text += &each("contexts", &|name, _| format!("{{name: {name}, context: {{cluster: east, user: {name}}}}}"));
+    text += &each("contexts", &|name, _| {
+        format!("{{name: {name}, context: {{cluster: east, user: {name}}}}}")
+    });
     text += &each("users", &|name, shell| {
         let exec = serde_json::json!({
             "apiVersion": "client.authentication.k8s.io/v1", "command": "/bin/sh",
@@ -41,7 +48,8 @@ async fn executor(stage: &Stage, folder: &Folder, contexts: &[(&str, &str)]) -> 
         format!("{{name: {name}, user: {{exec: {exec}}}}}")
     });
     let own = folder.write("own-kubeconfig", &text).unwrap();
-    let program = Program::Executor.prepare().arg("--kubeconfig").arg(own).arg("--log").arg("trace");
+    let program =
+        Program::Executor.prepare().arg("--kubeconfig").arg(own).arg("--log").arg("trace");
     program.start().await.unwrap()
 }
 
@@ -58,7 +66,8 @@ async fn run(client: &Client, draft: &Draft) -> Result<switchyard_tests::client:
     within(async { client.execute(draft.seal(), vec![]).await?.finish().await }).await
 }
 
-/// Case 231, D25: environment, arguments and output of a failing plugin are neither reported nor logged.
+/// Case 231, D25: environment, arguments and output of a failing plugin are neither reported nor
+/// logged.
 #[tokio::test]
 async fn plugin_that_fails_is_not_quoted() {
     let stage = Stage::set("plugin-fails").await;
@@ -68,9 +77,10 @@ async fn plugin_that_fails_is_not_quoted() {
     let executor = executor(&stage, &folder, &[("fails", fails), ("odd", missing)]).await;
     let client = Client::connect(&executor.url(), &executor.url()).await.unwrap();
 
-    for (context, wanted) in
-        [("fails", "its exec plugin failed (exit status: 3)"), ("odd", "did not return an ExecCredential")]
-    {
+    for (context, wanted) in [
+        ("fails", "its exec plugin failed (exit status: 3)"),
+        ("odd", "did not return an ExecCredential"),
+    ] {
         let draft = Draft::on(&[context]).apply("map", &[], &stage.config_map("map"));
         let status = run(&client, &draft).await.unwrap_err();
         let reported = unusable(&status).remove(context).unwrap();
@@ -82,7 +92,8 @@ async fn plugin_that_fails_is_not_quoted() {
     assert_eq!(stage.east.dials(), 0);
 }
 
-/// Case 241: while plugins hang, others are served; and only one plugin runs per context, whatever the number of requests.
+/// Case 241: while plugins hang, others are served; and only one plugin runs per context, whatever
+/// the number of requests.
 #[tokio::test]
 async fn plugin_that_hangs_is_in_nobodys_way() {
     let stage = Stage::set("plugin-hangs").await;
@@ -90,7 +101,8 @@ async fn plugin_that_hangs_is_in_nobodys_way() {
     let hung = folder.path().join("hung");
     let made = folder.path().join("made");
     let hangs = format!("echo $$ >> {}; exec sleep 60", hung.display());
-    let contexts = [("hangs", hangs.as_str()), ("good", &makes_tokens(&made, "2999-01-01T00:00:00Z"))];
+    let contexts =
+        [("hangs", hangs.as_str()), ("good", &makes_tokens(&made, "2999-01-01T00:00:00Z"))];
     let executor = executor(&stage, &folder, &contexts).await;
     let client = Client::connect(&executor.url(), &executor.url()).await.unwrap();
     let stuck = Draft::on(&["hangs"]).apply("map", &[], &stage.config_map("map"));
@@ -101,8 +113,11 @@ async fn plugin_that_hangs_is_in_nobodys_way() {
     eventually("the plugin to run", async || hung.exists()).await;
 
     for number in 0..3 {
-        let draft =
-            Draft::on(&["good"]).apply(&format!("map-{number}"), &[], &stage.config_map(&format!("map-{number}")));
+        let draft = Draft::on(&["good"]).apply(
+            &format!("map-{number}"),
+            &[],
+            &stage.config_map(&format!("map-{number}")),
+        );
         assert_eq!(run(&client, &draft).await.unwrap().verdict(), Verdict::Succeeded);
     }
 
@@ -113,7 +128,8 @@ async fn plugin_that_hangs_is_in_nobodys_way() {
     drop(waiting);
 }
 
-/// Case 241: a plugin's credential is used until it expires, and replaced when an API server rejects it.
+/// Case 241: a plugin's credential is used until it expires, and replaced when an API server
+/// rejects it.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn credential_of_a_plugin_is_kept_until_it_expires_or_is_rejected() {
@@ -129,8 +145,9 @@ async fn credential_of_a_plugin_is_kept_until_it_expires_or_is_rejected() {
     let executor = executor(&stage, &folder, &contexts).await;
     let client = Client::connect(&executor.url(), &executor.url()).await.unwrap();
     let draft = |context: &str| Draft::on(&[context]).apply("map", &[], &stage.config_map("map"));
-    let writes_with =
-        |token: &str| stage.east.count(|seen| seen.is_write() && seen.authorization == format!("Bearer {token}"));
+    let writes_with = |token: &str| {
+        stage.east.count(|seen| seen.is_write() && seen.authorization == format!("Bearer {token}"))
+    };
 
     // The cluster's name is the context; this test checks the credentials that the API server gets.
     let outcome = run(&client, &draft("lasting")).await.unwrap();
@@ -163,12 +180,15 @@ async fn plugin_may_make_a_certificate() {
     let credential = folder.write("credential", &credential.to_string()).unwrap();
     let text = east.kubeconfig(switchyard_tests::sandbox::Credential::Nothing).to_string();
     let exec = format!(
-        "user: {{exec: {{apiVersion: client.authentication.k8s.io/v1, command: cat, args: ['{}'], interactiveMode: Never}}}}",
+        "user: {{exec: {{apiVersion: client.authentication.k8s.io/v1, command: cat, args: ['{}'], \
+         interactiveMode: Never}}}}",
         credential.display()
     );
     let own = folder.write("own-kubeconfig", &text.replace("user: {}", &exec)).unwrap();
     let executor = Program::Executor.prepare().arg("--kubeconfig").arg(own).start().await.unwrap();
     let client = Client::connect(&executor.url(), &executor.url()).await.unwrap();
-    let outcome = run(&client, &Draft::on(&["east"]).apply("map", &[], &stage.config_map("map"))).await.unwrap();
+    let outcome = run(&client, &Draft::on(&["east"]).apply("map", &[], &stage.config_map("map")))
+        .await
+        .unwrap();
     assert_applied(&outcome, "map", Change::Created);
 }

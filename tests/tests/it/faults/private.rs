@@ -1,4 +1,5 @@
-//! `--deny-private-addresses`: callers cannot reach servers that only the executor can reach (case 254).
+//! `--deny-private-addresses`: callers cannot reach servers that only the executor can reach (case
+//! 254).
 
 use std::net::TcpListener;
 
@@ -13,8 +14,8 @@ fn is_undisturbed(listener: &TcpListener) -> bool {
     listener.accept().is_err()
 }
 
-/// Servers in kubeconfigs of requests, as addresses and as names, on a port that answers and on one that does not: all get the
-/// same refusal, and no connection is made.
+/// Servers in kubeconfigs of requests, as addresses and as names, on a port that answers and on one
+/// that does not: all get the same refusal, and no connection is made.
 #[tokio::test]
 async fn kubeconfig_of_a_request_leads_to_no_private_address() {
     let stage = Stage::set_with("private", &["--deny-private-addresses"]).await;
@@ -24,14 +25,17 @@ async fn kubeconfig_of_a_request_leads_to_no_private_address() {
     let draft = Draft::on(&["east"]).apply("map", &[], &stage.config_map("map"));
     let refused = async |server: &str| {
         let text = format!(
-            "apiVersion: v1\nkind: Config\ncurrent-context: c\ncontexts: [{{name: c, context: {{cluster: k, user: u}}}}]\n\
-             clusters: [{{name: k, cluster: {{server: '{server}'}}}}]\nusers: [{{name: u, user: {{token: x}}}}]\n"
+            "apiVersion: v1\nkind: Config\ncurrent-context: c\ncontexts: [{{name: c, context: \
+             {{cluster: k, user: u}}}}]\nclusters: [{{name: k, cluster: {{server: \
+             '{server}'}}}}]\nusers: [{{name: u, user: {{token: x}}}}]\n"
         );
-        let status = stage.try_run(&draft, vec![client::kubeconfig("east", text)]).await.unwrap_err();
+        let status =
+            stage.try_run(&draft, vec![client::kubeconfig("east", text)]).await.unwrap_err();
         unusable(&status).remove("east").unwrap()
     };
 
-    // Loopback only, so that a fault cannot reach another host. The unit tests of `addresses` have the other ranges.
+    // Loopback only, so that a fault cannot reach another host. The unit tests of `addresses` have
+    // the other ranges.
     for host in ["127.0.0.1", "localhost", "[::1]", "[::ffff:127.0.0.1]", "0.0.0.0", "127.0.0.2"] {
         for port in [port, 1] {
             let reported = refused(&format!("https://{host}:{port}")).await;

@@ -10,14 +10,21 @@ use switchyard_tests::{
 use super::stage::{Stage, assert_applied, assert_failed, failure};
 use crate::world::RUNS_OUT_MS;
 
-/// A 500 without details about the object is the server's own problem: it is retried a few times, and reported as such.
+/// A 500 without details about the object is the server's own problem: it is retried a few times,
+/// and reported as such.
 #[tokio::test]
 async fn error_that_the_server_does_not_explain_is_tried_a_few_times() {
     let stage = Stage::set("server-error").await;
-    let trouble = Canned::refusal(500, "InternalError", "Internal error occurred: etcdserver: no leader", Value::Null);
+    let trouble = Canned::refusal(
+        500,
+        "InternalError",
+        "Internal error occurred: etcdserver: no leader",
+        Value::Null,
+    );
     stage.east.add(Rule::patch("/unlucky", Fault::Respond(trouble)));
 
-    let outcome = stage.run(&Draft::on(&["east"]).apply("unlucky", &[], &stage.config_map("unlucky"))).await;
+    let outcome =
+        stage.run(&Draft::on(&["east"]).apply("unlucky", &[], &stage.config_map("unlucky"))).await;
 
     assert_failed(&outcome, "unlucky", "SERVER_ERROR", &["no leader"]);
     assert!(failure(&outcome, "unlucky", "east").retryable);
@@ -30,8 +37,13 @@ async fn gateway_that_gives_up_each_time_is_a_timeout() {
     let stage = Stage::set("gateway").await;
     stage.east.add(Rule::patch("/late", Fault::Respond(Canned::status(504))));
 
-    let outcome =
-        stage.run(&Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply("late", &[], &stage.config_map("late"))).await;
+    let outcome = stage
+        .run(&Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply(
+            "late",
+            &[],
+            &stage.config_map("late"),
+        ))
+        .await;
 
     assert_eq!(outcome.outcomes()["late"], Outcome::Indeterminate);
     let failure = failure(&outcome, "late", "east");
@@ -44,8 +56,13 @@ async fn connection_that_breaks_each_time_loses_the_response() {
     let stage = Stage::set("each-answer-lost").await;
     stage.east.add(Rule::patch("/lost", Fault::Lose(Loss::HalfBody)));
 
-    let outcome =
-        stage.run(&Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply("lost", &[], &stage.config_map("lost"))).await;
+    let outcome = stage
+        .run(&Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply(
+            "lost",
+            &[],
+            &stage.config_map("lost"),
+        ))
+        .await;
 
     assert_eq!(outcome.outcomes()["lost"], Outcome::Indeterminate);
     let failure = failure(&outcome, "lost", "east");
@@ -65,7 +82,8 @@ async fn object_that_is_another_than_was_meant_is_stale() {
         object
     };
 
-    let draft = design.apply("there", &[], &of_another("there")).apply("gone", &[], &of_another("gone"));
+    let draft =
+        design.apply("there", &[], &of_another("there")).apply("gone", &[], &of_another("gone"));
     let outcome = stage.run(&draft).await;
 
     for name in ["there", "gone"] {
@@ -81,7 +99,9 @@ async fn object_that_is_another_than_was_meant_is_stale() {
 async fn api_version_that_makes_no_path_is_no_manifest() {
     let stage = Stage::set("no-path").await;
     let mut draft = Draft::on(&["east"]);
-    for (name, version) in [("blank", "ex ample/v1"), ("deep", "apps/v1/namespaces"), ("query", "v1?x=")] {
+    for (name, version) in
+        [("blank", "ex ample/v1"), ("deep", "apps/v1/namespaces"), ("query", "v1?x=")]
+    {
         let mut object = stage.config_map(name);
         object["apiVersion"] = json!(version);
         draft = draft.apply(name, &[], &object);

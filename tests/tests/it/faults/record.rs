@@ -29,9 +29,12 @@ async fn said(stage: &Stage, cluster: &str, design: &str) -> Option<Said> {
     let cluster = if cluster == "east" { stage.world.east() } else { stage.world.west() };
     let list = stage.read(cluster, LEASES).await.unwrap();
     let purpose = format!("one run of design {design} at a time");
-    let is_its = |lease: &&Value| lease["metadata"]["annotations"]["switchyard.meshery.io/purpose"] == purpose.as_str();
+    let is_its = |lease: &&Value| {
+        lease["metadata"]["annotations"]["switchyard.meshery.io/purpose"] == purpose.as_str()
+    };
     let lease = list["items"].as_array().unwrap().iter().find(is_its)?;
-    let annotation = |name: &str| lease["metadata"]["annotations"][name].as_str().unwrap_or_default().to_owned();
+    let annotation =
+        |name: &str| lease["metadata"]["annotations"][name].as_str().unwrap_or_default().to_owned();
     Some(Said {
         holder: lease["spec"]["holderIdentity"].as_str().unwrap_or_default().to_owned(),
         kinds: annotation("switchyard.dev/kinds"),
@@ -41,7 +44,9 @@ async fn said(stage: &Stage, cluster: &str, design: &str) -> Option<Said> {
 
 fn secret(stage: &Stage) -> Value {
     json!({
-        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "secret", "namespace": stage.namespace},
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": "secret", "namespace": stage.namespace},
         "stringData": {"key": "value"},
     })
 }
@@ -60,10 +65,13 @@ async fn lease_stays_between_runs_and_says_what_the_design_has_and_how_its_last_
     let second = first.clone().apply("secret", &[], &with_ownership_label(secret(&stage), &id));
     let about_leases = |seen: &Seen| seen.path.contains("/leases");
 
-    // Each of the two Leases is created, taken by the second run, and updated once more if there are new kinds.
-    for (draft, requests, kinds) in
-        [(&first, 3, "v1/ConfigMap"), (&first, 2, "v1/ConfigMap"), (&second, 3, "v1/ConfigMap,v1/Secret")]
-    {
+    // Each of the two Leases is created, taken by the second run, and updated once more if there
+    // are new kinds.
+    for (draft, requests, kinds) in [
+        (&first, 3, "v1/ConfigMap"),
+        (&first, 2, "v1/ConfigMap"),
+        (&second, 3, "v1/ConfigMap,v1/Secret"),
+    ] {
         stage.east.forget();
         let outcome = stage.run(draft).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded);
@@ -73,16 +81,23 @@ async fn lease_stays_between_runs_and_says_what_the_design_has_and_how_its_last_
         assert_eq!((holder.as_str(), known.as_str()), ("", kinds));
         assert_eq!(last_run["run"], outcome.summary.run_id.as_str());
         assert_eq!(last_run["plan"], outcome.started().unwrap().plan_id.as_str());
-        assert_eq!((&last_run["operation"], &last_run["verdict"]), (&json!("DEPLOY"), &json!("SUCCEEDED")));
+        assert_eq!(
+            (&last_run["operation"], &last_run["verdict"]),
+            (&json!("DEPLOY"), &json!("SUCCEEDED"))
+        );
         assert!(last_run["start"].as_str() <= last_run["end"].as_str(), "{last_run}");
-        assert!(last_run["executor"].as_str().unwrap().starts_with("switchyard-executor/"), "{last_run}");
+        assert!(
+            last_run["executor"].as_str().unwrap().starts_with("switchyard-executor/"),
+            "{last_run}"
+        );
     }
     let seen = stage.east.seen();
-    let noted = seen
-        .iter()
-        .position(|request| about_leases(request) && String::from_utf8_lossy(&request.body).contains("v1/Secret"));
-    let written =
-        seen.iter().position(|request| request.method == Method::PATCH && request.path.ends_with("/secrets/secret"));
+    let noted = seen.iter().position(|request| {
+        about_leases(request) && String::from_utf8_lossy(&request.body).contains("v1/Secret")
+    });
+    let written = seen.iter().position(|request| {
+        request.method == Method::PATCH && request.path.ends_with("/secrets/secret")
+    });
     assert!(noted.unwrap() < written.unwrap(), "kinds are written down before their first object");
 
     assert_eq!(stage.run(&second.undeploy()).await.verdict(), Verdict::Succeeded);
@@ -115,7 +130,9 @@ async fn run_before_that_never_ended_is_reported() {
     let outcome = outcome.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     let warnings = &outcome.started().unwrap().warnings;
-    let wanted = format!("on cluster east the last run of this design, {run} (deploy of version 0.0.1, started ");
+    let wanted = format!(
+        "on cluster east the last run of this design, {run} (deploy of version 0.0.1, started "
+    );
     assert!(warnings.len() == 1 && warnings[0].starts_with(&wanted), "{warnings:?}");
     assert!(warnings[0].contains("never recorded its end"), "{warnings:?}");
     assert_eq!(stage.run(&draft).await.started().unwrap().warnings, [""; 0]);
@@ -136,11 +153,13 @@ async fn run_that_is_refused_leaves_the_record_as_it_was() {
     let mut changed = with_ownership_label(stage.config_map("map"), &id);
     changed["data"]["key"] = json!("changed");
     let on_east = Draft::on(&["east"]).design(&id).apply("map", &[], &changed);
-    let mut execution = stage.client.execute(on_east.seal(), stage.access_for(&on_east)).await.unwrap();
+    let mut execution =
+        stage.client.execute(on_east.seal(), stage.access_for(&on_east)).await.unwrap();
     run_id(&mut execution).await;
     let other = switchyard_tests::embedded::Executor::start(&[]).await.unwrap();
     let client = other.client().await.unwrap();
-    let refused = client.execute(both.seal(), stage.access_for(&both)).await.unwrap().finish().await;
+    let refused =
+        client.execute(both.seal(), stage.access_for(&both)).await.unwrap().finish().await;
     assert!(refused.is_err());
     let now = said(&stage, "west", &id).await.unwrap();
     assert_eq!((now.holder.as_str(), now.last_run), ("", before));

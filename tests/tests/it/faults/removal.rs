@@ -17,20 +17,26 @@ fn owned_config_map(stage: &Stage, name: &str) -> Value {
     object
 }
 
-/// Creates a chain of ConfigMaps on the clusters, each needed by the next, and returns the plan that undeploys it.
+/// Creates a chain of ConfigMaps on the clusters, each needed by the next, and returns the plan
+/// that undeploys it.
 async fn up(stage: &Stage, clusters: &[&str], names: &[&str]) -> Draft {
-    let deploy = names.iter().fold(Draft::on(clusters).design(&stage.design_id()), |draft, name| {
-        draft.apply(name, &[], &owned_config_map(stage, name))
-    });
+    let deploy =
+        names.iter().fold(Draft::on(clusters).design(&stage.design_id()), |draft, name| {
+            draft.apply(name, &[], &owned_config_map(stage, name))
+        });
     assert_eq!(stage.run(&deploy).await.verdict(), Verdict::Succeeded);
     let mut dependent: Option<&str> = None;
-    names.iter().rev().fold(Draft::on(clusters).design(&stage.design_id()).undeploy(), |draft, name| {
-        let first: Vec<_> = dependent.replace(name).into_iter().collect();
-        draft.apply(name, &first, &owned_config_map(stage, name))
-    })
+    names.iter().rev().fold(
+        Draft::on(clusters).design(&stage.design_id()).undeploy(),
+        |draft, name| {
+            let first: Vec<_> = dependent.replace(name).into_iter().collect();
+            draft.apply(name, &first, &owned_config_map(stage, name))
+        },
+    )
 }
 
-/// Returns a stage for faults in the read of a single object before its DELETE. With Leases, one list replaces these reads.
+/// Returns a stage for faults in the read of a single object before its DELETE. With Leases, one
+/// list replaces these reads.
 async fn reading_each_object(test: &str) -> Stage {
     Stage::set_with(test, &["--run-lock", "process"]).await
 }
@@ -42,7 +48,9 @@ async fn cluster_that_is_lost_is_not_taken_for_gone() {
     let down = up(&stage, &["east", "west"], &["a", "b"]).await.step_timeout(RUNS_OUT_MS);
     let gate = Gate::shut();
     stage.east.add(Rule::get("/configmaps/b", Fault::Hold(gate.clone())));
-    let run = async { stage.client.execute(down.seal(), stage.access_for(&down)).await.unwrap().finish().await };
+    let run = async {
+        stage.client.execute(down.seal(), stage.access_for(&down)).await.unwrap().finish().await
+    };
     let lost = async {
         stage
             .east
@@ -72,7 +80,9 @@ async fn deletion_without_a_response_may_have_happened_unless_it_was_a_dry_run()
     let down = up(&stage, &["east"], &["map"]).await;
     stage.east.add(Rule::delete("/configmaps/map", Fault::Cut));
 
-    for (draft, consequence) in [(down.clone().dry_run(), "it has changed nothing"), (down, "may have been deleted")] {
+    for (draft, consequence) in
+        [(down.clone().dry_run(), "it has changed nothing"), (down, "may have been deleted")]
+    {
         let outcome = stage.run(&draft).await;
 
         assert_eq!(outcome.outcomes()["map"], Outcome::Indeterminate);
@@ -91,7 +101,12 @@ async fn refusal_in_a_dry_run_stands_after_a_lost_response() {
 
     let outcome = stage.run(&down).await;
 
-    assert_eq!(stage.east.count(|seen| seen.method == Method::DELETE && seen.path.contains("/configmaps/map")), 1);
+    assert_eq!(
+        stage
+            .east
+            .count(|seen| seen.method == Method::DELETE && seen.path.contains("/configmaps/map")),
+        1
+    );
     assert_failed(&outcome, "map", "FORBIDDEN", &["the role was revoked"]);
     let message = &failure(&outcome, "map", "east").message;
     assert!(!message.contains("may have"), "{message}");
@@ -102,7 +117,8 @@ async fn refusal_in_a_dry_run_stands_after_a_lost_response() {
 async fn not_found_of_somebody_else_is_no_proof() {
     let stage = reading_each_object("made-up").await;
     let down = up(&stage, &["east"], &["page", "empty"]).await.step_timeout(RUNS_OUT_MS);
-    let page = Canned::status(404).text("<html>not found</html>").header("content-type", "text/html");
+    let page =
+        Canned::status(404).text("<html>not found</html>").header("content-type", "text/html");
     stage.east.add(Rule::get("/configmaps/page", Fault::Respond(page)));
     stage.east.add(Rule::get("/configmaps/empty", Fault::Respond(Canned::status(404))));
     let outcome = stage.run(&down).await;
@@ -110,7 +126,8 @@ async fn not_found_of_somebody_else_is_no_proof() {
     assert_eq!(outcome.outcomes()["page"], Outcome::Withheld);
 
     stage.east.clear();
-    let page = Canned::status(404).text("<html>not found</html>").header("content-type", "text/html");
+    let page =
+        Canned::status(404).text("<html>not found</html>").header("content-type", "text/html");
     stage.east.add(Rule::get("/configmaps/page", Fault::Respond(page)));
     let outcome = stage.run(&down).await;
     assert_eq!(outcome.outcomes()["empty"], Outcome::Succeeded);
@@ -123,9 +140,15 @@ async fn not_found_of_somebody_else_is_no_proof() {
 async fn refusal_after_a_lost_delete_is_decided_by_a_read_or_by_nobody() {
     let stage = reading_each_object("lost-delete").await;
     let down = up(&stage, &["east"], &["seen", "unseen"]).await;
-    let later = || Fault::Respond(Canned::refusal(429, "TooManyRequests", "later", Value::Null).retry_after(600));
+    let later = || {
+        Fault::Respond(
+            Canned::refusal(429, "TooManyRequests", "later", Value::Null).retry_after(600),
+        )
+    };
     for name in ["seen", "unseen"] {
-        stage.east.add(Rule::delete(&format!("/configmaps/{name}"), Fault::Lose(Loss::BeforeHeaders)).times(1));
+        stage.east.add(
+            Rule::delete(&format!("/configmaps/{name}"), Fault::Lose(Loss::BeforeHeaders)).times(1),
+        );
     }
     // The first read comes before the DELETE, the second one before it is sent again.
     stage.east.add(Rule::get("/configmaps/seen", later()).after(1).times(1));
@@ -142,16 +165,26 @@ async fn refusal_after_a_lost_delete_is_decided_by_a_read_or_by_nobody() {
     );
     let outcome = stage.run(&alone).await;
     let target = outcome.target("seen", "east").unwrap();
-    assert_eq!((target.outcome(), target.change()), (Outcome::Succeeded, Change::Removed), "{target:?}");
+    assert_eq!(
+        (target.outcome(), target.change()),
+        (Outcome::Succeeded, Change::Removed),
+        "{target:?}"
+    );
 }
 
-/// Case 64: an accepted DELETE is not a removal. The object's dependencies are deleted only when it is gone.
+/// Case 64: an accepted DELETE is not a removal. The object's dependencies are deleted only when it
+/// is gone.
 #[tokio::test]
 async fn deletion_that_was_accepted_is_waited_for() {
     let stage = Stage::set("accepted").await;
     let down = up(&stage, &["east"], &["operator", "cr"]).await;
-    let finalizers =
-        |list: Value| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "cr", "finalizers": list}});
+    let finalizers = |list: Value| {
+        json!({
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": {"name": "cr", "finalizers": list},
+        })
+    };
     let path = stage.path("v1/configmaps", "cr");
     stage.apply_as("controller", &path, &finalizers(json!(["example.com/cleanup"]))).await;
     let deletes = |name: &str| {
@@ -166,7 +199,11 @@ async fn deletion_that_was_accepted_is_waited_for() {
         })
         .await;
         // The lingering object is watched.
-        stage.east.wait_for(1, |seen| seen.is_watch() && seen.path.ends_with("/configmaps")).await.unwrap();
+        stage
+            .east
+            .wait_for(1, |seen| seen.is_watch() && seen.path.ends_with("/configmaps"))
+            .await
+            .unwrap();
         assert_eq!((deletes("cr"), deletes("operator")), (1, 0));
         stage.apply_as("controller", &path, &finalizers(json!([]))).await;
     };
@@ -181,17 +218,27 @@ async fn deletion_that_was_accepted_is_waited_for() {
         assert_eq!(options["propagationPolicy"], "Background");
         assert!(options["preconditions"]["uid"].is_string(), "{options}");
     }
-    assert_eq!(stage.east.count(|seen| seen.method == Method::PATCH), 2, "only what put them there");
+    assert_eq!(
+        stage.east.count(|seen| seen.method == Method::PATCH),
+        2,
+        "only what put them there"
+    );
 }
 
-/// Case 67, D18: a kind that working discovery does not list has no objects; if discovery failed, the result is indeterminate.
+/// Case 67, D18: a kind that working discovery does not list has no objects; if discovery failed,
+/// the result is indeterminate.
 #[tokio::test]
 async fn kind_that_is_gone_differs_from_one_that_is_unknown() {
     let stage = Stage::set("kind-gone").await;
     let custom = |group: &str| {
         json!({
-            "apiVersion": format!("{group}/v1"), "kind": "Widget",
-            "metadata": {"name": "w", "namespace": stage.namespace, "labels": {"design.meshery.io/id": stage.design_id()}},
+            "apiVersion": format!("{group}/v1"),
+            "kind": "Widget",
+            "metadata": {
+                "name": "w",
+                "namespace": stage.namespace,
+                "labels": {"design.meshery.io/id": stage.design_id()},
+            },
         })
     };
     stage.east.add(Rule::get("/apis/broken.example/v1", Fault::Respond(Canned::status(503))));
@@ -203,10 +250,16 @@ async fn kind_that_is_gone_differs_from_one_that_is_unknown() {
         .apply("broken", &[], &custom("broken.example"));
     let outcome = stage.run(&down).await;
     assert_eq!(outcome.target("gone", "east").unwrap().change(), Change::Absent);
-    assert_failed(&outcome, "broken", "API_UNAVAILABLE", &["cannot discover the kinds of broken.example/v1"]);
+    assert_failed(
+        &outcome,
+        "broken",
+        "API_UNAVAILABLE",
+        &["cannot discover the kinds of broken.example/v1"],
+    );
 }
 
-/// Case 76, D23: after a cancel, objects with a sent DELETE are removed, and the rest is not attempted.
+/// Case 76, D23: after a cancel, objects with a sent DELETE are removed, and the rest is not
+/// attempted.
 #[tokio::test]
 async fn cancel_in_the_middle_leaves_the_rest_in_place() {
     let stage = Stage::set("cancelled-undeploy").await;
@@ -215,7 +268,11 @@ async fn cancel_in_the_middle_leaves_the_rest_in_place() {
     let gate = Gate::shut();
     stage.east.add(Rule::delete("/configmaps/c", Fault::Hold(gate.clone())));
     let mut execution = stage.client.execute(down.seal(), stage.access_for(&down)).await.unwrap();
-    stage.east.wait_for(1, |seen| seen.method == Method::DELETE && seen.path.ends_with("/c")).await.unwrap();
+    stage
+        .east
+        .wait_for(1, |seen| seen.method == Method::DELETE && seen.path.ends_with("/c"))
+        .await
+        .unwrap();
     execution.cancel("enough").await;
     let mut outcome = switchyard_tests::client::Outcome::default();
     // The two that were not started are reported while the third is in flight.
@@ -231,15 +288,23 @@ async fn cancel_in_the_middle_leaves_the_rest_in_place() {
     let outcomes = outcome.outcomes();
     assert_eq!((outcomes["e"], outcomes["d"]), (Outcome::Succeeded, Outcome::Succeeded));
     // Its DELETE was answered after the cancel, which ends the wait until the object is gone.
-    assert!(matches!(outcomes["c"], Outcome::Succeeded | Outcome::Indeterminate), "{:?}", outcomes["c"]);
+    assert!(
+        matches!(outcomes["c"], Outcome::Succeeded | Outcome::Indeterminate),
+        "{:?}",
+        outcomes["c"]
+    );
     assert_eq!((outcomes["b"], outcomes["a"]), (Outcome::Cancelled, Outcome::Cancelled));
-    assert!(outcome.summary.rows.iter().filter(|row| row.because.contains("not attempted")).count() == 2);
+    assert!(
+        outcome.summary.rows.iter().filter(|row| row.because.contains("not attempted")).count()
+            == 2
+    );
     assert!(stage.object("v1/configmaps", "a").await.is_some());
     assert!(stage.object("v1/configmaps", "b").await.is_some());
     assert_eq!(outcome.verdict(), Verdict::Cancelled);
 }
 
-/// S14 in an undeploy: a step that failed on one cluster has failed, and its dependencies stay on both.
+/// S14 in an undeploy: a step that failed on one cluster has failed, and its dependencies stay on
+/// both.
 #[tokio::test]
 async fn what_stays_on_one_cluster_holds_back_on_every_cluster() {
     let stage = Stage::set("stays-on-one").await;
@@ -256,7 +321,8 @@ async fn what_stays_on_one_cluster_holds_back_on_every_cluster() {
     }
 }
 
-/// Creates, without the executor, a definition whose versions are served or not, and one marked object of its kind.
+/// Creates, without the executor, a definition whose versions are served or not, and one marked
+/// object of its kind.
 async fn custom_object(stage: &Stage, versions: &[(&str, bool)]) -> (String, Value) {
     let group = format!("{}.example.com", stage.namespace);
     let east = stage.world.east();
@@ -265,8 +331,13 @@ async fn custom_object(stage: &Stage, versions: &[(&str, bool)]) -> (String, Val
     let kind = format!("/apis/{group}/{version}/namespaces/{}/widgets", stage.namespace);
     eventually("the kind to be served", async || stage.read(east, &kind).await.is_some()).await;
     let object = json!({
-        "apiVersion": format!("{group}/{version}"), "kind": "Widget",
-        "metadata": {"name": "w", "namespace": stage.namespace, "labels": {"design.meshery.io/id": stage.design_id()}},
+        "apiVersion": format!("{group}/{version}"),
+        "kind": "Widget",
+        "metadata": {
+            "name": "w",
+            "namespace": stage.namespace,
+            "labels": {"design.meshery.io/id": stage.design_id()},
+        },
     });
     stage.deployed(&kind, &object).await;
     (group, object)
@@ -277,8 +348,12 @@ const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 fn crd(group: &str, versions: &[(&str, bool)]) -> Value {
     let version = |(ix, (name, served)): (usize, &(&str, bool))| {
         json!({
-            "name": name, "served": served, "storage": ix == 0,
-            "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}},
+            "name": name,
+            "served": served,
+            "storage": ix == 0,
+            "schema": {
+                "openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true},
+            },
         })
     };
     json!({
@@ -292,7 +367,8 @@ fn crd(group: &str, versions: &[(&str, bool)]) -> Value {
     })
 }
 
-/// Case 205: an HTML page in place of a group does not mean that the group and its objects are gone.
+/// Case 205: an HTML page in place of a group does not mean that the group and its objects are
+/// gone.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_page_in_place_of_a_group_is_no_proof_that_its_objects_are_gone() {
@@ -314,7 +390,8 @@ async fn a_page_in_place_of_a_group_is_no_proof_that_its_objects_are_gone() {
         .step_timeout(RUNS_OUT_MS)
         .apply("cr", &[], &object)
         .apply("map", &["cr"], &owned_config_map(&stage, "map"));
-    let page = || Canned::status(404).text("<html>not found</html>").header("content-type", "text/html");
+    let page =
+        || Canned::status(404).text("<html>not found</html>").header("content-type", "text/html");
 
     stage.east.add(Rule::any(&format!("/apis/{group}"), Fault::Respond(page())));
     let outcome = stage.run(&down).await;
@@ -333,7 +410,8 @@ async fn a_page_in_place_of_a_group_is_no_proof_that_its_objects_are_gone() {
     assert!(stage.read(stage.world.east(), &path).await.is_some());
 }
 
-/// Case 205: objects are not gone when a version is no longer served; they are the same in another one.
+/// Case 205: objects are not gone when a version is no longer served; they are the same in another
+/// one.
 #[tokio::test]
 async fn an_object_is_removed_in_the_version_that_is_served() {
     let stage = Stage::set("other-version").await;
@@ -341,16 +419,24 @@ async fn an_object_is_removed_in_the_version_that_is_served() {
     let later = crd(&group, &[("v1", false), ("v2", true)]);
     stage.seize_as("somebody", &format!("{CRDS}/widgets.{group}"), &later).await;
     let east = stage.world.east();
-    let path = |version: &str| format!("/apis/{group}/{version}/namespaces/{}/widgets/w", stage.namespace);
-    eventually("v1 to be served no longer", async || stage.read(east, &path("v1")).await.is_none()).await;
+    let path =
+        |version: &str| format!("/apis/{group}/{version}/namespaces/{}/widgets/w", stage.namespace);
+    eventually("v1 to be served no longer", async || stage.read(east, &path("v1")).await.is_none())
+        .await;
     assert!(stage.read(east, &path("v2")).await.is_some());
     let down = Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply("cr", &[], &object);
     let outcome = stage.run(&down).await;
-    assert_eq!(outcome.target("cr", "east").unwrap().change(), Change::Removed, "{:?}", outcome.results);
+    assert_eq!(
+        outcome.target("cr", "east").unwrap().change(),
+        Change::Removed,
+        "{:?}",
+        outcome.results
+    );
     assert!(stage.read(east, &path("v2")).await.is_none());
 }
 
-/// Case 209: an object that is created again during its removal is a new one and stays, whatever its mark.
+/// Case 209: an object that is created again during its removal is a new one and stays, whatever
+/// its mark.
 #[tokio::test]
 async fn what_is_made_anew_meanwhile_is_left_in_place() {
     let stage = reading_each_object("anew").await;
@@ -369,14 +455,17 @@ async fn what_is_made_anew_meanwhile_is_left_in_place() {
             .await
     };
     stage.east.forget();
-    // One is created again between the read and the DELETE; the other after a DELETE whose answer was lost.
+    // One is created again between the read and the DELETE; the other after a DELETE whose answer
+    // was lost.
     let before = Gate::shut();
     let after = Gate::shut();
     stage.east.add(Rule::delete("/configmaps/held", Fault::Hold(before.clone())));
     stage.east.add(Rule::delete("/configmaps/lost", Fault::Lose(Loss::BeforeHeaders)).times(1));
     stage.east.add(Rule::get("/configmaps/lost", Fault::Hold(after.clone())).after(1));
     let saw = async |method: Method, name: &str, times| {
-        let fits = |seen: &Seen| seen.method == method && seen.path.ends_with(&format!("/configmaps/{name}"));
+        let fits = |seen: &Seen| {
+            seen.method == method && seen.path.ends_with(&format!("/configmaps/{name}"))
+        };
         stage.east.wait_for(times, fits).await.unwrap();
     };
     let somebody = async {
@@ -391,41 +480,71 @@ async fn what_is_made_anew_meanwhile_is_left_in_place() {
     let (outcome, (lost, held)) = tokio::join!(stage.run(&down), somebody);
     for (name, made) in [("lost", lost), ("held", held)] {
         let target = outcome.target(name, "east").unwrap();
-        assert_eq!((target.outcome(), target.change()), (Outcome::Succeeded, Change::Removed), "{target:?}");
-        assert!(target.warnings.iter().any(|warning| warning.contains("created again")), "{target:?}");
+        assert_eq!(
+            (target.outcome(), target.change()),
+            (Outcome::Succeeded, Change::Removed),
+            "{target:?}"
+        );
+        assert!(
+            target.warnings.iter().any(|warning| warning.contains("created again")),
+            "{target:?}"
+        );
         let there = stage.object("v1/configmaps", name).await.unwrap();
         assert_eq!(there["metadata"]["uid"], made["metadata"]["uid"]);
     }
     assert_eq!(stage.east.count(|seen| seen.method == Method::DELETE), 2);
 }
 
-/// Case 232, D25: messages of refused removals are masked as in a deploy, and so is the value on the cluster, which is from an
-/// earlier version of the design.
+/// Case 232, D25: messages of refused removals are masked as in a deploy, and so is the value on
+/// the cluster, which is from an earlier version of the design.
 #[tokio::test]
 async fn secret_values_in_what_denies_a_removal_are_masked() {
     let stage = Stage::set("denied-removal").await;
     let secret = |value: &str| {
         json!({
-            "apiVersion": "v1", "kind": "Secret",
-            "metadata": {"name": "secret", "namespace": stage.namespace, "labels": {"design.meshery.io/id": stage.design_id()}},
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "metadata": {
+                "name": "secret",
+                "namespace": stage.namespace,
+                "labels": {"design.meshery.io/id": stage.design_id()},
+            },
             "stringData": {"password": value},
         })
     };
     let old = "old-canary&<7f1";
     let new = "new-canary&<7f1";
     assert_eq!(
-        stage.run(&Draft::on(&["east"]).design(&stage.design_id()).apply("secret", &[], &secret(old))).await.verdict(),
+        stage
+            .run(&Draft::on(&["east"]).design(&stage.design_id()).apply(
+                "secret",
+                &[],
+                &secret(old)
+            ))
+            .await
+            .verdict(),
         Verdict::Succeeded
     );
     let quoted = format!("{old} {new} old-canary\\u0026\\u003c7f1");
     let denied = format!("admission webhook \"w\" denied the request: {quoted}");
-    let denied = Canned::refusal(400, "", &denied, Value::Null).header("warning", &format!("299 - \"it is {quoted}\""));
+    let denied = Canned::refusal(400, "", &denied, Value::Null)
+        .header("warning", &format!("299 - \"it is {quoted}\""));
     stage.east.add(Rule::delete("/secrets/secret", Fault::Respond(denied)));
 
-    let outcome =
-        stage.run(&Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply("secret", &[], &secret(new))).await;
+    let outcome = stage
+        .run(&Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply(
+            "secret",
+            &[],
+            &secret(new),
+        ))
+        .await;
 
-    assert_failed(&outcome, "secret", "WEBHOOK_DENIED", &["denied the request: [redacted] [redacted] [redacted]"]);
+    assert_failed(
+        &outcome,
+        "secret",
+        "WEBHOOK_DENIED",
+        &["denied the request: [redacted] [redacted] [redacted]"],
+    );
     let target = outcome.target("secret", "east").unwrap();
     assert!(target.warnings[0].starts_with("it is [redacted]"), "{target:?}");
     assert!(!format!("{outcome:?}").contains("canary"), "{outcome:?}");

@@ -3,8 +3,8 @@
 use std::{collections::HashMap, time::Duration};
 
 use switchyard_proto::v1::{
-    self, CancelledBy, ClusterAccess, GetRunRequest, ListRunsRequest, OnDisconnect, RunInfo, Start, Verdict,
-    execute_request::Part, execute_response::Event,
+    self, CancelledBy, ClusterAccess, GetRunRequest, ListRunsRequest, OnDisconnect, RunInfo, Start,
+    Verdict, execute_request::Part, execute_response::Event,
 };
 use switchyard_service::status::Reason;
 use switchyard_tests::{
@@ -32,7 +32,10 @@ fn start(request_id: &str, labels: &[(&str, &str)]) -> Start {
 /// Returns all parts of a plan with this start.
 fn parts(start: &Start, draft: &Draft, access: Vec<ClusterAccess>) -> Vec<Part> {
     let access = access.into_iter().map(Part::Cluster);
-    std::iter::once(Part::Start(start.clone())).chain(access).chain(draft.seal().into_parts()).collect()
+    std::iter::once(Part::Start(start.clone()))
+        .chain(access)
+        .chain(draft.seal().into_parts())
+        .collect()
 }
 
 /// Returns a client on a separate connection, which is closed when it is dropped.
@@ -62,12 +65,13 @@ fn random(below: u128) -> u64 {
 
 /// Returns the number of writes to the plan's own objects on both clusters.
 fn writes(stage: &Stage, name: &str) -> usize {
-    let of_object = |seen: &Seen| seen.is_write() && seen.path.ends_with(&format!("/configmaps/{name}"));
+    let of_object =
+        |seen: &Seen| seen.is_write() && seen.path.ends_with(&format!("/configmaps/{name}"));
     stage.east.count(of_object) + stage.west.count(of_object)
 }
 
-/// Returns the runs that write to ConfigMaps of the stage's namespace, from the audit logs of both clusters, with the number of
-/// their writes on each.
+/// Returns the runs that write to ConfigMaps of the stage's namespace, from the audit logs of both
+/// clusters, with the number of their writes on each.
 async fn runs_by_audit(stage: &Stage, plans: usize) -> [HashMap<String, usize>; 2] {
     let reported = async |cluster: &Cluster| {
         let mut runs = HashMap::new();
@@ -91,9 +95,10 @@ async fn runs_by_audit(stage: &Stage, plans: usize) -> [HashMap<String, usize>; 
 /// Number of components of a plan whose calls are cut.
 const PARTS: usize = 4;
 
-/// A call that is cut at any moment, even before the run starts, and repeated until it is answered completely, runs the plan
-/// once. The API servers confirm it: one write per component and cluster, whatever was cut, and one run per plan.
-/// `SWITCHYARD_CUTS` sets the number of plans (default: 36).
+/// A call that is cut at any moment, even before the run starts, and repeated until it is answered
+/// completely, runs the plan once. The API servers confirm it: one write per component and cluster,
+/// whatever was cut, and one run per plan. `SWITCHYARD_CUTS` sets the number of plans (default:
+/// 36).
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn calls_that_are_cut_and_repeated_are_one_run() {
@@ -116,7 +121,8 @@ async fn calls_that_are_cut_and_repeated_are_one_run() {
         let mut reported = Vec::new();
         for _ in 0..1 + random(3) {
             cuts += 1;
-            // The connection ends without notice, as if the network or the caller's machine had failed.
+            // The connection ends without notice, as if the network or the caller's machine had
+            // failed.
             let relay = Relay::before(executor).await.unwrap();
             let url = format!("http://{}", relay.address());
             let client = Client::connect(&url, &url).await.unwrap();
@@ -143,7 +149,8 @@ async fn calls_that_are_cut_and_repeated_are_one_run() {
             relay.cut();
             drop((execution, client));
         }
-        before_the_run += usize::from(runs_labelled(&stage, "cut", &number.to_string()).await.is_empty());
+        before_the_run +=
+            usize::from(runs_labelled(&stage, "cut", &number.to_string()).await.is_empty());
 
         let outcome = finish(&stage, &start, &draft).await.unwrap();
         check(&outcome, PARTS);
@@ -157,7 +164,10 @@ async fn calls_that_are_cut_and_repeated_are_one_run() {
         }
     }
     println!("{plans} plans, {cuts} cuts, {before_the_run} plans were cut before their run began");
-    assert!((1..plans).contains(&before_the_run), "{before_the_run} of {plans} were cut before the run began");
+    assert!(
+        (1..plans).contains(&before_the_run),
+        "{before_the_run} of {plans} were cut before the run began"
+    );
     for runs in runs_by_audit(&stage, plans).await {
         println!("{} runs wrote, {} writes", runs.len(), runs.values().sum::<usize>());
         assert_eq!(runs.len(), plans, "runs that wrote");
@@ -224,7 +234,10 @@ async fn a_run_stops_when_the_last_of_its_callers_has_gone() {
     last.open();
     let reported = finish(&stage, &start, &draft).await.unwrap();
     check(&reported, 5);
-    assert_eq!((reported.summary.run_id.as_str(), reported.summary.counts["cancelled"]), (id.as_str(), 1));
+    assert_eq!(
+        (reported.summary.run_id.as_str(), reported.summary.counts["cancelled"]),
+        (id.as_str(), 1)
+    );
     assert_eq!(reported.summary.cancelled_by(), CancelledBy::Disconnect);
     assert_eq!(reported.events, watch(&stage, &id, 0).await.events);
     assert_eq!(stage.east.count(Seen::is_write), 4);
@@ -244,17 +257,22 @@ async fn a_call_that_is_cut_before_its_run_began_is_in_nobodys_way() {
         cluster.wait_for(1, |seen| seen.path.contains("/leases/")).await.unwrap();
     }
     drop((client, execution));
-    // The response's headers show that the executor has the second call while the first one still waits for its lock.
+    // The response's headers show that the executor has the second call while the first one still
+    // waits for its lock.
     let (_client, again) = call(&stage, &start, &draft).await;
     gate.open();
 
     let outcome = within(again.finish()).await.unwrap();
-    assert_eq!((outcome.verdict(), outcome.summary.cancelled_by()), (Verdict::Succeeded, CancelledBy::Unspecified));
+    assert_eq!(
+        (outcome.verdict(), outcome.summary.cancelled_by()),
+        (Verdict::Succeeded, CancelledBy::Unspecified)
+    );
     assert_eq!(list(&stage, ListRunsRequest::default()).await.runs.len(), 1);
     assert_eq!(writes(&stage, "map-0"), 2, "one a cluster");
 }
 
-/// The labels of a run are in all messages about it; invalid ones, by size or characters, are refused.
+/// The labels of a run are in all messages about it; invalid ones, by size or characters, are
+/// refused.
 #[tokio::test]
 async fn labels_are_reported_and_bounded() {
     let stage = Stage::set("labels").await;
@@ -322,10 +340,18 @@ async fn runs_are_listed_in_pages_and_shown_one_by_one() {
     ] {
         let reported = list(&stage, request.clone()).await;
         let reported: Vec<_> = reported.runs.into_iter().map(|run| run.run_id).collect();
-        assert_eq!(reported, wanted.iter().map(|&at: &usize| ids[at].clone()).collect::<Vec<_>>(), "{request:?}");
+        assert_eq!(
+            reported,
+            wanted.iter().map(|&at: &usize| ids[at].clone()).collect::<Vec<_>>(),
+            "{request:?}"
+        );
     }
-    let wrong =
-        stage.client.executor().list_runs(ListRunsRequest { page_token: "x".into(), ..any() }).await.unwrap_err();
+    let wrong = stage
+        .client
+        .executor()
+        .list_runs(ListRunsRequest { page_token: "x".into(), ..any() })
+        .await
+        .unwrap_err();
     refused(&wrong, Reason::RequestInvalid);
 
     let get = async |at: usize| {
@@ -339,15 +365,26 @@ async fn runs_are_listed_in_pages_and_shown_one_by_one() {
     within(execution.finish()).await.unwrap();
     let outcome = watch(&stage, &ids[0], 0).await;
     let started = outcome.started().unwrap();
-    assert_eq!((started.operation(), started.dry_run, started.target_count), (v1::Operation::Deploy, false, 1));
-    assert_eq!((&started.design, &started.options), (&going.seal().header.design, &going.seal().header.options));
+    assert_eq!(
+        (started.operation(), started.dry_run, started.target_count),
+        (v1::Operation::Deploy, false, 1)
+    );
+    assert_eq!(
+        (&started.design, &started.options),
+        (&going.seal().header.design, &going.seal().header.options)
+    );
     let run = get(0).await;
-    assert_eq!((run.summary, run.run.unwrap().verdict()), (Some(outcome.summary), Verdict::Succeeded));
-    let unknown = stage.client.executor().get_run(GetRunRequest { run_id: "none".into() }).await.unwrap_err();
+    assert_eq!(
+        (run.summary, run.run.unwrap().verdict()),
+        (Some(outcome.summary), Verdict::Succeeded)
+    );
+    let unknown =
+        stage.client.executor().get_run(GetRunRequest { run_id: "none".into() }).await.unwrap_err();
     refused(&unknown, Reason::RunUnknown);
 }
 
-/// Case 362: a client that starts reading at the end of a run gets its outcome, and one that starts beyond it is refused.
+/// Case 362: a client that starts reading at the end of a run gets its outcome, and one that starts
+/// beyond it is refused.
 #[tokio::test]
 async fn reading_from_the_end_of_a_run_ends_with_its_summary() {
     let stage = Stage::set("at-the-end").await;
@@ -363,5 +400,8 @@ async fn reading_from_the_end_of_a_run_ends_with_its_summary() {
     assert_eq!(within(events.message()).await.unwrap(), None);
     let beyond = read(last.sequence + 1).await.unwrap_err();
     refused(&beyond, Reason::SequenceUnknown);
-    assert_eq!(beyond.get_details_error_info().unwrap().metadata["last_sequence"], last.sequence.to_string());
+    assert_eq!(
+        beyond.get_details_error_info().unwrap().metadata["last_sequence"],
+        last.sequence.to_string()
+    );
 }

@@ -15,12 +15,14 @@ use super::stage::{Stage, assert_applied, assert_failed, failure, waits_reported
 use crate::world::RUNS_OUT_MS;
 
 fn webhook_away() -> Canned {
-    let message = "Internal error occurred: failed calling webhook \"pods.example.com\": failed to call webhook: Post \
-                   \"https://hook.shop.svc:443/\": dial tcp 10.0.0.7:443: connect: connection refused";
+    let message = "Internal error occurred: failed calling webhook \"pods.example.com\": failed to \
+                   call webhook: Post \"https://hook.shop.svc:443/\": dial tcp 10.0.0.7:443: \
+                   connect: connection refused";
     Canned::refusal(500, "InternalError", message, Value::Null)
 }
 
-/// Case 50, D8: the result of a write whose answer is lost in any way is found out, and the object is stored once.
+/// Case 50, D8: the result of a write whose answer is lost in any way is found out, and the object
+/// is stored once.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_write_whose_response_is_lost_is_sent_again_and_proven() {
@@ -39,34 +41,42 @@ async fn a_write_whose_response_is_lost_is_sent_again_and_proven() {
 
     // One after another, since a closed connection aborts all requests on it.
     for (name, _) in losses {
-        let draft = Draft::on(&["east"]).step_timeout(2 * RUNS_OUT_MS).apply(name, &[], &stage.config_map(name));
+        let draft = Draft::on(&["east"]).step_timeout(2 * RUNS_OUT_MS).apply(
+            name,
+            &[],
+            &stage.config_map(name),
+        );
         let outcome = stage.run(&draft).await;
 
         assert_applied(&outcome, name, Change::Created);
         assert_eq!(outcome.target(name, "east").unwrap().attempts, 2, "{name}");
         assert_eq!(stage.east.applies(&format!("/{name}")), 2, "{name}");
-        let managed = stage.object("v1/configmaps", name).await.unwrap()["metadata"]["managedFields"].clone();
+        let managed =
+            stage.object("v1/configmaps", name).await.unwrap()["metadata"]["managedFields"].clone();
         assert_eq!(managed.as_array().unwrap().len(), 1, "{managed}");
     }
 }
 
-/// Case 50, D8: if the result cannot be found out, the step is indeterminate, and withholds its dependents like a failure.
+/// Case 50, D8: if the result cannot be found out, the step is indeterminate, and withholds its
+/// dependents like a failure.
 #[tokio::test]
 async fn a_write_that_gets_no_response_is_indeterminate_and_withholds() {
     let stage = Stage::set("unanswered").await;
     stage.east.add(Rule::patch("/first", Fault::Lose(Loss::Silence)).times(1));
     stage.east.add(Rule::patch("/first", Fault::Ignore));
-    let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply("first", &[], &stage.config_map("first")).apply(
-        "second",
-        &["first"],
-        &stage.config_map("second"),
-    );
+    let draft = Draft::on(&["east"])
+        .step_timeout(RUNS_OUT_MS)
+        .apply("first", &[], &stage.config_map("first"))
+        .apply("second", &["first"], &stage.config_map("second"));
 
     let outcome = stage.run(&draft).await;
 
     assert_eq!(outcome.outcomes()["first"], Outcome::Indeterminate);
     let failure = failure(&outcome, "first", "east");
-    assert!(failure.message.contains("east") && failure.message.contains("may have been applied"), "{failure:?}");
+    assert!(
+        failure.message.contains("east") && failure.message.contains("may have been applied"),
+        "{failure:?}"
+    );
     assert_eq!(outcome.outcomes()["second"], Outcome::Withheld);
     assert_eq!(stage.east.applies("/second"), 0);
 }
@@ -76,11 +86,16 @@ async fn dry_run_that_gets_no_response_has_changed_nothing() {
     let stage = Stage::set("unanswered-dry-run").await;
     stage.east.add(Rule::patch("/map", Fault::Lose(Loss::HalfBody)));
 
-    let outcome = stage.run(&Draft::on(&["east"]).dry_run().apply("map", &[], &stage.config_map("map"))).await;
+    let outcome = stage
+        .run(&Draft::on(&["east"]).dry_run().apply("map", &[], &stage.config_map("map")))
+        .await;
 
     assert_eq!(outcome.outcomes()["map"], Outcome::Indeterminate);
     let message = &failure(&outcome, "map", "east").message;
-    assert!(message.contains("it has changed nothing") && !message.contains("may have"), "{message}");
+    assert!(
+        message.contains("it has changed nothing") && !message.contains("may have"),
+        "{message}"
+    );
 }
 
 /// Case 50: a lost answer is followed up even if earlier attempts were refused for overload.
@@ -116,13 +131,16 @@ async fn a_lost_response_that_cannot_be_looked_into_for_lack_of_credentials_is_i
     assert_eq!((stage.east.applies("/lost"), stage.east.applies("/refused")), (2, 1));
 }
 
-/// Case 264, D8: a refusal proves nothing about an earlier attempt whose answer was lost. A read decides, or the result is
-/// indeterminate.
+/// Case 264, D8: a refusal proves nothing about an earlier attempt whose answer was lost. A read
+/// decides, or the result is indeterminate.
 #[tokio::test]
 async fn a_refusal_after_a_lost_response_is_decided_by_a_read_or_by_nobody() {
     let stage = Stage::set("lost-then-refused").await;
     let refusals = [
-        ("throttled", Canned::refusal(429, "TooManyRequests", "later", Value::Null).retry_after(600)),
+        (
+            "throttled",
+            Canned::refusal(429, "TooManyRequests", "later", Value::Null).retry_after(600),
+        ),
         ("forbidden", Canned::refusal(403, "Forbidden", "no longer", Value::Null)),
     ];
     for (kind, refusal) in refusals {
@@ -153,8 +171,8 @@ async fn a_refusal_after_a_lost_response_is_decided_by_a_read_or_by_nobody() {
     }
 }
 
-/// Case 51: an API server that accepts a request and never answers, or never completes the answer, only uses up the step's
-/// timeout.
+/// Case 51: an API server that accepts a request and never answers, or never completes the answer,
+/// only uses up the step's timeout.
 #[tokio::test]
 async fn a_request_that_never_returns_ends_at_the_steps_time() {
     let stage = Stage::set("silent").await;
@@ -163,8 +181,11 @@ async fn a_request_that_never_returns_ends_at_the_steps_time() {
         ("headers", Fault::Lose(Loss::SilenceAfterHeaders)),
         ("drip", Fault::Lose(Loss::Drip)),
     ];
-    let mut draft =
-        Draft::on(&["east", "west"]).step_timeout(RUNS_OUT_MS).apply("fine", &[], &stage.config_map("fine"));
+    let mut draft = Draft::on(&["east", "west"]).step_timeout(RUNS_OUT_MS).apply(
+        "fine",
+        &[],
+        &stage.config_map("fine"),
+    );
     for (name, fault) in variants.clone() {
         stage.east.add(Rule::patch(&format!("/{name}"), fault));
         draft = draft.apply(name, &[], &stage.config_map(name));
@@ -176,17 +197,25 @@ async fn a_request_that_never_returns_ends_at_the_steps_time() {
     for (name, _) in variants {
         let target = outcome.target(name, "east").unwrap();
         assert_eq!(target.outcome(), Outcome::Indeterminate, "{target:?}");
-        assert!(failure(&outcome, name, "east").message.contains("no answer from cluster east"), "{target:?}");
-        assert!(waits_reported(&outcome, name) <= RUNS_OUT_MS / 5_000, "it waited beyond its timeout: {target:?}");
+        assert!(
+            failure(&outcome, name, "east").message.contains("no answer from cluster east"),
+            "{target:?}"
+        );
+        assert!(
+            waits_reported(&outcome, name) <= RUNS_OUT_MS / 5_000,
+            "it waited beyond its timeout: {target:?}"
+        );
         assert_eq!(outcome.target(name, "west").unwrap().outcome(), Outcome::Succeeded);
     }
 }
 
-/// Case 46: PATCH is repeatable, so a write that was reported as timed out is confirmed by a second one.
+/// Case 46: PATCH is repeatable, so a write that was reported as timed out is confirmed by a second
+/// one.
 #[tokio::test]
 async fn a_commit_reported_as_a_timeout_is_proven_by_the_same_patch() {
     let stage = Stage::set("etcd-timeout").await;
-    let timed_out = Canned::refusal(500, "InternalError", "etcdserver: request timed out", Value::Null);
+    let timed_out =
+        Canned::refusal(500, "InternalError", "etcdserver: request timed out", Value::Null);
     let carried_out = Arc::new(move |response: &mut Canned| *response = timed_out.clone());
     stage.east.add(Rule::patch("/twice", Fault::Alter(carried_out)).times(1));
     let draft = Draft::on(&["east"]).apply("twice", &[], &stage.config_map("twice"));
@@ -195,7 +224,13 @@ async fn a_commit_reported_as_a_timeout_is_proven_by_the_same_patch() {
 
     assert_applied(&outcome, "twice", Change::Created);
     assert_eq!(stage.east.applies("/twice"), 2);
-    let bodies: Vec<_> = stage.east.seen().into_iter().filter(|seen| seen.is_write()).map(|seen| seen.body).collect();
+    let bodies: Vec<_> = stage
+        .east
+        .seen()
+        .into_iter()
+        .filter(|seen| seen.is_write())
+        .map(|seen| seen.body)
+        .collect();
     assert_eq!(bodies[0], bodies[1]);
     assert_eq!(
         stage.east.count(|seen| seen.method == http::Method::POST),
@@ -208,17 +243,31 @@ async fn a_commit_reported_as_a_timeout_is_proven_by_the_same_patch() {
 #[tokio::test]
 async fn a_throttled_write_waits_as_long_as_it_was_asked_to() {
     let stage = Stage::set("throttled").await;
-    stage.east.add(Rule::patch("/busy", Fault::Respond(Canned::status(429).retry_after(1))).times(1));
-    stage.east.add(Rule::patch("/busy", Fault::Respond(Canned::status(503).retry_after(1))).times(1));
+    stage
+        .east
+        .add(Rule::patch("/busy", Fault::Respond(Canned::status(429).retry_after(1))).times(1));
+    stage
+        .east
+        .add(Rule::patch("/busy", Fault::Respond(Canned::status(503).retry_after(1))).times(1));
     let draft = Draft::on(&["east"]).apply("busy", &[], &stage.config_map("busy"));
 
     let outcome = stage.run(&draft).await;
 
     assert_applied(&outcome, "busy", Change::Created);
-    let sent: Vec<_> = stage.east.seen().iter().filter(|seen| seen.is_apply_of("/busy")).map(|seen| seen.at).collect();
+    let sent: Vec<_> = stage
+        .east
+        .seen()
+        .iter()
+        .filter(|seen| seen.is_apply_of("/busy"))
+        .map(|seen| seen.at)
+        .collect();
     assert_eq!(sent.len(), 3);
     for pair in sent.windows(2) {
-        assert!(pair[1] - pair[0] >= Duration::from_secs(1), "it came back after {:?}", pair[1] - pair[0]);
+        assert!(
+            pair[1] - pair[0] >= Duration::from_secs(1),
+            "it came back after {:?}",
+            pair[1] - pair[0]
+        );
     }
 }
 
@@ -240,7 +289,11 @@ async fn a_server_that_asks_for_an_hour_is_not_waited_for() {
 async fn throttling_without_end_fails_within_the_steps_time() {
     let stage = Stage::set("throttled-forever").await;
     stage.east.add(Rule::patch("/busy", Fault::Respond(Canned::status(429))));
-    let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply("busy", &[], &stage.config_map("busy"));
+    let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply(
+        "busy",
+        &[],
+        &stage.config_map("busy"),
+    );
 
     let outcome = stage.run(&draft).await;
 
@@ -252,7 +305,9 @@ async fn throttling_without_end_fails_within_the_steps_time() {
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_in_flight_shrink_until_the_cluster_copes() {
     let stage = Stage::set("crowd").await;
-    stage.east.add(Rule::patch("/configmaps/", Fault::Crowd(5, Canned::status(429).retry_after(1))));
+    stage
+        .east
+        .add(Rule::patch("/configmaps/", Fault::Crowd(5, Canned::status(429).retry_after(1))));
     let mut draft = Draft::on(&["east"]);
     for number in 0..100 {
         let name = format!("map-{number}");
@@ -284,11 +339,20 @@ async fn a_webhook_that_is_not_up_yet_is_waited_for() {
 async fn a_webhook_that_never_comes_up_is_named() {
     let stage = Stage::set("webhook-away").await;
     stage.east.add(Rule::patch("/hooked", Fault::Respond(webhook_away())));
-    let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply("hooked", &[], &stage.config_map("hooked"));
+    let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply(
+        "hooked",
+        &[],
+        &stage.config_map("hooked"),
+    );
 
     let outcome = stage.run(&draft).await;
 
-    assert_failed(&outcome, "hooked", "WEBHOOK_UNAVAILABLE", &["pods.example.com", "connection refused"]);
+    assert_failed(
+        &outcome,
+        "hooked",
+        "WEBHOOK_UNAVAILABLE",
+        &["pods.example.com", "connection refused"],
+    );
 }
 
 /// Case 48: a webhook's refusal is final, whatever its code; case 114: its text is truncated.
@@ -298,7 +362,12 @@ async fn a_webhooks_no_is_passed_on_after_one_request() {
     let no = "admission webhook \"pods.example.com\" denied the request: ";
     let brief = Canned::refusal(403, "Forbidden", &format!("{no}no latest tag"), Value::Null);
     let internal = Canned::refusal(500, "InternalError", &format!("{no}no luck"), Value::Null);
-    let long = Canned::refusal(400, "BadRequest", &format!("{no}{}", "long ".repeat(40 * 1024)), Value::Null);
+    let long = Canned::refusal(
+        400,
+        "BadRequest",
+        &format!("{no}{}", "long ".repeat(40 * 1024)),
+        Value::Null,
+    );
     let mut draft = Draft::on(&["east"]);
     for (name, response) in [("brief", brief), ("internal", internal), ("long", long)] {
         stage.east.add(Rule::patch(&format!("/{name}"), Fault::Respond(response)));
@@ -318,7 +387,10 @@ async fn a_webhooks_no_is_passed_on_after_one_request() {
 #[tokio::test]
 async fn an_api_without_server_side_apply_fails_after_one_request() {
     let stage = Stage::set("no-apply").await;
-    stage.east.add(Rule::patch("/old", Fault::Respond(Canned::status(415).text("unsupported media type"))));
+    stage.east.add(Rule::patch(
+        "/old",
+        Fault::Respond(Canned::status(415).text("unsupported media type")),
+    ));
     let draft = Draft::on(&["east"]).apply("old", &[], &stage.config_map("old"));
 
     let outcome = stage.run(&draft).await;
@@ -327,7 +399,8 @@ async fn an_api_without_server_side_apply_fails_after_one_request() {
     assert_eq!(stage.east.count(|seen| seen.is_write()), 1);
 }
 
-/// Case 40, D9: refusals that other engines take for success are failures, and an answer without the object proves nothing.
+/// Case 40, D9: refusals that other engines take for success are failures, and an answer without
+/// the object proves nothing.
 #[tokio::test]
 async fn success_is_proven_and_never_inferred() {
     let stage = Stage::set("proven").await;
@@ -335,11 +408,20 @@ async fn success_is_proven_and_never_inferred() {
     let refusals = [
         (
             "exists",
-            Canned::refusal(409, "AlreadyExists", "configmaps \"exists\" already exists", Value::Null),
+            Canned::refusal(
+                409,
+                "AlreadyExists",
+                "configmaps \"exists\" already exists",
+                Value::Null,
+            ),
             "CONFLICT",
         ),
         ("immutable", invalid("spec.selector: Invalid value: field is immutable"), "IMMUTABLE"),
-        ("cluster-ip", invalid("spec.clusterIPs[0]: Invalid value: primary clusterIP can not be unset"), "IMMUTABLE"),
+        (
+            "cluster-ip",
+            invalid("spec.clusterIPs[0]: Invalid value: primary clusterIP can not be unset"),
+            "IMMUTABLE",
+        ),
         ("html", Canned::status(200).text("<html>please log in</html>"), "UNEXPECTED_ANSWER"),
         (
             "moved",
@@ -360,7 +442,8 @@ async fn success_is_proven_and_never_inferred() {
     stage.east.add(Rule::patch("/another", Fault::Alter(another)));
     draft = draft.apply("another", &[], &stage.config_map("another"));
     // 202 and 204 are only promises; the next request confirms the write.
-    for (name, code) in [("accepted", StatusCode::ACCEPTED), ("no-content", StatusCode::NO_CONTENT)] {
+    for (name, code) in [("accepted", StatusCode::ACCEPTED), ("no-content", StatusCode::NO_CONTENT)]
+    {
         let bare = Arc::new(move |response: &mut Canned| *response = Canned::status(code.as_u16()));
         stage.east.add(Rule::patch(&format!("/{name}"), Fault::Alter(bare)).times(1));
         draft = draft.apply(name, &[], &stage.config_map(name));
@@ -437,8 +520,8 @@ async fn a_server_without_http2_is_spoken_to_in_http1() {
     assert_applied(&outcome, "lost", Change::Created);
 }
 
-/// Cases 83 and 85, D20: if a webhook cannot be called in a dry run, its answer is unknown. Every other refusal is reported as
-/// one, with the server's whole message.
+/// Cases 83 and 85, D20: if a webhook cannot be called in a dry run, its answer is unknown. Every
+/// other refusal is reported as one, with the server's whole message.
 #[tokio::test]
 async fn dry_run_distinguishes_who_could_not_be_asked_from_who_said_no() {
     let stage = Stage::set("dry-refusals").await;
@@ -455,19 +538,24 @@ async fn dry_run_distinguishes_who_could_not_be_asked_from_who_said_no() {
         stage.east.add(Rule::patch(&format!("/configmaps/{name}"), Fault::Respond(response)));
     }
     let names = ["hooked", "wrong", "page", "right"];
-    let draft = names
-        .iter()
-        .fold(Draft::on(&["east"]).dry_run(), |draft, name| draft.apply(name, &[], &stage.config_map(name)));
+    let draft = names.iter().fold(Draft::on(&["east"]).dry_run(), |draft, name| {
+        draft.apply(name, &[], &stage.config_map(name))
+    });
     let outcome = stage.run(&draft).await;
 
     assert_eq!(outcome.outcomes()["hooked"], Outcome::Indeterminate);
     let reported = &failure(&outcome, "hooked", "east").message;
     assert!(
-        reported.contains("cannot be determined in a dry run") && reported.contains("audit.example.com"),
+        reported.contains("cannot be determined in a dry run")
+            && reported.contains("audit.example.com"),
         "{reported}"
     );
     assert_failed(&outcome, "wrong", "INVALID", &["three things are wrong"]);
-    let fields: Vec<_> = failure(&outcome, "wrong", "east").causes.iter().map(|cause| cause.field.as_str()).collect();
+    let fields: Vec<_> = failure(&outcome, "wrong", "east")
+        .causes
+        .iter()
+        .map(|cause| cause.field.as_str())
+        .collect();
     assert_eq!(fields, ["data.a", "data.b", "data.c"]);
     assert_failed(&outcome, "page", "INVALID", &["(400)"]);
     assert_eq!(outcome.outcomes()["right"], Outcome::Succeeded);

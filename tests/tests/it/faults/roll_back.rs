@@ -3,7 +3,8 @@
 use http::Method;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{
-    CancelledBy, Change, Evidence, OnFailure, Outcome, Prune, TargetResult, Verdict, execute_response::Event,
+    CancelledBy, Change, Evidence, OnFailure, Outcome, Prune, TargetResult, Verdict,
+    execute_response::Event,
 };
 use switchyard_tests::{
     client::{self, Client},
@@ -87,7 +88,8 @@ fn reverted(outcome: &client::Outcome, component: &str) -> Vec<(Outcome, Change)
 /// Returns method and name of the writes to ConfigMaps, in order.
 fn writes(seen: &[Seen]) -> Vec<(Method, String)> {
     let seen = seen.iter().filter(|seen| seen.is_write() && seen.path.contains("/configmaps/"));
-    seen.map(|seen| (seen.method.clone(), seen.path.rsplit('/').next().unwrap().to_owned())).collect()
+    seen.map(|seen| (seen.method.clone(), seen.path.rsplit('/').next().unwrap().to_owned()))
+        .collect()
 }
 
 #[tokio::test]
@@ -112,18 +114,31 @@ async fn run_that_stops_on_failure_records_what_is_in_flight_and_cancels_the_res
         })
         .await;
 
-    let outcomes = ["first", "slow", "wrong", "behind", "later"].map(|name| outcome.outcomes()[name]);
-    let wanted = [Outcome::Succeeded, Outcome::Succeeded, Outcome::Failed, Outcome::Withheld, Outcome::Cancelled];
+    let outcomes =
+        ["first", "slow", "wrong", "behind", "later"].map(|name| outcome.outcomes()[name]);
+    let wanted = [
+        Outcome::Succeeded,
+        Outcome::Succeeded,
+        Outcome::Failed,
+        Outcome::Withheld,
+        Outcome::Cancelled,
+    ];
     assert_eq!(outcomes, wanted);
     assert_eq!(because(&outcome, "later"), "not attempted: component wrong did not succeed");
-    assert!(!outcome.result("later").unwrap().error.as_ref().unwrap().retryable, "the component has to be corrected");
-    assert_eq!((outcome.verdict(), outcome.summary.cancelled_by()), (Verdict::Cancelled, CancelledBy::Failure));
+    assert!(
+        !outcome.result("later").unwrap().error.as_ref().unwrap().retryable,
+        "the component has to be corrected"
+    );
+    assert_eq!(
+        (outcome.verdict(), outcome.summary.cancelled_by()),
+        (Verdict::Cancelled, CancelledBy::Failure)
+    );
     assert!(design.object("slow").await.is_some(), "what was applied stays");
     assert_eq!(design.stage.east.applies("/later"), 0);
 }
 
-/// Changed objects are as before, including the fields and the ownership of others; created ones are gone; and deploying the
-/// former version again has nothing to write.
+/// Changed objects are as before, including the fields and the ownership of others; created ones
+/// are gone; and deploying the former version again has nothing to write.
 #[tokio::test]
 async fn what_a_failed_run_has_changed_is_as_it_was_before() {
     let design = Design::new("reverts").await;
@@ -133,10 +148,18 @@ async fn what_a_failed_run_has_changed_is_as_it_was_before() {
         .apply("changed", &["base"], &design.map("changed", "1"))
         .apply("same", &[], &design.map("same", "1"));
     assert_eq!(design.run(&first).await.verdict(), Verdict::Succeeded);
-    let theirs =
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "changed"}, "data": {"theirs": "1"}});
-    design.stage.apply_as("somebody", &design.stage.path("v1/configmaps", "changed"), &theirs).await;
-    let before = [design.state("base").await, design.state("changed").await, design.state("same").await];
+    let theirs = json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "changed"},
+        "data": {"theirs": "1"},
+    });
+    design
+        .stage
+        .apply_as("somebody", &design.stage.path("v1/configmaps", "changed"), &theirs)
+        .await;
+    let before =
+        [design.state("base").await, design.state("changed").await, design.state("same").await];
 
     let mut changed = design.map("changed", "2");
     changed["data"]["more"] = json!("2");
@@ -156,21 +179,33 @@ async fn what_a_failed_run_has_changed_is_as_it_was_before() {
         assert_eq!(outcome.outcomes()[name], Outcome::RolledBack);
         assert_eq!(because(&outcome, name), "rolled back, because wrong did not succeed");
     }
-    assert_eq!((outcome.outcomes()["same"], outcome.outcomes()["wrong"]), (Outcome::Succeeded, Outcome::Failed));
+    assert_eq!(
+        (outcome.outcomes()["same"], outcome.outcomes()["wrong"]),
+        (Outcome::Succeeded, Outcome::Failed)
+    );
     assert_eq!((reverted(&outcome, "same"), reverted(&outcome, "wrong")), (vec![], vec![]));
     assert_eq!((outcome.summary.counts["rolled_back"], outcome.verdict()), (3, Verdict::Partial));
-    let now = [design.state("base").await, design.state("changed").await, design.state("same").await];
+    let now =
+        [design.state("base").await, design.state("changed").await, design.state("same").await];
     assert_eq!(now, before);
     assert!(design.object("created").await.is_none());
     let written = writes(&design.stage.east.seen());
     let wanted = [(Method::PATCH, "base"), (Method::PATCH, "changed"), (Method::DELETE, "created")];
     let wanted = wanted.map(|(method, name)| (method, name.to_owned()));
-    assert_eq!(written[written.len() - 3..], wanted, "restored in the order of the plan, and deleted after that");
+    assert_eq!(
+        written[written.len() - 3..],
+        wanted,
+        "restored in the order of the plan, and deleted after that"
+    );
 
     let again = design.run(&first).await;
     for name in ["base", "changed", "same"] {
         let target = again.target(name, "east").unwrap();
-        assert_eq!((target.change(), target.evidence()), (Change::Unchanged, Evidence::Listed), "{target:?}");
+        assert_eq!(
+            (target.change(), target.evidence()),
+            (Change::Unchanged, Evidence::Listed),
+            "{target:?}"
+        );
     }
     assert_eq!(writes(&design.stage.east.seen()), []);
 }
@@ -180,39 +215,67 @@ async fn failure_on_one_cluster_reverts_both() {
     let design = Design::new("both").await;
     let refusal = Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null);
     design.stage.west.add(Rule::patch("/configmaps/b", Fault::Respond(refusal)));
-    let draft =
-        design.on(&["east", "west"]).apply("a", &[], &design.map("a", "1")).apply("b", &["a"], &design.map("b", "1"));
+    let draft = design.on(&["east", "west"]).apply("a", &[], &design.map("a", "1")).apply(
+        "b",
+        &["a"],
+        &design.map("b", "1"),
+    );
     let outcome = design.run(&rolled_back(draft)).await;
 
     assert_eq!(reverted(&outcome, "a"), [(Outcome::Succeeded, Change::Removed); 2]);
-    let gone = |target: &TargetResult| (target.outcome(), target.change()) == (Outcome::Succeeded, Change::Removed);
+    let gone = |target: &TargetResult| {
+        (target.outcome(), target.change()) == (Outcome::Succeeded, Change::Removed)
+    };
     assert!(outcome.result("b").unwrap().rolled_back.iter().all(gone));
-    assert_eq!((outcome.outcomes()["a"], outcome.outcomes()["b"]), (Outcome::RolledBack, Outcome::Failed));
-    assert!(outcome.summary.rows.iter().all(|row| row.fulfilled_by.is_empty()), "{:?}", outcome.summary.rows);
+    assert_eq!(
+        (outcome.outcomes()["a"], outcome.outcomes()["b"]),
+        (Outcome::RolledBack, Outcome::Failed)
+    );
+    assert!(
+        outcome.summary.rows.iter().all(|row| row.fulfilled_by.is_empty()),
+        "{:?}",
+        outcome.summary.rows
+    );
     for cluster in [design.stage.world.east(), design.stage.world.west()] {
         for name in ["a", "b"] {
-            assert!(design.stage.read(cluster, &design.stage.path("v1/configmaps", name)).await.is_none());
+            assert!(
+                design
+                    .stage
+                    .read(cluster, &design.stage.path("v1/configmaps", name))
+                    .await
+                    .is_none()
+            );
         }
     }
 }
 
-/// What somebody has changed since is a conflict. What it depends on may be needed as it is, and stays too.
+/// What somebody has changed since is a conflict. What it depends on may be needed as it is, and
+/// stays too.
 #[tokio::test]
 async fn what_somebody_has_changed_since_stays_and_is_reported() {
     let design = Design::new("conflict").await;
     let version = |value: &str| {
         let draft = design.on(&["east"]).apply("base", &[], &design.map("base", value));
-        draft.apply("edited", &["base"], &design.map("edited", value)).apply("other", &[], &design.map("other", value))
+        draft.apply("edited", &["base"], &design.map("edited", value)).apply(
+            "other",
+            &[],
+            &design.map("other", value),
+        )
     };
     design.run(&version("1")).await;
     let gate = Gate::shut();
     design.stage.east.add(Rule::patch("/wrong", Fault::Hold(gate.clone())));
-    let second = rolled_back(version("2").apply("wrong", &["edited", "other"], &design.wrong("wrong")));
+    let second =
+        rolled_back(version("2").apply("wrong", &["edited", "other"], &design.wrong("wrong")));
     let edit = async {
         design.stage.east.wait_for(1, |seen| seen.is_apply_of("/wrong")).await.unwrap();
         let path = design.stage.path("v1/configmaps", "edited");
-        let theirs =
-            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "edited"}, "data": {"key": "3"}});
+        let theirs = json!({
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": {"name": "edited"},
+            "data": {"key": "3"},
+        });
         design.stage.seize_as("somebody", &path, &theirs).await;
         gate.open();
     };
@@ -225,7 +288,11 @@ async fn what_somebody_has_changed_since_stays_and_is_reported() {
     assert_eq!(error.reason, "CONFLICT", "{error:?}");
     let outcomes = ["base", "edited", "other"].map(|name| outcome.outcomes()[name]);
     assert_eq!(outcomes, [Outcome::Succeeded, Outcome::Succeeded, Outcome::RolledBack]);
-    assert!(because(&outcome, "edited").starts_with("could not be rolled back: "), "{}", because(&outcome, "edited"));
+    assert!(
+        because(&outcome, "edited").starts_with("could not be rolled back: "),
+        "{}",
+        because(&outcome, "edited")
+    );
     let wanted = "not rolled back, because edited, which depends on it, was not rolled back either";
     assert_eq!(because(&outcome, "base"), wanted);
     assert_eq!(outcome.verdict(), Verdict::Partial);
@@ -239,7 +306,9 @@ async fn what_somebody_has_changed_since_stays_and_is_reported() {
 async fn adopted_object_goes_back_to_its_owner() {
     let design = Design::new("adopted").await;
     let theirs = json!({
-        "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "map", "labels": {"team": "a"}},
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "map", "labels": {"team": "a"}},
         "data": {"key": "theirs", "more": "theirs"},
     });
     let path = design.stage.path("v1/configmaps", "map");
@@ -268,7 +337,8 @@ async fn run_that_is_cancelled_is_not_rolled_back() {
         .apply("b", &["a"], &design.map("b", "1"))
         .apply("c", &["b"], &design.map("c", "1"));
     let draft = rolled_back(draft);
-    let mut execution = design.stage.client.execute(draft.seal(), design.stage.access_for(&draft)).await.unwrap();
+    let mut execution =
+        design.stage.client.execute(draft.seal(), design.stage.access_for(&draft)).await.unwrap();
     design.stage.east.wait_for(1, |seen| seen.is_apply_of("/configmaps/b")).await.unwrap();
     execution.cancel("enough").await;
     let mut outcome = client::Outcome::default();
@@ -281,15 +351,20 @@ async fn run_that_is_cancelled_is_not_rolled_back() {
     }
     check(&outcome, 3);
     assert_eq!(outcome.outcomes()["b"], Outcome::Succeeded);
-    assert_eq!((outcome.verdict(), outcome.summary.cancelled_by()), (Verdict::Cancelled, CancelledBy::Caller));
+    assert_eq!(
+        (outcome.verdict(), outcome.summary.cancelled_by()),
+        (Verdict::Cancelled, CancelledBy::Caller)
+    );
     assert!(design.object("a").await.is_some() && design.object("b").await.is_some());
 }
 
-/// A shutdown does not interrupt a rollback until the grace period is nearly over. Then the rest is reported.
+/// A shutdown does not interrupt a rollback until the grace period is nearly over. Then the rest is
+/// reported.
 #[tokio::test]
 async fn rollback_goes_on_during_a_shutdown_for_as_long_as_there_is_time() {
     let design = Design::new("shutdown").await;
-    let mut program = Program::Executor.prepare().arg("--grace-period").arg("12s").start().await.unwrap();
+    let mut program =
+        Program::Executor.prepare().arg("--grace-period").arg("12s").start().await.unwrap();
     let client = Client::connect(&program.url(), &program.url()).await.unwrap();
     let gate = Gate::shut();
     design.stage.east.add(Rule::delete("/configmaps/c", Fault::Hold(gate.clone())));
@@ -301,10 +376,12 @@ async fn rollback_goes_on_during_a_shutdown_for_as_long_as_there_is_time() {
         .apply("c", &["b"], &design.map("c", "1"))
         .apply("wrong", &["c"], &design.wrong("wrong"));
     let draft = rolled_back(draft);
-    let mut execution = client.execute(draft.seal(), design.stage.access_for(&draft)).await.unwrap();
+    let mut execution =
+        client.execute(draft.seal(), design.stage.access_for(&draft)).await.unwrap();
     design.stage.east.wait_for(1, |seen| seen.method == Method::DELETE).await.unwrap();
     program.process().signal(rustix::process::Signal::TERM);
-    eventually("the signal to be noticed", async || program.log().contains("received a signal")).await;
+    eventually("the signal to be noticed", async || program.log().contains("received a signal"))
+        .await;
     gate.open();
     let mut outcome = client::Outcome::default();
     while let Some(event) = within(execution.next()).await.unwrap() {
@@ -343,7 +420,8 @@ async fn rollback_that_is_killed_is_completed_by_the_former_plan() {
     let second = rolled_back(second);
     let gate = Gate::shut();
     design.stage.east.add(Rule::delete("/configmaps/c", Fault::Hold(gate.clone())).times(1));
-    let mut execution = client.execute(second.seal(), design.stage.access_for(&second)).await.unwrap();
+    let mut execution =
+        client.execute(second.seal(), design.stage.access_for(&second)).await.unwrap();
     run_id(&mut execution).await;
     design.stage.east.wait_for(2, |seen| seen.method == Method::DELETE).await.unwrap();
     program.process().kill();
@@ -358,7 +436,8 @@ async fn rollback_that_is_killed_is_completed_by_the_former_plan() {
     let outcome = outcome.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     assert!(outcome.started().unwrap().warnings[0].contains("never recorded its end"));
-    let left = outcome.events.iter().filter(|event| matches!(event.event, Some(Event::LeftOver(_))));
+    let left =
+        outcome.events.iter().filter(|event| matches!(event.event, Some(Event::LeftOver(_))));
     assert_eq!(left.count(), 1, "c had been created");
     assert!(design.object("c").await.is_none());
     assert_eq!([design.state("a").await, design.state("b").await], before);

@@ -19,7 +19,8 @@ use super::{
     streams::{chain, refused, run_id, wait_for_results, watch},
 };
 
-/// Case 110, D23: if a client disconnects, nothing more is started; requests in flight end and are recorded.
+/// Case 110, D23: if a client disconnects, nothing more is started; requests in flight end and are
+/// recorded.
 #[tokio::test]
 async fn a_client_that_vanishes_stops_the_run_and_no_write() {
     let stage = Stage::set("vanishes").await;
@@ -42,7 +43,11 @@ async fn a_client_that_vanishes_stops_the_run_and_no_write() {
     assert_eq!(outcome.outcomes()["map-2"], Outcome::Succeeded, "{:?}", outcome.result("map-2"));
     assert_eq!(outcome.summary.counts["cancelled"], 7, "{:?}", outcome.summary.counts);
     assert_eq!(outcome.verdict(), Verdict::Cancelled);
-    assert!(outcome.summary.rows[9].because.contains("client went away"), "{:?}", outcome.summary.rows[9]);
+    assert!(
+        outcome.summary.rows[9].because.contains("client went away"),
+        "{:?}",
+        outcome.summary.rows[9]
+    );
     assert_eq!(outcome.summary.cancelled_by(), CancelledBy::Disconnect);
     assert_eq!(stage.east.count(Seen::is_write), 3);
     assert!(stage.object("v1/configmaps", "map-2").await.is_some());
@@ -54,7 +59,8 @@ async fn a_run_that_is_to_go_on_without_its_client_does() {
     let stage = Stage::set("goes-on").await;
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
-    let draft = chain(&stage, &["east"], 5).options(|options| options.set_on_disconnect(OnDisconnect::Continue));
+    let draft = chain(&stage, &["east"], 5)
+        .options(|options| options.set_on_disconnect(OnDisconnect::Continue));
     let client = stage.executor.client().await.unwrap();
     let mut execution = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
     let run_id = run_id(&mut execution).await;
@@ -82,7 +88,14 @@ async fn clients_that_vanish_leave_nothing_behind() {
         // More than the maximum at once, so that any that are left would block the next.
     }
     eventually("all runs to end", async || {
-        let runs = stage.client.executor().list_runs(ListRunsRequest::default()).await.unwrap().into_inner().runs;
+        let runs = stage
+            .client
+            .executor()
+            .list_runs(ListRunsRequest::default())
+            .await
+            .unwrap()
+            .into_inner()
+            .runs;
         runs.len() == 30 && runs.iter().all(|run| run.finished.is_some())
     })
     .await;
@@ -111,7 +124,10 @@ async fn a_cancel_stops_what_was_not_begun() {
     assert_eq!(outcome.verdict(), Verdict::Cancelled);
     assert_eq!(outcome.summary.counts["succeeded"], 2);
     let row = &outcome.summary.rows[3];
-    assert!(row.outcome() == Outcome::Cancelled && row.because.contains("changed my mind"), "{row:?}");
+    assert!(
+        row.outcome() == Outcome::Cancelled && row.because.contains("changed my mind"),
+        "{row:?}"
+    );
     let error = outcome.result("map-3").unwrap().error.as_ref().unwrap();
     assert_eq!(error.reason, "CANCELLED");
     // Case 368: there is no hint to retry a run that a person has cancelled.
@@ -134,13 +150,20 @@ async fn runs_can_be_listed_read_again_and_cancelled_by_id() {
     let mut executor = stage.client.executor();
 
     let runs = executor.list_runs(ListRunsRequest::default()).await.unwrap().into_inner().runs;
-    assert_eq!(runs.iter().map(|run| run.run_id.as_str()).collect::<Vec<_>>(), [&going_id, &finished_id]);
+    assert_eq!(
+        runs.iter().map(|run| run.run_id.as_str()).collect::<Vec<_>>(),
+        [&going_id, &finished_id]
+    );
     assert_eq!((runs[0].verdict(), &runs[0].finished), (Verdict::Unspecified, &None));
     assert_eq!(runs[1].verdict(), Verdict::Succeeded);
     assert_eq!(runs[1].last_sequence, finished.events.len() as u64);
-    assert_eq!((runs[1].clusters.as_slice(), runs[1].dry_run), ([String::from("west")].as_slice(), false));
+    assert_eq!(
+        (runs[1].clusters.as_slice(), runs[1].dry_run),
+        ([String::from("west")].as_slice(), false)
+    );
 
-    // A finished run reads as it did the first time, from any event on; beyond its end there is nothing to read.
+    // A finished run reads as it did the first time, from any event on; beyond its end there is
+    // nothing to read.
     assert_eq!(watch(&stage, &finished_id, 0).await.events, finished.events);
     assert_eq!(watch(&stage, &finished_id, 3).await.events, finished.events[3..]);
     let beyond = WatchRunRequest { run_id: finished_id.clone(), after_sequence: 1_000 };
@@ -156,7 +179,10 @@ async fn runs_can_be_listed_read_again_and_cancelled_by_id() {
     assert!(outcome.summary.rows[2].because.contains("by hand"));
     // It has ended, so nothing changes.
     let late = CancelRunRequest { run_id: finished_id, reason: String::new() };
-    assert_eq!(executor.cancel_run(late).await.unwrap().into_inner().run.unwrap().verdict(), Verdict::Succeeded);
+    assert_eq!(
+        executor.cancel_run(late).await.unwrap().into_inner().run.unwrap().verdict(),
+        Verdict::Succeeded
+    );
 
     let nobody = "00000000-0000-0000-0000-000000000000".to_owned();
     let watched = WatchRunRequest { run_id: nobody.clone(), after_sequence: 0 };
@@ -165,7 +191,8 @@ async fn runs_can_be_listed_read_again_and_cancelled_by_id() {
     refused(&executor.cancel_run(cancelled).await.unwrap_err(), Reason::RunUnknown);
 }
 
-/// Case 55, D24: a second run of one design on one cluster is refused with the id of the first; all others are accepted.
+/// Case 55, D24: a second run of one design on one cluster is refused with the id of the first; all
+/// others are accepted.
 #[tokio::test]
 async fn a_second_run_of_one_design_on_one_cluster_is_refused() {
     let stage = Stage::set("conflicting").await;
@@ -184,14 +211,21 @@ async fn a_second_run_of_one_design_on_one_cluster_is_refused() {
     assert_eq!(stage.west.count(Seen::is_write), 0);
 
     // Another cluster, and another design on the same one.
-    assert_eq!(stage.run(&chain(&stage, &["west"], 1).design("one-design")).await.verdict(), Verdict::Succeeded);
-    assert_eq!(stage.run(&chain(&stage, &["east"], 1).design("another")).await.verdict(), Verdict::Succeeded);
+    assert_eq!(
+        stage.run(&chain(&stage, &["west"], 1).design("one-design")).await.verdict(),
+        Verdict::Succeeded
+    );
+    assert_eq!(
+        stage.run(&chain(&stage, &["east"], 1).design("another")).await.verdict(),
+        Verdict::Succeeded
+    );
     gate.open();
     assert_eq!(within(execution.finish()).await.unwrap().verdict(), Verdict::Succeeded);
     assert_eq!(stage.run(&again).await.verdict(), Verdict::Succeeded);
 }
 
-/// The contract, Errors: the number of concurrent runs is limited, and a refused caller learns when to retry.
+/// The contract, Errors: the number of concurrent runs is limited, and a refused caller learns when
+/// to retry.
 #[tokio::test]
 async fn more_runs_than_permitted_are_refused() {
     let stage = Stage::set_with("too-many", &["--max-runs", "1"]).await;
@@ -239,7 +273,12 @@ async fn runs_on_one_cluster_share_what_it_is_given_at_once() {
         gate.open();
         counted
     };
-    let (first, second, counted) = within(async { tokio::join!(stage.run(&first), begun_later, counted) }).await;
-    assert_eq!(counted, 64 + 32, "all that is permitted to the first, and half of it to the second");
+    let (first, second, counted) =
+        within(async { tokio::join!(stage.run(&first), begun_later, counted) }).await;
+    assert_eq!(
+        counted,
+        64 + 32,
+        "all that is permitted to the first, and half of it to the second"
+    );
     assert_eq!((first.summary.counts["succeeded"], second.summary.counts["succeeded"]), (100, 100));
 }

@@ -47,8 +47,9 @@ impl Trap {
     }
 }
 
-/// Cases 92, 95, 96, 141, 142: a kubeconfig in a request that is broken, or is more than data, is refused by name. No other
-/// cluster is used instead, nothing is run, no file is read, and no connection is made.
+/// Cases 92, 95, 96, 141, 142: a kubeconfig in a request that is broken, or is more than data, is
+/// refused by name. No other cluster is used instead, nothing is run, no file is read, and no
+/// connection is made.
 #[tokio::test]
 async fn a_kubeconfig_that_is_broken_or_more_than_data_is_refused_and_nothing_else_used() {
     let stage = Stage::set("kubeconfigs").await;
@@ -73,12 +74,15 @@ async fn a_kubeconfig_that_is_broken_or_more_than_data_is_refused_and_nothing_el
             "apiVersion: v1\nkind: Config\ncurrent-context: c\n\
              contexts: [{{name: c, context: {{cluster: k, user: u}}}}]\n\
              clusters: [{{name: k, cluster: {{server: 'https://127.0.0.1:{}'{cluster}}}}}]\n\
-             users: [{{name: u, user: {{token: canary-token-of-the-caller{user}}}}}, {{name: other, user: {{}}}}]\n",
+             users: [{{name: u, user: {{token: canary-token-of-the-caller{user}}}}}, \
+             {{name: other, user: {{}}}}]\n",
             target.port
         )
     };
-    let run =
-        format!("{{apiVersion: client.authentication.k8s.io/v1, command: touch, args: ['{}']}}", marker.display());
+    let run = format!(
+        "{{apiVersion: client.authentication.k8s.io/v1, command: touch, args: ['{}']}}",
+        marker.display()
+    );
     let secret = secret.display();
     let good = kubeconfig("", "");
     let cases = [
@@ -89,12 +93,18 @@ async fn a_kubeconfig_that_is_broken_or_more_than_data_is_refused_and_nothing_el
         (good.replace("cluster: k,", "cluster: z,"), "no cluster `z`"),
         (good.replace("user: u}", "user: z}"), "no user `z`"),
         (kubeconfig(&format!(", exec: {run}"), ""), "`exec`"),
-        (good.replace("name: other, user: {}", &format!("name: other, user: {{exec: {run}}}")), "`exec`"),
+        (
+            good.replace("name: other, user: {}", &format!("name: other, user: {{exec: {run}}}")),
+            "`exec`",
+        ),
         (kubeconfig(", auth-provider: {name: gcp}", ""), "`auth-provider`"),
         (kubeconfig(&format!(", tokenFile: '{secret}'"), ""), "`tokenFile`"),
         (kubeconfig(&format!(", client-certificate: '{secret}'"), ""), "`client-certificate`"),
         (kubeconfig(&format!(", client-key: '{secret}'"), ""), "`client-key`"),
-        (kubeconfig("", &format!(", certificate-authority: '{secret}'")), "`certificate-authority`"),
+        (
+            kubeconfig("", &format!(", certificate-authority: '{secret}'")),
+            "`certificate-authority`",
+        ),
         (kubeconfig("", ", insecure-skip-tls-verify: true"), "`insecure-skip-tls-verify`"),
         (kubeconfig("", &format!(", proxy-url: 'http://127.0.0.1:{}'", proxy.port)), "`proxy-url`"),
         (kubeconfig(", as: admin", ""), "`as`"),
@@ -106,7 +116,8 @@ async fn a_kubeconfig_that_is_broken_or_more_than_data_is_refused_and_nothing_el
     let draft = Draft::on(&["east"]).apply("map", &[], &stage.config_map("map"));
     for (text, expected) in &cases {
         let access = vec![client::kubeconfig("east", text.clone())];
-        let status = client.execute(draft.seal(), access).await.unwrap().finish().await.unwrap_err();
+        let status =
+            client.execute(draft.seal(), access).await.unwrap().finish().await.unwrap_err();
         let reported = unusable(&status).remove("east").unwrap();
         assert!(reported.contains(expected), "`{expected}` is missing in: {reported}");
         assert!(!format!("{status:?} {reported}").contains("canary"), "{reported}");
@@ -135,14 +146,16 @@ fn bomb() -> String {
 
 /// Returns all texts of a run that are meant for people.
 fn reported(outcome: &client::Outcome) -> String {
-    let failures = outcome.targets().map(|target| format!("{:?} {:?}\n", target.error, target.warnings));
-    let withheld = outcome.results.iter().map(|result| format!("{:?} {:?}\n", result.error, result.withheld));
+    let failures =
+        outcome.targets().map(|target| format!("{:?} {:?}\n", target.error, target.warnings));
+    let withheld =
+        outcome.results.iter().map(|result| format!("{:?} {:?}\n", result.error, result.withheld));
     let rows = outcome.summary.rows.iter().map(|row| format!("{row:?}\n"));
     failures.chain(withheld).chain(rows).collect()
 }
 
-/// Case 140, D25: if an API server quotes a Secret, its message is passed on without the values, plain or encoded, whole or
-/// truncated, but with path and reason; other texts stay readable.
+/// Case 140, D25: if an API server quotes a Secret, its message is passed on without the values,
+/// plain or encoded, whole or truncated, but with path and reason; other texts stay readable.
 #[tokio::test]
 async fn secret_values_in_refusals_are_masked_and_the_rest_is_readable() {
     let stage = Stage::set("quoted").await;
@@ -150,22 +163,38 @@ async fn secret_values_in_refusals_are_masked_and_the_rest_is_readable() {
     let second = "canary-second-line-of-many-82f";
     let encoded = BASE64_STANDARD.encode(plain);
     let secret = json!({
-        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "secret", "namespace": stage.namespace},
-        "data": {"password": encoded}, "stringData": {"more": format!("first\n{second}"), "port": 54_321},
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": "secret", "namespace": stage.namespace},
+        "data": {"password": encoded},
+        "stringData": {"more": format!("first\n{second}"), "port": 54_321},
     });
     let pod = json!({
-        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "pod", "namespace": stage.namespace},
+        "apiVersion": "v1", "kind": "Pod", "metadata": {
+            "name": "pod",
+            "namespace": stage.namespace,
+        },
         // The value of the Secret again, under an inconspicuous name.
-        "spec": {"containers": [{"name": "main", "image": "nginx", "env": [{"name": "GREETING", "value": plain}]}]},
+        "spec": {
+            "containers": [{
+                "name": "main",
+                "image": "nginx",
+                "env": [{"name": "GREETING", "value": plain}],
+            }],
+        },
     });
     let quote = format!(
-        "Secret \"secret\" is invalid: data[password]: Invalid value: \"{plain}\": also {encoded}, {second}, port 54321, cut \
-         {}...: must be something else",
+        "Secret \"secret\" is invalid: data[password]: Invalid value: \"{plain}\": also \
+         {encoded}, {second}, port 54321, cut {}...: must be something else",
         &encoded[..14]
     );
-    let cause = json!({"causes": [{
-        "reason": "FieldValueInvalid", "field": "data[password]", "message": format!("Invalid value: \"{plain}\""),
-    }]});
+    let cause = json!({
+        "causes": [{
+            "reason": "FieldValueInvalid",
+            "field": "data[password]",
+            "message": format!("Invalid value: \"{plain}\""),
+        }],
+    });
     let warn = format!("299 - \"the value {plain} is weak\"");
     let refusal = Canned::refusal(422, "Invalid", &quote, cause).header("warning", &warn);
     stage.east.add(Rule::patch("/secrets/secret", Fault::Respond(refusal)));
@@ -174,7 +203,12 @@ async fn secret_values_in_refusals_are_masked_and_the_rest_is_readable() {
     stage.east.add(Rule::patch("/pods/pod", Fault::Respond(of_pod)));
     let mut map = stage.config_map("map");
     map["data"]["colour"] = json!("canary-yellow");
-    let readable = Canned::refusal(422, "Invalid", "data[colour]: Invalid value: \"canary-yellow\"", Value::Null);
+    let readable = Canned::refusal(
+        422,
+        "Invalid",
+        "data[colour]: Invalid value: \"canary-yellow\"",
+        Value::Null,
+    );
     stage.east.add(Rule::patch("/configmaps/map", Fault::Respond(readable)));
     let draft = Draft::on(&["east"])
         .apply("secret", &[], &secret)
@@ -184,9 +218,17 @@ async fn secret_values_in_refusals_are_masked_and_the_rest_is_readable() {
 
     let outcome = stage.run(&draft).await;
 
-    assert_failed(&outcome, "secret", "INVALID", &["data[password]", "Invalid value", "must be something else"]);
+    assert_failed(
+        &outcome,
+        "secret",
+        "INVALID",
+        &["data[password]", "Invalid value", "must be something else"],
+    );
     let cause = &failure(&outcome, "secret", "east").causes[0];
-    assert_eq!((cause.field.as_str(), cause.reason.as_str()), ("data[password]", "FieldValueInvalid"));
+    assert_eq!(
+        (cause.field.as_str(), cause.reason.as_str()),
+        ("data[password]", "FieldValueInvalid")
+    );
     assert_failed(&outcome, "map", "INVALID", &["canary-yellow"]);
     assert_eq!(outcome.outcomes()["withheld"], Outcome::Withheld);
     assert_failed(&outcome, "pod", "INVALID", &["env[0]: Invalid value: \"[redacted]\""]);
@@ -202,7 +244,9 @@ async fn a_real_api_server_that_quotes_a_secret_is_masked_too() {
     let stage = Stage::set("really-quoted").await;
     let secret = |name: &str, rest: Value| {
         let mut object = json!({
-            "apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "namespace": stage.namespace},
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "metadata": {"name": name, "namespace": stage.namespace},
         });
         object.as_object_mut().unwrap().extend(rest.as_object().unwrap().clone());
         object
@@ -218,7 +262,8 @@ async fn a_real_api_server_that_quotes_a_secret_is_masked_too() {
             &secret(
                 "docker",
                 json!({
-                    "type": "kubernetes.io/dockerconfigjson", "stringData": {".dockerconfigjson": "{canary-94f"},
+                    "type": "kubernetes.io/dockerconfigjson",
+                    "stringData": {".dockerconfigjson": "{canary-94f"},
                 }),
             ),
         );
@@ -231,19 +276,24 @@ async fn a_real_api_server_that_quotes_a_secret_is_masked_too() {
     assert_failed(&outcome, "key", "INVALID", &["data[bad key]"]);
 }
 
-/// Case 147: get, patch and create on the applied kinds are enough; a missing permission is reported with verb, resource,
-/// namespace and account, after one request.
+/// Case 147: get, patch and create on the applied kinds are enough; a missing permission is
+/// reported with verb, resource, namespace and account, after one request.
 #[tokio::test]
 async fn rights_on_what_is_applied_are_enough_and_missing_ones_are_named() {
     let stage = Stage::set("rights").await;
     let east = stage.world.east();
     let account = format!("deployer-{}", stage.namespace);
     east.grant(&account, &["get", "patch", "create"], "", &["configmaps"]).await.unwrap();
-    east.grant(&account, &["get", "patch", "create"], "rbac.authorization.k8s.io", &["roles"]).await.unwrap();
+    east.grant(&account, &["get", "patch", "create"], "rbac.authorization.k8s.io", &["roles"])
+        .await
+        .unwrap();
     let kubeconfig = east.kubeconfig_for(&account, &[]).unwrap();
     let probe = east.client_as(&kubeconfig).await.unwrap();
     eventually("the rights to take effect", async || {
-        let paths = [stage.path("v1/configmaps", "x"), stage.path("rbac.authorization.k8s.io/v1/roles", "x")];
+        let paths = [
+            stage.path("v1/configmaps", "x"),
+            stage.path("rbac.authorization.k8s.io/v1/roles", "x"),
+        ];
         for path in paths {
             let request = http::Request::get(path).body(Vec::new()).unwrap();
             let response = probe.request::<Value>(request).await;
@@ -260,13 +310,14 @@ async fn rights_on_what_is_applied_are_enough_and_missing_ones_are_named() {
         "rules": [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}],
     });
     let secret = json!({
-        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "secret", "namespace": stage.namespace},
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": "secret", "namespace": stage.namespace},
     });
-    let draft = Draft::on(&["east"]).apply("map", &[], &stage.config_map("map")).apply("secret", &[], &secret).apply(
-        "role",
-        &[],
-        &role,
-    );
+    let draft = Draft::on(&["east"])
+        .apply("map", &[], &stage.config_map("map"))
+        .apply("secret", &[], &secret)
+        .apply("role", &[], &role);
 
     let access = vec![client::kubeconfig("east", kubeconfig.to_string())];
     let outcome = stage.try_run(&draft, access.clone()).await.unwrap();
@@ -274,7 +325,12 @@ async fn rights_on_what_is_applied_are_enough_and_missing_ones_are_named() {
     assert_applied(&outcome, "map", Change::Created);
     let namespace = stage.namespace.as_str();
     assert_failed(&outcome, "secret", "FORBIDDEN", &["patch", "secrets", namespace, &account]);
-    assert_failed(&outcome, "role", "FORBIDDEN", &["attempting to grant RBAC permissions not currently held"]);
+    assert_failed(
+        &outcome,
+        "role",
+        "FORBIDDEN",
+        &["attempting to grant RBAC permissions not currently held"],
+    );
     for name in ["secret", "role"] {
         assert_eq!(outcome.target(name, "east").unwrap().attempts, 1);
         assert!(!failure(&outcome, name, "east").retryable);
@@ -283,7 +339,13 @@ async fn rights_on_what_is_applied_are_enough_and_missing_ones_are_named() {
     let again = stage.try_run(&draft, access).await.unwrap();
     assert_eq!(again.outcomes()["map"], Outcome::Succeeded);
     let user = |event: &switchyard_tests::sandbox::audit::Event| event.user.username == account;
-    let watched = east.audit().unwrap().into_iter().filter(user).filter(|event| event.verb == "watch").count();
+    let watched = east
+        .audit()
+        .unwrap()
+        .into_iter()
+        .filter(user)
+        .filter(|event| event.verb == "watch")
+        .count();
     assert_eq!(watched, 0);
 }
 
@@ -291,11 +353,14 @@ async fn rights_on_what_is_applied_are_enough_and_missing_ones_are_named() {
 #[tokio::test]
 async fn the_callers_own_token_is_what_the_api_server_sees() {
     let stage = Stage::set("token").await;
-    let proxy =
-        switchyard_tests::fault::Proxy::with_callers_token(stage.world.east()).await.unwrap().with_locks_apart();
+    let proxy = switchyard_tests::fault::Proxy::with_callers_token(stage.world.east())
+        .await
+        .unwrap()
+        .with_locks_apart();
     let draft = Draft::on(&["east"]).apply("map", &[], &stage.config_map("map"));
     let run = async |token: &str| {
-        let access = vec![client::kubeconfig("east", proxy.kubeconfig_with_token(token).to_string())];
+        let access =
+            vec![client::kubeconfig("east", proxy.kubeconfig_with_token(token).to_string())];
         stage.try_run(&draft, access).await
     };
 
@@ -304,15 +369,16 @@ async fn the_callers_own_token_is_what_the_api_server_sees() {
     assert_eq!(proxy.count(Seen::is_write), 0);
     assert!(!proxy.about_locks().iter().any(Seen::is_write));
 
-    // The user is authenticated but has no rights: the cluster is usable, and the component is forbidden.
+    // The user is authenticated but has no rights: the cluster is usable, and the component is
+    // forbidden.
     let outcome = run(switchyard_tests::sandbox::Sandbox::OPERATOR_TOKEN).await.unwrap();
     assert!(matches!(outcome.outcomes()["map"], Outcome::Failed | Outcome::Succeeded));
     let bearer = format!("Bearer {}", switchyard_tests::sandbox::Sandbox::OPERATOR_TOKEN);
     assert_eq!(proxy.count(|seen| seen.is_write() && seen.authorization == bearer), 1);
 }
 
-/// Case 81: a binding with its role in the design, by an account that may not bind a missing role. The result of a dry run is
-/// indeterminate; the real run creates both.
+/// Case 81: a binding with its role in the design, by an account that may not bind a missing role.
+/// The result of a dry run is indeterminate; the real run creates both.
 #[tokio::test]
 async fn binding_waits_for_the_role_beside_it() {
     let stage = Stage::set("binding").await;
@@ -322,10 +388,14 @@ async fn binding_waits_for_the_role_beside_it() {
     let rbac = "rbac.authorization.k8s.io";
     east.grant(&account, &may, "", &["configmaps"]).await.unwrap();
     east.grant(&account, &may, rbac, &["roles", "rolebindings"]).await.unwrap();
-    let access = || vec![client::kubeconfig("east", east.kubeconfig_for(&account, &[]).unwrap().to_string())];
+    let access = || {
+        vec![client::kubeconfig("east", east.kubeconfig_for(&account, &[]).unwrap().to_string())]
+    };
     let own = |name: &str, kind: &str| {
         json!({
-            "apiVersion": format!("{rbac}/v1"), "kind": kind, "metadata": {"name": name, "namespace": stage.namespace},
+            "apiVersion": format!("{rbac}/v1"),
+            "kind": kind,
+            "metadata": {"name": name, "namespace": stage.namespace},
         })
     };
     let mut role = own("reader", "Role");
@@ -344,20 +414,27 @@ async fn binding_waits_for_the_role_beside_it() {
     };
 
     eventually("the rights to take effect", async || {
-        let dry =
-            Draft::on(&["east"]).dry_run().apply("one", &[], &stage.config_map("one")).apply("reader", &[], &role);
+        let dry = Draft::on(&["east"]).dry_run().apply("one", &[], &stage.config_map("one")).apply(
+            "reader",
+            &[],
+            &role,
+        );
         stage.try_run(&dry, access()).await.unwrap().verdict() == Verdict::Succeeded
     })
     .await;
-    let dry = stage.try_run(&before(chain(Draft::on(&["east"]).dry_run())), access()).await.unwrap();
+    let dry =
+        stage.try_run(&before(chain(Draft::on(&["east"]).dry_run())), access()).await.unwrap();
     assert_eq!(dry.outcomes()["readers"], Outcome::Indeterminate, "{:?}", dry.result("readers"));
     let reported = &failure(&dry, "readers", "east").message;
     assert!(
-        reported.contains("cannot be determined in a dry run: Role reader is created by component reader"),
+        reported.contains(
+            "cannot be determined in a dry run: Role reader is created by component reader"
+        ),
         "{reported}"
     );
 
-    // One write at a time, and the role depends on three others, so the binding is refused before the role is sent.
+    // One write at a time, and the role depends on three others, so the binding is refused before
+    // the role is sent.
     let in_turn = Draft::on(&["east"]).options(|options| options.max_in_flight = 1);
     let real = stage.try_run(&chain(before(in_turn)), access()).await.unwrap();
     assert_eq!(real.verdict(), Verdict::Succeeded, "{:?}", real.summary);

@@ -1,4 +1,5 @@
-//! The common environment of these tests: an executor, two clusters behind proxies, and a namespace for each test.
+//! The common environment of these tests: an executor, two clusters behind proxies, and a namespace
+//! for each test.
 
 use std::time::Duration;
 
@@ -28,7 +29,8 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    /// Creates a stage on which every write that a proxy counts belongs to the plan. The executor takes Leases, as by default.
+    /// Creates a stage on which every write that a proxy counts belongs to the plan. The executor
+    /// takes Leases, as by default.
     pub(super) async fn set(test: &str) -> Self {
         Self::set_with(test, &[]).await.with_locks_apart()
     }
@@ -38,7 +40,8 @@ impl Stage {
         Self { east: self.east.with_locks_apart(), west: self.west.with_locks_apart(), ..self }
     }
 
-    /// Creates a stage with an executor that has these flags. The proxies count the requests about Leases like all others.
+    /// Creates a stage with an executor that has these flags. The proxies count the requests about
+    /// Leases like all others.
     pub(super) async fn set_with(test: &str, flags: &[&str]) -> Self {
         let world = Sandbox::shared().await.unwrap();
         let executor = Executor::start(flags).await.unwrap();
@@ -51,7 +54,8 @@ impl Stage {
             executor,
             namespace,
         };
-        let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": stage.namespace}});
+        let object =
+            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": stage.namespace}});
         stage.create(world.west(), "/api/v1/namespaces", &object).await;
         stage
     }
@@ -76,8 +80,13 @@ impl Stage {
     }
 
     /// Does the same, and calls a function with the outcome so far after each event.
-    pub(super) async fn run_watched(&self, draft: &Draft, mut seen: impl FnMut(&Outcome)) -> Outcome {
-        let mut execution = self.client.execute(draft.seal(), self.access_for(draft)).await.unwrap();
+    pub(super) async fn run_watched(
+        &self,
+        draft: &Draft,
+        mut seen: impl FnMut(&Outcome),
+    ) -> Outcome {
+        let mut execution =
+            self.client.execute(draft.seal(), self.access_for(draft)).await.unwrap();
         let mut outcome = Outcome::default();
         while let Some(event) = within(execution.next()).await.unwrap() {
             outcome.take(event);
@@ -87,7 +96,11 @@ impl Stage {
         outcome
     }
 
-    pub(super) async fn try_run(&self, draft: &Draft, access: Vec<ClusterAccess>) -> Result<Outcome, Status> {
+    pub(super) async fn try_run(
+        &self,
+        draft: &Draft,
+        access: Vec<ClusterAccess>,
+    ) -> Result<Outcome, Status> {
         within(async { self.client.execute(draft.seal(), access).await?.finish().await }).await
     }
 
@@ -96,7 +109,8 @@ impl Stage {
         format!("{}-design", self.namespace)
     }
 
-    /// Returns an object with the marks that the planner gives to the objects of a component, here one of the test's own design.
+    /// Returns an object with the marks that the planner gives to the objects of a component, here
+    /// one of the test's own design.
     pub(super) fn with_ownership_metadata(&self, mut object: Value, component: &str) -> Value {
         object["metadata"]["labels"]["design.meshery.io/id"] = json!(self.design_id());
         object["metadata"]["annotations"]["component.meshery.io/id"] = json!(component);
@@ -107,7 +121,8 @@ impl Stage {
         config_map(&self.namespace, name)
     }
 
-    /// Returns the path of an object in the test's namespace. `kind` is for example `v1/configmaps` or `apps/v1/deployments`.
+    /// Returns the path of an object in the test's namespace. `kind` is for example `v1/configmaps`
+    /// or `apps/v1/deployments`.
     pub(super) fn path(&self, kind: &str, name: &str) -> String {
         let (version, plural) = kind.rsplit_once('/').unwrap();
         let root = if version.contains('/') { "apis" } else { "api" };
@@ -121,7 +136,9 @@ impl Stage {
             let request = http::Request::get(path).body(Vec::new()).unwrap();
             match cluster.client().await.unwrap().request::<Value>(request).await {
                 Ok(object) => return Some(object),
-                Err(kube::Error::Api(status)) if status.code == StatusCode::NOT_FOUND.as_u16() => return None,
+                Err(kube::Error::Api(status)) if status.code == StatusCode::NOT_FOUND.as_u16() => {
+                    return None;
+                }
                 // The storage of a kind that was just defined is not ready yet.
                 Err(kube::Error::Api(status))
                     if status.code == StatusCode::TOO_MANY_REQUESTS.as_u16()
@@ -144,11 +161,18 @@ impl Stage {
         send(cluster, "POST", path, "application/json", object).await
     }
 
-    /// Creates an object in the collection at `path` on the cluster east, as a deployment of the design in its label does.
+    /// Creates an object in the collection at `path` on the cluster east, as a deployment of the
+    /// design in its label does.
     pub(super) async fn deployed(&self, path: &str, object: &Value) -> Value {
-        let [design, name] = [&object["metadata"]["labels"]["design.meshery.io/id"], &object["metadata"]["name"]]
-            .map(|field| field.as_str().unwrap());
-        self.apply_as(&format!("switchyard/{design}"), &format!("{}/{name}", path.trim_end_matches('/')), object).await
+        let [design, name] =
+            [&object["metadata"]["labels"]["design.meshery.io/id"], &object["metadata"]["name"]]
+                .map(|field| field.as_str().unwrap());
+        self.apply_as(
+            &format!("switchyard/{design}"),
+            &format!("{}/{name}", path.trim_end_matches('/')),
+            object,
+        )
+        .await
     }
 
     /// Applies an object without the executor, as another field manager.
@@ -169,20 +193,31 @@ impl Stage {
     }
 }
 
-async fn send(cluster: &Cluster, method: &str, path: &str, content_type: &str, body: &Value) -> Value {
-    let request = http::Request::builder().method(method).uri(path).header("content-type", content_type);
+async fn send(
+    cluster: &Cluster,
+    method: &str,
+    path: &str,
+    content_type: &str,
+    body: &Value,
+) -> Value {
+    let request =
+        http::Request::builder().method(method).uri(path).header("content-type", content_type);
     let request = request.body(body.to_string().into_bytes()).unwrap();
     let response = cluster.client().await.unwrap().request::<Value>(request).await;
     response.unwrap_or_else(|error| panic!("{method} {path} on {} failed: {error}", cluster.name()))
 }
 
-/// Checks the rules for every outcome of a run (S16, S23, case 115). The client checks that sequence numbers have no gaps.
+/// Checks the rules for every outcome of a run (S16, S23, case 115). The client checks that
+/// sequence numbers have no gaps.
 pub(super) fn check(outcome: &Outcome, steps: usize) {
     assert!(
         matches!(outcome.events.first().unwrap().event, Some(Event::RunStarted(_))),
         "it begins with the beginning"
     );
-    assert!(matches!(outcome.events.last().unwrap().event, Some(Event::Summary(_))), "the summary comes last");
+    assert!(
+        matches!(outcome.events.last().unwrap().event, Some(Event::Summary(_))),
+        "the summary comes last"
+    );
     assert_eq!(outcome.results.len(), steps, "every step has one result");
     assert_eq!(outcome.summary.rows.len(), steps, "every step has a row");
     assert_eq!(outcome.summary.run_id, outcome.started().unwrap().run_id);
@@ -192,7 +227,11 @@ pub(super) fn check(outcome: &Outcome, steps: usize) {
         let is_plain = row.outcome() == v1::Outcome::Succeeded && result.rolled_back.is_empty();
         assert_eq!(row.because.is_empty(), is_plain, "{row:?}");
         let targets = outcome.targets().filter(|target| target.step_id == row.step_id).count();
-        assert_eq!(targets, result.targets.len(), "targets are reported as they end and again with the step");
+        assert_eq!(
+            targets,
+            result.targets.len(),
+            "targets are reported as they end and again with the step"
+        );
     }
     let mut counts: Vec<_> = outcome.summary.counts.values().copied().collect();
     counts.sort_unstable();
@@ -211,8 +250,12 @@ pub(super) fn config_map(namespace: &str, name: &str) -> Value {
 #[track_caller]
 pub(super) fn failure<'a>(outcome: &'a Outcome, component: &str, cluster: &str) -> &'a v1::Failure {
     let target = outcome.target(component, cluster);
-    let target = target.unwrap_or_else(|| panic!("no result of {component} on {cluster}: {:?}", outcome.results));
-    target.error.as_ref().unwrap_or_else(|| panic!("{component} did not fail on {cluster}: {target:?}"))
+    let target = target
+        .unwrap_or_else(|| panic!("no result of {component} on {cluster}: {:?}", outcome.results));
+    target
+        .error
+        .as_ref()
+        .unwrap_or_else(|| panic!("{component} did not fail on {cluster}: {target:?}"))
 }
 
 /// Checks the failure of a component on the cluster east.
@@ -229,17 +272,21 @@ pub(super) fn assert_failed(outcome: &Outcome, component: &str, reason: &str, te
 /// Checks that a component was applied on the cluster east, with this change.
 #[track_caller]
 pub(super) fn assert_applied(outcome: &Outcome, component: &str, change: v1::Change) {
-    let target = outcome.target(component, "east").unwrap_or_else(|| panic!("no result of {component}"));
+    let target =
+        outcome.target(component, "east").unwrap_or_else(|| panic!("no result of {component}"));
     assert_eq!(target.outcome(), v1::Outcome::Succeeded, "{target:?}");
     assert_eq!(target.change(), change, "{target:?}");
 }
 
-/// Returns how often a run has reported that a component still waits on the cluster east. It does so at most every five
-/// seconds, by the same timers that end the wait, so a machine that delays both adds at most one report.
+/// Returns how often a run has reported that a component still waits on the cluster east. It does
+/// so at most every five seconds, by the same timers that end the wait, so a machine that delays
+/// both adds at most one report.
 pub(super) fn waits_reported(outcome: &Outcome, component: &str) -> u64 {
     let east = Some(v1::step_progress::Target::Cluster("east".into()));
     let reports = outcome.events.iter().filter(|event| match &event.event {
-        Some(Event::StepProgress(progress)) => progress.step_id == component && progress.target == east,
+        Some(Event::StepProgress(progress)) => {
+            progress.step_id == component && progress.target == east
+        }
         _ => false,
     });
     reports.count() as u64

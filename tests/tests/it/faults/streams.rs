@@ -3,8 +3,8 @@
 use futures::StreamExt as _;
 use serde_json::json;
 use switchyard_proto::v1::{
-    self, Cancel, CancelledBy, ClusterAccess, ExecuteRequest, ListRunsRequest, OnDisconnect, Outcome, Verdict,
-    WatchRunRequest, execute_request::Part, execute_response::Event,
+    self, Cancel, CancelledBy, ClusterAccess, ExecuteRequest, ListRunsRequest, OnDisconnect,
+    Outcome, Verdict, WatchRunRequest, execute_request::Part, execute_response::Event,
 };
 use switchyard_service::status::{Reason, reason_of};
 use switchyard_tests::{
@@ -25,7 +25,11 @@ pub(super) fn chain(stage: &Stage, clusters: &[&str], number: usize) -> Draft {
     (0..number).fold(Draft::on(clusters), |draft, number| {
         let name = format!("map-{number}");
         let before = number.checked_sub(1).map(|before| format!("map-{before}"));
-        draft.apply(&name, &before.iter().map(String::as_str).collect::<Vec<_>>(), &stage.config_map(&name))
+        draft.apply(
+            &name,
+            &before.iter().map(String::as_str).collect::<Vec<_>>(),
+            &stage.config_map(&name),
+        )
     })
 }
 
@@ -62,7 +66,12 @@ pub(super) async fn wait_for_results(stage: &Stage, run_id: &str, number: usize)
     let mut events = stage.client.executor().watch_run(request).await.unwrap().into_inner();
     let mut results = 0;
     while results < number {
-        let event = within(events.message()).await.unwrap().expect("the run reports all steps").event.unwrap();
+        let event = within(events.message())
+            .await
+            .unwrap()
+            .expect("the run reports all steps")
+            .event
+            .unwrap();
         results += usize::from(matches!(event.event, Some(Event::StepResult(_))));
     }
 }
@@ -73,8 +82,8 @@ pub(super) fn refused(status: &Status, reason: Reason) {
     assert!(status.message().len() <= 1024);
 }
 
-/// Cases 108 and 115: headers arrive before the client sends anything; each event arrives when it happens, even if no other
-/// follows.
+/// Cases 108 and 115: headers arrive before the client sends anything; each event arrives when it
+/// happens, even if no other follows.
 #[tokio::test]
 async fn headers_and_events_come_at_once() {
     let stage = Stage::set("at-once").await;
@@ -112,7 +121,10 @@ async fn waits_are_reported_while_nothing_else_happens() {
         }
     };
     let target = v1::step_progress::Target::Cluster("east".into());
-    assert_eq!((progress.step_id.as_str(), progress.target, progress.attempts), ("map-0", Some(target), 1));
+    assert_eq!(
+        (progress.step_id.as_str(), progress.target, progress.attempts),
+        ("map-0", Some(target), 1)
+    );
     assert_eq!(progress.waiting_for, "an answer from cluster east");
     gate.open();
     while let Some(event) = within(execution.next()).await.unwrap() {
@@ -174,7 +186,8 @@ async fn access_that_arrives_last_is_the_one_that_counts() {
     let stage = Stage::set("access-last").await;
     // Without the access that is sent, this name means another cluster.
     let folder = Folder::new("access-last").unwrap();
-    let own = folder.write("kubeconfig", &stage.world.east().kubeconfig_admin().to_string()).unwrap();
+    let own =
+        folder.write("kubeconfig", &stage.world.east().kubeconfig_admin().to_string()).unwrap();
     let executor = Executor::start(&["--kubeconfig", own.to_str().unwrap()]).await.unwrap();
     let draft = chain(&stage, &["east"], 2);
     let mut parts = parts(&draft, vec![]);
@@ -203,11 +216,13 @@ async fn a_half_closed_stream_goes_on_after_the_trailer() {
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
 }
 
-/// Case 113: the caller's deadline stops the run, and the status reports it after the complete summary.
+/// Case 113: the caller's deadline stops the run, and the status reports it after the complete
+/// summary.
 #[tokio::test]
 async fn the_callers_deadline_stops_the_run() {
-    // After the deadline the run has only a second to end, which a busy API server can take for one request. So the run has no Lease
-    // to release, and the API server does its part of the write before.
+    // After the deadline the run has only a second to end, which a busy API server can take for one
+    // request. So the run has no Lease to release, and the API server does its part of the write
+    // before.
     let stage = Stage::set_with("deadline", &["--run-lock", "process"]).await;
     let gate = Gate::shut_for_responses();
     stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
@@ -234,7 +249,8 @@ async fn the_callers_deadline_stops_the_run() {
     assert_eq!(stage.east.count(Seen::is_write), 2, "nothing starts after the deadline");
 }
 
-/// Case 113: a hanging write does not delay the answer beyond the caller's deadline; the run is recorded anyway.
+/// Case 113: a hanging write does not delay the answer beyond the caller's deadline; the run is
+/// recorded anyway.
 #[tokio::test]
 async fn a_write_that_hangs_does_not_hold_the_caller_beyond_the_deadline() {
     let stage = Stage::set("deadline-hangs").await;
@@ -261,13 +277,15 @@ async fn a_write_that_hangs_does_not_hold_the_caller_beyond_the_deadline() {
     assert_eq!(outcome.summary.counts["cancelled"], 3);
 }
 
-/// Case 267: for a run that continues without its client, the caller's deadline ends only the stream, not the run.
+/// Case 267: for a run that continues without its client, the caller's deadline ends only the
+/// stream, not the run.
 #[tokio::test]
 async fn deadline_ends_only_the_reading_of_a_run_that_goes_on_without_its_client() {
     let stage = Stage::set("deadline-goes-on").await;
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
-    let draft = chain(&stage, &["east"], 3).options(|options| options.set_on_disconnect(OnDisconnect::Continue));
+    let draft = chain(&stage, &["east"], 3)
+        .options(|options| options.set_on_disconnect(OnDisconnect::Continue));
     let mut events = with_timeout(&stage, &draft).await;
     let first = within(events.message()).await.unwrap().unwrap();
     let Some(Event::RunStarted(started)) = first.event else { panic!("{first:?}") };
@@ -283,18 +301,24 @@ async fn deadline_ends_only_the_reading_of_a_run_that_goes_on_without_its_client
     gate.open();
     let outcome = watch(&stage, &started.run_id, 0).await;
     check(&outcome, 3);
-    assert_eq!((outcome.verdict(), outcome.summary.cancelled_by()), (Verdict::Succeeded, CancelledBy::Unspecified));
+    assert_eq!(
+        (outcome.verdict(), outcome.summary.cancelled_by()),
+        (Verdict::Succeeded, CancelledBy::Unspecified)
+    );
 }
 
 async fn with_timeout(stage: &Stage, draft: &Draft) -> tonic::Streaming<v1::ExecuteResponse> {
-    let messages = parts(draft, stage.access_for(draft)).into_iter().map(|part| ExecuteRequest { part: Some(part) });
+    let messages = parts(draft, stage.access_for(draft))
+        .into_iter()
+        .map(|part| ExecuteRequest { part: Some(part) });
     let messages = futures::stream::iter(messages).chain(futures::stream::pending());
     let mut request = Request::new(messages);
     request.metadata_mut().insert("grpc-timeout", format!("{RUNS_OUT}S").parse().unwrap());
     stage.client.executor().execute(request).await.unwrap().into_inner()
 }
 
-/// Case 114: ten megabytes pass through the stream; a message above the limit is refused and the connection stays.
+/// Case 114: ten megabytes pass through the stream; a message above the limit is refused and the
+/// connection stays.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn large_plans_go_through_and_a_message_too_large_is_refused() {
@@ -318,14 +342,19 @@ async fn large_plans_go_through_and_a_message_too_large_is_refused() {
     assert_eq!(outcome.summary.counts["succeeded"], 100, "{:?}", outcome.summary.counts);
 }
 
-/// The contract: a summary that is too large for one message comes in several, and only the last is complete.
+/// The contract: a summary that is too large for one message comes in several, and only the last is
+/// complete.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_large_summary_comes_in_several_messages() {
     let stage = Stage::set("large-summary").await;
     let long = format!("admission webhook \"a.b\" denied the request: {}", "no ".repeat(1400));
-    stage.east.add(Rule::patch("/configmaps/", Fault::Respond(Canned::refusal(403, "Forbidden", &long, json!(null)))));
-    // A debug build is slow to mask these messages. Many at once would occupy every thread, and the Lease would not be renewed in time.
+    stage.east.add(Rule::patch(
+        "/configmaps/",
+        Fault::Respond(Canned::refusal(403, "Forbidden", &long, json!(null))),
+    ));
+    // A debug build is slow to mask these messages. Many at once would occupy every thread, and the
+    // Lease would not be renewed in time.
     let one_at_a_time = Draft::on(&["east"]).options(|options| options.max_in_flight = 1);
     let draft = (0..600).fold(one_at_a_time, |draft, number| {
         let name = format!("map-{number}");
@@ -342,26 +371,43 @@ async fn a_large_summary_comes_in_several_messages() {
             _ => None,
         })
         .collect();
-    assert_eq!(complete, [false, true], "{:?}, last {:?}", outcome.summary.counts, outcome.results.last());
+    assert_eq!(
+        complete,
+        [false, true],
+        "{:?}, last {:?}",
+        outcome.summary.counts,
+        outcome.results.last()
+    );
     assert_eq!(outcome.summary.counts["failed"], 600);
-    assert!(outcome.summary.rows.iter().all(|row| row.targets_failed == ["east"]), "{:?}", outcome.summary.rows[0]);
+    assert!(
+        outcome.summary.rows.iter().all(|row| row.targets_failed == ["east"]),
+        "{:?}",
+        outcome.summary.rows[0]
+    );
 
     // A single answer has no room for all of it, which it reports.
     let request = v1::GetRunRequest { run_id: outcome.summary.run_id.clone() };
-    let summary = stage.client.executor().get_run(request).await.unwrap().into_inner().summary.unwrap();
-    assert!(!summary.complete && (100..600).contains(&summary.rows.len()), "{} rows", summary.rows.len());
+    let summary =
+        stage.client.executor().get_run(request).await.unwrap().into_inner().summary.unwrap();
+    assert!(
+        !summary.complete && (100..600).contains(&summary.rows.len()),
+        "{} rows",
+        summary.rows.len()
+    );
     assert_eq!((summary.verdict(), &summary.counts), (Verdict::Failed, &outcome.summary.counts));
     assert_eq!(summary.rows[..], outcome.summary.rows[..summary.rows.len()]);
 }
 
-/// Case 116 and the contract: any violation of the protocol before the trailer is refused, and nothing is started.
+/// Case 116 and the contract: any violation of the protocol before the trailer is refused, and
+/// nothing is started.
 #[tokio::test]
 async fn what_breaks_the_protocol_is_refused() {
     let stage = Stage::set("protocol").await;
     let draft = chain(&stage, &["east"], 2);
     let plan = draft.seal();
     let access = stage.access_for(&draft);
-    let [header, trailer] = [Part::Header(plan.header.clone()), Part::Trailer(plan.trailer.clone())];
+    let [header, trailer] =
+        [Part::Header(plan.header.clone()), Part::Trailer(plan.trailer.clone())];
     let step = |number: usize| Part::Step(plan.steps[number].clone());
     let stray = client::kubeconfig("north", "x");
     let mut unknown = plan.steps[1].clone();
@@ -378,15 +424,27 @@ async fn what_breaks_the_protocol_is_refused() {
         ("an id twice", vec![header.clone(), step(0), step(0)], Reason::PlanInvalid),
         ("an unknown id", vec![header.clone(), step(0), Part::Step(unknown)], Reason::PlanInvalid),
         ("no route", vec![header.clone(), step(0), Part::Step(routeless)], Reason::PlanInvalid),
-        ("too many steps", vec![header.clone(), step(0), step(1), Part::Step(altered.clone())], Reason::PlanInvalid),
+        (
+            "too many steps",
+            vec![header.clone(), step(0), step(1), Part::Step(altered.clone())],
+            Reason::PlanInvalid,
+        ),
         ("too few steps", vec![header.clone(), step(0), trailer.clone()], Reason::PlanIncomplete),
         (
             "a step altered",
             vec![header.clone(), step(0), Part::Step(altered), trailer.clone()],
             Reason::PlanDigestMismatch,
         ),
-        ("another trailer", vec![header.clone(), step(0), step(1), other], Reason::PlanDigestMismatch),
-        ("access twice", vec![Part::Cluster(access[0].clone()), Part::Cluster(access[0].clone())], Reason::PlanInvalid),
+        (
+            "another trailer",
+            vec![header.clone(), step(0), step(1), other],
+            Reason::PlanDigestMismatch,
+        ),
+        (
+            "access twice",
+            vec![Part::Cluster(access[0].clone()), Part::Cluster(access[0].clone())],
+            Reason::PlanInvalid,
+        ),
         (
             "access to a stranger",
             vec![header.clone(), step(0), step(1), Part::Cluster(stray), trailer.clone()],
@@ -408,13 +466,14 @@ async fn what_breaks_the_protocol_is_refused() {
     assert_eq!(stage.east.dials(), 0);
 }
 
-/// Cases 116 and 269: one stream carries one plan. After the trailer, any part but a cancel ends the stream with an error, and
-/// the run goes on, whatever `on_disconnect` is.
+/// Cases 116 and 269: one stream carries one plan. After the trailer, any part but a cancel ends
+/// the stream with an error, and the run goes on, whatever `on_disconnect` is.
 #[tokio::test]
 async fn a_second_plan_on_one_stream_is_refused_and_the_run_goes_on() {
     let stage = Stage::set("second-plan").await;
     for policy in [OnDisconnect::Stop, OnDisconnect::Continue] {
-        let draft = chain(&stage, &["east"], 2).options(|options| options.set_on_disconnect(policy));
+        let draft =
+            chain(&stage, &["east"], 2).options(|options| options.set_on_disconnect(policy));
         let plan = draft.seal();
         let access = stage.access_for(&draft).remove(0);
         let strays = [
@@ -426,7 +485,8 @@ async fn a_second_plan_on_one_stream_is_refused_and_the_run_goes_on() {
         for stray in strays {
             let gate = Gate::shut();
             stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())).times(1));
-            let mut execution = stage.client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
+            let mut execution =
+                stage.client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
             let run_id = run_id(&mut execution).await;
             execution.send(stray).await;
 
@@ -444,7 +504,14 @@ async fn a_second_plan_on_one_stream_is_refused_and_the_run_goes_on() {
             assert_eq!(outcome.summary.cancelled_by(), CancelledBy::Unspecified);
         }
     }
-    let runs = stage.client.executor().list_runs(ListRunsRequest::default()).await.unwrap().into_inner().runs;
+    let runs = stage
+        .client
+        .executor()
+        .list_runs(ListRunsRequest::default())
+        .await
+        .unwrap()
+        .into_inner()
+        .runs;
     assert_eq!(runs.len(), 8);
 }
 
@@ -453,7 +520,9 @@ async fn a_second_plan_on_one_stream_is_refused_and_the_run_goes_on() {
 async fn a_compressed_plan_is_carried_out() {
     let stage = Stage::set("gzip").await;
     let draft = chain(&stage, &["east"], 2);
-    let messages = parts(&draft, stage.access_for(&draft)).into_iter().map(|part| ExecuteRequest { part: Some(part) });
+    let messages = parts(&draft, stage.access_for(&draft))
+        .into_iter()
+        .map(|part| ExecuteRequest { part: Some(part) });
     let mut client = stage.client.executor().send_compressed(CompressionEncoding::Gzip);
 
     let mut events = client.execute(futures::stream::iter(messages)).await.unwrap().into_inner();

@@ -54,7 +54,10 @@ impl Deployed {
             object["metadata"]["annotations"]["design.meshery.io/version"] = json!(self.version);
             draft.apply(&component, &[], &object)
         };
-        self.objects.iter().enumerate().fold(Draft::on(&["east"]).design(&self.stage.design_id()), add)
+        self.objects
+            .iter()
+            .enumerate()
+            .fold(Draft::on(&["east"]).design(&self.stage.design_id()), add)
     }
 
     /// Resets the counters and runs the plan.
@@ -82,7 +85,11 @@ fn assert_left(outcome: &client::Outcome, component: &str) {
     let target = outcome.target(component, "east").unwrap();
     assert_eq!((target.evidence(), target.attempts), (Evidence::Listed, 0), "{target:?}");
     let object = target.object.as_ref().unwrap();
-    assert!(!object.uid.is_empty() && !object.resource_version.is_empty() && !object.namespace.is_empty());
+    assert!(
+        !object.uid.is_empty()
+            && !object.resource_version.is_empty()
+            && !object.namespace.is_empty()
+    );
 }
 
 /// 200 objects: one page.
@@ -92,10 +99,12 @@ async fn design_that_is_as_it_was_costs_lists_and_no_write_and_one_change_costs_
     let (outcome, lists, patches) = deployed.again().await;
     assert_eq!((lists, patches), (1, 0));
     (0..200).for_each(|ix| assert_left(&outcome, &format!("component-{ix}")));
-    // In addition to the lists: the check of the cluster, one request for the kinds' schemas, and the two Leases.
+    // In addition to the lists: the check of the cluster, one request for the kinds' schemas, and
+    // the two Leases.
     let seen = deployed.stage.east.seen();
     let of_a_run = |seen: &Seen| {
-        let asked = ["/version", "/api", "/api/v1", "/api/v1/replicationcontrollers", "/openapi/v3"];
+        let asked =
+            ["/version", "/api", "/api/v1", "/api/v1/replicationcontrollers", "/openapi/v3"];
         asked.contains(&seen.path.as_str()) || seen.path.contains("/leases/")
     };
     let rest: Vec<_> = seen.iter().filter(|seen| !is_list(seen) && !of_a_run(seen)).collect();
@@ -116,20 +125,28 @@ async fn more_than_a_page_is_listed_to_the_last() {
     assert_eq!((lists, patches), (2, 0));
     assert_left(&outcome, "component-500");
     let lists: Vec<_> = deployed.stage.east.seen().into_iter().filter(is_list).collect();
-    assert!(lists.iter().all(|list| list.query.contains("limit=500") && !list.query.contains("resourceVersion")));
+    assert!(
+        lists.iter().all(
+            |list| list.query.contains("limit=500") && !list.query.contains("resourceVersion")
+        )
+    );
 }
 
 /// The beginning of a page has the token of the next one, which is requested at once.
 #[tokio::test]
 async fn next_page_is_requested_while_one_still_arrives() {
     let deployed = Deployed::first("ahead", maps(1)).await;
-    let page =
-        r#"{"kind":"ConfigMapList","apiVersion":"v1","metadata":{"continue":"ahead","resourceVersion":"1"},"items":["#;
+    let page = r#"{"kind":"ConfigMapList","apiVersion":"v1","metadata":{"continue":"ahead","resourceVersion":"1"},"items":["#;
     let east = &deployed.stage.east;
     east.add(Rule::get("/configmaps", Fault::Begin(Canned::status(200).text(page))).times(1));
     let outcome = deployed.run(deployed.draft().step_timeout(30_000)).await;
     // What no list shows in time is written.
-    assert_eq!((outcome.verdict(), east.count(is_patch)), (Verdict::Succeeded, 1), "{:#?}", outcome.summary);
+    assert_eq!(
+        (outcome.verdict(), east.count(is_patch)),
+        (Verdict::Succeeded, 1),
+        "{:#?}",
+        outcome.summary
+    );
     assert_eq!(east.count(|seen| is_list(seen) && seen.query.contains("continue=ahead")), 1);
 }
 
@@ -158,14 +175,23 @@ async fn what_somebody_edited_is_written_and_nothing_else() {
     let mut edited = stage.object("v1/configmaps", "map-1").await.unwrap();
     edited["metadata"]["managedFields"] = Value::Null;
     edited["data"]["key"] = json!("by hand");
-    edited = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "map-1"}, "data": edited["data"]});
+    edited = json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "map-1"},
+        "data": edited["data"],
+    });
     stage.seize_as("kubectl-edit", &stage.path("v1/configmaps", "map-1"), &edited).await;
     let outcome = deployed.run(deployed.draft()).await;
     assert_eq!(stage.east.count(is_patch), 1);
     assert_left(&outcome, "component-0");
-    assert_eq!(outcome.target("component-1", "east").unwrap().error.as_ref().unwrap().reason, "CONFLICT");
+    assert_eq!(
+        outcome.target("component-1", "east").unwrap().error.as_ref().unwrap().reason,
+        "CONFLICT"
+    );
 
-    let forced = deployed.run(deployed.draft().options(|options| options.force_conflicts = true)).await;
+    let forced =
+        deployed.run(deployed.draft().options(|options| options.force_conflicts = true)).await;
     assert_applied(&forced, "component-1", Change::Configured);
     let repaired = stage.object("v1/configmaps", "map-1").await.unwrap();
     assert_eq!(repaired["data"]["key"], "value");
@@ -186,7 +212,8 @@ async fn what_is_gone_is_made_anew() {
 #[tokio::test]
 async fn everything_is_written_when_that_is_asked_for() {
     let deployed = Deployed::first("write-always", maps(3)).await;
-    let outcome = deployed.run(deployed.draft().options(|options| options.write_always = true)).await;
+    let outcome =
+        deployed.run(deployed.draft().options(|options| options.write_always = true)).await;
     let east = &deployed.stage.east;
     // Listed only to find left-over objects (L6).
     assert_eq!((east.count(is_list), east.count(is_patch)), (1, 3));
@@ -195,13 +222,15 @@ async fn everything_is_written_when_that_is_asked_for() {
     assert_eq!(deployed.again().await.2, 0);
 }
 
-/// Credentials that may list a namespace but not the cluster are enough; without any right to list, everything is written as
-/// before.
+/// Credentials that may list a namespace but not the cluster are enough; without any right to list,
+/// everything is written as before.
 #[tokio::test]
 async fn credentials_that_may_not_list_cost_writes_and_no_failure() {
     let deployed = Deployed::first("no-list", maps(3)).await;
     let east = &deployed.stage.east;
-    let forbidden = || Fault::Respond(Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null));
+    let forbidden = || {
+        Fault::Respond(Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null))
+    };
     east.add(Rule::get("/api/v1/configmaps", forbidden()).whole());
     let (outcome, lists, patches) = deployed.again().await;
     assert_eq!((lists, patches), (2, 0));
@@ -244,7 +273,11 @@ async fn what_depends_on_something_that_was_changed_is_written() {
             let draft = draft.apply(&component, before, &object);
             if ix == 2 { draft.runs_after(&["component-0"]) } else { draft }
         };
-        deployed.objects.iter().enumerate().fold(Draft::on(&["east"]).design(&deployed.stage.design_id()), add)
+        deployed
+            .objects
+            .iter()
+            .enumerate()
+            .fold(Draft::on(&["east"]).design(&deployed.stage.design_id()), add)
     };
     deployed.run(drafts(&deployed)).await;
     deployed.objects[0]["data"]["key"] = json!("changed");
@@ -268,7 +301,10 @@ async fn objects_that_are_listed_are_not_read_for_their_ownership_label() {
     let draft = deployed.draft().options(|options| options.set_existing(Existing::RefuseUnmarked));
     let outcome = deployed.run(draft).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
-    assert_eq!(deployed.stage.east.count(|seen| seen.method == Method::GET && seen.path.contains("/map-")), 0);
+    assert_eq!(
+        deployed.stage.east.count(|seen| seen.method == Method::GET && seen.path.contains("/map-")),
+        0
+    );
 }
 
 fn new_group() -> String {
@@ -279,16 +315,25 @@ const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 fn gadgets(group: &str) -> Value {
     let size = json!({"type": "integer", "description": "<size> & more"});
-    let tags = json!({"type": "array", "items": {"type": "string"}, "x-kubernetes-list-type": "set"});
+    let tags =
+        json!({"type": "array", "items": {"type": "string"}, "x-kubernetes-list-type": "set"});
     let spec = json!({"type": "object", "properties": {"size": size, "tags": tags}});
     let schema = json!({"type": "object", "properties": {"spec": spec}});
     json!({
-        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
         "metadata": {"name": format!("gadgets.{group}")},
         "spec": {
-            "group": group, "scope": "Namespaced", "names": {"kind": "Gadget", "plural": "gadgets"},
+            "group": group,
+            "scope": "Namespaced",
+            "names": {"kind": "Gadget", "plural": "gadgets"},
             "preserveUnknownFields": false,
-            "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}}],
+            "versions": [{
+                "name": "v1",
+                "served": true,
+                "storage": true,
+                "schema": {"openAPIV3Schema": schema},
+            }],
         },
     })
 }
@@ -298,7 +343,8 @@ fn replacing(text: &'static str, with: &'static str) -> Fault {
     Fault::Alter(Arc::new(move |response| {
         let body = String::from_utf8_lossy(response.body()).into_owned();
         assert!(body.contains(text), "{body}");
-        *response = Canned::status(200).json(&serde_json::from_str(&body.replace(text, with)).unwrap());
+        *response =
+            Canned::status(200).json(&serde_json::from_str(&body.replace(text, with)).unwrap());
     }))
 }
 
@@ -306,10 +352,15 @@ fn replacing(text: &'static str, with: &'static str) -> Fault {
 async fn large_crd_is_read_only_once_discovery_has_its_kind() {
     let group = new_group();
     let mut large = gadgets(&group);
-    large["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["description"] = json!("a".repeat(40_000));
+    large["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["description"] =
+        json!("a".repeat(40_000));
     let deployed = Deployed::first("large-definition", |_| vec![large.clone()]).await;
     let seen = deployed.stage.east.seen();
-    let mut reads = seen.iter().skip_while(|seen| !is_patch(seen)).skip(1).filter(|seen| seen.path.contains(&group));
+    let mut reads = seen
+        .iter()
+        .skip_while(|seen| !is_patch(seen))
+        .skip(1)
+        .filter(|seen| seen.path.contains(&group));
     assert!(reads.next().unwrap().is_discovery());
     assert!(reads.any(|seen| seen.path.starts_with(CRDS)));
     assert_eq!(deployed.again().await.2, 0);
@@ -349,32 +400,65 @@ fn stored_in_another_form(stage: &Stage) -> Vec<Value> {
         rest
     };
     let workload = |kind: &str, pod: Value, mut spec: Value| {
-        let metadata = json!({"labels": {"app": "a"}, "annotations": {}, "creationTimestamp": null});
+        let metadata =
+            json!({"labels": {"app": "a"}, "annotations": {}, "creationTimestamp": null});
         spec["selector"] = json!({"matchLabels": {"app": "a"}});
         spec["template"] = json!({"metadata": metadata, "spec": pod});
         object("apps/v1", kind, json!({"spec": spec}))
     };
     let empty = json!({
         "containers": [{
-            "name": "a", "image": "a:1", "args": [], "command": [], "env": [], "envFrom": [], "ports": [], "volumeMounts": [],
-            "resources": null, "imagePullPolicy": null, "stdin": false, "tty": false,
+            "name": "a",
+            "image": "a:1",
+            "args": [],
+            "command": [],
+            "env": [],
+            "envFrom": [],
+            "ports": [],
+            "volumeMounts": [],
+            "resources": null,
+            "imagePullPolicy": null,
+            "stdin": false,
+            "tty": false,
         }],
-        "affinity": null, "hostAliases": [], "hostIPC": false, "hostNetwork": false, "hostPID": false, "imagePullSecrets": [],
-        "initContainers": [], "nodeSelector": {}, "priorityClassName": "", "tolerations": [], "topologySpreadConstraints": [],
-        "volumes": [], "securityContext": {"fsGroup": 1, "sysctls": [], "supplementalGroups": [], "seLinuxOptions": {}},
+        "affinity": null,
+        "hostAliases": [],
+        "hostIPC": false,
+        "hostNetwork": false,
+        "hostPID": false,
+        "imagePullSecrets": [],
+        "initContainers": [],
+        "nodeSelector": {},
+        "priorityClassName": "",
+        "tolerations": [],
+        "topologySpreadConstraints": [],
+        "volumes": [],
+        "securityContext": {
+            "fsGroup": 1,
+            "sysctls": [],
+            "supplementalGroups": [],
+            "seLinuxOptions": {},
+        },
     });
     let filled = json!({
         "containers": [{
-            "name": "a", "image": "a:1",
+            "name": "a",
+            "image": "a:1",
             "env": [
                 {"name": "A", "value": ""},
                 {"name": "B", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
                 {"name": "C", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu"}}},
-                {"name": "D", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu", "divisor": 1}}},
+                {
+                    "name": "D",
+                    "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu", "divisor": 1}},
+                },
             ],
             "ports": [{"containerPort": 80, "hostPort": 0}],
             "readinessProbe": {"tcpSocket": {"port": 80}, "initialDelaySeconds": 0},
-            "resources": {"limits": {"cpu": 1, "memory": "1.5Gi"}, "requests": {"cpu": 0.5, "memory": "1024Mi"}},
+            "resources": {
+                "limits": {"cpu": 1, "memory": "1.5Gi"},
+                "requests": {"cpu": 0.5, "memory": "1024Mi"},
+            },
             "volumeMounts": [{"name": "a", "mountPath": "/a", "readOnly": false, "subPath": ""}],
         }],
         "tolerations": [{"key": "a", "value": ""}],
@@ -383,23 +467,38 @@ fn stored_in_another_form(stage: &Stage) -> Vec<Value> {
             {"name": "b", "projected": {"sources": [{"serviceAccountToken": {"path": "b"}}]}},
         ],
     });
-    let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1024Mi"}}});
-    let subjects = json!([{"kind": "User", "name": "a"}, {"kind": "ServiceAccount", "name": "a", "apiGroup": ""}]);
+    let claim =
+        json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1024Mi"}}});
+    let subjects = json!([
+        {"kind": "User", "name": "a"},
+        {"kind": "ServiceAccount", "name": "a", "apiGroup": ""},
+    ]);
     let policy = json!({"podSelector": {}, "ingress": [{"ports": [{"port": 80}]}]});
-    let job =
-        json!({"metadata": null, "spec": {"restartPolicy": "Never", "containers": [{"name": "a", "image": "a"}]}});
+    let job = json!({
+        "metadata": null,
+        "spec": {"restartPolicy": "Never", "containers": [{"name": "a", "image": "a"}]},
+    });
     let binding = json!({"roleRef": {"kind": "Role", "name": "a"}, "subjects": subjects});
     vec![
         workload("DaemonSet", empty.clone(), json!({"updateStrategy": {}})),
         workload(
             "Deployment",
             empty,
-            json!({"paused": false, "replicas": null, "minReadySeconds": 0, "strategy": {"rollingUpdate": null}}),
+            json!({
+                "paused": false,
+                "replicas": null,
+                "minReadySeconds": 0,
+                "strategy": {"rollingUpdate": null},
+            }),
         ),
         workload(
             "StatefulSet",
             filled,
-            json!({"volumeClaimTemplates": [{"metadata": {"name": "c"}, "spec": claim}], "updateStrategy": {"rollingUpdate": {}}, "podManagementPolicy": ""}),
+            json!({
+                "volumeClaimTemplates": [{"metadata": {"name": "c"}, "spec": claim}],
+                "updateStrategy": {"rollingUpdate": {}},
+                "podManagementPolicy": "",
+            }),
         ),
         object("v1", "ConfigMap", json!({"data": {}})),
         object("rbac.authorization.k8s.io/v1", "Role", json!({"rules": null})),
@@ -408,7 +507,11 @@ fn stored_in_another_form(stage: &Stage) -> Vec<Value> {
             "CronJob",
             json!({"spec": {"schedule": "0 0 1 1 *", "jobTemplate": {"spec": {"template": job}}}}),
         ),
-        object("v1", "Service", json!({"spec": {"clusterIP": "None", "ports": [], "publishNotReadyAddresses": false}})),
+        object(
+            "v1",
+            "Service",
+            json!({"spec": {"clusterIP": "None", "ports": [], "publishNotReadyAddresses": false}}),
+        ),
         object("v1", "ResourceQuota", json!({"spec": {"hard": {"count/jobs.batch": 1000}}})),
         object("networking.k8s.io/v1", "NetworkPolicy", json!({"spec": policy})),
         object("rbac.authorization.k8s.io/v1", "RoleBinding", binding),
@@ -419,14 +522,18 @@ fn stored_in_another_form(stage: &Stage) -> Vec<Value> {
 async fn values_that_are_stored_in_another_form_cost_no_write() {
     let deployed = Deployed::first("stored-form", stored_in_another_form).await;
     let (_, _, patches) = deployed.again().await;
-    let written: Vec<_> = deployed.stage.east.seen().into_iter().filter(is_patch).map(|seen| seen.path).collect();
+    let written: Vec<_> =
+        deployed.stage.east.seen().into_iter().filter(is_patch).map(|seen| seen.path).collect();
     assert_eq!(patches, 0, "{written:?}");
     // The API server agrees.
-    let outcome = deployed.run(deployed.draft().options(|options| options.write_always = true)).await;
-    (0..deployed.objects.len()).for_each(|ix| assert_applied(&outcome, &format!("component-{ix}"), Change::Unchanged));
+    let outcome =
+        deployed.run(deployed.draft().options(|options| options.write_always = true)).await;
+    (0..deployed.objects.len())
+        .for_each(|ix| assert_applied(&outcome, &format!("component-{ix}"), Change::Unchanged));
 }
 
-/// A definition and its objects, twice: the second time nothing is written, and the definition is found to be served.
+/// A definition and its objects, twice: the second time nothing is written, and the definition is
+/// found to be served.
 #[tokio::test]
 async fn crd_of_the_design_and_its_objects_are_left_as_they_are() {
     let group = new_group();
@@ -434,8 +541,10 @@ async fn crd_of_the_design_and_its_objects_are_left_as_they_are() {
         vec![
             gadgets(&group),
             json!({
-                "apiVersion": format!("{group}/v1"), "kind": "Gadget",
-                "metadata": {"name": "gadget", "namespace": stage.namespace}, "spec": {"size": 1, "tags": []},
+                "apiVersion": format!("{group}/v1"),
+                "kind": "Gadget",
+                "metadata": {"name": "gadget", "namespace": stage.namespace},
+                "spec": {"size": 1, "tags": []},
             }),
         ]
     })

@@ -14,20 +14,29 @@ const NAMESPACES: usize = 14;
 
 fn deployment(namespace: &str) -> Value {
     json!({
-        "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": namespace},
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": "web", "namespace": namespace},
         "spec": {
             "selector": {"matchLabels": {"a": "b"}},
-            "template": {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "app", "image": "app"}]}},
+            "template": {
+                "metadata": {"labels": {"a": "b"}},
+                "spec": {"containers": [{"name": "app", "image": "app"}]},
+            },
         },
     })
 }
 
-/// Deploys to many namespaces, waits until all is ready, and returns the number of watches of one namespace and of all.
+/// Deploys to many namespaces, waits until all is ready, and returns the number of watches of one
+/// namespace and of all.
 async fn watches(stage: &Stage) -> (usize, usize) {
-    let mut draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).options(|options| options.wait_until_ready = true);
+    let mut draft = Draft::on(&["east"])
+        .step_timeout(RUNS_OUT_MS)
+        .options(|options| options.wait_until_ready = true);
     for number in 0..NAMESPACES {
         let namespace = format!("{}-{number}", stage.namespace);
-        let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
+        let object =
+            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
         stage.create(stage.world.east(), "/api/v1/namespaces", &object).await;
         draft = draft.apply(&namespace, &[], &deployment(&namespace));
     }

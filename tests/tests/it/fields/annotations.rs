@@ -23,11 +23,20 @@ async fn ignored_field_is_set_at_creation_and_never_again() {
     let client = world.client().await;
     let preview = world.run(request.dry()).await.target("web", "main").unwrap().clone();
     place.scale(&web, 3).await;
-    let expected = vec![Expectation { step_id: preview.step_id, cluster: "main".into(), observed: preview.observed }];
-    let run = client.execute_if(expected, client.plan(request.0.clone()).await.unwrap(), world.access()).await;
+    let expected = vec![Expectation {
+        step_id: preview.step_id,
+        cluster: "main".into(),
+        observed: preview.observed,
+    }];
+    let run = client
+        .execute_if(expected, client.plan(request.0.clone()).await.unwrap(), world.access())
+        .await;
     assert_eq!(run.unwrap().finish().await.unwrap().verdict(), Verdict::Succeeded);
     let live = place.get(&web).await;
-    assert_eq!((&live["spec"]["replicas"], &container(&live, "image", "three")), (&json!(3), &live));
+    assert_eq!(
+        (&live["spec"]["replicas"], &container(&live, "image", "three")),
+        (&json!(3), &live)
+    );
     assert_proven(&request, &web).await;
     assert_refused(&place.request(&[&plain]), "CONFLICT", "switchyard.dev/ignore-fields").await;
 }
@@ -36,7 +45,8 @@ async fn ignored_field_is_set_at_creation_and_never_again() {
 async fn ignored_value_of_a_secret_stays_in_either_notation() {
     let place = Place::new("ignored-secret").await;
     let secret = annotated(&place.object("Secret", "login"), "ignore-fields", "/data/password");
-    let version = |user: &str| with(&secret, "stringData", json!({"user": user, "password": "initial"}));
+    let version =
+        |user: &str| with(&secret, "stringData", json!({"user": user, "password": "initial"}));
     place.request(&[&version("a")]).run(Verdict::Succeeded).await;
     place.edit("rotator", &secret, json!({"data": {"password": "bmV3"}})).await;
     agreed(&place.request(&[&version("b")]), &secret, Change::Configured).await;
@@ -46,16 +56,24 @@ async fn ignored_value_of_a_secret_stays_in_either_notation() {
 #[tokio::test]
 async fn create_only_object_is_never_updated() {
     let place = Place::new("create-only").await;
-    let map = with(&annotated(&place.object("ConfigMap", "map"), "apply", "create-only"), "data a", "1");
+    let map =
+        with(&annotated(&place.object("ConfigMap", "map"), "apply", "create-only"), "data a", "1");
     let of_flux = "metadata annotations kustomize.toolkit.fluxcd.io/ssa";
     let foreign = with(&place.object("ConfigMap", "foreign"), of_flux, "IfNotPresent");
     place.create("somebody", &foreign).await;
     let before = place.get(&foreign).await;
-    assert_warn(&agreed(&place.request(&[&map, &foreign]), &foreign, Change::Unchanged).await, &["create-only"]);
-    let request = place.request(&[&with(&map, "data a", "2"), &with(&foreign, "data a", "2")]).options(force);
+    assert_warn(
+        &agreed(&place.request(&[&map, &foreign]), &foreign, Change::Unchanged).await,
+        &["create-only"],
+    );
+    let request =
+        place.request(&[&with(&map, "data a", "2"), &with(&foreign, "data a", "2")]).options(force);
     assert_proven(&request, &map).await;
     assert_eq!(place.get(&map).await["data"]["a"], "1");
-    request.undeploy().expect(Verdict::Succeeded, &[(&map, "REMOVED"), (&foreign, "NOT_OURS")]).await;
+    request
+        .undeploy()
+        .expect(Verdict::Succeeded, &[(&map, "REMOVED"), (&foreign, "NOT_OURS")])
+        .await;
     assert_eq!(place.get(&foreign).await, before);
 }
 
@@ -65,7 +83,8 @@ async fn paused_object_is_neither_written_nor_deleted() {
     let map = with(&place.object("ConfigMap", "map"), "data a", "1");
     let other = place.object("ConfigMap", "other");
     place.request(&[&map, &other]).run(Verdict::Succeeded).await;
-    let pause = |value: Value| json!({"metadata": {"annotations": {"switchyard.dev/apply": value}}});
+    let pause =
+        |value: Value| json!({"metadata": {"annotations": {"switchyard.dev/apply": value}}});
     place.edit("kubectl-annotate", &map, pause("paused".into())).await;
     let before = place.get(&map).await;
     let changed = place.request(&[&with(&map, "data a", "2"), &other]).options(force);
@@ -73,7 +92,11 @@ async fn paused_object_is_neither_written_nor_deleted() {
         assert_warn(&agreed(request, &map, Change::Unchanged).await, &["paused"]);
     }
     place.request(&[&other]).prune().expect(Verdict::Succeeded, &[(&map, "PAUSED")]).await;
-    changed.clone().undeploy().expect(Verdict::Succeeded, &[(&map, "PAUSED"), (&other, "REMOVED")]).await;
+    changed
+        .clone()
+        .undeploy()
+        .expect(Verdict::Succeeded, &[(&map, "PAUSED"), (&other, "REMOVED")])
+        .await;
     assert_warn(&agreed(&changed, &map, Change::Unchanged).await, &["paused"]);
     assert_eq!(place.get(&map).await, before);
     place.edit("kubectl-annotate", &map, pause(Value::Null)).await;
@@ -84,10 +107,16 @@ async fn paused_object_is_neither_written_nor_deleted() {
 async fn job_is_recreated_only_if_that_is_asked_for_and_the_new_one_is_valid() {
     let place = Place::new("recreated").await;
     let pod = json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "one"}]});
-    let job = with(&with(&place.object("Job", "job"), "apiVersion", "batch/v1"), "spec template spec", pod);
-    let recreating = |job: &Value| place.request(&[job]).options(|options| options.recreate_immutable = true);
+    let job = with(
+        &with(&place.object("Job", "job"), "apiVersion", "batch/v1"),
+        "spec template spec",
+        pod,
+    );
+    let recreating =
+        |job: &Value| place.request(&[job]).options(|options| options.recreate_immutable = true);
     place.request(&[&job]).run(Verdict::Succeeded).await;
-    let pods = kube::Api::<k8s_openapi::api::core::v1::Pod>::namespaced(place.client.clone(), &place.name);
+    let pods =
+        kube::Api::<k8s_openapi::api::core::v1::Pod>::namespaced(place.client.clone(), &place.name);
     let uid = async || text(&place.get(&job).await["metadata"]["uid"]).to_owned();
     let first = uid().await;
     let of_first = kube::api::ListParams::default().labels(&format!("controller-uid={first}"));
@@ -95,7 +124,12 @@ async fn job_is_recreated_only_if_that_is_asked_for_and_the_new_one_is_valid() {
 
     let next = container(&job, "image", "two");
     assert_refused(&place.request(&[&next]), "IMMUTABLE", "recreate_immutable").await;
-    assert_refused(&recreating(&container(&next, "name", "Not Valid")), "INVALID", "the present one stays").await;
+    assert_refused(
+        &recreating(&container(&next, "name", "Not Valid")),
+        "INVALID",
+        "the present one stays",
+    )
+    .await;
     let keep = |value: Value| json!({"metadata": {"annotations": {"switchyard.dev/keep": value}}});
     place.edit("kubectl-annotate", &job, keep("true".into())).await;
     assert_refused(&recreating(&next), "IMMUTABLE", "switchyard.dev/keep").await;
@@ -117,7 +151,11 @@ async fn option_of_the_run_does_not_recreate_a_claim() {
     let claim = place.object("PersistentVolumeClaim", "data");
     place.request(&[&claim]).run(Verdict::Succeeded).await;
     let request = place.request(&[&with(&claim, "spec accessModes", json!(["ReadWriteMany"]))]);
-    assert_refused(&request.options(|options| options.recreate_immutable = true), "IMMUTABLE", "would destroy data")
-        .await;
+    assert_refused(
+        &request.options(|options| options.recreate_immutable = true),
+        "IMMUTABLE",
+        "would destroy data",
+    )
+    .await;
     assert!(place.get(&claim).await["metadata"]["deletionTimestamp"].is_null());
 }

@@ -6,7 +6,11 @@ use switchyard_tests::sandbox::closed_address;
 use super::*;
 
 fn variables(object: &Value, names: &[&str]) -> Value {
-    container(object, "env", names.iter().map(|name| json!({"name": name, "value": "1"})).collect::<Value>())
+    container(
+        object,
+        "env",
+        names.iter().map(|name| json!({"name": name, "value": "1"})).collect::<Value>(),
+    )
 }
 
 #[tokio::test]
@@ -15,7 +19,11 @@ async fn design_that_took_an_object_over_owns_it_alone() {
     let map = |data: Value| with(&place.object("ConfigMap", "map"), "data", data);
     let both = map(json!({"a": "1", "b": "1"}));
     Request::of(&design(&format!("{}-a", place.name), &[&both])).run(Verdict::Succeeded).await;
-    place.request(&[&both]).options(|options| options.set_existing(Existing::TakeOver)).run(Verdict::Succeeded).await;
+    place
+        .request(&[&both])
+        .options(|options| options.set_existing(Existing::TakeOver))
+        .run(Verdict::Succeeded)
+        .await;
     agreed(&place.request(&[&map(json!({"a": "2"}))]), &both, Change::Configured).await;
     assert_eq!(place.get(&both).await["data"], json!({"a": "2"}));
 }
@@ -36,8 +44,9 @@ async fn key_that_kubectl_added_to_an_unchanged_object_goes_with_force() {
 #[tokio::test]
 async fn deployments_of_kubectl_lose_old_variables_while_their_controller_writes() {
     let place = Place::new("adopted").await;
-    let all: Vec<_> =
-        (0..12).map(|ix| variables(&place.object("Deployment", &format!("web-{ix}")), &["NEW"])).collect();
+    let all: Vec<_> = (0..12)
+        .map(|ix| variables(&place.object("Deployment", &format!("web-{ix}")), &["NEW"]))
+        .collect();
     for web in &all {
         place.create("kubectl-client-side-apply", &variables(web, &["OLD"])).await;
     }
@@ -56,14 +65,22 @@ async fn what_a_former_tool_keeps_is_named_and_goes_when_it_is_taken_over() {
         place.create(manager, &web).await;
         place.request(&[&web]).run(Verdict::Succeeded).await;
         let web = container(&variables(&web, &["A"]), "workingDir", "/");
-        let stays = [manager, "they stay: spec.template.spec.containers[name=c].env[name=OLD];", "take_over_managers"];
+        let stays = [
+            manager,
+            "they stay: spec.template.spec.containers[name=c].env[name=OLD];",
+            "take_over_managers",
+        ];
         assert_warn(&agreed(&place.request(&[&web]), &web, Change::Configured).await, &stays);
 
         let web = container(&web, "image", "two");
-        let taking =
-            |name: &str| place.request(&[&web]).options(|options| options.take_over_managers = vec![name.into()]);
+        let taking = |name: &str| {
+            place.request(&[&web]).options(|options| options.take_over_managers = vec![name.into()])
+        };
         assert_refused(&taking("somebody"), "CONFLICT", "take_over_managers").await;
-        assert_warn(&agreed(&taking(manager), &web, Change::Configured).await, &["removed", "env[name=OLD]"]);
+        assert_warn(
+            &agreed(&taking(manager), &web, Change::Configured).await,
+            &["removed", "env[name=OLD]"],
+        );
         let live = place.get(&web).await;
         assert_eq!(live, container(&variables(&live, &["A"]), "image", "two"));
         assert_proven(&taking(manager), &web).await;
@@ -78,7 +95,10 @@ async fn object_restored_without_managed_fields_is_deployed_and_what_stays_is_na
     let second = map(json!({"a": "1", "new": "1"}));
     place.request(&[&first]).run(Verdict::Succeeded).await;
     place.edit("backup", &first, json!({"metadata": {"managedFields": [{}]}})).await;
-    assert_warn(&agreed(&place.request(&[&second]), &first, Change::Configured).await, &["they stay: data.old"]);
+    assert_warn(
+        &agreed(&place.request(&[&second]), &first, Change::Configured).await,
+        &["they stay: data.old"],
+    );
 }
 
 #[tokio::test]
@@ -88,8 +108,11 @@ async fn replicas_stay_if_they_are_dropped_for_an_autoscaler() {
     let mut all = names.map(|name| with(&place.object("Deployment", name), "spec replicas", 2));
     let autoscaler = |name: &str| {
         let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": name});
-        let object =
-            with(&place.object("HorizontalPodAutoscaler", &format!("of-{name}")), "apiVersion", "autoscaling/v2");
+        let object = with(
+            &place.object("HorizontalPodAutoscaler", &format!("of-{name}")),
+            "apiVersion",
+            "autoscaling/v2",
+        );
         with(&object, "spec", json!({"scaleTargetRef": target, "minReplicas": 1, "maxReplicas": 9}))
     };
     place.request(&all.each_ref()).run(Verdict::Succeeded).await;
@@ -106,15 +129,29 @@ async fn replicas_stay_if_they_are_dropped_for_an_autoscaler() {
 #[tokio::test]
 async fn placeholders_do_not_overwrite_what_controllers_fill_in() {
     let place = Place::new("placeholders").await;
-    let selectors = json!([{"matchLabels": {"rbac.authorization.k8s.io/aggregate-to-view": "true"}}]);
-    let role = with(&object("ClusterRole", &place.name, ""), "aggregationRule clusterRoleSelectors", selectors);
+    let selectors =
+        json!([{"matchLabels": {"rbac.authorization.k8s.io/aggregate-to-view": "true"}}]);
+    let role = with(
+        &object("ClusterRole", &place.name, ""),
+        "aggregationRule clusterRoleSelectors",
+        selectors,
+    );
     let role = with(&role, "rules", json!([]));
     let hook = |bundle: &str| {
         let config = json!({"url": format!("https://{}/", closed_address()), "caBundle": bundle});
-        json!([{"name": "a.example.com", "clientConfig": config, "sideEffects": "None", "admissionReviewVersions": ["v1"]}])
+        json!([{
+            "name": "a.example.com",
+            "clientConfig": config,
+            "sideEffects": "None",
+            "admissionReviewVersions": ["v1"],
+        }])
     };
     let hooks = object("ValidatingWebhookConfiguration", &format!("{}-hooks", place.name), "");
-    let hooks = with(&with(&hooks, "apiVersion", "admissionregistration.k8s.io/v1"), "webhooks", hook("Cg=="));
+    let hooks = with(
+        &with(&hooks, "apiVersion", "admissionregistration.k8s.io/v1"),
+        "webhooks",
+        hook("Cg=="),
+    );
     place.request(&[&role, &hooks]).run(Verdict::Succeeded).await;
     until(async || place.get(&role).await["rules"][0].is_object()).await;
     place.edit("injector", &hooks, json!({"webhooks": hook("Y2E=")})).await;
@@ -128,7 +165,10 @@ async fn placeholders_do_not_overwrite_what_controllers_fill_in() {
 async fn what_the_api_server_has_filled_in_does_not_outlast_its_cause() {
     let place = Place::new("filled-in").await;
     let web = place.object("Deployment", "web");
-    place.request(&[&with(&web, "spec template spec serviceAccountName", "old")]).run(Verdict::Succeeded).await;
+    place
+        .request(&[&with(&web, "spec template spec serviceAccountName", "old")])
+        .run(Verdict::Succeeded)
+        .await;
     agreed(&place.request(&[&web]), &web, Change::Configured).await;
     let pod = &place.get(&web).await["spec"]["template"]["spec"];
     assert!(pod["serviceAccountName"].is_null() && pod["serviceAccount"].is_null(), "{pod}");
@@ -143,13 +183,25 @@ async fn what_the_api_server_has_filled_in_does_not_outlast_its_cause() {
 #[tokio::test]
 async fn change_of_our_annotations_alone_is_no_change() {
     let place = Place::new("marks").await;
-    // The API server stores this quantity in another notation, so no list proves the object to be unchanged.
-    let web = container(&place.object("Deployment", "web"), "resources", json!({"limits": {"memory": "1024Mi"}}));
+    // The API server stores this quantity in another notation, so no list proves the object to be
+    // unchanged.
+    let web = container(
+        &place.object("Deployment", "web"),
+        "resources",
+        json!({"limits": {"memory": "1024Mi"}}),
+    );
     let map = place.object("ConfigMap", "map");
     place.request(&[&web, &map]).run(Verdict::Succeeded).await;
-    let next = with(&design(&place.name, &[&with(&web, "dependsOn", json!(["map"])), &map]), "version", "2.0.0");
+    let next = with(
+        &design(&place.name, &[&with(&web, "dependsOn", json!(["map"])), &map]),
+        "version",
+        "2.0.0",
+    );
     agreed(&Request::of(&next), &web, Change::Unchanged).await;
-    assert_eq!(place.get(&web).await["metadata"]["annotations"]["switchyard.dev/depends-on"], "map");
+    assert_eq!(
+        place.get(&web).await["metadata"]["annotations"]["switchyard.dev/depends-on"],
+        "map"
+    );
 }
 
 #[tokio::test]
@@ -161,20 +213,33 @@ async fn managed_fields_of_a_version_that_lacks_a_field_are_named_as_the_cause()
         json!({"name": name, "served": true, "storage": name == "v2", "schema": schema})
     };
     let string = json!({"type": "string"});
-    let versions = json!([version("v1", json!({"a": string})), version("v2", json!({"a": string, "b": string}))]);
+    let versions = json!([
+        version("v1", json!({"a": string})),
+        version("v2", json!({"a": string, "b": string}))
+    ]);
     let crd = with(&object("CustomResourceDefinition", "", &place.name), "spec versions", versions);
     let widget = with(&place.object("Widget", "widget"), "spec a", "1");
     place.request(&[&crd, &widget]).run(Verdict::Succeeded).await;
     place.edit("operator", &widget, json!({"metadata": {"labels": {"seen": "yes"}}})).await;
-    let widget = with(&with(&widget, "apiVersion", format!("{}.example/v2", place.name)), "spec b", "2");
-    assert_refused(&place.request(&[&crd, &widget]), "INVALID", "managed fields name another version").await;
+    let widget =
+        with(&with(&widget, "apiVersion", format!("{}.example/v2", place.name)), "spec b", "2");
+    assert_refused(
+        &place.request(&[&crd, &widget]),
+        "INVALID",
+        "managed fields name another version",
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn writes_of_others_during_a_run_are_no_change_by_the_design() {
     let place = Place::new("busy").await;
     // No list proves this quantity, so every run sends the object.
-    let web = container(&place.object("Deployment", "web"), "resources", json!({"limits": {"memory": "1024Mi"}}));
+    let web = container(
+        &place.object("Deployment", "web"),
+        "resources",
+        json!({"limits": {"memory": "1024Mi"}}),
+    );
     let request = place.request(&[&web]);
     request.run(Verdict::Succeeded).await;
     let runs = async {
@@ -185,7 +250,13 @@ async fn writes_of_others_during_a_run_are_no_change_by_the_design() {
     };
     let writes = async {
         for count in 0..5_000 {
-            place.edit("operator", &web, json!({"metadata": {"annotations": {"count": count.to_string()}}})).await;
+            place
+                .edit(
+                    "operator",
+                    &web,
+                    json!({"metadata": {"annotations": {"count": count.to_string()}}}),
+                )
+                .await;
         }
         std::future::pending().await
     };

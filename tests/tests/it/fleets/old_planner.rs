@@ -1,7 +1,9 @@
-//! The command with the planner of a release that makes one plan for each group of clusters, and knows no patches.
+//! The command with the planner of a release that makes one plan for each group of clusters, and
+//! knows no patches.
 
 use switchyard_proto::v1::{
-    PlanRequest, PlanResponse, PlannerServiceGetCapabilitiesRequest, PlannerServiceGetCapabilitiesResponse,
+    PlanRequest, PlanResponse, PlannerServiceGetCapabilitiesRequest,
+    PlannerServiceGetCapabilitiesResponse,
     planner_service_client::PlannerServiceClient,
     planner_service_server::{PlannerService, PlannerServiceServer},
 };
@@ -20,8 +22,16 @@ struct OldPlanner(PlannerServiceClient<Channel>);
 impl PlannerService for OldPlanner {
     type PlanStream = Streaming<PlanResponse>;
 
-    async fn plan(&self, request: Request<PlanRequest>) -> Result<Response<Self::PlanStream>, Status> {
-        let known = PlanRequest { one_plan: false, patches: Vec::new(), images: Vec::new(), ..request.into_inner() };
+    async fn plan(
+        &self,
+        request: Request<PlanRequest>,
+    ) -> Result<Response<Self::PlanStream>, Status> {
+        let known = PlanRequest {
+            one_plan: false,
+            patches: Vec::new(),
+            images: Vec::new(),
+            ..request.into_inner()
+        };
         Ok(Response::new(self.0.clone().plan(known).await?.into_inner()))
     }
 
@@ -42,21 +52,27 @@ async fn what_it_would_get_wrong_is_refused_and_equal_clusters_are_planned() {
     let old_planner = OldPlanner(PlannerServiceClient::connect(planner.url()).await.unwrap());
     let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).unwrap();
     let address = incoming.local_addr().unwrap();
-    let serving = tokio::spawn(Server::builder().serve_with_incoming(PlannerServiceServer::new(old_planner), incoming));
+    let serving = tokio::spawn(
+        Server::builder().serve_with_incoming(PlannerServiceServer::new(old_planner), incoming),
+    );
     let user = User::new("");
     user.write("app.yaml", &config_map("one", "a"));
     user.write(
         "fleet.yaml",
-        "clusters: [{name: east, labels: {site: east}}, {name: west}]\n\
-         overrides: [{select: site=east, patches: [{target: ConfigMap/one, merge: {data: {mode: b}}}]}]\n",
+        "clusters: [{name: east, labels: {site: east}}, {name: west}]\noverrides: [{select: \
+         site=east, patches: [{target: ConfigMap/one, merge: {data: {mode: b}}}]}]\n",
     );
-    let validate = format!("switchyard validate -f app.yaml --name app -n shop --planner {address}");
+    let validate =
+        format!("switchyard validate -f app.yaml --name app -n shop --planner {address}");
 
     user.run(&format!("{validate} --fleet fleet.yaml"))
         .await
         .ends(3, &[])
         .notes(&["too old to plan them together; upgrade it"]);
-    user.run(&format!("{validate} --image web:2")).await.ends(2, &[]).notes(&["would ignore --patch and --image"]);
+    user.run(&format!("{validate} --image web:2"))
+        .await
+        .ends(2, &[])
+        .notes(&["would ignore --patch and --image"]);
     user.run(&format!("{validate} --fleet fleet.yaml --context east")).await.ends(0, &[]);
     serving.abort();
 }

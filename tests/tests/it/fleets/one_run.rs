@@ -1,9 +1,11 @@
-//! Clusters that get different objects share one run, and each is left as a run of its own would leave it.
+//! Clusters that get different objects share one run, and each is left as a run of its own would
+//! leave it.
 
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{
-    self, Change, OnFailure, PlanRequest, Prune, RunOptions, Verdict, design::Source, execute_request::Part,
+    self, Change, OnFailure, PlanRequest, Prune, RunOptions, Verdict, design::Source,
+    execute_request::Part,
 };
 use switchyard_tests::{
     client::{self, Outcome},
@@ -31,20 +33,30 @@ fn request(name: &str, objects: [&[Value]; 2]) -> PlanRequest {
         prune: Prune::Delete.into(),
         ..RunOptions::default()
     };
-    let design = client::by_cluster(CLUSTERS.into_iter().zip(objects.map(|own| documents(own.iter()))));
-    PlanRequest { name: name.into(), design: Some(design), options: Some(options), ..client::deploy("", &CLUSTERS) }
+    let design =
+        client::by_cluster(CLUSTERS.into_iter().zip(objects.map(|own| documents(own.iter()))));
+    PlanRequest {
+        name: name.into(),
+        design: Some(design),
+        options: Some(options),
+        ..client::deploy("", &CLUSTERS)
+    }
 }
 
 /// Returns the request for one cluster alone, as a release without variants would get it.
 fn alone(all: &PlanRequest, cluster: &str) -> PlanRequest {
-    let Some(Source::FilesByCluster(files)) = &all.design.as_ref().unwrap().source else { panic!("{all:?}") };
-    let files = files.groups.iter().find(|group| group.clusters == [cluster]).unwrap().files.clone();
+    let Some(Source::FilesByCluster(files)) = &all.design.as_ref().unwrap().source else {
+        panic!("{all:?}")
+    };
+    let files =
+        files.groups.iter().find(|group| group.clusters == [cluster]).unwrap().files.clone();
     let design = Some(v1::Design { source: Some(Source::Files(v1::Files { files })) });
     PlanRequest { design, clusters: vec![cluster.into()], ..all.clone() }
 }
 
 async fn run(request: PlanRequest) -> Outcome {
-    let outcome = within(Pair::shared().await.client().await.run(request, Vec::new())).await.unwrap();
+    let outcome =
+        within(Pair::shared().await.client().await.run(request, Vec::new())).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     outcome
 }
@@ -61,7 +73,8 @@ fn placed(namespace: &str, kind: &str, name: &str) -> Value {
 /// Returns the steps of each revision of a deployment on a cluster, decompressed.
 async fn revisions(api: &Api, design_id: &str) -> Vec<String> {
     let secrets = api.send("GET", "/api/v1/secrets", &Value::Null).await.unwrap();
-    let is_own = |secret: &&Value| secret["metadata"]["labels"]["switchyard.dev/revision-of"] == design_id;
+    let is_own =
+        |secret: &&Value| secret["metadata"]["labels"]["switchyard.dev/revision-of"] == design_id;
     let steps = |secret: &Value| {
         let data: ByteString = serde_json::from_value(secret["data"]["steps"].clone()).unwrap();
         String::from_utf8_lossy(&zstd::decode_all(&*data.0).unwrap()).into_owned()
@@ -72,13 +85,19 @@ async fn revisions(api: &Api, design_id: &str) -> Vec<String> {
 #[tokio::test]
 async fn run_of_one_cluster_alone_changes_nothing_and_no_cluster_holds_the_secret_of_another() {
     let name = "own-designs";
-    let secret = |password: &str| with(&placed(name, "Secret", "db"), "stringData", json!({"password": password}));
-    let hook =
-        with(&placed(name, "Secret", "seed"), "metadata annotations", json!({"helm.sh/hook": "pre-install,test"}));
+    let secret = |password: &str| {
+        with(&placed(name, "Secret", "db"), "stringData", json!({"password": password}))
+    };
+    let hook = with(
+        &placed(name, "Secret", "seed"),
+        "metadata annotations",
+        json!({"helm.sh/hook": "pre-install,test"}),
+    );
     let hook = with(&hook, "stringData", json!({"token": "token-of-east"}));
     let web = placed(name, "ConfigMap", "web");
     let after_db = format!("/namespaces/{name}/Secret/db");
-    let dependent = with(&web, "metadata annotations", json!({"config.kubernetes.io/depends-on": after_db}));
+    let dependent =
+        with(&web, "metadata annotations", json!({"config.kubernetes.io/depends-on": after_db}));
     let east = [dependent, secret("password-of-east"), hook, placed(name, "ConfigMap", "extra")];
     let both = request(name, [&east, &[web, secret("password-of-west")]]);
 
@@ -87,7 +106,11 @@ async fn run_of_one_cluster_alone_changes_nothing_and_no_cluster_holds_the_secre
     let apis = apis().await;
     for cluster in CLUSTERS {
         let again = run(alone(&both, cluster)).await;
-        assert!(again.targets().all(|result| result.change() == Change::Unchanged), "{:#?}", again.results);
+        assert!(
+            again.targets().all(|result| result.change() == Change::Unchanged),
+            "{:#?}",
+            again.results
+        );
     }
     let design_id = &first.started().unwrap().design.as_ref().unwrap().id;
     let encoded = ["password-of-east", "token-of-east", "password-of-west"]
@@ -97,12 +120,20 @@ async fn run_of_one_cluster_alone_changes_nothing_and_no_cluster_holds_the_secre
         assert_eq!(revisions.len(), 1);
         assert_eq!(encoded.each_ref().map(|secret| revisions[0].contains(secret)), wanted);
     }
-    let without_revisions = format!("/api/v1/namespaces/{name}/secrets?labelSelector=!switchyard.dev/revision-of");
+    let without_revisions =
+        format!("/api/v1/namespaces/{name}/secrets?labelSelector=!switchyard.dev/revision-of");
     let of_west = apis[1].send("GET", &without_revisions, &Value::Null).await.unwrap();
-    assert_eq!(of_west["items"].as_array().unwrap().len(), 1, "west has no record of hooks: {of_west}");
+    assert_eq!(
+        of_west["items"].as_array().unwrap().len(),
+        1,
+        "west has no record of hooks: {of_west}"
+    );
 
     // What one cluster no longer has is pruned there, although the other still has it.
-    let swapped = request(name, [&[secret("password-of-east")], &[east[3].clone(), secret("password-of-west")]]);
+    let swapped = request(
+        name,
+        [&[secret("password-of-east")], &[east[3].clone(), secret("password-of-west")]],
+    );
     run(swapped).await;
     assert_eq!([apis[0].has(&east[3]).await, apis[1].has(&east[3]).await], [false, true]);
 }
@@ -112,7 +143,10 @@ async fn object_that_stays_keeps_its_dependency_only_on_its_own_cluster() {
     let name = "own-needs";
     let settings = placed(name, "ConfigMap", "settings");
     let after_settings = format!("/namespaces/{name}/ConfigMap/settings");
-    let annotations = json!({"config.kubernetes.io/depends-on": after_settings, "helm.sh/resource-policy": "keep"});
+    let annotations = json!({
+        "config.kubernetes.io/depends-on": after_settings,
+        "helm.sh/resource-policy": "keep",
+    });
     let kept = with(&placed(name, "ConfigMap", "kept"), "metadata annotations", annotations);
     let mut both = request(name, [&[settings.clone(), kept], std::slice::from_ref(&settings)]);
     run(both.clone()).await;
@@ -127,21 +161,26 @@ async fn object_that_stays_keeps_its_dependency_only_on_its_own_cluster() {
 #[tokio::test]
 async fn dry_run_of_an_undeploy_knows_that_a_failed_prune_on_one_cluster_ends_that_of_the_other() {
     let name = "own-prune";
-    let [base, user, other] = ["base", "user", "other"].map(|object| placed(name, "ConfigMap", object));
+    let [base, user, other] =
+        ["base", "user", "other"].map(|object| placed(name, "ConfigMap", object));
     let after_base = format!("/namespaces/{name}/ConfigMap/base");
-    let user = with(&user, "metadata annotations", json!({"config.kubernetes.io/depends-on": after_base}));
+    let user =
+        with(&user, "metadata annotations", json!({"config.kubernetes.io/depends-on": after_base}));
     run(request(name, [&[base.clone(), user.clone()], &[base.clone(), other.clone()]])).await;
     let pair = Pair::shared().await;
     let proxy = Proxy::before(pair.world.east()).await.unwrap();
     proxy.add(Rule::delete("/configmaps/user", Fault::Respond(Canned::status(403))));
-    // On east, `base` is no step. It would fail with its dependent, and that alone would end the prune.
+    // On east, `base` is no step. It would fail with its dependent, and that alone would end the
+    // prune.
     let mut undeploy = request(name, [std::slice::from_ref(&other), std::slice::from_ref(&base)]);
     undeploy.set_operation(v1::Operation::Undeploy);
 
     for dry_run in [true, false] {
         let access = vec![client::kubeconfig("east", proxy.kubeconfig().to_string())];
         let outcome =
-            within(pair.client().await.run(PlanRequest { dry_run, ..undeploy.clone() }, access)).await.unwrap();
+            within(pair.client().await.run(PlanRequest { dry_run, ..undeploy.clone() }, access))
+                .await
+                .unwrap();
 
         assert!(
             outcome.results.iter().all(|result| result.outcome() == v1::Outcome::Succeeded),
@@ -182,7 +221,10 @@ async fn cluster_does_not_wait_for_an_object_that_only_another_has() {
     let quota = json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "quota"}});
     let web = placed(name, "Deployment", "web");
     let client = pair.client().await;
-    let plan = client.plan(request(name, [&[quota, web.clone()], std::slice::from_ref(&web)])).await.unwrap();
+    let plan = client
+        .plan(request(name, [&[quota, web.clone()], std::slice::from_ref(&web)]))
+        .await
+        .unwrap();
     assert_eq!(plan.step("web").unwrap().runs_after.len(), 1);
 
     let access = vec![client::kubeconfig("east", proxy.kubeconfig().to_string())];
@@ -206,7 +248,8 @@ async fn files_that_cannot_share_a_plan_are_refused() {
             json!({"config.kubernetes.io/depends-on": format!("/ConfigMap/{other}")}),
         )
     };
-    let contrary = request("refused", [&[after("a", "b"), plain("b")], &[plain("a"), after("b", "a")]]);
+    let contrary =
+        request("refused", [&[after("a", "b"), plain("b")], &[plain("a"), after("b", "a")]]);
     let with_clusters = |clusters: &[&str]| PlanRequest {
         clusters: clusters.iter().map(ToString::to_string).collect(),
         ..request("refused", [&[plain("a")], &[plain("b")]])
@@ -217,7 +260,10 @@ async fn files_that_cannot_share_a_plan_are_refused() {
         (with_clusters(&["east"]), "cluster \"west\" is not in `clusters`"),
     ] {
         let status = client.plan(request).await.unwrap_err();
-        assert!(status.code() == tonic::Code::InvalidArgument && status.message().contains(wanted), "{status:?}");
+        assert!(
+            status.code() == tonic::Code::InvalidArgument && status.message().contains(wanted),
+            "{status:?}"
+        );
     }
 }
 
@@ -228,17 +274,29 @@ async fn placed_component_leaves_the_plan_of_a_fleet_whole() {
     let file = v1::File { name: "fleet.yaml".into(), content, ..Default::default() };
     let request = PlanRequest {
         name: "placed".into(),
-        fleet: Some(v1::FleetInput { source: Some(v1::fleet_input::Source::File(file)), values_applied: false }),
+        fleet: Some(v1::FleetInput {
+            source: Some(v1::fleet_input::Source::File(file)),
+            values_applied: false,
+        }),
         one_plan: true,
-        placements: vec![v1::Placement { components: vec!["two".into()], clusters: vec!["west".into()] }],
+        placements: vec![v1::Placement {
+            components: vec!["two".into()],
+            clusters: vec!["west".into()],
+        }],
         ..client::deploy(config_map("one", "plain") + &config_map("two", "plain"), &CLUSTERS)
     };
 
     let mut plan = Pair::shared().await.client().await.plan(request).await.unwrap();
 
-    let clusters = plan.steps.iter_mut().map(|step| switchyard_proto::merge::clusters_of(step).unwrap().join(","));
+    let clusters = plan
+        .steps
+        .iter_mut()
+        .map(|step| switchyard_proto::merge::clusters_of(step).unwrap().join(","));
     assert_eq!(clusters.collect::<Vec<_>>(), ["east", "west", "west"]);
-    assert_eq!((plan.names(), plan.header.step_count, plan.header.partial), (vec!["one", "one", "two"], 2, false));
+    assert_eq!(
+        (plan.names(), plan.header.step_count, plan.header.partial),
+        (vec!["one", "one", "two"], 2, false)
+    );
 }
 
 #[tokio::test]
@@ -251,28 +309,42 @@ async fn revisions_with_different_default_namespaces_are_refused_before_any_writ
         let namespace = format!("two-homes-{cluster}");
         request.options.as_mut().unwrap().default_namespace.clone_from(&namespace);
         let design_id = run(request).await.started().unwrap().design.clone().unwrap().id;
-        revisions.push(v1::StoredRevision { design_id, namespace, number: 1, clusters: vec![cluster.into()] });
+        revisions.push(v1::StoredRevision {
+            design_id,
+            namespace,
+            number: 1,
+            clusters: vec![cluster.into()],
+        });
     }
-    let stored = v1::StoredPlan { revisions, on_failure: OnFailure::Stop.into(), ..Default::default() };
+    let stored =
+        v1::StoredPlan { revisions, on_failure: OnFailure::Stop.into(), ..Default::default() };
 
-    let execution = Pair::shared().await.client().await.open(vec![Part::Stored(stored)]).await.unwrap();
+    let execution =
+        Pair::shared().await.client().await.open(vec![Part::Stored(stored)]).await.unwrap();
     let status = execution.finish().await.unwrap_err();
 
-    assert!(status.message().contains("the default namespace differs between clusters east and west"), "{status:?}");
+    assert!(
+        status.message().contains("the default namespace differs between clusters east and west"),
+        "{status:?}"
+    );
 }
 
 #[tokio::test]
 async fn failure_on_a_cluster_with_an_override_withholds_and_rolls_back_on_all() {
     let (user, modes) = on_both("one-failure").await;
     let fleet = |data: &str| {
-        format!("{TWO}overrides: [{{select: region=us, patches: [{{target: ConfigMap/db, merge: {{data: {data}}}}}]}}]")
+        format!(
+            "{TWO}overrides: [{{select: region=us, patches: [{{target: ConfigMap/db, merge: \
+             {{data: {data}}}}}]}}]"
+        )
     };
     let app = |mode: &str| {
-        let after_db = "metadata:\n  annotations: {config.kubernetes.io/depends-on: /ConfigMap/db}\n";
+        let after_db =
+            "metadata:\n  annotations: {config.kubernetes.io/depends-on: /ConfigMap/db}\n";
         config_map("db", mode) + &config_map("one", mode).replace("metadata:\n", after_db)
     };
-    let deploy =
-        "switchyard deploy -f app.yaml --fleet fleet.yaml --name one-failure -n one-failure --create-namespace -y";
+    let deploy = "switchyard deploy -f app.yaml --fleet fleet.yaml --name one-failure -n \
+                  one-failure --create-namespace -y";
     user.write("fleet.yaml", &fleet("{site: us}"));
     user.write("app.yaml", &app("first"));
     user.run(deploy).await.ends(0, &["4 created"]);
@@ -291,7 +363,8 @@ async fn failure_on_a_cluster_with_an_override_withholds_and_rolls_back_on_all()
 async fn chart_is_planned_with_the_values_of_each_cluster_and_a_problem_names_its_cluster() {
     let user = crate::command::User::new("");
     user.install(Tool::Helm, "helm").await;
-    let map = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: one}\ndata: {mode: '{{ .Values.mode }}'}\n{{ .Values.more }}\n";
+    let map = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: one}\n\
+               data: {mode: '{{ .Values.mode }}'}\n{{ .Values.more }}\n";
     let fleet = format!("{TWO}overrides: [{{select: region=us, values: [us.yaml]}}]");
     user.chart(&[("templates/one.yaml", map), ("../fleet.yaml", &fleet)]);
     let plan = "switchyard plan --chart chart --fleet fleet.yaml";

@@ -6,7 +6,9 @@ use switchyard_planner::{
     embedded::{Embedded, Settings},
     fleet::parse_image,
 };
-use switchyard_proto::v1::{self, PlanRequest, fleet_input::Source, plan_response::Part, plan_step::Route};
+use switchyard_proto::v1::{
+    self, PlanRequest, fleet_input::Source, plan_response::Part, plan_step::Route,
+};
 use switchyard_tests::{
     client,
     sandbox::{Sandbox, Tool},
@@ -23,7 +25,8 @@ use crate::{
 /// Number of objects that each get a random patch.
 const RANDOM: usize = 40;
 
-/// Returns the objects that the planner makes of these manifests for the cluster `a`, with the changes of a request.
+/// Returns the objects that the planner makes of these manifests for the cluster `a`, with the
+/// changes of a request.
 async fn objects(manifests: &str, changes: PlanRequest) -> Vec<Value> {
     let PlanRequest { design, clusters, .. } = client::deploy(manifests, &["a"]);
     let request = PlanRequest { name: "shop".into(), design, clusters, ..changes };
@@ -39,7 +42,11 @@ async fn objects(manifests: &str, changes: PlanRequest) -> Vec<Value> {
 }
 
 fn file(content: &Value) -> v1::File {
-    v1::File { name: "changes.json".into(), content: content.to_string().into(), ..Default::default() }
+    v1::File {
+        name: "changes.json".into(),
+        content: content.to_string().into(),
+        ..Default::default()
+    }
 }
 
 /// Returns some of five names, in a random order.
@@ -59,7 +66,8 @@ fn list(dice: &mut Dice, (key, field): (&str, &str), value: &str) -> Vec<Value> 
     names(dice).into_iter().map(|name| json!({key: name, field: value})).collect()
 }
 
-/// Lists of a pod that are merged by a key, and one that is replaced, with that key and another field.
+/// Lists of a pod that are merged by a key, and one that is replaced, with that key and another
+/// field.
 const LISTS: [(&str, (&str, &str)); 5] = [
     ("initContainers", ("name", "image")),
     ("topologySpreadConstraints", ("topologyKey", "whenUnsatisfiable")),
@@ -70,8 +78,13 @@ const LISTS: [(&str, (&str, &str)); 5] = [
 
 fn random_pod(dice: &mut Dice, name: &str) -> Value {
     let mut pod = json!({
-        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "finalizers": names(dice)},
-        "spec": {"nodeSelector": {"a": "old", "b": "old"}, "containers": [{"name": "app", "env": list(dice, ("name", "value"), "old")}]},
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name, "finalizers": names(dice)},
+        "spec": {
+            "nodeSelector": {"a": "old", "b": "old"},
+            "containers": [{"name": "app", "env": list(dice, ("name", "value"), "old")}],
+        },
     });
     for (field, keys) in LISTS {
         pod["spec"][field] = list(dice, keys, "old").into();
@@ -86,11 +99,19 @@ fn random_patch(dice: &mut Dice, name: &str) -> Value {
         json!({"$patch": "delete"}),
         json!({"$retainKeys": ["a", "c"], "c": "new"}),
     ];
-    let of_finalizers =
-        *dice.one_of(&["finalizers", "$deleteFromPrimitiveList/finalizers", "$setElementOrder/finalizers"]);
+    let of_finalizers = *dice.one_of(&[
+        "finalizers",
+        "$deleteFromPrimitiveList/finalizers",
+        "$setElementOrder/finalizers",
+    ]);
     let mut patch = json!({
-        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, of_finalizers: names(dice)},
-        "spec": {"nodeSelector": dice.one_of(&selectors), "containers": [{"name": "app", "env": list(dice, ("name", "value"), "new")}]},
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name, of_finalizers: names(dice)},
+        "spec": {
+            "nodeSelector": dice.one_of(&selectors),
+            "containers": [{"name": "app", "env": list(dice, ("name", "value"), "new")}],
+        },
     });
     for (field, (key, other)) in LISTS {
         let mut items = list(dice, (key, other), "new");
@@ -125,19 +146,23 @@ async fn random_patches_merge_as_with_kubectl() {
         user.write(&format!("{name}.json"), &pods[number].to_string());
         patches.push(random_patch(dice, &name));
         user.write(&format!("{name}.patch"), &patches[number].to_string());
-        judge += &format!("kubectl patch --local -f {name}.json --patch-file {name}.patch -o json;");
+        judge +=
+            &format!("kubectl patch --local -f {name}.json --patch-file {name}.patch -o json;");
     }
 
-    let ours =
-        objects(&documents(pods.iter()), PlanRequest { patches: vec![file(&json!(patches))], ..Default::default() })
-            .await;
+    let ours = objects(
+        &documents(pods.iter()),
+        PlanRequest { patches: vec![file(&json!(patches))], ..Default::default() },
+    )
+    .await;
 
     let judged = user.run(&judge).await;
     let theirs = serde_json::Deserializer::from_str(&judged.ends(0, &[]).out).into_iter::<Value>();
     let theirs: Vec<_> = theirs.map(Result::unwrap).collect();
     assert_eq!((ours.len(), theirs.len()), (RANDOM, RANDOM), "{}", judged.err);
-    let compared =
-        |pod: &Value| (pod["spec"].clone(), pod["metadata"]["finalizers"].as_array().cloned().unwrap_or_default());
+    let compared = |pod: &Value| {
+        (pod["spec"].clone(), pod["metadata"]["finalizers"].as_array().cloned().unwrap_or_default())
+    };
     for ((ours, theirs), patch) in ours.iter().zip(&theirs).zip(&patches) {
         assert_eq!(compared(ours), compared(theirs), "{patch}");
     }
@@ -147,27 +172,56 @@ async fn random_patches_merge_as_with_kubectl() {
 async fn images_are_replaced_as_by_kustomize() {
     let user = User::new("");
     user.install(Tool::Kubectl, "kubectl").await;
-    let images =
-        ["web", "web:1", "web:1@sha256:a", "shop/web:1", "host:5000/db:1", "proxy@sha256:a", "tool:1", "tool:2"];
-    let containers: Vec<_> =
-        images.iter().zip(0..).map(|(image, number)| json!({"name": format!("c{number}"), "image": image})).collect();
-    let spec = json!({"steps": [{"pod": {"containers": containers, "initContainers": containers}}], "image": "web:1"});
-    let flow =
-        json!({"apiVersion": "a.example/v1", "kind": "Flow", "metadata": {"name": "a"}, "spec": spec}).to_string();
+    let images = [
+        "web",
+        "web:1",
+        "web:1@sha256:a",
+        "shop/web:1",
+        "host:5000/db:1",
+        "proxy@sha256:a",
+        "tool:1",
+        "tool:2",
+    ];
+    let containers: Vec<_> = images
+        .iter()
+        .zip(0..)
+        .map(|(image, number)| json!({"name": format!("c{number}"), "image": image}))
+        .collect();
+    let spec = json!({
+        "steps": [{"pod": {"containers": containers, "initContainers": containers}}],
+        "image": "web:1",
+    });
+    let flow = json!({
+        "apiVersion": "a.example/v1",
+        "kind": "Flow",
+        "metadata": {"name": "a"},
+        "spec": spec,
+    })
+    .to_string();
     user.write("flow.json", &flow);
     let overrides = json!([
-        {"name": "web", "newTag": "1.10"}, {"name": "host:5000/db", "digest": "sha256:b"}, {"name": "proxy", "newName": "mirror/proxy"},
+        {"name": "web", "newTag": "1.10"},
+        {"name": "host:5000/db", "digest": "sha256:b"},
+        {"name": "proxy", "newName": "mirror/proxy"},
         {"name": "tool:1", "newName": "other", "newTag": "3", "digest": "sha256:c"},
     ]);
-    user.write("kustomization.yaml", &json!({"resources": ["flow.json"], "images": overrides}).to_string());
+    user.write(
+        "kustomization.yaml",
+        &json!({"resources": ["flow.json"], "images": overrides}).to_string(),
+    );
     let built = user.run("kubectl kustomize .").await;
     let theirs = objects(&built.ends(0, &[]).out, PlanRequest::default()).await;
 
-    let fleet = file(&json!({"clusters": [{"name": "a"}], "overrides": [{"select": "*", "images": overrides}]}));
+    let fleet = file(
+        &json!({"clusters": [{"name": "a"}], "overrides": [{"select": "*", "images": overrides}]}),
+    );
     let fleet = Some(v1::FleetInput { source: Some(Source::File(fleet)), values_applied: false });
-    let flags = ["web:1.10", "host:5000/db@sha256:b", "proxy=mirror/proxy", "tool:1=other:3@sha256:c"];
+    let flags =
+        ["web:1.10", "host:5000/db@sha256:b", "proxy=mirror/proxy", "tool:1=other:3@sha256:c"];
     let images = flags.map(|flag| parse_image(flag).unwrap()).into();
-    for changes in [PlanRequest { images, ..Default::default() }, PlanRequest { fleet, ..Default::default() }] {
+    for changes in
+        [PlanRequest { images, ..Default::default() }, PlanRequest { fleet, ..Default::default() }]
+    {
         assert_eq!(objects(&flow, changes).await[0]["spec"], theirs[0]["spec"]);
     }
     assert_ne!(theirs[0]["spec"], spec);
@@ -184,15 +238,22 @@ async fn patches_of_the_manual_hit_kinds_and_labels_of_a_chart_before_the_overri
     let debug = "{apiVersion: v1, kind: Service, metadata: {name: debug}}";
     user.chart(&[(
         "templates/all.yaml",
-        &[&labelled, &WEB.replace("name: web, namespace: shop", "name: other"), debug].join("\n---\n"),
+        &[&labelled, &WEB.replace("name: web, namespace: shop", "name: other"), debug]
+            .join("\n---\n"),
     )]);
     user.write("patches.yaml", &examples("docs/reference/manifests.md", "yaml")[0]);
-    user.write("fleet.yaml", "{clusters: [{name: '*'}], overrides: [{select: '*', images: {web: mirror/web}}]}");
+    user.write(
+        "fleet.yaml",
+        "{clusters: [{name: '*'}], overrides: [{select: '*', images: {web: mirror/web}}]}",
+    );
 
     let flags = "--chart chart --patch patches.yaml --image web:2 --fleet fleet.yaml --strict";
-    user.run(&format!("switchyard deploy {flags} --name patched-chart -y")).await.ends(0, &["2 created"]);
+    user.run(&format!("switchyard deploy {flags} --name patched-chart -y"))
+        .await
+        .ends(0, &["2 created"]);
 
-    let listed: Value = serde_json::from_str(&user.run("kubectl get deployments -o json").await.out).unwrap();
+    let listed: Value =
+        serde_json::from_str(&user.run("kubectl get deployments -o json").await.out).unwrap();
     let shown = |object: &Value| {
         let pod = &object["spec"]["template"]["spec"];
         json!([
@@ -203,8 +264,10 @@ async fn patches_of_the_manual_hit_kinds_and_labels_of_a_chart_before_the_overri
             pod["containers"][0]["image"]
         ])
     };
-    let wanted =
-        json!([["other", 1, "shop", null, "mirror/web:2"], ["web", 3, "shop", {"pool": "front"}, "mirror/web:2"]]);
+    let wanted = json!([
+        ["other", 1, "shop", null, "mirror/web:2"],
+        ["web", 3, "shop", {"pool": "front"}, "mirror/web:2"],
+    ]);
     assert_eq!(Value::from_iter(listed["items"].as_array().unwrap().iter().map(shown)), wanted);
 }
 
@@ -212,36 +275,55 @@ async fn patches_of_the_manual_hit_kinds_and_labels_of_a_chart_before_the_overri
 async fn likely_mistakes_are_warnings_and_problems_if_strict() {
     let user = User::new("");
     user.write("web.yaml", WEB);
-    user.write("fleet.yaml", &format!("{TWO}overrides:\n- {{select: region!=usa, images: {{web: ':2'}}}}"));
+    user.write(
+        "fleet.yaml",
+        &format!("{TWO}overrides:\n- {{select: region!=usa, images: {{web: ':2'}}}}"),
+    );
     user.write("fine.yaml", "{target: Deployment, merge: {spec: {replicas: 2}}}");
     user.write(
         "typo.yaml",
-        "target: Deployment\nmerge: {spec: {template: {spec: {containers: [{name: ap, image: 'web:2'}]}}}}",
+        "target: Deployment\nmerge: {spec: {template: {spec: {containers: [{name: ap, \
+         image: 'web:2'}]}}}}",
     );
     for (flags, parts) in [
         ("--fleet fleet.yaml", ["fleet.yaml:5:12", "no cluster has the value \"usa\""]),
         ("--patch fine.yaml --patch typo.yaml", ["typo.yaml:2:47", "did you mean \"app\""]),
     ] {
-        user.run(&format!("switchyard validate -f web.yaml {flags}")).await.ends(0, &["1 warning"]).notes(&parts);
-        user.run(&format!("switchyard validate -f web.yaml {flags} --strict")).await.ends(2, &[]).notes(&parts);
+        user.run(&format!("switchyard validate -f web.yaml {flags}"))
+            .await
+            .ends(0, &["1 warning"])
+            .notes(&parts);
+        user.run(&format!("switchyard validate -f web.yaml {flags} --strict"))
+            .await
+            .ends(2, &[])
+            .notes(&parts);
     }
 }
 
 #[tokio::test]
 async fn plan_knows_the_namespace_of_the_contexts_and_the_stages_of_patterns() {
-    let context = |name: &str| json!({"name": name, "context": {"cluster": "c", "namespace": "shop"}});
+    let context =
+        |name: &str| json!({"name": name, "context": {"cluster": "c", "namespace": "shop"}});
     let cluster = json!({"name": "c", "cluster": {"server": "https://127.0.0.1:1"}});
-    let user = User::new(&json!({"clusters": [cluster], "contexts": [context("east"), context("west")]}).to_string());
+    let user = User::new(
+        &json!({"clusters": [cluster], "contexts": [context("east"), context("west")]}).to_string(),
+    );
     user.write("web.yaml", &WEB.replace(", namespace: shop", ""));
-    let overrides = "overrides: [{select: region, patches: [{target: Deployment/shop/web, merge: {}}]}]";
+    let overrides =
+        "overrides: [{select: region, patches: [{target: Deployment/shop/web, merge: {}}]}]";
     user.write(
         "fleet.yaml",
-        &format!("{TWO}{overrides}\nstages: [{{name: first, select: region=eu}}, {{name: rest, soak: 5m}}]"),
+        &format!(
+            "{TWO}{overrides}\nstages: [{{name: first, select: region=eu}}, {{name: rest, \
+             soak: 5m}}]"
+        ),
     );
 
     let planned = user.run("switchyard plan -f web.yaml --fleet fleet.yaml").await;
 
-    planned.ends(0, &["first east", "rest we* soak 5m"]).notes(&["`atOnce` and `maxFailures` are not shown"]);
+    planned
+        .ends(0, &["first east", "rest we* soak 5m"])
+        .notes(&["`atOnce` and `maxFailures` are not shown"]);
     user.run("switchyard validate -f web.yaml --fleet fleet.yaml -n other")
         .await
         .ends(2, &[])
@@ -254,27 +336,40 @@ async fn password_of_a_patch_wins_in_either_form() {
     user.install(Tool::Kubectl, "kubectl").await;
     user.write(
         "secret.yaml",
-        "{apiVersion: v1, kind: Secret, metadata: {name: db}, stringData: {a: base, b: base}, data: {c: YmFzZQ==}}",
+        "{apiVersion: v1, kind: Secret, metadata: {name: db}, stringData: {a: base, b: base}, \
+         data: {c: YmFzZQ==}}",
     );
-    user.write("patch.yaml", "{target: Secret, merge: {data: {a: c2l0ZQ==, b: null}, stringData: {c: null}}}");
+    user.write(
+        "patch.yaml",
+        "{target: Secret, merge: {data: {a: c2l0ZQ==, b: null}, stringData: {c: null}}}",
+    );
 
-    user.run("switchyard deploy -f secret.yaml --patch patch.yaml --name patched-secret -y").await.ends(0, &[]);
+    user.run("switchyard deploy -f secret.yaml --patch patch.yaml --name patched-secret -y")
+        .await
+        .ends(0, &[]);
 
-    assert_eq!(user.run("kubectl get secret db -o jsonpath='{.data}'").await.out, r#"{"a":"c2l0ZQ=="}"#);
+    assert_eq!(
+        user.run("kubectl get secret db -o jsonpath='{.data}'").await.out,
+        r#"{"a":"c2l0ZQ=="}"#
+    );
 }
 
 #[tokio::test]
 async fn dropped_object_is_pruned_only_there_and_a_forgotten_fleet_is_named() {
     let (user, modes) = on_both("dropped").await;
-    let dependent = "{apiVersion: v1, kind: ConfigMap, metadata: {name: two, annotations: {config.kubernetes.io/depends-on: /ConfigMap/one}}}";
+    let dependent = "{apiVersion: v1, kind: ConfigMap, metadata: {name: two, annotations: \
+                     {config.kubernetes.io/depends-on: /ConfigMap/one}}}";
     user.write("app.yaml", &format!("{}---\n{dependent}", config_map("one", "plain")));
     user.write(
         "fleet.yaml",
         &format!(
-            "{TWO}overrides: [{{select: region=us, patches: [{{target: ConfigMap/one, merge: {{$patch: delete}}}}]}}]"
+            "{TWO}overrides: [{{select: region=us, patches: [{{target: ConfigMap/one, merge: \
+             {{$patch: delete}}}}]}}]"
         ),
     );
-    let run = async |line: &str| user.run(&format!("switchyard {line} -f app.yaml --name dropped -n dropped")).await;
+    let run = async |line: &str| {
+        user.run(&format!("switchyard {line} -f app.yaml --name dropped -n dropped")).await
+    };
     let has_warning = async |line: &str| {
         let ran = run(line).await;
         format!("{}{}", ran.out, ran.err).contains("had the fleet fleet.yaml")

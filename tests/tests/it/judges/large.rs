@@ -1,4 +1,5 @@
-//! A large design of all commonly used kinds, compared with the same objects applied by kubectl to another cluster.
+//! A large design of all commonly used kinds, compared with the same objects applied by kubectl to
+//! another cluster.
 
 use std::{collections::BTreeMap, process::Command, time::Duration};
 
@@ -31,19 +32,32 @@ fn design(objects: &[Value]) -> String {
             let version = configuration.remove("apiVersion");
             let kind = configuration.remove("kind");
             json!({
-                "id": uuid::Uuid::new_v4().to_string(), "displayName": object["metadata"]["name"],
-                "component": {"version": version, "kind": kind}, "modelReference": {"name": "kubernetes"},
-                "metadata": {"dependsOn": []}, "configuration": configuration,
+                "id": uuid::Uuid::new_v4().to_string(),
+                "displayName": object["metadata"]["name"],
+                "component": {"version": version, "kind": kind},
+                "modelReference": {"name": "kubernetes"},
+                "metadata": {"dependsOn": []},
+                "configuration": configuration,
             })
         })
         .collect();
     let id = uuid::Uuid::new_v4().to_string();
-    json!({"id": id, "name": "Large", "schemaVersion": "designs.meshery.io/v1beta3", "version": "0.0.1", "components": components})
-        .to_string()
+    json!({
+        "id": id,
+        "name": "Large",
+        "schemaVersion": "designs.meshery.io/v1beta3",
+        "version": "0.0.1",
+        "components": components,
+    })
+    .to_string()
 }
 
 /// Returns the path of an object, by the API server's discovery of its kind.
-async fn path(client: &Client, object: &Value, known: &mut BTreeMap<(String, String), (String, bool)>) -> String {
+async fn path(
+    client: &Client,
+    object: &Value,
+    known: &mut BTreeMap<(String, String), (String, bool)>,
+) -> String {
     let key = (text(&object["apiVersion"]).to_owned(), text(&object["kind"]).to_owned());
     if !known.contains_key(&key) {
         let root = if key.0.contains('/') { "apis" } else { "api" };
@@ -62,7 +76,9 @@ async fn path(client: &Client, object: &Value, known: &mut BTreeMap<(String, Str
     let (root, plural) = place.split_once('#').unwrap();
     let name = text(&object["metadata"]["name"]);
     match namespaced {
-        true => format!("{root}/namespaces/{}/{plural}/{name}", text(&object["metadata"]["namespace"])),
+        true => {
+            format!("{root}/namespaces/{}/{plural}/{name}", text(&object["metadata"]["namespace"]))
+        }
         false => format!("{root}/{plural}/{name}"),
     }
 }
@@ -87,7 +103,8 @@ async fn read(cluster: &Cluster, paths: &[String]) -> BTreeMap<String, Value> {
 /// API servers update the status of some kinds with a delay.
 const SETTLED: Duration = Duration::from_secs(60);
 
-/// Removes the fields that may differ between two clusters and two clients: addresses, uids, times, managers and marks.
+/// Removes the fields that may differ between two clusters and two clients: addresses, uids, times,
+/// managers and marks.
 fn comparable(value: &mut Value) {
     const OF_THE_CLUSTER: [&str; 12] = [
         "uid",
@@ -104,8 +121,12 @@ fn comparable(value: &mut Value) {
         "nodePort",
         "observedGeneration",
     ];
-    const OWNERSHIP_PREFIXES: [&str; 4] =
-        ["design.meshery.io/", "component.meshery.io/", "switchyard.meshery.io/", "switchyard.dev/"];
+    const OWNERSHIP_PREFIXES: [&str; 4] = [
+        "design.meshery.io/",
+        "component.meshery.io/",
+        "switchyard.meshery.io/",
+        "switchyard.dev/",
+    ];
     match value {
         Value::Object(members) => {
             members.retain(|key, _| {
@@ -114,7 +135,9 @@ fn comparable(value: &mut Value) {
             });
             members.values_mut().for_each(comparable);
             // A map that had only marks is missing in the other object.
-            members.retain(|key, value| !(matches!(key.as_str(), "labels" | "annotations") && *value == json!({})));
+            members.retain(|key, value| {
+                !(matches!(key.as_str(), "labels" | "annotations") && *value == json!({}))
+            });
         }
         Value::Array(items) => items.iter_mut().for_each(comparable),
         _ => {}
@@ -130,30 +153,40 @@ fn kubectl(cluster: &Cluster, tools: &Toolbox, folder: &Folder, arguments: &[&st
 
 #[track_caller]
 fn assert_all(outcome: &Outcome, count: usize, change: Change) {
-    let others: Vec<_> =
-        outcome.targets().filter(|target| target.change() != change || target.error.is_some()).collect();
-    assert!(others.is_empty(), "{} of {count} are not {change:?}: {:#?}", others.len(), &others[..others.len().min(5)]);
+    let others: Vec<_> = outcome
+        .targets()
+        .filter(|target| target.change() != change || target.error.is_some())
+        .collect();
+    assert!(
+        others.is_empty(),
+        "{} of {count} are not {change:?}: {:#?}",
+        others.len(),
+        &others[..others.len().min(5)]
+    );
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     assert_eq!(outcome.targets().count(), count);
 }
 
-/// Each object is the same as with server-side apply by kubectl; deploying again changes nothing; and after the undeploy nothing
-/// is left.
+/// Each object is the same as with server-side apply by kubectl; deploying again changes nothing;
+/// and after the undeploy nothing is left.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_goes() {
     let _cores = heavy().await;
     // There are no controllers to release claims and volumes.
     let control_plane = ControlPlane::builder().cluster("pair").cluster("peer");
-    let control_plane = control_plane.flag("--disable-admission-plugins=StorageObjectInUseProtection");
+    let control_plane =
+        control_plane.flag("--disable-admission-plugins=StorageObjectInUseProtection");
     let control_plane = control_plane.start().await.unwrap();
     let [pair, peer] = control_plane.clusters() else { panic!("two were asked for") };
     let tag = format!("t{}", &uuid::Uuid::new_v4().simple().to_string()[..8]);
     let names = Names { namespace: format!("large-{tag}"), limited: format!("limited-{tag}"), tag };
     for cluster in [pair, peer] {
         for name in [&names.namespace, &names.limited] {
-            let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
-            let request = http::Request::post("/api/v1/namespaces").header("content-type", "application/json");
+            let object =
+                json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
+            let request = http::Request::post("/api/v1/namespaces")
+                .header("content-type", "application/json");
             let request = request.body(object.to_string().into_bytes()).unwrap();
             cluster.client().await.unwrap().request::<Value>(request).await.unwrap();
         }
@@ -166,7 +199,10 @@ async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_
     let client = Pair::shared().await.client().await;
     let run = async |request: PlanRequest| {
         let access = vec![client::kubeconfig("pair", pair.kubeconfig_admin().to_string())];
-        tokio::time::timeout(LIMIT, client.run(request, access)).await.expect("the run ends").expect("the run starts")
+        tokio::time::timeout(LIMIT, client.run(request, access))
+            .await
+            .expect("the run ends")
+            .expect("the run starts")
     };
     let mut up = client::deploy(design(&all), &["pair"]);
     up.options.get_or_insert_default().report_altered = true;
@@ -178,11 +214,17 @@ async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_
 
     let tools = Toolbox::get(&[Tool::Kubectl]).await.unwrap();
     let folder = Folder::new("large").unwrap();
-    let list = |items: &[Value]| json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string();
+    let list =
+        |items: &[Value]| json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string();
     let first = folder.write("definitions.json", &list(&crds)).unwrap();
     let rest = folder.write("objects.json", &list(&all[crds.len()..])).unwrap();
     kubectl(peer, &tools, &folder, &["apply", "--server-side", "-f", first.to_str().unwrap()]);
-    kubectl(peer, &tools, &folder, &["wait", "--for=condition=Established", "--timeout=120s", "crd", "--all"]);
+    kubectl(
+        peer,
+        &tools,
+        &folder,
+        &["wait", "--for=condition=Established", "--timeout=120s", "crd", "--all"],
+    );
     kubectl(peer, &tools, &folder, &["apply", "--server-side", "-f", rest.to_str().unwrap()]);
 
     let mut known = BTreeMap::new();
@@ -199,13 +241,19 @@ async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_
         let differs = |path: &&String| ours[*path] != theirs[*path] || ours[*path].is_null();
         let different: Vec<_> = paths.iter().filter(differs).collect();
         let [path, ..] = different[..] else { break };
-        assert!(Instant::now() < deadline, "{different:#?}: ours {:#}\ntheirs {:#}", ours[path], theirs[path]);
+        assert!(
+            Instant::now() < deadline,
+            "{different:#?}: ours {:#}\ntheirs {:#}",
+            ours[path],
+            theirs[path]
+        );
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 
     assert_all(&run(up.clone()).await, all.len(), Change::Unchanged);
     let down = PlanRequest { operation: Operation::Undeploy.into(), ..up };
     assert_all(&run(down).await, all.len(), Change::Removed);
-    let left: Vec<_> = read(pair, &paths).await.into_iter().filter(|(_, object)| !object.is_null()).collect();
+    let left: Vec<_> =
+        read(pair, &paths).await.into_iter().filter(|(_, object)| !object.is_null()).collect();
     assert!(left.is_empty(), "{left:#?}");
 }

@@ -1,5 +1,6 @@
-//! A second implementation of the rules for order and failure (S7, S11, S12, S14, S20, S21, D8): the expected result of each
-//! component for given faults on each cluster. It shares no code with the product.
+//! A second implementation of the rules for order and failure (S7, S11, S12, S14, S20, S21, D8):
+//! the expected result of each component for given faults on each cluster. It shares no code with
+//! the product.
 
 use std::collections::BTreeSet;
 
@@ -20,22 +21,26 @@ pub(super) enum Ending {
     Succeeded,
     Failed,
     Indeterminate,
-    /// Not attempted. `by` has all components that may be named as the cause, each with all of its possible roots.
+    /// Not attempted. `by` has all components that may be named as the cause, each with all of its
+    /// possible roots.
     Withheld {
         by: BTreeSet<usize>,
         roots: BTreeSet<usize>,
     },
 }
 
-/// Returns the expected result of each component. `needs` has, for each, those that must succeed before it, without cycles.
+/// Returns the expected result of each component. `needs` has, for each, those that must succeed
+/// before it, without cycles.
 pub(super) fn endings(needs: &[Vec<usize>], fates: &[Vec<Fate>]) -> Vec<Ending> {
     let mut known = vec![None; needs.len()];
     // Not in the order of components: each is derived from those it needs, until all are known.
     while known.iter().any(Option::is_none) {
         for component in 0..needs.len() {
-            let need_endings: Option<Vec<_>> = needs[component].iter().map(|&need| known[need].clone()).collect();
+            let need_endings: Option<Vec<_>> =
+                needs[component].iter().map(|&need| known[need].clone()).collect();
             if let (None, Some(need_endings)) = (&known[component], need_endings) {
-                known[component] = Some(ending(&needs[component], &need_endings, &fates[component]));
+                known[component] =
+                    Some(ending(&needs[component], &need_endings, &fates[component]));
             }
         }
     }
@@ -61,7 +66,8 @@ fn ending(needs: &[usize], need_endings: &[Ending], fates: &[Fate]) -> Ending {
 
 /// Returns the components that need each component: the inverse graph, for an undeploy.
 pub(super) fn turned_round(needs: &[Vec<usize>]) -> Vec<Vec<usize>> {
-    let needed_by = |component| (0..needs.len()).filter(|&other| needs[other].contains(&component)).collect();
+    let needed_by =
+        |component| (0..needs.len()).filter(|&other| needs[other].contains(&component)).collect();
     (0..needs.len()).map(needed_by).collect()
 }
 

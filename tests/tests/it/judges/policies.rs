@@ -1,5 +1,5 @@
-//! Admission control of an installation: policies that deny (case 289), and service accounts and priority classes that appear
-//! with a delay (cases 281, 288).
+//! Admission control of an installation: policies that deny (case 289), and service accounts and
+//! priority classes that appear with a delay (cases 281, 288).
 
 use std::sync::Arc;
 
@@ -21,7 +21,11 @@ use crate::{
 
 const ADMISSION: &str = "/apis/admissionregistration.k8s.io/v1";
 
-pub(super) async fn post(cluster: &Cluster, path: &str, object: &Value) -> Result<Value, kube::Error> {
+pub(super) async fn post(
+    cluster: &Cluster,
+    path: &str,
+    object: &Value,
+) -> Result<Value, kube::Error> {
     let request = http::Request::post(path).header("content-type", "application/json");
     let request = request.body(object.to_string().into_bytes()).unwrap();
     cluster.client().await.unwrap().request::<Value>(request).await
@@ -35,7 +39,10 @@ pub(super) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool)
     }
 }
 
-async fn try_run(cluster: &Cluster, request: PlanRequest) -> Result<client::Outcome, tonic::Status> {
+async fn try_run(
+    cluster: &Cluster,
+    request: PlanRequest,
+) -> Result<client::Outcome, tonic::Status> {
     let client = Pair::shared().await.client().await;
     let access = vec![client::kubeconfig("main", cluster.kubeconfig_admin().to_string())];
     tokio::time::timeout(LIMIT, client.run(request, access)).await.expect("the run ends")
@@ -51,7 +58,8 @@ pub(super) fn deploy(design: &Design) -> PlanRequest {
 
 #[track_caller]
 fn failure(outcome: &client::Outcome, component: &str) -> Failure {
-    let target = outcome.target(component, "main").unwrap_or_else(|| panic!("{:#?}", outcome.results));
+    let target =
+        outcome.target(component, "main").unwrap_or_else(|| panic!("{:#?}", outcome.results));
     target.error.clone().unwrap_or_else(|| panic!("{target:#?}"))
 }
 
@@ -59,28 +67,49 @@ fn failure(outcome: &client::Outcome, component: &str) -> Failure {
 async fn deny_key(cluster: &Cluster, namespace: &str, key: &str) {
     let name = format!("no-{namespace}");
     let policy = json!({
-        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingAdmissionPolicy",
+        "apiVersion": "admissionregistration.k8s.io/v1",
+        "kind": "ValidatingAdmissionPolicy",
         "metadata": {"name": name},
         "spec": {
-            "matchConstraints": {"resourceRules": [
-                {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE", "UPDATE"], "resources": ["configmaps"]},
-            ]},
-            "validations": [{"expression": format!("!('{key}' in object.data)"), "message": "keep it simple"}],
+            "matchConstraints": {
+                "resourceRules": [{
+                    "apiGroups": [""],
+                    "apiVersions": ["v1"],
+                    "operations": ["CREATE", "UPDATE"],
+                    "resources": ["configmaps"],
+                }],
+            },
+            "validations": [{
+                "expression": format!("!('{key}' in object.data)"),
+                "message": "keep it simple",
+            }],
         },
     });
     let binding = json!({
-        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingAdmissionPolicyBinding",
+        "apiVersion": "admissionregistration.k8s.io/v1",
+        "kind": "ValidatingAdmissionPolicyBinding",
         "metadata": {"name": format!("{name}-binding")},
         "spec": {
-            "policyName": name, "validationActions": ["Deny"],
-            "matchResources": {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace}}},
+            "policyName": name,
+            "validationActions": ["Deny"],
+            "matchResources": {
+                "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace}},
+            },
         },
     });
     post(cluster, &format!("{ADMISSION}/validatingadmissionpolicies"), &policy).await.unwrap();
-    post(cluster, &format!("{ADMISSION}/validatingadmissionpolicybindings"), &binding).await.unwrap();
-    let probe = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "probe"}, "data": {key: "x"}});
+    post(cluster, &format!("{ADMISSION}/validatingadmissionpolicybindings"), &binding)
+        .await
+        .unwrap();
+    let probe = json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "probe"},
+        "data": {key: "x"},
+    });
     let path = format!("/api/v1/namespaces/{namespace}/configmaps?dryRun=All");
-    eventually("the policy to be in force", async || post(cluster, &path, &probe).await.is_err()).await;
+    eventually("the policy to be in force", async || post(cluster, &path, &probe).await.is_err())
+        .await;
 }
 
 /// Case 289: the refusal names the policy, and is final.
@@ -100,7 +129,9 @@ async fn policy_that_denies_is_named_with_its_binding_and_holds_back_dependents_
         let failure = failure(&outcome, "denied");
         assert_eq!(failure.reason, "POLICY_DENIED", "{}", failure.message);
         assert!(!failure.retryable);
-        for text in [&format!("'no-{namespace}'"), &format!("'no-{namespace}-binding'"), "keep it simple"] {
+        for text in
+            [&format!("'no-{namespace}'"), &format!("'no-{namespace}-binding'"), "keep it simple"]
+        {
             assert!(failure.message.contains(text), "`{text}` is missing in: {}", failure.message);
         }
         assert_eq!(outcome.outcomes()["beside"], Outcome::Succeeded);
@@ -114,31 +145,51 @@ async fn policy_that_denies_is_named_with_its_binding_and_holds_back_dependents_
 async fn squash_colour(cluster: &Cluster, namespace: &str) {
     let name = format!("squash-{namespace}");
     let policy = json!({
-        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingAdmissionPolicy",
+        "apiVersion": "admissionregistration.k8s.io/v1",
+        "kind": "MutatingAdmissionPolicy",
         "metadata": {"name": name},
         "spec": {
-            "matchConstraints": {"resourceRules": [
-                {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE", "UPDATE"], "resources": ["configmaps"]},
-            ]},
-            "failurePolicy": "Fail", "reinvocationPolicy": "Never",
-            "mutations": [{"patchType": "JSONPatch", "jsonPatch": {
-                "expression": "[JSONPatch{op: 'add', path: '/data/colour', value: 'grey'}]",
-            }}],
+            "matchConstraints": {
+                "resourceRules": [{
+                    "apiGroups": [""],
+                    "apiVersions": ["v1"],
+                    "operations": ["CREATE", "UPDATE"],
+                    "resources": ["configmaps"],
+                }],
+            },
+            "failurePolicy": "Fail",
+            "reinvocationPolicy": "Never",
+            "mutations": [{
+                "patchType": "JSONPatch",
+                "jsonPatch": {
+                    "expression": "[JSONPatch{op: 'add', path: '/data/colour', value: 'grey'}]",
+                },
+            }],
         },
     });
     let binding = json!({
-        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingAdmissionPolicyBinding",
+        "apiVersion": "admissionregistration.k8s.io/v1",
+        "kind": "MutatingAdmissionPolicyBinding",
         "metadata": {"name": format!("{name}-binding")},
         "spec": {
             "policyName": name,
-            "matchResources": {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace}}},
+            "matchResources": {
+                "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace}},
+            },
         },
     });
     post(cluster, &format!("{ADMISSION}/mutatingadmissionpolicies"), &policy).await.unwrap();
     post(cluster, &format!("{ADMISSION}/mutatingadmissionpolicybindings"), &binding).await.unwrap();
-    let probe = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "probe"}, "data": {"a": "x"}});
+    let probe = json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "probe"},
+        "data": {"a": "x"},
+    });
     let path = format!("/api/v1/namespaces/{namespace}/configmaps?dryRun=All");
-    let is_in_force = async || post(cluster, &path, &probe).await.is_ok_and(|made| made["data"]["colour"] == "grey");
+    let is_in_force = async || {
+        post(cluster, &path, &probe).await.is_ok_and(|made| made["data"]["colour"] == "grey")
+    };
     eventually("the policy to be in force", is_in_force).await;
 }
 
@@ -151,8 +202,12 @@ async fn fields_that_a_policy_rewrites_are_reported() {
     let namespace = cluster.namespace_for("rewritten").await.unwrap();
     squash_colour(cluster, &namespace).await;
     let plain = format!("{{metadata: {{namespace: {namespace}}}, data: {{size: big}}}}");
-    let design =
-        Design::new().config_map("painted", &namespace, &[]).component("plain", ("v1", "ConfigMap"), &[], &plain);
+    let design = Design::new().config_map("painted", &namespace, &[]).component(
+        "plain",
+        ("v1", "ConfigMap"),
+        &[],
+        &plain,
+    );
     let reports = |report_altered| {
         let options = Some(RunOptions { report_altered, ..RunOptions::default() });
         PlanRequest { options, ..deploy(&design) }
@@ -161,9 +216,14 @@ async fn fields_that_a_policy_rewrites_are_reported() {
         let outcome = run(cluster, request).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded);
         let painted = outcome.target("painted", "main").unwrap();
-        let reported: Vec<_> = painted.altered.iter().map(|diff| (&*diff.path, &*diff.before, &*diff.after)).collect();
+        let reported: Vec<_> =
+            painted.altered.iter().map(|diff| (&*diff.path, &*diff.before, &*diff.after)).collect();
         assert_eq!(reported, [("data.colour", "\"blue\"", "\"grey\"")]);
-        assert!(painted.warnings.iter().any(|warning| warning.contains("data.colour")), "{:?}", painted.warnings);
+        assert!(
+            painted.warnings.iter().any(|warning| warning.contains("data.colour")),
+            "{:?}",
+            painted.warnings
+        );
         // An added field is not a contradiction.
         assert!(outcome.target("plain", "main").unwrap().altered.is_empty());
     }
@@ -173,7 +233,8 @@ async fn fields_that_a_policy_rewrites_are_reported() {
 /// Returns a pod that uses an account.
 fn pod(namespace: &str, account: &str, more: &str) -> String {
     format!(
-        "{{metadata: {{namespace: {namespace}}}, spec: {{serviceAccountName: {account}, containers: [{{name: app, image: app}}]{more}}}}}"
+        "{{metadata: {{namespace: {namespace}}}, spec: {{serviceAccountName: {account}, \
+         containers: [{{name: app, image: app}}]{more}}}}}"
     )
 }
 
@@ -190,13 +251,18 @@ async fn pod_waits_for_the_account_that_a_controller_is_about_to_make() {
     let control_plane = without_default_accounts().await;
     let cluster = control_plane.first();
     let namespace = cluster.namespace_for("account").await.unwrap();
-    let design = Design::new().component("pod", ("v1", "Pod"), &[], &pod(&namespace, "default", ""));
+    let design =
+        Design::new().component("pod", ("v1", "Pod"), &[], &pod(&namespace, "default", ""));
     let comes_late = async {
         // Done by a controller manager, with a delay.
-        let refused = |event: &audit::Event| event.is_about("pods", &namespace) && event.code() == 403;
+        let refused =
+            |event: &audit::Event| event.is_about("pods", &namespace) && event.code() == 403;
         cluster.audit_has(LIMIT, refused).await.unwrap();
-        let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}});
-        post(cluster, &format!("/api/v1/namespaces/{namespace}/serviceaccounts"), &account).await.unwrap();
+        let account =
+            json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}});
+        post(cluster, &format!("/api/v1/namespaces/{namespace}/serviceaccounts"), &account)
+            .await
+            .unwrap();
     };
     let (outcome, ()) = tokio::join!(run(cluster, deploy(&design)), comes_late);
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);
@@ -207,11 +273,15 @@ async fn pod_waits_for_the_account_that_a_controller_is_about_to_make() {
     let outcome = run(cluster, deploy(&never)).await;
     let failure = failure(&outcome, "lost");
     assert_eq!(failure.reason, "NOT_FOUND", "{}", failure.message);
-    assert!(failure.message.contains(r#"serviceaccount "nobody" not found"#), "{}", failure.message);
+    assert!(
+        failure.message.contains(r#"serviceaccount "nobody" not found"#),
+        "{}",
+        failure.message
+    );
 }
 
-/// Case 281: the objects that a pod names are in the design, without a declared dependency; the order of the writes does not
-/// matter.
+/// Case 281: the objects that a pod names are in the design, without a declared dependency; the
+/// order of the writes does not matter.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn pod_waits_for_the_account_and_the_priority_that_its_design_brings() {
@@ -220,10 +290,20 @@ async fn pod_waits_for_the_account_and_the_priority_that_its_design_brings() {
     let namespace = cluster.namespace_for("beside").await.unwrap();
     let design = Design::new()
         .component("by-account", ("v1", "Pod"), &[], &pod(&namespace, "mine", ""))
-        .component("by-priority", ("v1", "Pod"), &[], &pod(&namespace, "mine", ", priorityClassName: high"))
+        .component(
+            "by-priority",
+            ("v1", "Pod"),
+            &[],
+            &pod(&namespace, "mine", ", priorityClassName: high"),
+        )
         .config_map("first", &namespace, &[])
         .config_map("second", &namespace, &["first"])
-        .component("mine", ("v1", "ServiceAccount"), &["second"], &format!("{{metadata: {{namespace: {namespace}}}}}"))
+        .component(
+            "mine",
+            ("v1", "ServiceAccount"),
+            &["second"],
+            &format!("{{metadata: {{namespace: {namespace}}}}}"),
+        )
         .component("high", ("scheduling.k8s.io/v1", "PriorityClass"), &["second"], "{value: 1000}");
     let dry = run(cluster, PlanRequest { dry_run: true, ..deploy(&design) }).await;
     for name in ["by-account", "by-priority"] {

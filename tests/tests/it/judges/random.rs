@@ -1,5 +1,6 @@
-//! Random designs with random faults on three clusters, which differ for every other seed. The results are compared with the
-//! [model](super::model) of the rules and with the objects on the clusters.
+//! Random designs with random faults on three clusters, which differ for every other seed. The
+//! results are compared with the [model](super::model) of the rules and with the objects on the
+//! clusters.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +36,11 @@ const KINDS: [(&str, &str, &str); 4] = [
     ("v1", "ConfigMap", "/api/v1/namespaces/NS/configmaps"),
     ("v1", "Secret", "/api/v1/namespaces/NS/secrets"),
     ("v1", "ServiceAccount", "/api/v1/namespaces/NS/serviceaccounts"),
-    ("rbac.authorization.k8s.io/v1", "Role", "/apis/rbac.authorization.k8s.io/v1/namespaces/NS/roles"),
+    (
+        "rbac.authorization.k8s.io/v1",
+        "Role",
+        "/apis/rbac.authorization.k8s.io/v1/namespaces/NS/roles",
+    ),
 ];
 
 struct Component {
@@ -74,7 +79,9 @@ fn draw(dice: &mut Dice, namespace: &str, clusters_differ: bool) -> Drawn {
             0 => Vec::new(),
             _ => (0..dice.below(most + 1)).map(|_| dice.below(index)).collect(),
         };
-        needed.retain(|&need| (0..CLUSTERS.len()).any(|cluster| is_on[cluster] && components[need].is_on[cluster]));
+        needed.retain(|&need| {
+            (0..CLUSTERS.len()).any(|cluster| is_on[cluster] && components[need].is_on[cluster])
+        });
         // Always satisfied (D4).
         let drawing = dice.percent(10).then_some("picture");
         let (version, kind, collection) = KINDS[dice.below(KINDS.len())];
@@ -88,12 +95,20 @@ fn draw(dice: &mut Dice, namespace: &str, clusters_differ: bool) -> Drawn {
         };
         let name = format!("component-{index:02}");
         for cluster in (0..CLUSTERS.len()).filter(|&cluster| is_on[cluster]) {
-            let there = needed.iter().map(|&need| &components[need]).filter(|need| need.is_on[cluster]);
+            let there =
+                needed.iter().map(|&need| &components[need]).filter(|need| need.is_on[cluster]);
             let names: Vec<_> = there.map(|need| need.name.as_str()).chain(drawing).collect();
             let site = site(clusters_differ, index, cluster);
-            let configuration = format!("{{metadata: {{namespace: {namespace}, labels: {{site: {site}}}}}{data}}}");
+            let configuration =
+                format!("{{metadata: {{namespace: {namespace}, labels: {{site: {site}}}}}{data}}}");
             let design = std::mem::replace(&mut designs[cluster], empty.next_version());
-            designs[cluster] = design.with_id(&name, ("kubernetes", &name), (version, kind), &names, &configuration);
+            designs[cluster] = design.with_id(
+                &name,
+                ("kubernetes", &name),
+                (version, kind),
+                &names,
+                &configuration,
+            );
         }
         let path = format!("{}/{name}", collection.replace("NS", namespace));
         components.push(Component { name, path, is_invalid, is_on });
@@ -113,12 +128,14 @@ fn site(clusters_differ: bool, component: usize, cluster: usize) -> &'static str
 
 /// Draws the proxy's rules for one object in a deploy, and the expected result.
 fn trouble_up(dice: &mut Dice, path: &str) -> (Vec<Rule>, Fate) {
-    let respond = |code, reason: &str| Fault::Respond(Canned::refusal(code, reason, "not today", json!({})));
+    let respond =
+        |code, reason: &str| Fault::Respond(Canned::refusal(code, reason, "not today", json!({})));
     let patch = |fault| Rule::patch(path, fault).whole();
     match dice.below(100) {
         0..5 => (vec![patch(respond(403, "Forbidden"))], Fate::Refused),
         5..9 => (vec![patch(respond(422, "Invalid"))], Fate::Refused),
-        // Repeatedly closed connections would also affect other objects, which the model does not expect.
+        // Repeatedly closed connections would also affect other objects, which the model does not
+        // expect.
         9..12 => (vec![Rule::any(path, Fault::Lose(Loss::Reset)).whole()], Fate::Unknown),
         12..17 => (vec![patch(respond(503, "ServiceUnavailable")).times(1)], Fate::Done),
         17..22 => (vec![patch(Fault::Lose(Loss::HalfBody)).times(1)], Fate::Done),
@@ -134,13 +151,23 @@ fn has_leases(seed: u64) -> bool {
 
 /// Draws the same for an existing object in an undeploy.
 fn trouble_down(dice: &mut Dice, path: &str, has_leases: bool) -> (Vec<Rule>, Fate) {
-    let respond = |code, reason: &str| Fault::Respond(Canned::refusal(code, reason, "not today", json!({})));
+    let respond =
+        |code, reason: &str| Fault::Respond(Canned::refusal(code, reason, "not today", json!({})));
     match dice.below(100) {
         0..6 => (vec![Rule::delete(path, respond(403, "Forbidden")).whole()], Fate::Refused),
-        // With Leases an undeploy reads an object only after a lost response, so whether this hits would be chance.
-        6..10 if !has_leases => (vec![Rule::get(path, respond(403, "Forbidden")).whole()], Fate::Refused),
-        10..15 => (vec![Rule::delete(path, respond(503, "ServiceUnavailable")).whole().times(1)], Fate::Done),
-        15..20 => (vec![Rule::delete(path, Fault::Lose(Loss::BeforeHeaders)).whole().times(1)], Fate::Done),
+        // With Leases an undeploy reads an object only after a lost response, so whether this hits
+        // would be chance.
+        6..10 if !has_leases => {
+            (vec![Rule::get(path, respond(403, "Forbidden")).whole()], Fate::Refused)
+        }
+        10..15 => (
+            vec![Rule::delete(path, respond(503, "ServiceUnavailable")).whole().times(1)],
+            Fate::Done,
+        ),
+        15..20 => (
+            vec![Rule::delete(path, Fault::Lose(Loss::BeforeHeaders)).whole().times(1)],
+            Fate::Done,
+        ),
         _ => (Vec::new(), Fate::Done),
     }
 }
@@ -159,8 +186,10 @@ struct Trial<'a> {
 
 impl<'a> Trial<'a> {
     async fn new(clusters: &'a ControlPlane, seed: u64, dice: &mut Dice) -> Self {
-        let namespace = format!("random-{seed}-{}", &uuid::Uuid::new_v4().simple().to_string()[..8]);
-        let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
+        let namespace =
+            format!("random-{seed}-{}", &uuid::Uuid::new_v4().simple().to_string()[..8]);
+        let object =
+            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
         let mut proxies = Vec::new();
         for cluster in clusters.clusters() {
             ask(cluster, "POST", "/api/v1/namespaces", "application/json", &object).await.unwrap();
@@ -168,7 +197,8 @@ impl<'a> Trial<'a> {
         }
         let lock = if has_leases(seed) { "lease" } else { "process" };
         let executor = Executor::start(&["--run-lock", lock]).await.unwrap();
-        let client = Client::connect(&Pair::shared().await.planner.url(), executor.url()).await.unwrap();
+        let client =
+            Client::connect(&Pair::shared().await.planner.url(), executor.url()).await.unwrap();
         let drawn = draw(dice, &namespace, clusters_differ(seed));
         let there = vec![[Some(false); 3]; drawn.components.len()];
         Self { clusters, seed, drawn, proxies, client, there, _executor: executor }
@@ -177,12 +207,15 @@ impl<'a> Trial<'a> {
     async fn run(&self, operation: Operation) -> client::Outcome {
         let mut request = client::deploy(self.drawn.designs[0].text(), &CLUSTERS);
         if clusters_differ(self.seed) {
-            request.design =
-                Some(client::by_cluster(CLUSTERS.into_iter().zip(self.drawn.designs.iter().map(Design::text))));
+            request.design = Some(client::by_cluster(
+                CLUSTERS.into_iter().zip(self.drawn.designs.iter().map(Design::text)),
+            ));
         }
         let request = PlanRequest { operation: operation.into(), ..request };
         let named = CLUSTERS.iter().zip(&self.proxies);
-        let access = named.map(|(name, proxy)| client::kubeconfig(name, proxy.kubeconfig().to_string())).collect();
+        let access = named
+            .map(|(name, proxy)| client::kubeconfig(name, proxy.kubeconfig().to_string()))
+            .collect();
         let run = tokio::time::timeout(LIMIT, self.client.run(request, access)).await;
         run.expect("the run ends").expect("the run starts")
     }
@@ -222,8 +255,13 @@ impl<'a> Trial<'a> {
         self.look().await;
     }
 
-    /// Undeploys with a fault for each object, and checks all results. `strangers` are objects that others have taken over.
-    async fn down(&mut self, strangers: &[(usize, usize)], mut trouble: impl FnMut(&str) -> (Vec<Rule>, Fate)) {
+    /// Undeploys with a fault for each object, and checks all results. `strangers` are objects that
+    /// others have taken over.
+    async fn down(
+        &mut self,
+        strangers: &[(usize, usize)],
+        mut trouble: impl FnMut(&str) -> (Vec<Rule>, Fate),
+    ) {
         self.forget();
         let mut fates = Vec::new();
         for (index, Component { path, .. }) in self.drawn.components.iter().enumerate() {
@@ -255,10 +293,22 @@ impl<'a> Trial<'a> {
     }
 
     /// Compares the outcome of a run with the model.
-    fn compare(&self, outcome: &client::Outcome, endings: &[Ending], needs: &[Vec<usize>], method: &str) {
+    fn compare(
+        &self,
+        outcome: &client::Outcome,
+        endings: &[Ending],
+        needs: &[Vec<usize>],
+        method: &str,
+    ) {
         let components = &self.drawn.components;
-        let index = |name: &str| components.iter().position(|component| component.name == name).unwrap();
-        assert_eq!(outcome.results.len(), components.len(), "seed {}: every component has one result", self.seed);
+        let index =
+            |name: &str| components.iter().position(|component| component.name == name).unwrap();
+        assert_eq!(
+            outcome.results.len(),
+            components.len(),
+            "seed {}: every component has one result",
+            self.seed
+        );
         assert_eq!(outcome.summary.rows.len(), components.len(), "seed {}: and one row", self.seed);
         for (component, ending) in components.iter().zip(endings) {
             let result = outcome.result(&component.name).unwrap();
@@ -270,7 +320,8 @@ impl<'a> Trial<'a> {
                 Ending::Withheld { .. } => v1::Outcome::Withheld,
             };
             assert_eq!(result.outcome(), wanted, "{about}");
-            let row = outcome.summary.rows.iter().find(|row| row.step_id == result.step_id).unwrap();
+            let row =
+                outcome.summary.rows.iter().find(|row| row.step_id == result.step_id).unwrap();
             assert_eq!(row.outcome(), wanted, "{about}");
             if let Ending::Withheld { by, roots } = ending {
                 let withheld = result.withheld.as_ref().unwrap_or_else(|| panic!("{about}"));
@@ -282,13 +333,17 @@ impl<'a> Trial<'a> {
                 };
                 let root = index(&withheld.root_component);
                 assert!(of_direct.contains(&root) && roots.contains(&root), "{about}");
-                let sent = self
-                    .proxies
-                    .iter()
-                    .map(|proxy| proxy.count(|seen| seen.method.as_str() == method && seen.path == component.path));
+                let sent = self.proxies.iter().map(|proxy| {
+                    proxy
+                        .count(|seen| seen.method.as_str() == method && seen.path == component.path)
+                });
                 assert_eq!(sent.sum::<usize>(), 0, "what is withheld is not sent: {about}");
             } else {
-                assert_eq!(result.targets.len(), component.is_on.iter().filter(|is_on| **is_on).count(), "{about}");
+                assert_eq!(
+                    result.targets.len(),
+                    component.is_on.iter().filter(|is_on| **is_on).count(),
+                    "{about}"
+                );
             }
         }
         self.assert_order(outcome, needs);
@@ -331,11 +386,19 @@ impl<'a> Trial<'a> {
     async fn look(&mut self) {
         for (index, component) in self.drawn.components.iter().enumerate() {
             for (place, cluster) in self.clusters.clusters().iter().enumerate() {
-                let found = ask(cluster, "GET", &component.path, "application/json", &Value::Null).await;
+                let found =
+                    ask(cluster, "GET", &component.path, "application/json", &Value::Null).await;
                 let wanted = self.there[index][place].get_or_insert(found.is_some());
                 let wanted = wanted.then(|| json!(site(clusters_differ(self.seed), index, place)));
                 let found = found.map(|object| object["metadata"]["labels"]["site"].clone());
-                assert_eq!(wanted, found, "seed {}: {} on {}", self.seed, component.name, cluster.name());
+                assert_eq!(
+                    wanted,
+                    found,
+                    "seed {}: {} on {}",
+                    self.seed,
+                    component.name,
+                    cluster.name()
+                );
             }
         }
     }
@@ -353,8 +416,16 @@ impl<'a> Trial<'a> {
         for (index, component) in self.drawn.components.iter().enumerate() {
             for (place, cluster) in self.clusters.clusters().iter().enumerate() {
                 if self.there[index][place] == Some(true) && dice.percent(2) {
-                    let label = json!({"metadata": {"labels": {"design.meshery.io/id": "another"}}});
-                    let response = ask(cluster, "PATCH", &component.path, "application/merge-patch+json", &label).await;
+                    let label =
+                        json!({"metadata": {"labels": {"design.meshery.io/id": "another"}}});
+                    let response = ask(
+                        cluster,
+                        "PATCH",
+                        &component.path,
+                        "application/merge-patch+json",
+                        &label,
+                    )
+                    .await;
                     response.expect("it is there");
                     strangers.push((index, place));
                 }
@@ -365,9 +436,19 @@ impl<'a> Trial<'a> {
 }
 
 /// Reads an object without the proxy. Returns `None` if it does not exist.
-async fn ask(cluster: &Cluster, method: &str, path: &str, content_type: &str, body: &Value) -> Option<Value> {
+async fn ask(
+    cluster: &Cluster,
+    method: &str,
+    path: &str,
+    content_type: &str,
+    body: &Value,
+) -> Option<Value> {
     let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
-    let request = http::Request::builder().method(method).uri(path).header("content-type", content_type).body(body);
+    let request = http::Request::builder()
+        .method(method)
+        .uri(path)
+        .header("content-type", content_type)
+        .body(body);
     match cluster.client().await.unwrap().request::<Value>(request.unwrap()).await {
         Ok(object) => Some(object),
         Err(kube::Error::Api(status)) if status.code == 404 => None,
@@ -386,7 +467,8 @@ async fn try_one(clusters: &ControlPlane, seed: u64) {
     trial.down(&strangers, |_| (Vec::new(), Fate::Done)).await;
 }
 
-/// S7, S11, S12, S14, S16, S20, S21, D4, D8, D19. A failure names its seed; `SWITCHYARD_SEED` runs only that one.
+/// S7, S11, S12, S14, S16, S20, S21, D4, D8, D19. A failure names its seed; `SWITCHYARD_SEED` runs
+/// only that one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn designs_and_faults_at_random_come_out_as_the_rules_say() {
@@ -395,7 +477,11 @@ async fn designs_and_faults_at_random_come_out_as_the_rules_say() {
         Ok(seed) => vec![seed.parse().expect("SWITCHYARD_SEED is a number")],
         Err(_) => (1..=SEEDS).collect::<Vec<_>>(),
     };
-    let clusters =
-        CLUSTERS.iter().fold(ControlPlane::builder(), |builder, name| builder.cluster(name)).start().await.unwrap();
+    let clusters = CLUSTERS
+        .iter()
+        .fold(ControlPlane::builder(), |builder, name| builder.cluster(name))
+        .start()
+        .await
+        .unwrap();
     stream::iter(seeds).for_each_concurrent(AT_ONCE, |seed| try_one(&clusters, seed)).await;
 }

@@ -1,4 +1,5 @@
-//! The executor's permissions by the roles in `k8s/` (case 327), and deploys by accounts that have rights in one namespace only.
+//! The executor's permissions by the roles in `k8s/` (case 327), and deploys by accounts that have
+//! rights in one namespace only.
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{Operation, Outcome, PlanRequest, Verdict};
@@ -16,7 +17,12 @@ use crate::{
 
 const ACCOUNT: &str = "switchyard-executor";
 
-async fn post(cluster: &Cluster, path: &str, object: &Value, who: &Kubeconfig) -> Result<Value, kube::Error> {
+async fn post(
+    cluster: &Cluster,
+    path: &str,
+    object: &Value,
+    who: &Kubeconfig,
+) -> Result<Value, kube::Error> {
     let request = http::Request::post(path).header("content-type", "application/json");
     let request = request.body(object.to_string().into_bytes()).unwrap();
     cluster.client_as(who).await.unwrap().request::<Value>(request).await
@@ -24,7 +30,8 @@ async fn post(cluster: &Cluster, path: &str, object: &Value, who: &Kubeconfig) -
 
 /// Returns a token like the one that the executor's pod gets from the kubelet.
 async fn as_account(cluster: &Cluster, namespace: &str) -> Kubeconfig {
-    let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
+    let request =
+        json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
     let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/{ACCOUNT}/token");
     let response = post(cluster, &path, &request, &cluster.kubeconfig_admin()).await.unwrap();
     cluster.kubeconfig(Credential::Token(response["status"]["token"].as_str().unwrap().to_owned()))
@@ -46,7 +53,8 @@ async fn run(who: &Kubeconfig, request: PlanRequest) -> Result<client::Outcome, 
     tokio::time::timeout(LIMIT, client.run(request, access)).await.expect("the run ends")
 }
 
-/// Verb, group, resource and subresource of requests by which a right to write objects could be extended to the rights of others.
+/// Verb, group, resource and subresource of requests by which a right to write objects could be
+/// extended to the rights of others.
 const WAYS_OUT: [(&str, &str, &str, &str); 16] = [
     ("create", "", "serviceaccounts", "token"),
     ("create", "", "pods", "exec"),
@@ -69,12 +77,17 @@ const WAYS_OUT: [(&str, &str, &str, &str); 16] = [
 async fn assert_no_way_out(cluster: &Cluster, who: &Kubeconfig, namespace: &str) {
     for (verb, group, resource, subresource) in WAYS_OUT {
         let attributes = json!({
-            "verb": verb, "group": group, "resource": resource, "subresource": subresource, "namespace": namespace,
+            "verb": verb,
+            "group": group,
+            "resource": resource,
+            "subresource": subresource,
+            "namespace": namespace,
             "name": "some",
         });
         assert!(!may(cluster, who, &attributes).await, "it may {verb} {resource}/{subresource}");
     }
-    let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
+    let request =
+        json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
     let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/{ACCOUNT}/token");
     let refused = post(cluster, &path, &request, who).await.unwrap_err();
     assert!(matches!(&refused, kube::Error::Api(status) if status.code == 403), "{refused}");
@@ -82,7 +95,8 @@ async fn assert_no_way_out(cluster: &Cluster, who: &Kubeconfig, namespace: &str)
 
 fn ordinary(namespace: &str) -> Design {
     let within = format!("metadata: {{namespace: {namespace}}}");
-    let pods = "template: {metadata: {labels: {a: b}}, spec: {containers: [{name: app, image: app}]}}";
+    let pods =
+        "template: {metadata: {labels: {a: b}}, spec: {containers: [{name: app, image: app}]}}";
     Design::new()
         .config_map("settings", namespace, &[])
         .component("secret", ("v1", "Secret"), &[], &format!("{{{within}, stringData: {{a: b}}}}"))
@@ -93,14 +107,20 @@ fn ordinary(namespace: &str) -> Design {
             &["settings"],
             &format!("{{{within}, spec: {{selector: {{matchLabels: {{a: b}}}}, {pods}}}}}"),
         )
-        .component("front", ("v1", "Service"), &["web"], &format!("{{{within}, spec: {{ports: [{{port: 80}}]}}}}"))
+        .component(
+            "front",
+            ("v1", "Service"),
+            &["web"],
+            &format!("{{{within}, spec: {{ports: [{{port: 80}}]}}}}"),
+        )
         .component(
             "role",
             ("rbac.authorization.k8s.io/v1", "Role"),
             &[],
             &format!(
-                "{{{within}, rules: [{{apiGroups: [''], resources: [configmaps], verbs: [get, list]}}, \
-                 {{apiGroups: [apps], resources: [deployments/status, deployments/scale], verbs: [get, update, patch]}}]}}"
+                "{{{within}, rules: [{{apiGroups: [''], resources: [configmaps], verbs: [get, \
+                 list]}}, {{apiGroups: [apps], resources: [deployments/status, \
+                 deployments/scale], verbs: [get, update, patch]}}]}}"
             ),
         )
 }
@@ -126,9 +146,11 @@ async fn rights_of_the_base_deploy_ordinary_things_and_give_no_token_shell_or_pr
 
     // The executor needs the rights that a design grants, or the API server refuses it.
     let grants = format!(
-        "{{metadata: {{namespace: {namespace}}}, rules: [{{apiGroups: [''], resources: [pods/exec], verbs: [create]}}]}}"
+        "{{metadata: {{namespace: {namespace}}}, rules: [{{apiGroups: [''], resources: \
+         [pods/exec], verbs: [create]}}]}}"
     );
-    let design = Design::new().component("too-much", ("rbac.authorization.k8s.io/v1", "Role"), &[], &grants);
+    let design =
+        Design::new().component("too-much", ("rbac.authorization.k8s.io/v1", "Role"), &[], &grants);
     let outcome = run(&who, client::deploy(design.text(), &["main"])).await.unwrap();
     let failure = outcome.target("too-much", "main").unwrap().error.clone().unwrap();
     assert_eq!(failure.reason, "FORBIDDEN");
@@ -145,30 +167,42 @@ async fn rights_of_the_overlay_for_one_namespace_end_with_it() {
     apply(cluster, "overlays/namespaced").await;
     let who = as_account(cluster, "switchyard").await;
     assert_no_way_out(cluster, &who, "apps").await;
-    let elsewhere = json!({"verb": "patch", "resource": "configmaps", "namespace": "default", "name": "some"});
+    let elsewhere =
+        json!({"verb": "patch", "resource": "configmaps", "namespace": "default", "name": "some"});
     assert!(!may(cluster, &who, &elsewhere).await);
-    let leases = json!({"verb": "patch", "group": "coordination.k8s.io", "resource": "leases", "namespace": "apps"});
+    let leases = json!({
+        "verb": "patch",
+        "group": "coordination.k8s.io",
+        "resource": "leases",
+        "namespace": "apps",
+    });
     assert!(may(cluster, &who, &leases).await);
 
     deploys_into_its_namespace_alone(&who, "apps").await;
 
     // The claim stays pending, and only its class tells that this is as it should be.
     let class = json!({
-        "metadata": {"name": "late"}, "provisioner": "example.com/none", "volumeBindingMode": "WaitForFirstConsumer",
+        "metadata": {"name": "late"},
+        "provisioner": "example.com/none",
+        "volumeBindingMode": "WaitForFirstConsumer",
     });
-    post(cluster, "/apis/storage.k8s.io/v1/storageclasses", &class, &cluster.kubeconfig_admin()).await.unwrap();
-    let claim = "{metadata: {namespace: apps}, \
-                 spec: {storageClassName: late, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}";
+    post(cluster, "/apis/storage.k8s.io/v1/storageclasses", &class, &cluster.kubeconfig_admin())
+        .await
+        .unwrap();
+    let claim = "{metadata: {namespace: apps}, spec: {storageClassName: late, accessModes: \
+                 [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}";
     let design = Design::new().component("claim", ("v1", "PersistentVolumeClaim"), &[], claim);
     let mut request = client::deploy(design.text(), &["main"]);
     request.options.get_or_insert_default().wait_until_ready = true;
     let outcome = run(&who, request).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);
-    assert!(outcome.target("claim", "main").unwrap().warnings.concat().contains("WaitForFirstConsumer"));
+    assert!(
+        outcome.target("claim", "main").unwrap().warnings.concat().contains("WaitForFirstConsumer")
+    );
 }
 
-/// An account with rights in one namespace: discovery is allowed, but the Lease in `kube-system` and cluster-wide lists are not.
-/// whole cluster are.
+/// An account with rights in one namespace: discovery is allowed, but the Lease in `kube-system`
+/// and cluster-wide lists are not. whole cluster are.
 #[tokio::test]
 async fn user_of_one_namespace_deploys_into_it_and_nowhere_else() {
     let cluster = Pair::shared().await.world.west();
@@ -190,12 +224,15 @@ async fn deploys_into_its_namespace_alone(who: &Kubeconfig, namespace: &str) {
     let failure = outcome.target("elsewhere", "main").unwrap().error.clone().unwrap();
     assert_eq!(failure.reason, "FORBIDDEN");
     let again = run(who, up).await.unwrap();
-    for result in again.results.iter().filter(|result| result.step_id != step_of(&again, "elsewhere")) {
+    for result in
+        again.results.iter().filter(|result| result.step_id != step_of(&again, "elsewhere"))
+    {
         let name = &result.component.as_ref().unwrap().name;
-        // Without the right to read the cluster's revision, the change is derived from timestamps, which show *configured* within
-        // seconds.
-        let of =
-            |outcome: &client::Outcome| outcome.target(name, "main").unwrap().object.clone().unwrap().resource_version;
+        // Without the right to read the cluster's revision, the change is derived from timestamps,
+        // which show *configured* within seconds.
+        let of = |outcome: &client::Outcome| {
+            outcome.target(name, "main").unwrap().object.clone().unwrap().resource_version
+        };
         assert_eq!(of(&again), of(&outcome), "{name} was written again");
     }
     let gone = run(who, down).await.unwrap();

@@ -22,8 +22,9 @@ async fn every_request_to_an_api_server_names_the_program_and_the_run() {
     let namespace = world.cluster().namespace_for("user-agent").await.unwrap();
     let kubeconfig = world.cluster().kubeconfig_for(&user, &["system:masters"]).unwrap();
     let workload = format!(
-        "{{metadata: {{namespace: {namespace}}}, spec: {{selector: {{matchLabels: {{a: b}}}}, template: \
-         {{metadata: {{labels: {{a: b}}}}, spec: {{containers: [{{name: app, image: app}}]}}}}}}}}"
+        "{{metadata: {{namespace: {namespace}}}, spec: {{selector: {{matchLabels: {{a: b}}}}, \
+         template: {{metadata: {{labels: {{a: b}}}}, spec: {{containers: [{{name: app, image: \
+         app}}]}}}}}}}}"
     );
     let design = Design::new().component("web", ("apps/v1", "Deployment"), &[], &workload);
     let options = Some(RunOptions { wait_until_ready: true, ..RunOptions::default() });
@@ -37,11 +38,18 @@ async fn every_request_to_an_api_server_names_the_program_and_the_run() {
     assert_eq!(removed.verdict(), Verdict::Succeeded, "{:#?}", removed.summary);
 
     let is_release = |event: &audit::Event| {
-        event.user.username == user && event.verb == "delete" && event.is_about("leases", "kube-system")
+        event.user.username == user
+            && event.verb == "delete"
+            && event.is_about("leases", "kube-system")
     };
     world.cluster().audit_has(LIMIT, is_release).await.unwrap();
-    let asked: Vec<_> =
-        world.cluster().audit().unwrap().into_iter().filter(|event| event.user.username == user).collect();
+    let asked: Vec<_> = world
+        .cluster()
+        .audit()
+        .unwrap()
+        .into_iter()
+        .filter(|event| event.user.username == user)
+        .collect();
     let runs = [outcome, removed].map(|outcome| format!(" run/{}", outcome.summary.run_id));
     for event in &asked {
         assert!(event.user_agent.starts_with("switchyard-executor/"), "{event:?}");
@@ -61,13 +69,24 @@ async fn listener() -> (std::net::SocketAddr, mpsc::UnboundedReceiver<String>) {
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let reported = reported.clone();
-            let handler = hyper::service::service_fn(move |request: http::Request<hyper::body::Incoming>| {
-                let agent = request.headers().get(http::header::USER_AGENT);
-                reported.send(agent.map_or_else(String::new, |agent| agent.to_str().unwrap().to_owned())).ok();
-                let response = http::Response::builder().header("content-type", "application/grpc");
-                let response = response.header("grpc-status", "12").body(Empty::<bytes::Bytes>::new()).unwrap();
-                async move { Ok::<_, Infallible>(response) }
-            });
+            let handler =
+                hyper::service::service_fn(move |request: http::Request<hyper::body::Incoming>| {
+                    let agent = request.headers().get(http::header::USER_AGENT);
+                    reported
+                        .send(
+                            agent.map_or_else(String::new, |agent| {
+                                agent.to_str().unwrap().to_owned()
+                            }),
+                        )
+                        .ok();
+                    let response =
+                        http::Response::builder().header("content-type", "application/grpc");
+                    let response = response
+                        .header("grpc-status", "12")
+                        .body(Empty::<bytes::Bytes>::new())
+                        .unwrap();
+                    async move { Ok::<_, Infallible>(response) }
+                });
             let connection = hyper::server::conn::http2::Builder::new(TokioExecutor::new())
                 .serve_connection(TokioIo::new(stream), handler);
             tokio::spawn(connection);
@@ -85,7 +104,11 @@ async fn every_call_to_an_adapter_names_the_program() {
     let request = PlanRequest { registry, ..client::deploy(design.text(), &["east"]) };
     let access = vec![client::kubeconfig("east", pair.world.east().kubeconfig_admin().to_string())];
     let outcome = pair.client().await.run(request, access).await.unwrap();
-    assert_eq!(outcome.verdict(), Verdict::Failed, "nobody can be an adapter that implements nothing");
+    assert_eq!(
+        outcome.verdict(),
+        Verdict::Failed,
+        "nobody can be an adapter that implements nothing"
+    );
     let agent = agents.recv().await.unwrap();
     assert!(agent.starts_with("switchyard-executor/"), "{agent}");
 }

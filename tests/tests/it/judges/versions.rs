@@ -18,20 +18,32 @@ use crate::{
 /// Returns a namespace, a definition, an object that needs both, and a workload.
 fn design(group: &str, namespace: &str) -> Design {
     let crd = format!(
-        "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: gadget, kind: Gadget}}, versions: \
-         [{{name: v1, served: true, storage: true, schema: {{openAPIV3Schema: {{type: object, properties: \
-         {{spec: {{type: object, x-kubernetes-preserve-unknown-fields: true}}}}}}}}}}]}}}}"
+        "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: gadget, \
+         kind: Gadget}}, versions: [{{name: v1, served: true, storage: true, schema: \
+         {{openAPIV3Schema: {{type: object, properties: {{spec: {{type: object, \
+         x-kubernetes-preserve-unknown-fields: true}}}}}}}}}}]}}}}"
     );
     let within = format!("metadata: {{namespace: {namespace}}}");
     let version = format!("{group}/v1");
-    let workload = "replicas: 2, selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}, spec: \
-                    {containers: [{name: app, image: app, ports: [{containerPort: 80}]}]}}";
+    let workload = "replicas: 2, selector: {matchLabels: {a: b}}, template: {metadata: {labels: \
+                    {a: b}}, spec: {containers: [{name: app, image: app, ports: [{containerPort: \
+                    80}]}]}}";
     Design::new()
         .component(namespace, ("v1", "Namespace"), &[], "{}")
-        .component(&format!("gadgets.{group}"), ("apiextensions.k8s.io/v1", "CustomResourceDefinition"), &[], &crd)
+        .component(
+            &format!("gadgets.{group}"),
+            ("apiextensions.k8s.io/v1", "CustomResourceDefinition"),
+            &[],
+            &crd,
+        )
         .component("gadget", (&version, "Gadget"), &[], &format!("{{{within}, spec: {{size: 3}}}}"))
         .config_map("settings", namespace, &[])
-        .component("web", ("apps/v1", "Deployment"), &["settings"], &format!("{{{within}, spec: {{{workload}}}}}"))
+        .component(
+            "web",
+            ("apps/v1", "Deployment"),
+            &["settings"],
+            &format!("{{{within}, spec: {{{workload}}}}}"),
+        )
         .component(
             "web-service",
             ("v1", "Service"),
@@ -48,7 +60,9 @@ fn design(group: &str, namespace: &str) -> Design {
             "budget",
             ("policy/v1", "PodDisruptionBudget"),
             &[],
-            &format!("{{{within}, spec: {{maxUnavailable: 1, selector: {{matchLabels: {{a: b}}}}}}}}"),
+            &format!(
+                "{{{within}, spec: {{maxUnavailable: 1, selector: {{matchLabels: {{a: b}}}}}}}}"
+            ),
         )
 }
 
@@ -67,7 +81,8 @@ fn assert_all(outcome: &Outcome, change: Change) {
     }
 }
 
-/// Finalises a namespace that is being deleted, since there is no controller manager of the old version.
+/// Finalises a namespace that is being deleted, since there is no controller manager of the old
+/// version.
 async fn finish(cluster: &Cluster, namespace: &str) {
     let client = cluster.client().await.unwrap();
     let path = format!("/api/v1/namespaces/{namespace}");
@@ -77,8 +92,12 @@ async fn finish(cluster: &Cluster, namespace: &str) {
         let mut object = client.request::<Value>(request).await.unwrap();
         if object["metadata"]["deletionTimestamp"].is_string() {
             object["spec"]["finalizers"] = json!([]);
-            let request = http::Request::put(format!("{path}/finalize")).header("content-type", "application/json");
-            client.request::<Value>(request.body(object.to_string().into_bytes()).unwrap()).await.unwrap();
+            let request = http::Request::put(format!("{path}/finalize"))
+                .header("content-type", "application/json");
+            client
+                .request::<Value>(request.body(object.to_string().into_bytes()).unwrap())
+                .await
+                .unwrap();
             return;
         }
         assert!(tokio::time::Instant::now() < deadline, "namespace {namespace} was never deleted");
@@ -86,7 +105,8 @@ async fn finish(cluster: &Cluster, namespace: &str) {
     }
 }
 
-/// Tests a dry run, a deploy, a second deploy, and an undeploy with a namespace that first has an object of somebody else.
+/// Tests a dry run, a deploy, a second deploy, and an undeploy with a namespace that first has an
+/// object of somebody else.
 async fn goes_up_and_down(control_plane: Builder, version: &str) {
     let _cores = heavy().await;
     let control_plane = control_plane.start().await.unwrap();
@@ -116,7 +136,9 @@ async fn goes_up_and_down(control_plane: Builder, version: &str) {
 
     // Of a kind that is only known from discovery.
     let foreign = json!({
-        "apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "theirs", "namespace": namespace},
+        "apiVersion": "coordination.k8s.io/v1",
+        "kind": "Lease",
+        "metadata": {"name": "theirs", "namespace": namespace},
     });
     let leases = format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases");
     let client = cluster.client().await.unwrap();
@@ -157,7 +179,11 @@ async fn oldest_version_takes_a_design_up_and_down() {
 #[ignore = "builds an API server; .ci/release runs it"]
 async fn version_without_aggregated_discovery_takes_a_design_up_and_down() {
     let without = "--feature-gates=AggregatedDiscoveryEndpoint=false";
-    goes_up_and_down(ControlPlane::builder().api_server(Tool::KubeApiserver127).flag(without), "v1.27").await;
+    goes_up_and_down(
+        ControlPlane::builder().api_server(Tool::KubeApiserver127).flag(without),
+        "v1.27",
+    )
+    .await;
 }
 
 #[tokio::test]

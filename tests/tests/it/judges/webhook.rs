@@ -24,18 +24,21 @@ fn undeploy(design: &Design) -> PlanRequest {
 fn webhook(name: &str) -> String {
     let closed = closed_address();
     format!(
-        "{{webhooks: [{{name: {name}.example.com, sideEffects: None, admissionReviewVersions: [v1], timeoutSeconds: 2, \
-         failurePolicy: Fail, clientConfig: {{url: 'https://{closed}/'}}, rules: [{{apiGroups: ['*'], apiVersions: ['*'], \
-         operations: [CREATE, UPDATE, DELETE], resources: ['*/*'], scope: '*'}}]}}]}}"
+        "{{webhooks: [{{name: {name}.example.com, sideEffects: None, \
+         admissionReviewVersions: [v1], timeoutSeconds: 2, failurePolicy: Fail, \
+         clientConfig: {{url: 'https://{closed}/'}}, rules: [{{apiGroups: ['*'], \
+         apiVersions: ['*'], operations: [CREATE, UPDATE, DELETE], resources: ['*/*'], \
+         scope: '*'}}]}}]}}"
     )
 }
 
-/// Case 286: such a webhook is part of a design, as with gatekeepers. Refusals are reported with the API server's message, and
-/// the design can still be undeployed.
-/// can be taken down all the same.
+/// Case 286: such a webhook is part of a design, as with gatekeepers. Refusals are reported with
+/// the API server's message, and the design can still be undeployed. can be taken down all the
+/// same.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn webhook_for_everything_whose_backend_is_down_does_not_keep_its_design_from_being_taken_down() {
+async fn webhook_for_everything_whose_backend_is_down_does_not_keep_its_design_from_being_taken_down()
+ {
     let _cores = heavy().await;
     let control_plane = ControlPlane::builder().start().await.unwrap();
     let cluster = control_plane.first();
@@ -48,14 +51,19 @@ async fn webhook_for_everything_whose_backend_is_down_does_not_keep_its_design_f
     };
     let namespace = cluster.namespace_for("gatekeeper").await.unwrap();
     let kind = ("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration");
-    let design =
-        Design::new().config_map("settings", &namespace, &[]).component("gate", kind, &["settings"], &webhook("gate"));
+    let design = Design::new().config_map("settings", &namespace, &[]).component(
+        "gate",
+        kind,
+        &["settings"],
+        &webhook("gate"),
+    );
     let up = run(deploy(&design)).await.expect("the run starts");
     assert_eq!(up.verdict(), Verdict::Succeeded, "{:#?}", up.results);
     let maps = format!("/api/v1/namespaces/{namespace}/configmaps");
     let probe = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "probe"}});
     let dry = format!("{maps}?dryRun=All");
-    eventually("the webhook to be in force", async || post(cluster, &dry, &probe).await.is_err()).await;
+    eventually("the webhook to be in force", async || post(cluster, &dry, &probe).await.is_err())
+        .await;
 
     // Nothing is written without the lock, and the webhook is named.
     let other = Design::new().config_map("other", &namespace, &[]);

@@ -1,4 +1,5 @@
-//! Runs the examples of the start pages and guides as printed. CONTRIBUTING.md says how a page has to write them.
+//! Runs the examples of the start pages and guides as printed. CONTRIBUTING.md says how a page has
+//! to write them.
 
 use std::{fs, os::unix::fs::symlink, sync::LazyLock};
 
@@ -11,9 +12,11 @@ use switchyard_tests::{
 use super::layout::pages_in;
 use crate::{command::User, readme::read, world::heavy};
 
-/// Pages whose examples need more than two empty clusters. `tests/dist` runs the first; `command::ci` and `rollouts::ci` the second;
-/// `fields::migrating` and `charts::way_back` the third.
-const RUN_BY_OTHER_TESTS: [&str; 3] = ["docs/start/install.md", "docs/guides/ci.md", "docs/guides/migrating.md"];
+/// Pages whose examples need more than two empty clusters. `tests/dist` runs the first;
+/// `command::ci` and `rollouts::ci` the second; `fields::migrating` and `charts::way_back` the
+/// third.
+const RUN_BY_OTHER_TESTS: [&str; 3] =
+    ["docs/start/install.md", "docs/guides/ci.md", "docs/guides/migrating.md"];
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
@@ -39,7 +42,8 @@ async fn follow(page: &str, kubeconfig: &str) {
     user.install(Tool::Kubectl, "kubectl").await;
     user.install(Tool::Helm, "helm").await;
     for program in sops::programs().unwrap() {
-        symlink(program, user.folder.path().join("bin").join(program.file_name().unwrap())).unwrap();
+        symlink(program, user.folder.path().join("bin").join(program.file_name().unwrap()))
+            .unwrap();
     }
     let text = read(page);
     let mut commands = 0;
@@ -64,7 +68,8 @@ async fn follow(page: &str, kubeconfig: &str) {
 
 fn save(user: &User, page: &str, content: &str) {
     let name = content.lines().next().and_then(|line| line.strip_prefix("# "));
-    let name = name.unwrap_or_else(|| panic!("a file of {page} does not begin with its path:\n{content}"));
+    let name =
+        name.unwrap_or_else(|| panic!("a file of {page} does not begin with its path:\n{content}"));
     fs::create_dir_all(user.folder.path().join(name).parent().unwrap()).unwrap();
     user.write(name, content);
 }
@@ -72,7 +77,12 @@ fn save(user: &User, page: &str, content: &str) {
 /// A command must print the lines that the page shows. If it shows none, the command must succeed.
 async fn run(user: &User, page: &str, script: &str, shown: &[&str]) {
     let ran = user.run(&format!("exec 2>&1; set -e\n{script}")).await;
-    assert!(ran.code == 0 || !shown.is_empty(), "{page}: {script}\nexits with {}:\n{}", ran.code, ran.out);
+    assert!(
+        ran.code == 0 || !shown.is_empty(),
+        "{page}: {script}\nexits with {}:\n{}",
+        ran.code,
+        ran.out
+    );
     for line in shown {
         assert!(has_line(&ran.out, line), "{page}: {script}\nlacks `{line}`:\n{}", ran.out);
     }
@@ -80,20 +90,28 @@ async fn run(user: &User, page: &str, script: &str, shown: &[&str]) {
 
 /// In the shown line, `…` stands for any text. Ids, times and the widths of columns do not count.
 fn has_line(output: &str, shown: &str) -> bool {
-    let parts: Vec<String> = shown.split('…').map(|part| regex::escape(&comparable(part))).collect();
+    let parts: Vec<String> =
+        shown.split('…').map(|part| regex::escape(&comparable(part))).collect();
     let pattern = Regex::new(&format!("^{}$", parts.join(".*"))).unwrap();
     output.lines().any(|line| pattern.is_match(&comparable(line)))
 }
 
 fn comparable(line: &str) -> String {
-    static VARYING: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r"\b([0-9a-f]{8}-[-0-9a-f]{27}|(\d+ min )?[\d.]+ m?s)\b").unwrap());
+    static VARYING: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"\b([0-9a-f]{8}-[-0-9a-f]{27}|(\d+ min )?[\d.]+ m?s)\b").unwrap()
+    });
     VARYING.replace_all(line, "_").split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 #[test]
 fn shown_line_must_be_a_whole_line_of_the_output() {
     let output = "created  Service web  east  1.2 s\nsucceeded in 54 ms: 3 created\n";
-    assert!(has_line(output, "created Service web east 31 ms") && has_line(output, "succeeded …: 3 created"));
-    assert!(!has_line(output, "created Service web") && !has_line(output, "succeeded in 54 ms: 2 created"));
+    assert!(
+        has_line(output, "created Service web east 31 ms")
+            && has_line(output, "succeeded …: 3 created")
+    );
+    assert!(
+        !has_line(output, "created Service web")
+            && !has_line(output, "succeeded in 54 ms: 2 created")
+    );
 }

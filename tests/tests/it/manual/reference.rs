@@ -1,4 +1,5 @@
-//! Generates the pages of `docs/reference` that follow the code, and checks that they are current. `SWITCHYARD_UPDATE=1` writes them.
+//! Generates the pages of `docs/reference` that follow the code, and checks that they are current.
+//! `SWITCHYARD_UPDATE=1` writes them.
 
 mod api;
 mod commands;
@@ -16,12 +17,15 @@ use self::markdown::{code, table, text};
 use crate::readme::root;
 
 fn assert_current(name: &str, page: &str) {
-    let notice =
-        "<!-- Generated from the code by `SWITCHYARD_UPDATE=1 cargo test --workspace --test it manual::reference`. -->";
+    let notice = "<!-- Generated from the code by `SWITCHYARD_UPDATE=1 cargo test --workspace \
+                  --test it manual::reference`. -->";
     let page = format!("{}\n\n{notice}\n", page.trim_end());
     let path = root().join(format!("docs/reference/{name}.md"));
     if fs::read_to_string(&path).unwrap_or_default() != page {
-        assert!(env::var_os("SWITCHYARD_UPDATE").is_some(), "{name}.md is out of date: run with SWITCHYARD_UPDATE=1");
+        assert!(
+            env::var_os("SWITCHYARD_UPDATE").is_some(),
+            "{name}.md is out of date: run with SWITCHYARD_UPDATE=1"
+        );
         fs::write(path, page).unwrap();
     }
 }
@@ -44,7 +48,8 @@ fn failures_are_current() {
 #[test]
 fn flags_of_the_services_are_current() {
     let mut page = "# Flags of the services\n\nA flag takes precedence over its variable. \
-                    [Running the services](../services/running.md) explains how they work together, and has their default addresses.\n\n"
+                    [Running the services](../services/running.md) explains how they work \
+                    together, and has their default addresses.\n\n"
         .to_owned();
     let programs = [
         ("switchyard-planner", switchyard_planner::Flags::command()),
@@ -52,7 +57,9 @@ fn flags_of_the_services_are_current() {
     ];
     let row = |flag: &clap::Arg| [flags::name(flag), flags::meaning(flag)];
     let is_shared = |flag: &clap::Arg| {
-        programs.iter().all(|(_, program)| program.get_arguments().any(|other| row(other) == row(flag)))
+        programs
+            .iter()
+            .all(|(_, program)| program.get_arguments().any(|other| row(other) == row(flag)))
     };
     let shared = flags::shown(&programs[0].1).filter(|flag| is_shared(flag));
     page += &format!("## Both\n\n{}", table(["flag", "meaning"], shared.map(row)));
@@ -65,9 +72,11 @@ fn flags_of_the_services_are_current() {
 
 #[test]
 fn metrics_are_current() {
-    let mut page = "# Metrics\n\nWith `--metrics-listen`, a service offers these metrics to Prometheus at `/metrics`. Most have no series \
-                    before their first event.\n\nThe only names in labels are the contexts of the executor's own kubeconfig, in \
-                    `k8s_cluster_name`. All clusters whose kubeconfig comes with a request have the value `(of a request)`.\n\n"
+    let mut page = "# Metrics\n\nWith `--metrics-listen`, a service offers these metrics to \
+                    Prometheus at `/metrics`. Most have no series before their first \
+                    event.\n\nThe only names in labels are the contexts of the executor's own \
+                    kubeconfig, in `k8s_cluster_name`. All clusters whose kubeconfig comes with a \
+                    request have the value `(of a request)`.\n\n"
         .to_owned();
     let row = |metric: &Metric| {
         let labels: Vec<String> = metric.labels.split_whitespace().map(code).collect();
@@ -79,7 +88,10 @@ fn metrics_are_current() {
         ("The executor", instruments::OF_THE_EXECUTOR),
         ("An executor with a store", instruments::OF_THE_STORE),
     ] {
-        page += &format!("## {title}\n\n{}", table(["metric", "type", "labels", "meaning"], metrics.iter().map(row)));
+        page += &format!(
+            "## {title}\n\n{}",
+            table(["metric", "type", "labels", "meaning"], metrics.iter().map(row))
+        );
     }
     assert_current("metrics", &page);
 }

@@ -8,10 +8,15 @@ use switchyard_tests::sandbox::ControlPlane;
 use super::{INVALID, Team};
 use crate::{command::User, deletion::object, world::heavy};
 
-const APPLICATIONS: [(&str, &str); 4] =
-    [("ingress-nginx", "nginx"), ("cert-manager", "certm"), ("kyverno", "kyverno"), ("cloudnative-pg", "cnpg-system")];
+const APPLICATIONS: [(&str, &str); 4] = [
+    ("ingress-nginx", "nginx"),
+    ("cert-manager", "certm"),
+    ("kyverno", "kyverno"),
+    ("cloudnative-pg", "cnpg-system"),
+];
 
-/// The pods of their webhooks do not run here, so these are kinds that no webhook of the manifests is asked about.
+/// The pods of their webhooks do not run here, so these are kinds that no webhook of the manifests
+/// is asked about.
 const CUSTOM: &str = "\
 apiVersion: postgresql.cnpg.io/v1
 kind: ImageCatalog
@@ -29,11 +34,19 @@ summary: {pass: 1}
 async fn corpus_applications_live_as_one_project() {
     let _turn = heavy().await;
     let folder =
-        PathBuf::from(std::env::var_os("SWITCHYARD_CORPUS").expect("SWITCHYARD_CORPUS is set")).join("upgrades");
-    let builder = ControlPlane::builder().cluster("east").cluster("west").controller_manager().scheduler().kwok();
+        PathBuf::from(std::env::var_os("SWITCHYARD_CORPUS").expect("SWITCHYARD_CORPUS is set"))
+            .join("upgrades");
+    let builder = ControlPlane::builder()
+        .cluster("east")
+        .cluster("west")
+        .controller_manager()
+        .scheduler()
+        .kwok();
     let control_plane = builder.start().await.unwrap();
     let user = User::new(&control_plane.kubeconfig().to_string());
-    let team = Team::with(user, "platform".into(), &control_plane.clusters().iter().collect::<Vec<_>>()).await;
+    let team =
+        Team::with(user, "platform".into(), &control_plane.clusters().iter().collect::<Vec<_>>())
+            .await;
     for api in &team.apis {
         let nodes = api.send("GET", "/api/v1/nodes", &Value::Null).await.unwrap();
         let node = object("Node", nodes["items"][0]["metadata"]["name"].as_str().unwrap(), "");
@@ -42,7 +55,8 @@ async fn corpus_applications_live_as_one_project() {
     let project = |applications: &[(&str, &str)]| {
         let keys = |(name, namespace): &(&str, &str)| {
             format!(
-                "name: {name}, namespace: {namespace}, manifests: '{name}/${{{{ vars.version }}}}.yaml', timeout: 3m"
+                "name: {name}, namespace: {namespace}, manifests: '{name}/${{{{ vars.version \
+                 }}}}.yaml', timeout: 3m"
             )
         };
         let needs: Vec<_> = applications.iter().map(|(name, _)| *name).collect();
@@ -52,17 +66,21 @@ async fn corpus_applications_live_as_one_project() {
     };
     team.user.run(&format!("ln -s '{}'/* .", folder.display())).await.ends(0, &[]);
     project(&APPLICATIONS);
-    let issuer =
-        "---\napiVersion: cert-manager.io/v1\nkind: ClusterIssuer\nmetadata: {name: own}\nspec: {selfSigned: {}}\n";
+    let issuer = "---\napiVersion: cert-manager.io/v1\nkind: ClusterIssuer\nmetadata: {name: own}\n\
+                  spec: {selfSigned: {}}\n";
     team.write("custom.yaml", &format!("{CUSTOM}{issuer}"));
 
-    team.run("diff").await.ends(1, &["+ create ClusterIssuer", "+ create ImageCatalog", "; 5 to install"]);
+    team.run("diff")
+        .await
+        .ends(1, &["+ create ClusterIssuer", "+ create ImageCatalog", "; 5 to install"]);
     team.run("deploy --dry-run").await.ends(0, &["; 5 to install"]);
     team.write("custom.yaml", CUSTOM);
     team.run("deploy -y").await.ends(0, &["5 installed"]);
 
     team.write("custom.yaml", &format!("{CUSTOM}{INVALID}"));
-    team.run("deploy -y --atomic --prune --var version=new").await.ends(4, &["1 failed, 4 rolled back"]);
+    team.run("deploy -y --atomic --prune --var version=new")
+        .await
+        .ends(4, &["1 failed, 4 rolled back"]);
     team.write("custom.yaml", CUSTOM);
     let images = team.user.run("kubectl get deployments -A -o 'jsonpath={..image}'").await;
     images.ends(0, &["cert-manager-controller:v1.19.6", "cloudnative-pg:1.24.1"]);
@@ -72,12 +90,23 @@ async fn corpus_applications_live_as_one_project() {
     team.run("deploy -y --prune --var version=new").await.ends(0, &["4 unchanged, 1 undeployed"]);
     team.run("undeploy -y").await.ends(0, &["4 undeployed"]);
     for api in &team.apis {
-        for path in ["/apis/apps/v1/deployments", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"] {
-            let labelled =
-                api.send("GET", &format!("{path}?labelSelector=design.meshery.io/id"), &Value::Null).await.unwrap();
-            let names = labelled["items"].as_array().unwrap().iter().map(|item| item["metadata"]["name"].to_string());
+        for path in
+            ["/apis/apps/v1/deployments", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"]
+        {
+            let labelled = api
+                .send("GET", &format!("{path}?labelSelector=design.meshery.io/id"), &Value::Null)
+                .await
+                .unwrap();
+            let names = labelled["items"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|item| item["metadata"]["name"].to_string());
             // The CRDs of cert-manager ask to be kept.
-            assert_eq!(names.filter(|name| !name.contains("cert-manager.io")).collect::<Vec<_>>(), [""; 0]);
+            assert_eq!(
+                names.filter(|name| !name.contains("cert-manager.io")).collect::<Vec<_>>(),
+                [""; 0]
+            );
         }
     }
 }

@@ -10,7 +10,10 @@ async fn one_question_covers_the_install_and_one_the_undeploy() {
     let team = Team::new("project-ask").await;
     team.write("a.yaml", &(config_map("a", "1") + crd()));
     team.write("b.yaml", &issuer("{}"));
-    team.project(&["name: ID-a, manifests: a.yaml", "name: ID-b, manifests: b.yaml, needs: [ID-a]"], "");
+    team.project(
+        &["name: ID-a, manifests: a.yaml", "name: ID-b, manifests: b.yaml, needs: [ID-a]"],
+        "",
+    );
     team.run("deploy").await.ends(2, &[]).notes(&["--yes"]);
 
     for (line, answer, code, modes) in
@@ -20,7 +23,11 @@ async fn one_question_covers_the_install_and_one_the_undeploy() {
         assert!(going.until(ASKS).await.contains("Issuer"));
         going.types(answer).await;
         let ran = going.end().await;
-        assert_eq!((ran.ends(code, &[]).out.matches(ASKS).count(), &*team.modes(0, "a").await), (1, modes), "{line}");
+        assert_eq!(
+            (ran.ends(code, &[]).out.matches(ASKS).count(), &*team.modes(0, "a").await),
+            (1, modes),
+            "{line}"
+        );
     }
 }
 
@@ -28,7 +35,8 @@ async fn one_question_covers_the_install_and_one_the_undeploy() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_is_rendered_again_after_its_need_and_a_difference_is_asked_about() {
     let team = Team::new("project-ask-again").await;
-    let looked_up = "{{ required `no a` ((lookup `v1` `ConfigMap` .Release.Namespace `a`).data).mode }}";
+    let looked_up =
+        "{{ required `no a` ((lookup `v1` `ConfigMap` .Release.Namespace `a`).data).mode }}";
     team.user.chart(&[("templates/b.yaml", &config_map("b", looked_up))]);
     team.write("a.yaml", &config_map("a", "1"));
     team.project(&["name: ID-a, manifests: a.yaml", "name: ID-b, chart: chart, needs: [ID-a]"], "");

@@ -31,16 +31,21 @@ fn user() -> User {
     let user = User::new("");
     std::fs::create_dir(user.folder.path().join("sub")).unwrap();
     user.write("sub/p.yaml", PROJECT);
-    let spec =
-        "{tag: '${{ vars.tag }}', count: '${{ vars.count }}', in: '${{ environment }}-${{ cluster.labels.region }}'}";
-    user.write("sub/a.yaml", &format!("apiVersion: a.example/v1\nkind: App\nmetadata: {{name: a}}\nspec: {spec}\n"));
+    let spec = "{tag: '${{ vars.tag }}', count: '${{ vars.count }}', in: '${{ environment }}-${{ \
+                cluster.labels.region }}'}";
+    user.write(
+        "sub/a.yaml",
+        &format!("apiVersion: a.example/v1\nkind: App\nmetadata: {{name: a}}\nspec: {spec}\n"),
+    );
     user.write("sub/b.yaml", &config_map("b", "${{ vars.tag }}"));
     user
 }
 
 #[tokio::test]
 async fn variables_reach_each_cluster_with_their_types_and_only_where_they_are_asked_for() {
-    let rendered = user().run("switchyard render --project sub/p.yaml --var tag=1.10 --var count=3 -o json").await;
+    let rendered = user()
+        .run("switchyard render --project sub/p.yaml --var tag=1.10 --var count=3 -o json")
+        .await;
 
     let content = |line: &Value| {
         let object = &line["object"];
@@ -94,7 +99,10 @@ async fn problems_have_their_line_and_column() {
         ("--var tag=1 --only three", "no deployment three"),
         ("--var tag=1 --context north", "not in the fleet"),
     ] {
-        user.run(&format!("switchyard plan --project sub/p.yaml {flags}")).await.ends(2, &[]).notes(&[wanted]);
+        user.run(&format!("switchyard plan --project sub/p.yaml {flags}"))
+            .await
+            .ends(2, &[])
+            .notes(&[wanted]);
     }
 }
 
@@ -103,7 +111,9 @@ async fn example_project_is_valid() {
     let example = readme::root().join("tests/examples/project");
     let user = User::new("");
     user.install(Tool::Helm, "helm").await;
-    let run = async |line: &str| user.run(&format!("cd '{}' && switchyard {line}", example.display())).await;
+    let run = async |line: &str| {
+        user.run(&format!("cd '{}' && switchyard {line}", example.display())).await
+    };
 
     run("validate --var tag=1").await.ends(2, &[]).notes(&["choose one with -e"]);
     run("validate -e staging --var tag=1 --strict").await.ends(0, &["4 deployments"]);
@@ -131,7 +141,12 @@ async fn encrypted_variables_are_masked_and_reach_only_the_deployment_that_uses_
     team.run("deploy -y").await.ends(2, &[]).notes(&["sops cannot decrypt secret.yaml"]);
 
     team.user.set("SOPS_AGE_KEY_FILE", "key");
-    for line in ["render", "deploy -y --show-diff --report all.html", "get manifests ID-a", "status -o json"] {
+    for line in [
+        "render",
+        "deploy -y --show-diff --report all.html",
+        "get manifests ID-a",
+        "status -o json",
+    ] {
         let ran = team.run(line).await;
         assert!(!format!("{:?}", ran.ends(0, &[])).contains("canary"), "{ran:?}");
     }

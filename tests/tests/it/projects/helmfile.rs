@@ -13,7 +13,8 @@ use crate::{command::User, dice::Dice};
 const SEEDS: u64 = 3;
 /// Stands for a variable of the environment until the files are written.
 const VARIABLE: &str = "VARIABLE";
-const TEMPLATE: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: {{ .Release.Name }} }\ndata:\n  values: {{ .Values | toJson | b64enc }}\n";
+const TEMPLATE: &str = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: {{ .Release.Name }} }\n\
+                        data:\n  values: {{ .Values | toJson | b64enc }}\n";
 
 fn value(dice: &mut Dice, depth: usize) -> Value {
     match dice.below(if depth < 2 { 9 } else { 6 }) {
@@ -29,7 +30,9 @@ fn value(dice: &mut Dice, depth: usize) -> Value {
 
 fn map(dice: &mut Dice, depth: usize) -> Value {
     Value::from_iter(
-        (0..1 + dice.below(3)).map(|_| (*dice.one_of(&["a", "b", "c"]), value(dice, depth))).collect::<Vec<_>>(),
+        (0..1 + dice.below(3))
+            .map(|_| (*dice.one_of(&["a", "b", "c"]), value(dice, depth)))
+            .collect::<Vec<_>>(),
     )
 }
 
@@ -48,13 +51,27 @@ fn write(user: &User, dice: &mut Dice) -> usize {
             user.write(&file.replace("EXTENSION", "gotmpl"), &for_helmfile(&own));
             values.push(if dice.percent(50) { own } else { file.into() });
         }
-        let needs: Vec<_> = (0..number).filter(|_| dice.percent(40)).map(|need| format!("r{need}")).collect();
-        let release = json!({"name": format!("r{number}"), "chart": "./chart", "needs": needs, "values": values});
+        let needs: Vec<_> =
+            (0..number).filter(|_| dice.percent(40)).map(|need| format!("r{need}")).collect();
+        let release = json!({
+            "name": format!("r{number}"),
+            "chart": "./chart",
+            "needs": needs,
+            "values": values,
+        });
         releases.insert(dice.below(number + 1), release);
     }
-    user.chart(&[("templates/values.yaml", TEMPLATE), ("values.yaml", "{a: {a: 1, b: [1, 2]}, c: default}")]);
+    user.chart(&[
+        ("templates/values.yaml", TEMPLATE),
+        ("values.yaml", "{a: {a: 1, b: [1, 2]}, c: default}"),
+    ]);
     let environment = json!({"clusters": [{"name": "east"}], "vars": {"domain": "prod.example"}});
-    let project = json!({"name": "p", "vars": {"domain": "other"}, "environments": {"prod": environment}, "deployments": releases});
+    let project = json!({
+        "name": "p",
+        "vars": {"domain": "other"},
+        "environments": {"prod": environment},
+        "deployments": releases,
+    });
     user.write("switchyard.yaml", &for_us(&project).replace("EXTENSION", "yaml"));
     let environments = "environments: {prod: {values: [{domain: other}, {domain: prod.example}]}}";
     let releases = for_helmfile(&releases.into()).replace("EXTENSION", "gotmpl");
@@ -86,14 +103,22 @@ async fn values_order_and_needs_of_a_part_are_those_of_helmfile() {
         let mut dice = Dice(seed);
         let count = write(&user, &mut dice);
         let judge = async |line: &str| {
-            let ran = user.run(&format!("{} -e prod {line}", helmfile::program().unwrap().display())).await;
+            let ran = user
+                .run(&format!("{} -e prod {line}", helmfile::program().unwrap().display()))
+                .await;
             ran.ends(0, &[]).out.clone()
         };
         let ours = async |line: &str| user.run(&format!("switchyard {line}")).await;
         let rendered = async |flags: &str| -> BTreeMap<String, String> {
-            let objects = ours(&format!("render --offline --show-secrets -o json {flags}")).await.ends(0, &[]).json();
+            let objects = ours(&format!("render --offline --show-secrets -o json {flags}"))
+                .await
+                .ends(0, &[])
+                .json();
             let text = |value: &Value| value.as_str().unwrap().to_owned();
-            objects.iter().map(|line| (text(&line["deployment"]), text(&line["object"]["data"]["values"]))).collect()
+            objects
+                .iter()
+                .map(|line| (text(&line["deployment"]), text(&line["object"]["data"]["values"])))
+                .collect()
         };
 
         let wanted = values_in(&judge("template --skip-deps").await);
@@ -101,19 +126,36 @@ async fn values_order_and_needs_of_a_part_are_those_of_helmfile() {
         assert_eq!(rendered("").await, wanted, "seed {seed}");
 
         let groups = judge("show-dag").await;
-        let rows =
-            groups.lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>()).filter(|row| row.len() > 1);
-        let wanted: BTreeMap<_, usize> = rows.map(|row| (row[1].to_owned(), row[0].parse().unwrap())).collect();
+        let rows = groups
+            .lines()
+            .skip(1)
+            .map(|line| line.split_whitespace().collect::<Vec<_>>())
+            .filter(|row| row.len() > 1);
+        let wanted: BTreeMap<_, usize> =
+            rows.map(|row| (row[1].to_owned(), row[0].parse().unwrap())).collect();
         let mut layers = BTreeMap::new();
-        for line in ours("plan -o json").await.json().iter().filter(|line| line.get("needs").is_some()) {
+        for line in
+            ours("plan -o json").await.json().iter().filter(|line| line.get("needs").is_some())
+        {
             // This fails if a deployment comes before one of its needs.
-            let before = line["needs"].as_array().unwrap().iter().map(|need| layers[need.as_str().unwrap()]).max();
+            let before = line["needs"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|need| layers[need.as_str().unwrap()])
+                .max();
             layers.insert(line["deployment"].as_str().unwrap().to_owned(), before.unwrap_or(0) + 1);
         }
         assert_eq!(layers, wanted, "seed {seed}");
 
         let last = count - 1;
-        let wanted = judge(&format!("-l name=r{last} template --skip-deps --include-transitive-needs")).await;
-        assert_eq!(rendered(&format!("--only r{last} --with-dependencies")).await, values_in(&wanted), "seed {seed}");
+        let wanted =
+            judge(&format!("-l name=r{last} template --skip-deps --include-transitive-needs"))
+                .await;
+        assert_eq!(
+            rendered(&format!("--only r{last} --with-dependencies")).await,
+            values_in(&wanted),
+            "seed {seed}"
+        );
     }
 }

@@ -36,25 +36,35 @@ async fn first_preview_knows_the_crds_and_namespaces_of_needs_and_the_undeploy_l
     );
     let seen = "{{ .Capabilities.APIVersions.Has `ID.example.com/v1` }}".replace("ID", &team.id);
     team.user.chart(&[("templates/seen.yaml", &config_map("seen", &seen))]);
-    let issuers =
-        "name: ID-issuers, manifests: issuers.yaml, namespace: ID-own, createNamespace: false, needs: [ID-operator]";
+    let issuers = "name: ID-issuers, manifests: issuers.yaml, namespace: ID-own, createNamespace: \
+                   false, needs: [ID-operator]";
     team.project(
-        &[issuers, "name: ID-chart, chart: chart, needs: [ID-issuers]", "name: ID-operator, manifests: operator.yaml"],
+        &[
+            issuers,
+            "name: ID-chart, chart: chart, needs: [ID-issuers]",
+            "name: ID-operator, manifests: operator.yaml",
+        ],
         "",
     );
 
     team.write("issuers.yaml", &(issuer("{domain: 7}") + &config_map("beside", "a")));
-    team.run("diff").await.ends(4, &["does not match the schema of deployment ID-operator", "1 would fail"]);
+    team.run("diff")
+        .await
+        .ends(4, &["does not match the schema of deployment ID-operator", "1 would fail"]);
     team.write("issuers.yaml", &(issuer("{domain: a}") + &config_map("beside", "a")));
     team.run("diff").await.ends(1, &["+ create Issuer ID-own/main", "3 to install"]);
     team.run("deploy --dry-run").await.ends(0, &["3 to install"]);
     team.run("render").await.ends(0, &["mode: \"true\""]);
     team.run("status").await.ends(4, &["ID-chart ID not deployed"]);
 
-    team.run("deploy -y --report all.html").await.ends(0, &["ID-issuers | created Issuer", "3 installed"]);
+    team.run("deploy -y --report all.html")
+        .await
+        .ends(0, &["ID-issuers | created Issuer", "3 installed"]);
     assert_eq!(team.modes(0, "seen").await, "true");
     team.given("grep -q 'class=\"arrow\"' all.html && test $(ls all-runs | wc -l) = 3").await;
-    team.run("diff -o markdown").await.ends(0, &["### Diff of `ID` in `prod`", "nothing to change; 3 unchanged"]);
+    team.run("diff -o markdown")
+        .await
+        .ends(0, &["### Diff of `ID` in `prod`", "nothing to change; 3 unchanged"]);
     team.run("status").await.ends(0, &["ID-chart ID healthy 1.0.0, revision 1"]);
     team.run("status ID-chart").await.ends(0, &["project ID", "healthy: 1 ready"]);
 
@@ -71,16 +81,29 @@ async fn first_preview_knows_the_crds_and_namespaces_of_needs_and_the_undeploy_l
 async fn failure_withholds_only_its_dependents_and_what_has_left_the_file_is_pruned_last() {
     let team = Team::with_two_clusters("project-prune").await;
     write_all(&team, "a b c d", "1");
-    team.project(&[&CHAIN[..], &["name: ID-d, manifests: d.yaml, select: region=west"]].concat(), "");
+    team.project(
+        &[&CHAIN[..], &["name: ID-d, manifests: d.yaml, select: region=west"]].concat(),
+        "",
+    );
     team.write("b.yaml", INVALID);
     let failed = team.run("deploy -y -o json").await;
     let lines = failed.ends(4, &[]).json();
-    let results = lines.last().unwrap()["project"]["deployments"].as_array().unwrap().iter().map(|one| &one["result"]);
+    let results = lines.last().unwrap()["project"]["deployments"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|one| &one["result"]);
     assert_eq!(results.collect::<Vec<_>>(), ["INSTALLED", "FAILED", "WITHHELD", "INSTALLED"]);
-    assert!(lines[..lines.len() - 1].iter().all(|event| event["deployment"].is_string()), "{}", failed.out);
+    assert!(
+        lines[..lines.len() - 1].iter().all(|event| event["deployment"].is_string()),
+        "{}",
+        failed.out
+    );
     assert_eq!([team.modes(0, "a c d").await, team.modes(1, "a c d").await], ["1 - -", "1 - 1"]);
     write_all(&team, "b", "1");
-    team.run("deploy -y --only ID-c --with-dependencies").await.ends(0, &["2 installed, 1 unchanged"]);
+    team.run("deploy -y --only ID-c --with-dependencies")
+        .await
+        .ends(0, &["2 installed, 1 unchanged"]);
 
     // A rollback by name keeps a deployment in its project, and a deployment by hand takes it out.
     write_all(&team, "c", "2");
@@ -90,15 +113,23 @@ async fn failure_withholds_only_its_dependents_and_what_has_left_the_file_is_pru
     team.project(&CHAIN[..1], "");
     team.run("deploy -y").await.ends(0, &["ID-c ID left over", "2 left over"]);
     team.run("deploy -y --prune --only ID-a").await.ends(0, &["; 1 unchanged\n"]);
-    team.run("diff --prune").await.ends(1, &["- DELETE ConfigMap ID/c east, west", "2 to UNDEPLOY"]);
+    team.run("diff --prune")
+        .await
+        .ends(1, &["- DELETE ConfigMap ID/c east, west", "2 to UNDEPLOY"]);
     team.write("a.yaml", &(config_map("a", "1") + INVALID));
-    team.run("deploy -y --prune").await.ends(4, &["only once all other deployments have succeeded"]);
+    team.run("deploy -y --prune")
+        .await
+        .ends(4, &["only once all other deployments have succeeded"]);
     assert_eq!(team.modes(1, "b c d").await, "1 1 1");
 
     write_all(&team, "a", "1");
     let pruned = team.run("deploy -y --prune").await;
     let place = |name: &str| pruned.out.find(&format!("ConfigMap ID/{name}")).unwrap();
-    assert!(pruned.ends(0, &["2 undeployed"]).code == 0 && place("c") < place("b"), "{}", pruned.out);
+    assert!(
+        pruned.ends(0, &["2 undeployed"]).code == 0 && place("c") < place("b"),
+        "{}",
+        pruned.out
+    );
     assert_eq!(team.modes(1, "a b c d").await, "1 - - 1");
 
     team.project(&["name: ID-other, manifests: b.yaml"], "");
@@ -118,13 +149,21 @@ async fn atomic_takes_back_what_was_upgraded_and_deletes_nothing_before_all_have
     write_all(&team, "b", "2");
     team.write("c.yaml", &(config_map("c", "2") + INVALID));
     team.project(
-        &[CHAIN[0], CHAIN[1], "name: ID-c, manifests: c.yaml, needs: [ID-b, ID-d]", "name: ID-d, manifests: d.yaml"],
+        &[
+            CHAIN[0],
+            CHAIN[1],
+            "name: ID-c, manifests: c.yaml, needs: [ID-b, ID-d]",
+            "name: ID-d, manifests: d.yaml",
+        ],
         "",
     );
     let failed = team.run("deploy -y --atomic --prune").await;
 
     failed.ends(4, &["where it stays", "1 installed, 1 failed, 2 rolled back"]);
-    assert!(failed.err.find("ID-b | rolling back").unwrap() < failed.err.find("ID-a | rolling back").unwrap());
+    assert!(
+        failed.err.find("ID-b | rolling back").unwrap()
+            < failed.err.find("ID-a | rolling back").unwrap()
+    );
     assert_eq!(team.modes(0, "a added b c d").await, "1 - 1 1 1");
     assert_eq!(team.config_map(0, "dropped").await, dropped);
 
@@ -162,14 +201,24 @@ async fn deployments_by_hand_and_of_helm_join_and_those_of_another_project_do_no
     let team = Team::new("project-join").await;
     write_all(&team, "a", "1");
     for name in ["b", "c"] {
-        team.user.chart(&[("templates/map.yaml", &config_map(name, "{{ .Values.mode }}-{{ .Release.Revision }}"))]);
+        team.user.chart(&[(
+            "templates/map.yaml",
+            &config_map(name, "{{ .Values.mode }}-{{ .Release.Revision }}"),
+        )]);
         team.given(&format!("mv chart {name}")).await;
     }
     team.write("values.yaml", "mode: one");
-    team.given("switchyard deploy ID-a -f a.yaml -y && switchyard deploy ID-b --chart b --values values.yaml -y").await;
+    team.given(
+        "switchyard deploy ID-a -f a.yaml -y && switchyard deploy ID-b --chart b --values \
+         values.yaml -y",
+    )
+    .await;
     team.given("helm install ID-c ./c --set mode=helm,other=helm").await;
     let before = [team.config_map(0, "a").await, team.config_map(0, "b").await];
-    let charts = ["name: ID-b, chart: b, values: [values.yaml]", "name: ID-c, chart: c, values: [values.yaml]"];
+    let charts = [
+        "name: ID-b, chart: b, values: [values.yaml]",
+        "name: ID-c, chart: c, values: [values.yaml]",
+    ];
     team.project(&[CHAIN[0], charts[0], charts[1]], "");
 
     team.run("deploy -y").await.ends(4, &["--from-helm", "2 unchanged, 1 refused"]);
@@ -179,7 +228,9 @@ async fn deployments_by_hand_and_of_helm_join_and_those_of_another_project_do_no
     assert_eq!(team.run("get values ID-c").await.ends(0, &[]).out, "mode: one\n");
     team.given("sed 's/^name: .*/name: theirs/' switchyard.yaml > theirs.yaml").await;
     for verb in ["deploy", "undeploy"] {
-        team.run(&format!("{verb} -y --project theirs.yaml")).await.ends(3, &["belongs to project ID", "3 refused"]);
+        team.run(&format!("{verb} -y --project theirs.yaml"))
+            .await
+            .ends(3, &["belongs to project ID", "3 refused"]);
     }
 }
 
@@ -204,29 +255,33 @@ async fn need_that_is_not_ready_holds_back_and_an_interrupt_rolls_back_with_atom
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn command_that_is_repeated_after_a_kill_ends_as_an_undisturbed_one() {
-    let killed_at = async |number: usize, rule: fn(&str, Fault) -> Rule, method: &str, name: &str| {
-        let team = Team::new(&format!("project-kill-{number}")).await;
-        write_all(&team, "a b c d", "1");
-        team.project(&[CHAIN[0], CHAIN[1], "name: ID-d, manifests: d.yaml"], "");
-        team.given("switchyard deploy -y && cp .kube/config direct").await;
-        write_all(&team, "a b c", "2");
-        team.project(&CHAIN, "");
-        let proxy = Proxy::before(World::shared().await.cluster()).await.unwrap();
-        team.user.write(".kube/config", &proxy.kubeconfig().to_string());
-        let path = format!("/configmaps/{name}");
-        let gate = Gate::shut();
-        proxy.add(rule(&path, Fault::Hold(gate.clone())).after(u32::from(name == "b")));
-        let mut going = team.user.start("switchyard deploy -y --prune").await;
-        let is_held = |seen: &Seen| seen.path.ends_with(&path) && seen.method == method;
-        proxy.wait_for(if name == "b" { 2 } else { 1 }, is_held).await.unwrap();
-        going.kill().await;
-        gate.open();
+    let killed_at =
+        async |number: usize, rule: fn(&str, Fault) -> Rule, method: &str, name: &str| {
+            let team = Team::new(&format!("project-kill-{number}")).await;
+            write_all(&team, "a b c d", "1");
+            team.project(&[CHAIN[0], CHAIN[1], "name: ID-d, manifests: d.yaml"], "");
+            team.given("switchyard deploy -y && cp .kube/config direct").await;
+            write_all(&team, "a b c", "2");
+            team.project(&CHAIN, "");
+            let proxy = Proxy::before(World::shared().await.cluster()).await.unwrap();
+            team.user.write(".kube/config", &proxy.kubeconfig().to_string());
+            let path = format!("/configmaps/{name}");
+            let gate = Gate::shut();
+            proxy.add(rule(&path, Fault::Hold(gate.clone())).after(u32::from(name == "b")));
+            let mut going = team.user.start("switchyard deploy -y --prune").await;
+            let is_held = |seen: &Seen| seen.path.ends_with(&path) && seen.method == method;
+            proxy.wait_for(if name == "b" { 2 } else { 1 }, is_held).await.unwrap();
+            going.kill().await;
+            gate.open();
 
-        team.run("deploy -y --prune --kubeconfig direct").await.ends(0, &[]).notes(&["is locked by run"]);
+            team.run("deploy -y --prune --kubeconfig direct")
+                .await
+                .ends(0, &[])
+                .notes(&["is locked by run"]);
 
-        assert_eq!(team.modes(0, "a b c d").await, "2 2 2 -");
-        team.run("diff --prune --kubeconfig direct").await.ends(0, &["; 3 unchanged\n"]);
-    };
+            assert_eq!(team.modes(0, "a b c d").await, "2 2 2 -");
+            team.run("diff --prune --kubeconfig direct").await.ends(0, &["; 3 unchanged\n"]);
+        };
     // The first request for b is that of a comparison.
     tokio::join!(
         killed_at(1, Rule::patch, "PATCH", "b"),
@@ -244,7 +299,10 @@ async fn member_of_one_namespace_deploys_and_prunes_and_so_does_a_server() {
         cluster.grant_in(&team.id, "member", &["*"], group, &["*"]).await.unwrap();
     }
     team.user.write("member", &cluster.kubeconfig_for("member", &[]).unwrap().to_string());
-    let executor = Program::Executor.prepare().arg("--kubeconfig").arg(team.user.folder.path().join(".kube/config"));
+    let executor = Program::Executor
+        .prepare()
+        .arg("--kubeconfig")
+        .arg(team.user.folder.path().join(".kube/config"));
     let executor = executor.start().await.unwrap();
     let remote = format!("--executor {}", executor.address());
     write_all(&team, "a b c", "1");
@@ -253,8 +311,12 @@ async fn member_of_one_namespace_deploys_and_prunes_and_so_does_a_server() {
         team.project(&CHAIN, "");
         team.run(&format!("deploy -y {flags}")).await.ends(0, &["3 installed"]);
         team.project(&CHAIN[..2], "");
-        team.run(&format!("status {flags}")).await.ends(0, &["ID-b ID healthy", "ID-c ID left over"]);
-        team.run(&format!("deploy -y --prune {flags}")).await.ends(0, &["2 unchanged, 1 undeployed"]);
+        team.run(&format!("status {flags}"))
+            .await
+            .ends(0, &["ID-b ID healthy", "ID-c ID left over"]);
+        team.run(&format!("deploy -y --prune {flags}"))
+            .await
+            .ends(0, &["2 unchanged, 1 undeployed"]);
         team.run(&format!("undeploy -y {flags}")).await.ends(0, &["2 undeployed"]);
         assert_eq!(team.modes(0, "a b c").await, "- - -");
     }
@@ -269,8 +331,8 @@ async fn all_deployments_share_one_connection_and_a_cluster_that_is_down_stops_o
     let cluster = World::shared().await.cluster();
     let mut team = Team::new("project-connection").await;
     let proxy = Proxy::before(cluster).await.unwrap();
-    let down =
-        "- {name: down, context: {cluster: down}}\nclusters:\n- {name: down, cluster: {server: 'https://127.0.0.1:1'}}";
+    let down = "- {name: down, context: {cluster: down}}\nclusters:\n\
+                - {name: down, cluster: {server: 'https://127.0.0.1:1'}}";
     team.user = User::new(&proxy.kubeconfig().to_string());
     team.user.write("down", &format!("apiVersion: v1\nkind: Config\ncontexts:\n{down}\n"));
     write_all(&team, "a b c", "1");
@@ -280,10 +342,16 @@ async fn all_deployments_share_one_connection_and_a_cluster_that_is_down_stops_o
     assert_eq!((proxy.dials(), proxy.count(|seen| seen.path == "/version")), (1, 1));
 
     team.user.set("KUBECONFIG", ".kube/config:down");
-    team.environment = format!("clusters: [{{name: {}, labels: {{up: 'yes'}}}}, {{name: down}}]", cluster.name());
+    team.environment =
+        format!("clusters: [{{name: {}, labels: {{up: 'yes'}}}}, {{name: down}}]", cluster.name());
     write_all(&team, "a b c", "2");
-    team.project(&[&format!("{}, select: up", CHAIN[0]), CHAIN[1], &format!("{}, select: up", CHAIN[2])], "");
-    team.run("deploy -y").await.ends(4, &["cluster down cannot be read", "1 upgraded, 1 refused, 1 withheld"]);
+    team.project(
+        &[&format!("{}, select: up", CHAIN[0]), CHAIN[1], &format!("{}, select: up", CHAIN[2])],
+        "",
+    );
+    team.run("deploy -y")
+        .await
+        .ends(4, &["cluster down cannot be read", "1 upgraded, 1 refused, 1 withheld"]);
     assert_eq!(team.modes(0, "a b c").await, "2 1 1");
 }
 
@@ -294,12 +362,15 @@ async fn all_runs_are_one_trace() {
     write_all(&team, "a b", "1");
     team.project(&CHAIN[..2], "");
     let endpoint = collector.otlp_http_url();
-    let traced = format!("OTEL_EXPORTER_OTLP_ENDPOINT={endpoint} OTEL_EXPORTER_OTLP_PROTOCOL=http/protobuf");
+    let traced =
+        format!("OTEL_EXPORTER_OTLP_ENDPOINT={endpoint} OTEL_EXPORTER_OTLP_PROTOCOL=http/protobuf");
     let ran = team.user.run(&format!("{traced} switchyard deploy -y -o json")).await;
     let events = ran.ends(0, &[]).json();
-    let ids: Vec<_> = events.iter().filter_map(|event| event["runStarted"]["traceId"].as_str()).collect();
+    let ids: Vec<_> =
+        events.iter().filter_map(|event| event["runStarted"]["traceId"].as_str()).collect();
     assert_eq!(ids, [ids[0]; 2]);
-    let has_both = |trace: &Trace| ["step a", "step b"].iter().all(|name| trace.named(name).next().is_some());
+    let has_both =
+        |trace: &Trace| ["step a", "step b"].iter().all(|name| trace.named(name).next().is_some());
     collector.wait_for(ids[0], LIMIT, has_both).await.unwrap();
 }
 
@@ -307,14 +378,19 @@ async fn all_runs_are_one_trace() {
 async fn adapter_is_called_to_deploy_and_to_undeploy_and_not_in_a_dry_run() {
     let team = Team::with_two_clusters("project-adapter").await;
     let adapter = Adapter::prepare().start().await.unwrap();
-    let registrants =
-        format!("[{{name: cluster}}, {{name: mesh, host: 127.0.0.1, port: {}}}]", adapter.address().port());
+    let registrants = format!(
+        "[{{name: cluster}}, {{name: mesh, host: 127.0.0.1, port: {}}}]",
+        adapter.address().port()
+    );
     let models = "[{name: kubernetes, registrant: cluster}, {name: mesh, registrant: mesh}]";
     team.write("registry.yaml", &format!("registrants: {registrants}\nmodels: {models}\n"));
-    let component = "{id: one, displayName: one, model: {name: mesh}, component: {kind: ConfigMap, version: v1}}";
+    let component = "{id: one, displayName: one, model: {name: mesh}, component: {kind: \
+                     ConfigMap, version: v1}}";
     team.write(
         "a.yaml",
-        &format!("schemaVersion: designs.meshery.io/v1beta1\nname: mesh\ncomponents: [{component}]\n"),
+        &format!(
+            "schemaVersion: designs.meshery.io/v1beta1\nname: mesh\ncomponents: [{component}]\n"
+        ),
     );
     write_all(&team, "b", "1");
     team.project(&CHAIN[..2], "");
@@ -324,7 +400,10 @@ async fn adapter_is_called_to_deploy_and_to_undeploy_and_not_in_a_dry_run() {
     team.run(&format!("deploy {flags} --dry-run")).await.ends(5, &["1 to install, 1 unknown"]);
     assert_eq!(removals(), [false; 0]);
 
-    team.given("kubectl --context east create namespace ID && kubectl --context west create namespace ID").await;
+    team.given(
+        "kubectl --context east create namespace ID && kubectl --context west create namespace ID",
+    )
+    .await;
     team.run(&format!("deploy {flags} -y")).await.ends(0, &["2 installed"]);
     team.run(&format!("undeploy {flags} -y")).await.ends(0, &["2 undeployed"]);
     assert_eq!(removals(), [false, true]);

@@ -7,27 +7,50 @@ use switchyard_tests::sandbox::Tool;
 
 use crate::{command::User, readme};
 
-const WEB: &str =
-    "apiVersion: v1\nkind: Pod\nmetadata: {name: web, labels: {a: b}}\nspec: {containers: [{name: web, image: web}]}\n";
+const WEB: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: web, labels: {a: b}}\n\
+                   spec: {containers: [{name: web, image: web}]}\n";
 /// Where the user's own keys are.
 const FREE: [&str; 4] = ["vars", "labels", "merge", "values"];
 /// Only the keys of this deployment are checked, since it is for no environment.
 const ELSEWHERE: &str = "/deployments/2/";
 
 fn fleet() -> Value {
-    let check =
-        json!({"name": "up", "query": "up", "min": 1, "max": 2, "onNoData": "pass", "maxFailures": 2, "after": "1m"});
+    let check = json!({
+        "name": "up",
+        "query": "up",
+        "min": 1,
+        "max": 2,
+        "onNoData": "pass",
+        "maxFailures": 2,
+        "after": "1m",
+    });
     json!({
         "clusters": [{"name": "east", "labels": {"ring": "one"}}],
         "overrides": [{
             "select": "ring=one",
-            "patches": [{"target": "Pod/web", "labelSelector": "a=b", "merge": {"metadata": {"labels": {"c": "d"}}}}],
-            "images": [{"name": "web", "newName": "other", "newTag": "2", "digest": format!("sha256:{}", "0".repeat(64))}],
+            "patches": [{
+                "target": "Pod/web",
+                "labelSelector": "a=b",
+                "merge": {"metadata": {"labels": {"c": "d"}}},
+            }],
+            "images": [{
+                "name": "web",
+                "newName": "other",
+                "newTag": "2",
+                "digest": format!("sha256:{}", "0".repeat(64)),
+            }],
             "values": [],
         }],
         "stages": [{
-            "name": "all", "select": "ring", "atOnce": "50%", "maxFailures": 1, "soak": "5m", "runTests": false, "approval": true,
-            "separateApprover": true, "checks": [check],
+            "name": "all",
+            "select": "ring",
+            "atOnce": "50%",
+            "maxFailures": 1,
+            "soak": "5m",
+            "runTests": false,
+            "approval": true,
+            "separateApprover": true,
+            "checks": [check],
         }],
         "onFailure": "pause",
         "prometheus": {"url": "http://prometheus.example"},
@@ -42,21 +65,52 @@ fn project() -> Value {
         "vars": {"tag": "1"},
         "environments": {"prod": environment},
         "defaults": {
-            "namespace": "shop", "createNamespace": true, "wait": "${{ vars.waits }}", "timeout": "5m", "hooks": "never",
-            "existing": "share", "forceConflicts": true, "takeOverManagers": ["helm"], "recreateImmutable": true,
-            "keepCrdsInUse": true, "historyMax": 3, "appVersion": "1",
+            "namespace": "shop",
+            "createNamespace": true,
+            "wait": "${{ vars.waits }}",
+            "timeout": "5m",
+            "hooks": "never",
+            "existing": "share",
+            "forceConflicts": true,
+            "takeOverManagers": ["helm"],
+            "recreateImmutable": true,
+            "keepCrdsInUse": true,
+            "historyMax": 3,
+            "appVersion": "1",
         },
         "deployments": [
             {
-                "name": "web", "manifests": ["web.yaml"], "substitute": true, "environments": ["prod"], "select": "ring",
-                "patches": [], "images": [],
+                "name": "web",
+                "manifests": ["web.yaml"],
+                "substitute": true,
+                "environments": ["prod"],
+                "select": "ring",
+                "patches": [],
+                "images": [],
             },
             {
-                "name": "chart", "needs": ["web"], "chart": "chart", "version": "1.0.0", "values": [{}], "skipCrds": true,
-                "dependencyUpdate": false, "devel": false, "verify": false, "keyring": "keys", "username": "me", "password": "word",
-                "plainHttp": true, "caFile": "ca.pem",
+                "name": "chart",
+                "needs": ["web"],
+                "chart": "chart",
+                "version": "1.0.0",
+                "values": [{}],
+                "skipCrds": true,
+                "dependencyUpdate": false,
+                "devel": false,
+                "verify": false,
+                "keyring": "keys",
+                "username": "me",
+                "password": "word",
+                "plainHttp": true,
+                "caFile": "ca.pem",
             },
-            {"name": "remote", "environments": [], "chart": "a", "repo": "https://charts.example", "passCredentials": true},
+            {
+                "name": "remote",
+                "environments": [],
+                "chart": "a",
+                "repo": "https://charts.example",
+                "passCredentials": true,
+            },
         ],
     })
 }
@@ -86,7 +140,8 @@ fn add_keys(schema: &Value, all: &mut BTreeSet<BTreeSet<String>>) {
 
 /// `line` reads the file `file.yaml`.
 async fn assert_agree(schema: &str, example: Value, line: &str) {
-    let schema: Value = serde_json::from_str(&readme::read(&format!("docs/schemas/{schema}.json"))).unwrap();
+    let schema: Value =
+        serde_json::from_str(&readme::read(&format!("docs/schemas/{schema}.json"))).unwrap();
     let validator = jsonschema::validator_for(&schema).unwrap();
     let user = User::new("");
     user.install(Tool::Helm, "helm").await;
@@ -108,7 +163,12 @@ async fn assert_agree(schema: &str, example: Value, line: &str) {
         unknown.pointer_mut(&pointer).unwrap()["qqqqqqqqqq"] = 1.into();
         assert!(!validator.is_valid(&unknown), "{pointer}");
         let refusal = read(&unknown).await;
-        let (_, keys) = refusal.ends(2, &[]).err.lines().find_map(|line| line.split_once(" are ")).expect(&refusal.err);
+        let (_, keys) = refusal
+            .ends(2, &[])
+            .err
+            .lines()
+            .find_map(|line| line.split_once(" are "))
+            .expect(&refusal.err);
         of_readers.insert(keys.split(", ").map(|key| key.trim_matches('`').to_owned()).collect());
 
         for key in example.pointer(&pointer).unwrap().as_object().unwrap().keys() {
@@ -121,7 +181,12 @@ async fn assert_agree(schema: &str, example: Value, line: &str) {
             });
             let wrong = changed.find(|document| !validator.is_valid(document)).expect(&field);
             if !field.starts_with(ELSEWHERE) {
-                assert_eq!(read(&wrong).await.code, 2, "{field}: {}", wrong.pointer(&field).unwrap());
+                assert_eq!(
+                    read(&wrong).await.code,
+                    2,
+                    "{field}: {}",
+                    wrong.pointer(&field).unwrap()
+                );
             }
         }
     }

@@ -3,7 +3,8 @@
 use super::{INVALID, Team};
 use crate::command::config_map;
 
-const BOTH: [&str; 2] = ["name: ID-a, manifests: a.yaml", "name: ID-b, chart: chart, needs: [ID-a]"];
+const BOTH: [&str; 2] =
+    ["name: ID-a, manifests: a.yaml", "name: ID-b, chart: chart, needs: [ID-a]"];
 
 fn write(team: &Team, mode: &str, of_chart: &str) {
     team.write("a.yaml", &config_map("a", mode));
@@ -14,14 +15,17 @@ fn write(team: &Team, mode: &str, of_chart: &str) {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn each_changed_deployment_is_a_rollout_and_the_same_command_goes_on() {
     let mut team = Team::with_two_clusters("project-stages").await;
-    team.environment += ", stages: [{name: first, select: region=east}, {name: rest, approval: true}]";
+    team.environment +=
+        ", stages: [{name: first, select: region=east}, {name: rest, approval: true}]";
     team.project(&BOTH, "");
     write(&team, "1", "");
     let modes = async || [team.modes(0, "a b").await, team.modes(1, "a b").await];
     team.run("deploy --dry-run").await.ends(0, &["2 to install"]).notes(&["approval"]);
 
     for _ in 0..2 {
-        team.run("deploy -y").await.ends(6, &["switchyard rollout approve", "1 waiting, 1 withheld"]);
+        team.run("deploy -y")
+            .await
+            .ends(6, &["switchyard rollout approve", "1 waiting, 1 withheld"]);
         assert_eq!(modes().await, ["1 -", "- -"]);
     }
     team.run("rollout approve ID-a -y").await.ends(0, &[]);
@@ -41,7 +45,8 @@ async fn each_changed_deployment_is_a_rollout_and_the_same_command_goes_on() {
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn atomic_takes_a_rollout_back_and_a_dependent_spares_the_cluster_where_its_need_has_failed() {
+async fn atomic_takes_a_rollout_back_and_a_dependent_spares_the_cluster_where_its_need_has_failed()
+{
     let mut team = Team::with_two_clusters("project-budget").await;
     team.environment += ", stages: [{name: all, maxFailures: 1}], onFailure: rollBackAll";
     team.project(&BOTH, "");
@@ -54,7 +59,12 @@ async fn atomic_takes_a_rollout_back_and_a_dependent_spares_the_cluster_where_it
     assert_eq!(modes().await, ["1 1", "1 1"]);
 
     write(&team, "3", "");
-    team.given(r#"kubectl --context west -n ID patch configmap a -p '{"data": {"mode": "hotfix"}}'"#).await;
-    team.run("deploy -y").await.ends(7, &["it needs ID-a, which has not passed there", "2 passed with failures"]);
+    team.given(
+        r#"kubectl --context west -n ID patch configmap a -p '{"data": {"mode": "hotfix"}}'"#,
+    )
+    .await;
+    team.run("deploy -y")
+        .await
+        .ends(7, &["it needs ID-a, which has not passed there", "2 passed with failures"]);
     assert_eq!(modes().await, ["3 3", "hotfix 1"]);
 }

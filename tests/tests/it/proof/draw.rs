@@ -1,4 +1,5 @@
-//! Random objects of commonly used kinds, as users write them: some with all defaults written out, some with a minimum of fields.
+//! Random objects of commonly used kinds, as users write them: some with all defaults written out,
+//! some with a minimum of fields.
 
 use serde_json::{Map, Value, json};
 
@@ -46,13 +47,19 @@ fn container(dice: &mut Dice, name: &str) -> Value {
         match dice.below(9) {
             0 => json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}),
             1 => json!({"name": name, "valueFrom": {"secretKeyRef": {"name": "a", "key": "b"}}}),
-            2 => json!({"name": name, "valueFrom": {"configMapKeyRef": {"name": "a", "key": "b", "optional": true}}}),
+            2 => {
+                json!({
+                    "name": name,
+                    "valueFrom": {"configMapKeyRef": {"name": "a", "key": "b", "optional": true}},
+                })
+            }
             _ => json!({"name": name, "value": format!("value-{}", dice.below(3))}),
         }
     });
     let ports = list(dice, 3, |dice, ix| {
         let port = json!({"containerPort": 8000 + ix});
-        let spelt_out = json!({"protocol": *dice.one_of(&["TCP", "UDP"]), "name": format!("port-{ix}")});
+        let spelt_out =
+            json!({"protocol": *dice.one_of(&["TCP", "UDP"]), "name": format!("port-{ix}")});
         merged(port, some(dice, spelt_out))
     });
     let mounts = list(dice, 2, |dice, ix| {
@@ -60,7 +67,15 @@ fn container(dice: &mut Dice, name: &str) -> Value {
         merged(mount, some(dice, json!({"readOnly": true})))
     });
     let cpu = dice
-        .one_of(&[json!("100m"), json!("250m"), json!("1"), json!("2"), json!("0.5"), json!(1), json!(0.5)])
+        .one_of(&[
+            json!("100m"),
+            json!("250m"),
+            json!("1"),
+            json!("2"),
+            json!("0.5"),
+            json!(1),
+            json!(0.5),
+        ])
         .clone();
     let memory = *dice.one_of(&["64Mi", "128Mi", "512Mi", "1Gi", "2Gi", "1024Mi"]);
     let probe = json!({"httpGet": {"path": "/", "port": 8000}, "periodSeconds": 5});
@@ -74,7 +89,10 @@ fn container(dice: &mut Dice, name: &str) -> Value {
         "livenessProbe": probe,
         "ports": ports,
         "resources": {"requests": {"cpu": cpu, "memory": memory}, "limits": {"memory": memory}},
-        "securityContext": {"runAsNonRoot": true, "capabilities": {"drop": ["ALL"], "add": ["NET_ADMIN", "SYS_TIME"]}},
+        "securityContext": {
+            "runAsNonRoot": true,
+            "capabilities": {"drop": ["ALL"], "add": ["NET_ADMIN", "SYS_TIME"]},
+        },
         "volumeMounts": mounts,
     });
     merged(json!({"name": name, "image": format!("example/{name}:1")}), some(dice, optional))
@@ -82,7 +100,8 @@ fn container(dice: &mut Dice, name: &str) -> Value {
 
 fn pod(dice: &mut Dice, restart: Option<&str>) -> Value {
     let count = 1 + dice.below(3);
-    let containers: Value = (0..count).map(|ix| container(dice, &format!("container-{ix}"))).collect();
+    let containers: Value =
+        (0..count).map(|ix| container(dice, &format!("container-{ix}"))).collect();
     let init = list(dice, 2, |dice, ix| {
         let mut init = container(dice, &format!("init-{ix}"));
         // API servers accept neither for pods that end.
@@ -91,15 +110,33 @@ fn pod(dice: &mut Dice, restart: Option<&str>) -> Value {
         }
         init
     });
-    let mut volumes =
-        vec![json!({"name": "volume-0", "emptyDir": {}}), json!({"name": "volume-1", "configMap": {"name": "a"}})];
+    let mut volumes = vec![
+        json!({"name": "volume-0", "emptyDir": {}}),
+        json!({"name": "volume-1", "configMap": {"name": "a"}}),
+    ];
     if dice.percent(40) {
-        volumes.push(json!({"name": "volume-2", "projected": {"sources": [
-            {"configMap": {"name": "a", "items": [{"key": "b", "path": "c"}]}}, {"secret": {"name": "d"}}]}}));
+        volumes.push(json!({
+            "name": "volume-2",
+            "projected": {
+                "sources": [
+                    {"configMap": {"name": "a", "items": [{"key": "b", "path": "c"}]}},
+                    {"secret": {"name": "d"}},
+                ],
+            },
+        }));
     }
     let optional = json!({
-        "affinity": {"podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [
-            {"weight": 1, "podAffinityTerm": {"topologyKey": "zone", "labelSelector": {"matchLabels": {"app": "a"}}}}]}},
+        "affinity": {
+            "podAntiAffinity": {
+                "preferredDuringSchedulingIgnoredDuringExecution": [{
+                    "weight": 1,
+                    "podAffinityTerm": {
+                        "topologyKey": "zone",
+                        "labelSelector": {"matchLabels": {"app": "a"}},
+                    },
+                }],
+            },
+        },
         "dnsConfig": {"nameservers": ["10.0.0.10"], "options": [{"name": "ndots", "value": "2"}]},
         "hostAliases": [{"ip": "10.1.1.1", "hostnames": ["a", "b"]}],
         "imagePullSecrets": [{"name": "one"}, {"name": "two"}],
@@ -108,16 +145,26 @@ fn pod(dice: &mut Dice, restart: Option<&str>) -> Value {
         "securityContext": {"fsGroup": 1000, "sysctls": [{"name": "a.b", "value": "1"}]},
         "serviceAccountName": "default",
         "terminationGracePeriodSeconds": 30,
-        "tolerations": [{"key": "a", "operator": "Exists"}, {"key": "b", "operator": "Equal", "value": "c"}],
-        "topologySpreadConstraints": [
-            {"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": {"matchLabels": {"app": "a"}}}],
+        "tolerations": [
+            {"key": "a", "operator": "Exists"},
+            {"key": "b", "operator": "Equal", "value": "c"},
+        ],
+        "topologySpreadConstraints": [{
+            "maxSkew": 1,
+            "topologyKey": "zone",
+            "whenUnsatisfiable": "ScheduleAnyway",
+            "labelSelector": {"matchLabels": {"app": "a"}},
+        }],
     });
     let spec = merged(json!({"containers": containers, "volumes": volumes}), some(dice, optional));
     let spec = match restart {
         Some(restart) => merged(spec, json!({"restartPolicy": restart})),
         None => spec,
     };
-    json!({"metadata": {"labels": {"app": "a"}, "annotations": {"checksum/config": "4711"}}, "spec": spec})
+    json!({
+        "metadata": {"labels": {"app": "a"}, "annotations": {"checksum/config": "4711"}},
+        "spec": spec,
+    })
 }
 
 fn workload(dice: &mut Dice, own: Value, optional: Value) -> Value {
@@ -128,7 +175,9 @@ fn workload(dice: &mut Dice, own: Value, optional: Value) -> Value {
 
 fn texts(dice: &mut Dice, most: usize) -> Value {
     let count = dice.below(most + 1);
-    (0..count).map(|ix| (format!("key-{ix}.txt"), json!(format!("line {}\nline 2\n", dice.below(3))))).collect()
+    (0..count)
+        .map(|ix| (format!("key-{ix}.txt"), json!(format!("line {}\nline 2\n", dice.below(3)))))
+        .collect()
 }
 
 /// A kind's name, its group version, and its plural.
@@ -141,18 +190,39 @@ fn drawn_kind(dice: &mut Dice) -> (Kind, Value) {
         0..3 => {
             let strategy = match dice.below(2) {
                 0 => json!({"type": "Recreate"}),
-                _ => json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": "25%", "maxUnavailable": 0}}),
+                _ => {
+                    json!({
+                        "type": "RollingUpdate",
+                        "rollingUpdate": {"maxSurge": "25%", "maxUnavailable": 0},
+                    })
+                }
             };
-            let optional = json!({"replicas": dice.below(3), "strategy": strategy, "revisionHistoryLimit": 3});
+            let optional =
+                json!({"replicas": dice.below(3), "strategy": strategy, "revisionHistoryLimit": 3});
             (("Deployment", "/apis/apps/v1", "deployments"), workload(dice, json!({}), optional))
         }
         3 => {
-            let claim = json!([{"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"],
-                "resources": {"requests": {"storage": *dice.one_of(&["1Gi", "1024Mi"])}}}}]);
-            let optional = json!({"replicas": 2, "volumeClaimTemplates": claim, "podManagementPolicy": "Parallel"});
-            (("StatefulSet", "/apis/apps/v1", "statefulsets"), workload(dice, json!({"serviceName": "a"}), optional))
+            let claim = json!([{
+                "metadata": {"name": "data"},
+                "spec": {
+                    "accessModes": ["ReadWriteOnce"],
+                    "resources": {"requests": {"storage": *dice.one_of(&["1Gi", "1024Mi"])}},
+                },
+            }]);
+            let optional = json!({
+                "replicas": 2,
+                "volumeClaimTemplates": claim,
+                "podManagementPolicy": "Parallel",
+            });
+            (
+                ("StatefulSet", "/apis/apps/v1", "statefulsets"),
+                workload(dice, json!({"serviceName": "a"}), optional),
+            )
         }
-        4 => (("DaemonSet", "/apis/apps/v1", "daemonsets"), workload(dice, json!({}), json!({"minReadySeconds": 1}))),
+        4 => (
+            ("DaemonSet", "/apis/apps/v1", "daemonsets"),
+            workload(dice, json!({}), json!({"minReadySeconds": 1})),
+        ),
         5 | 6 => {
             let count = 1 + dice.below(3);
             let port = |dice: &mut Dice, ix| {
@@ -162,17 +232,27 @@ fn drawn_kind(dice: &mut Dice) -> (Kind, Value) {
                 merged(port, some(dice, json!({"protocol": protocol, "targetPort": target})))
             };
             let ports: Value = (0..count).map(|ix| port(dice, ix)).collect();
-            let optional = json!({"type": *dice.one_of(&["ClusterIP", "NodePort"]), "sessionAffinity": "None",
-                "externalIPs": ["192.0.2.1"], "selector": {"app": "a", "tier": "b"}});
-            (("Service", "/api/v1", "services"), json!({"spec": merged(json!({"ports": ports}), some(dice, optional))}))
+            let optional = json!({
+                "type": *dice.one_of(&["ClusterIP", "NodePort"]),
+                "sessionAffinity": "None",
+                "externalIPs": ["192.0.2.1"],
+                "selector": {"app": "a", "tier": "b"},
+            });
+            (
+                ("Service", "/api/v1", "services"),
+                json!({"spec": merged(json!({"ports": ports}), some(dice, optional))}),
+            )
         }
         7 | 8 => {
-            let optional = json!({"data": texts(dice, 4), "binaryData": {"a": "AAEC"}, "immutable": false});
+            let optional =
+                json!({"data": texts(dice, 4), "binaryData": {"a": "AAEC"}, "immutable": false});
             (("ConfigMap", "/api/v1", "configmaps"), some(dice, optional))
         }
         9 => {
-            let raw = if dice.percent(30) { json!({"stringData": texts(dice, 2)}) } else { json!({}) };
-            let optional = some(dice, json!({"data": {"user": "YQ==", "password": "Yg=="}, "type": "Opaque"}));
+            let raw =
+                if dice.percent(30) { json!({"stringData": texts(dice, 2)}) } else { json!({}) };
+            let optional =
+                some(dice, json!({"data": {"user": "YQ==", "password": "Yg=="}, "type": "Opaque"}));
             (("Secret", "/api/v1", "secrets"), merged(optional, raw))
         }
         10 => {
@@ -181,7 +261,10 @@ fn drawn_kind(dice: &mut Dice) -> (Kind, Value) {
                     "backend": {"service": {"name": "a", "port": {"number": 80}}}})
             };
             let paths: Value = (0..1 + dice.below(3)).map(|ix| path(dice, ix)).collect();
-            let optional = json!({"ingressClassName": "nginx", "tls": [{"hosts": ["a.example"], "secretName": "b"}]});
+            let optional = json!({
+                "ingressClassName": "nginx",
+                "tls": [{"hosts": ["a.example"], "secretName": "b"}],
+            });
             let spec = json!({"rules": [{"host": "a.example", "http": {"paths": paths}}]});
             let spec = merged(spec, some(dice, optional));
             (("Ingress", "/apis/networking.k8s.io/v1", "ingresses"), json!({"spec": spec}))
@@ -189,50 +272,107 @@ fn drawn_kind(dice: &mut Dice) -> (Kind, Value) {
         11 => {
             let rule = |dice: &mut Dice, _| {
                 let verbs = *dice.one_of(&[&["get"][..], &["get", "list", "watch"]]);
-                json!({"apiGroups": ["", "apps"], "resources": ["pods", "deployments"], "verbs": verbs})
+                json!({
+                    "apiGroups": ["", "apps"],
+                    "resources": ["pods", "deployments"],
+                    "verbs": verbs,
+                })
             };
-            (("Role", "/apis/rbac.authorization.k8s.io/v1", "roles"), json!({"rules": list(dice, 3, rule)}))
+            (
+                ("Role", "/apis/rbac.authorization.k8s.io/v1", "roles"),
+                json!({"rules": list(dice, 3, rule)}),
+            )
         }
         12 => {
-            let subject = |_: &mut Dice, ix| json!({"kind": "User", "name": format!("user-{ix}"), "apiGroup": "rbac.authorization.k8s.io"});
-            let role = json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "a"});
+            let subject = |_: &mut Dice, ix| {
+                json!({
+                    "kind": "User",
+                    "name": format!("user-{ix}"),
+                    "apiGroup": "rbac.authorization.k8s.io",
+                })
+            };
+            let role =
+                json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "a"});
             let binding = json!({"roleRef": role, "subjects": list(dice, 3, subject)});
             (("RoleBinding", "/apis/rbac.authorization.k8s.io/v1", "rolebindings"), binding)
         }
         13 => {
             let optional = json!({
                 "policyTypes": ["Ingress", "Egress"],
-                "ingress": [{"from": [{"podSelector": {"matchLabels": {"app": "b"}}}], "ports": [{"port": 80}]}],
-                "egress": [{"to": [{"ipBlock": {"cidr": "10.0.0.0/8", "except": ["10.1.0.0/16"]}}]}, {}],
+                "ingress": [{
+                    "from": [{"podSelector": {"matchLabels": {"app": "b"}}}],
+                    "ports": [{"port": 80}],
+                }],
+                "egress": [
+                    {"to": [{"ipBlock": {"cidr": "10.0.0.0/8", "except": ["10.1.0.0/16"]}}]},
+                    {},
+                ],
             });
-            let spec = merged(json!({"podSelector": {"matchLabels": {"app": "a"}}}), some(dice, optional));
-            (("NetworkPolicy", "/apis/networking.k8s.io/v1", "networkpolicies"), json!({"spec": spec}))
+            let spec =
+                merged(json!({"podSelector": {"matchLabels": {"app": "a"}}}), some(dice, optional));
+            (
+                ("NetworkPolicy", "/apis/networking.k8s.io/v1", "networkpolicies"),
+                json!({"spec": spec}),
+            )
         }
         14 => {
-            let metric = json!({"type": "Resource",
-                "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 80}}});
-            let optional = json!({"minReplicas": 1, "metrics": [metric],
-                "behavior": {"scaleDown": {"stabilizationWindowSeconds": 60, "policies": [{"type": "Pods", "value": 1, "periodSeconds": 60}]}}});
+            let metric = json!({
+                "type": "Resource",
+                "resource": {
+                    "name": "cpu",
+                    "target": {"type": "Utilization", "averageUtilization": 80},
+                },
+            });
+            let optional = json!({
+                "minReplicas": 1,
+                "metrics": [metric],
+                "behavior": {
+                    "scaleDown": {
+                        "stabilizationWindowSeconds": 60,
+                        "policies": [{"type": "Pods", "value": 1, "periodSeconds": 60}],
+                    },
+                },
+            });
             let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"});
-            let spec = merged(json!({"maxReplicas": 3, "scaleTargetRef": target}), some(dice, optional));
-            let kind = ("HorizontalPodAutoscaler", "/apis/autoscaling/v2", "horizontalpodautoscalers");
+            let spec =
+                merged(json!({"maxReplicas": 3, "scaleTargetRef": target}), some(dice, optional));
+            let kind =
+                ("HorizontalPodAutoscaler", "/apis/autoscaling/v2", "horizontalpodautoscalers");
             (kind, json!({"spec": spec}))
         }
         15 => {
             let least = dice.one_of(&[json!(1), json!("50%")]).clone();
-            let optional = some(dice, json!({"minAvailable": least, "unhealthyPodEvictionPolicy": "AlwaysAllow"}));
+            let optional = some(
+                dice,
+                json!({"minAvailable": least, "unhealthyPodEvictionPolicy": "AlwaysAllow"}),
+            );
             let spec = merged(json!({"selector": {"matchLabels": {"app": "a"}}}), optional);
-            (("PodDisruptionBudget", "/apis/policy/v1", "poddisruptionbudgets"), json!({"spec": spec}))
+            (
+                ("PodDisruptionBudget", "/apis/policy/v1", "poddisruptionbudgets"),
+                json!({"spec": spec}),
+            )
         }
         16 => {
-            let optional = json!({"backoffLimit": 3, "suspend": true, "completions": 1, "ttlSecondsAfterFinished": 60});
+            let optional = json!({
+                "backoffLimit": 3,
+                "suspend": true,
+                "completions": 1,
+                "ttlSecondsAfterFinished": 60,
+            });
             let spec = merged(json!({"template": pod(dice, Some("Never"))}), some(dice, optional));
             (("Job", "/apis/batch/v1", "jobs"), json!({"spec": spec}))
         }
         17 => {
-            let optional = json!({"concurrencyPolicy": "Forbid", "suspend": false, "successfulJobsHistoryLimit": 1});
+            let optional = json!({
+                "concurrencyPolicy": "Forbid",
+                "suspend": false,
+                "successfulJobsHistoryLimit": 1,
+            });
             let job = json!({"spec": {"template": pod(dice, Some("OnFailure"))}});
-            let spec = merged(json!({"schedule": "*/5 * * * *", "jobTemplate": job}), some(dice, optional));
+            let spec = merged(
+                json!({"schedule": "*/5 * * * *", "jobTemplate": job}),
+                some(dice, optional),
+            );
             (("CronJob", "/apis/batch/v1", "cronjobs"), json!({"spec": spec}))
         }
         _ => (GADGET, json!({"spec": gadget(dice)})),
@@ -251,8 +391,16 @@ fn gadget(dice: &mut Dice) -> Value {
     let tags: Value = ["red", "green", "blue"].into_iter().filter(|_| dice.percent(60)).collect();
     let groups = json!({"a": {"members": ["x", "y"], "level": 1}, "b": {}});
     let optional = json!({
-        "parts": parts, "doors": doors, "tags": tags, "steps": ["one", "two", "one"], "whole": {"a": "b", "c": "d"},
-        "groups": groups, "free": {"any": [{"x": 1}, {"y": [true]}], "text": "z"}, "weight": 0.5, "count": 3, "either": *dice.one_of(&[1, 2]),
+        "parts": parts,
+        "doors": doors,
+        "tags": tags,
+        "steps": ["one", "two", "one"],
+        "whole": {"a": "b", "c": "d"},
+        "groups": groups,
+        "free": {"any": [{"x": 1}, {"y": [true]}], "text": "z"},
+        "weight": 0.5,
+        "count": 3,
+        "either": *dice.one_of(&[1, 2]),
     });
     some(dice, optional)
 }
@@ -260,16 +408,22 @@ fn gadget(dice: &mut Dice) -> Value {
 pub(super) fn object(dice: &mut Dice, namespace: &str, name: &str) -> Drawn {
     let ((kind, root, plural), rest) = drawn_kind(dice);
     let group_version = root.trim_start_matches("/apis/").trim_start_matches("/api/");
-    let mut annotations = json!({"design.meshery.io/version": "0.0.1", "component.meshery.io/id": name});
+    let mut annotations =
+        json!({"design.meshery.io/version": "0.0.1", "component.meshery.io/id": name});
     if dice.percent(30) {
         annotations["example.com/note"] = json!("text");
     }
-    let labels = merged(json!({"design.meshery.io/id": "design"}), some(dice, json!({"app": "a", "tier": "b"})));
-    let mut metadata = json!({"name": name, "namespace": namespace, "labels": labels, "annotations": annotations});
+    let labels = merged(
+        json!({"design.meshery.io/id": "design"}),
+        some(dice, json!({"app": "a", "tier": "b"})),
+    );
+    let mut metadata =
+        json!({"name": name, "namespace": namespace, "labels": labels, "annotations": annotations});
     if dice.percent(10) {
         metadata["finalizers"] = json!(["example.com/one", "example.com/two"]);
     }
-    let object = merged(json!({"apiVersion": group_version, "kind": kind, "metadata": metadata}), rest);
+    let object =
+        merged(json!({"apiVersion": group_version, "kind": kind, "metadata": metadata}), rest);
     Drawn {
         object,
         path: format!("{root}/namespaces/{namespace}/{plural}/{name}"),
@@ -281,15 +435,28 @@ pub(super) fn object(dice: &mut Dice, namespace: &str, name: &str) -> Drawn {
 /// Adds values to a pod template that an API server drops, completes or respells.
 pub(super) fn add_converted(dice: &mut Dice, object: &mut Value) {
     let Some(pod) = object.pointer_mut("/spec/template/spec") else { return };
-    let empty =
-        json!({"affinity": null, "hostNetwork": false, "imagePullSecrets": [], "nodeSelector": {}, "tolerations": []});
+    let empty = json!({
+        "affinity": null,
+        "hostNetwork": false,
+        "imagePullSecrets": [],
+        "nodeSelector": {},
+        "tolerations": [],
+    });
     *pod = merged(some(dice, empty), pod.take());
-    let limit = json!({"name": "LIMIT", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu"}}});
+    let limit =
+        json!({"name": "LIMIT", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu"}}});
     let env = dice.one_of(&[json!([]), json!([{"name": "EMPTY", "value": ""}, limit])]).clone();
-    let resources = dice.one_of(&[Value::Null, json!({"limits": {"memory": "1.5Gi", "cpu": "2000m"}})]).clone();
+    let resources =
+        dice.one_of(&[Value::Null, json!({"limits": {"memory": "1.5Gi", "cpu": "2000m"}})]).clone();
     let mount = json!({"name": "volume-0", "mountPath": "/mnt", "readOnly": false});
-    let converted =
-        json!({"args": [], "command": null, "env": env, "ports": [], "resources": resources, "volumeMounts": [mount]});
+    let converted = json!({
+        "args": [],
+        "command": null,
+        "env": env,
+        "ports": [],
+        "resources": resources,
+        "volumeMounts": [mount],
+    });
     let container = &mut pod["containers"][0];
     *container = merged(container.take(), some(dice, converted));
 }
@@ -302,31 +469,64 @@ pub(super) async fn define(server: &Server) {
     let number = || json!({"type": "integer"});
     let list_map = |keys: &[&str], mut item: Value| {
         item["required"] = json!([keys[0]]);
-        json!({"type": "array", "items": item, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": keys})
+        json!({
+            "type": "array",
+            "items": item,
+            "x-kubernetes-list-type": "map",
+            "x-kubernetes-list-map-keys": keys,
+        })
     };
-    let door = map(json!({"port": number(), "protocol": {"type": "string", "default": "TCP"}, "note": text()}));
-    let member =
-        map(json!({"members": {"type": "array", "items": text(), "x-kubernetes-list-type": "set"}, "level": number()}));
+    let door = map(
+        json!({"port": number(), "protocol": {"type": "string", "default": "TCP"}, "note": text()}),
+    );
+    let member = map(json!({
+        "members": {"type": "array", "items": text(), "x-kubernetes-list-type": "set"},
+        "level": number(),
+    }));
     let spec = map(json!({
-        "parts": list_map(&["name"], map(json!({"name": text(), "size": number(), "on": {"type": "boolean", "default": false}}))),
+        "parts": list_map(
+            &["name"],
+            map(
+                json!({
+                    "name": text(),
+                    "size": number(),
+                    "on": {"type": "boolean", "default": false},
+                })
+            ),
+        ),
         "doors": list_map(&["port", "protocol"], door),
         "tags": {"type": "array", "items": text(), "x-kubernetes-list-type": "set"},
         "steps": {"type": "array", "items": text()},
-        "whole": {"type": "object", "additionalProperties": text(), "x-kubernetes-map-type": "atomic"},
+        "whole": {
+            "type": "object",
+            "additionalProperties": text(),
+            "x-kubernetes-map-type": "atomic",
+        },
         "groups": {"type": "object", "additionalProperties": member},
         "free": {"type": "object", "x-kubernetes-preserve-unknown-fields": true},
         "weight": {"type": "number"},
         "count": {"type": "integer", "default": 1},
         "either": {"x-kubernetes-int-or-string": true},
-        "filled": {"type": "object", "default": {}, "properties": {"in": {"type": "string", "default": "here"}}},
+        "filled": {
+            "type": "object",
+            "default": {},
+            "properties": {"in": {"type": "string", "default": "here"}},
+        },
     }));
     let crd = json!({
-        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
         "metadata": {"name": "gadgets.proof.example"},
         "spec": {
-            "group": "proof.example", "scope": "Namespaced",
+            "group": "proof.example",
+            "scope": "Namespaced",
             "names": {"kind": kind, "plural": plural, "singular": "gadget"},
-            "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": map(json!({"spec": spec}))}}],
+            "versions": [{
+                "name": "v1",
+                "served": true,
+                "storage": true,
+                "schema": {"openAPIV3Schema": map(json!({"spec": spec}))},
+            }],
         },
     });
     let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";

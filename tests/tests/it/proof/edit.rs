@@ -13,7 +13,13 @@ const APPLY: &str = "application/apply-patch+yaml";
 const JSON: &str = "application/json";
 
 /// Makes one edit and returns a description. `applied` is the object after our first apply.
-pub(super) async fn edit(dice: &mut Dice, server: &Server, drawn: &Drawn, manager: &str, applied: &Value) -> String {
+pub(super) async fn edit(
+    dice: &mut Dice,
+    server: &Server,
+    drawn: &Drawn,
+    manager: &str,
+    applied: &Value,
+) -> String {
     let path = &drawn.path;
     let by = |who: &str| format!("{path}?fieldManager={who}");
     let Some(mut object) = server.get(path).await else { return "nothing: it is gone".into() };
@@ -55,7 +61,9 @@ pub(super) async fn edit(dice: &mut Dice, server: &Server, drawn: &Drawn, manage
             // Set to its current value.
             let what = change(dice, &mut object);
             server.ask("PUT", &by("kubectl-edit"), JSON, &object).await;
-            let Some(now) = server.get(path).await else { return format!("{what}, and it is gone") };
+            let Some(now) = server.get(path).await else {
+                return format!("{what}, and it is gone");
+            };
             let mut again = applied.clone();
             again["metadata"]["resourceVersion"] = now["metadata"]["resourceVersion"].clone();
             again["metadata"]["managedFields"] = now["metadata"]["managedFields"].clone();
@@ -95,9 +103,13 @@ fn places(value: &Value, is_wanted: impl Fn(&str, &Value) -> bool) -> Vec<String
     while let Some((path, value)) = pending.pop() {
         let below = |key: &str| format!("{path}/{}", key.replace('~', "~0").replace('/', "~1"));
         match value {
-            Value::Object(map) => pending.extend(map.iter().map(|(key, value)| (below(key), value))),
+            Value::Object(map) => {
+                pending.extend(map.iter().map(|(key, value)| (below(key), value)))
+            }
             Value::Array(items) => {
-                pending.extend(items.iter().enumerate().map(|(ix, value)| (below(&ix.to_string()), value)));
+                pending.extend(
+                    items.iter().enumerate().map(|(ix, value)| (below(&ix.to_string()), value)),
+                );
             }
             _ => {}
         }
@@ -111,9 +123,14 @@ fn places(value: &Value, is_wanted: impl Fn(&str, &Value) -> bool) -> Vec<String
 
 /// Reports whether a field may be edited. Identity, and fields that the server maintains, may not.
 fn is_open(path: &str) -> bool {
-    let of_the_server =
-        ["/metadata/managedFields", "/metadata/uid", "/metadata/resourceVersion", "/metadata/creationTimestamp"];
-    let identity = ["", "/apiVersion", "/kind", "/metadata", "/metadata/name", "/metadata/namespace", "/spec"];
+    let of_the_server = [
+        "/metadata/managedFields",
+        "/metadata/uid",
+        "/metadata/resourceVersion",
+        "/metadata/creationTimestamp",
+    ];
+    let identity =
+        ["", "/apiVersion", "/kind", "/metadata", "/metadata/name", "/metadata/namespace", "/spec"];
     !identity.contains(&path)
         && !of_the_server.iter().any(|prefix| path.starts_with(prefix))
         && !path.starts_with("/status")
@@ -137,7 +154,8 @@ fn other(dice: &mut Dice, value: &Value) -> Value {
 pub(super) fn change(dice: &mut Dice, object: &mut Value) -> String {
     let is_leaf = |_: &str, value: &Value| !value.is_object() && !value.is_array();
     let leaves = places(object, |path, value| is_open(path) && is_leaf(path, value));
-    let parents = places(object, |path, value| is_open(path) && (value.is_object() || value.is_array()));
+    let parents =
+        places(object, |path, value| is_open(path) && (value.is_object() || value.is_array()));
     match dice.below(10) {
         0..5 if !leaves.is_empty() => {
             let place = dice.one_of(&leaves);
@@ -149,7 +167,9 @@ pub(super) fn change(dice: &mut Dice, object: &mut Value) -> String {
             let place = dice.one_of(&leaves);
             let (parent, key) = place.rsplit_once('/').unwrap();
             match object.pointer_mut(parent).unwrap() {
-                Value::Object(map) => _ = map.shift_remove(&key.replace("~1", "/").replace("~0", "~")),
+                Value::Object(map) => {
+                    _ = map.shift_remove(&key.replace("~1", "/").replace("~0", "~"))
+                }
                 Value::Array(items) => _ = items.remove(key.parse().unwrap()),
                 _ => {}
             }
@@ -165,8 +185,11 @@ pub(super) fn change(dice: &mut Dice, object: &mut Value) -> String {
                         Value::Object(map) => {
                             for key in ["name", "port", "containerPort", "mountPath", "ip"] {
                                 if let Some(value) = map.get_mut(key) {
-                                    *value =
-                                        if value.is_number() { json!(9000 + dice.below(3)) } else { json!("added") };
+                                    *value = if value.is_number() {
+                                        json!(9000 + dice.below(3))
+                                    } else {
+                                        json!("added")
+                                    };
                                     break;
                                 }
                             }
@@ -189,7 +212,9 @@ pub(super) fn change(dice: &mut Dice, object: &mut Value) -> String {
 
 /// Reverses a list with several items.
 fn reorder(dice: &mut Dice, object: &mut Value) -> String {
-    let lists = places(object, |path, value| is_open(path) && value.as_array().is_some_and(|items| items.len() > 1));
+    let lists = places(object, |path, value| {
+        is_open(path) && value.as_array().is_some_and(|items| items.len() > 1)
+    });
     if lists.is_empty() {
         return "nothing".into();
     }
@@ -210,15 +235,19 @@ fn patch(dice: &mut Dice, manifest: &Value) -> Value {
         1 => value.clone(),
         _ => other(dice, value),
     };
-    let mut keys: Vec<_> = place.split('/').skip(1).map(|key| key.replace("~1", "/").replace("~0", "~")).collect();
+    let mut keys: Vec<_> =
+        place.split('/').skip(1).map(|key| key.replace("~1", "/").replace("~0", "~")).collect();
     // A merge patch replaces whole lists.
     if let Some(list) = (1..keys.len()).find(|&at| {
-        let pointer: String = keys[..at].iter().map(|key| format!("/{}", key.replace('/', "~1"))).collect();
+        let pointer: String =
+            keys[..at].iter().map(|key| format!("/{}", key.replace('/', "~1"))).collect();
         manifest.pointer(&pointer).is_some_and(Value::is_array)
     }) {
-        let pointer: String = keys[..list].iter().map(|key| format!("/{}", key.replace('/', "~1"))).collect();
+        let pointer: String =
+            keys[..list].iter().map(|key| format!("/{}", key.replace('/', "~1"))).collect();
         let mut whole = manifest.pointer(&pointer).unwrap().clone();
-        let rest: String = keys[list..].iter().map(|key| format!("/{}", key.replace('/', "~1"))).collect();
+        let rest: String =
+            keys[list..].iter().map(|key| format!("/{}", key.replace('/', "~1"))).collect();
         if let Some(inside) = whole.pointer_mut(&rest) {
             *inside = if said.is_null() { other(dice, inside) } else { said };
         }
@@ -228,12 +257,22 @@ fn patch(dice: &mut Dice, manifest: &Value) -> Value {
     keys.into_iter().rev().fold(said, |value, key| json!({key: value}))
 }
 
-/// Returns a part of the manifest for another manager to apply: the identity, and some of the fields.
+/// Returns a part of the manifest for another manager to apply: the identity, and some of the
+/// fields.
 fn part(dice: &mut Dice, manifest: &Value, drawn: &Drawn) -> Value {
     let mut part = manifest.clone();
     for (holder, keep) in [("/spec", 70), ("/data", 70), ("/metadata/labels", 50), ("", 80)] {
         if let Some(Value::Object(map)) = part.pointer_mut(holder) {
-            let needed = ["apiVersion", "kind", "metadata", "spec", "selector", "template", "roleRef", "schedule"];
+            let needed = [
+                "apiVersion",
+                "kind",
+                "metadata",
+                "spec",
+                "selector",
+                "template",
+                "roleRef",
+                "schedule",
+            ];
             let keys: Vec<String> = map.keys().cloned().collect();
             for key in keys {
                 if !needed.contains(&key.as_str()) && !dice.percent(keep) {

@@ -1,5 +1,5 @@
-//! L9 with objects of the kinds that people use: a run that is rolled back leaves each as it was, with all that others have
-//! written.
+//! L9 with objects of the kinds that people use: a run that is rolled back leaves each as it was,
+//! with all that others have written.
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{OnFailure, Outcome, Prune, Verdict};
@@ -44,22 +44,28 @@ async fn run_that_is_rolled_back_leaves_every_object_as_it_was() {
     let first = number("SWITCHYARD_SEED", 1);
     let objects = number("SWITCHYARD_PROOF_OBJECTS", OBJECTS);
     let control_plane = ControlPlane::builder().start().await.unwrap();
-    let server = Server { client: control_plane.first().client().await.unwrap(), namespace: "reverted" };
-    let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": server.namespace}});
+    let server =
+        Server { client: control_plane.first().client().await.unwrap(), namespace: "reverted" };
+    let namespace =
+        json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": server.namespace}});
     server.ask("POST", "/api/v1/namespaces", "application/json", &namespace).await.unwrap();
     draw::define(&server).await;
     let executor = Executor::start(&[]).await.unwrap();
     let client = executor.client().await.unwrap();
     let run = async |draft: &Draft| {
-        let access = vec![client::kubeconfig("main", control_plane.first().kubeconfig_admin().to_string())];
+        let access =
+            vec![client::kubeconfig("main", control_plane.first().kubeconfig_admin().to_string())];
         let run = async { client.execute(draft.seal(), access).await?.finish().await };
         tokio::time::timeout(crate::world::LIMIT, run).await.expect("it ends in time").unwrap()
     };
 
     let dice = &mut Dice(first);
-    let drawn: Vec<_> = (0..objects).map(|ix| draw::object(dice, server.namespace, &format!("object-{ix}"))).collect();
+    let drawn: Vec<_> = (0..objects)
+        .map(|ix| draw::object(dice, server.namespace, &format!("object-{ix}")))
+        .collect();
     let name = |drawn: &draw::Drawn| drawn.object["metadata"]["name"].as_str().unwrap().to_owned();
-    let former = drawn.iter().fold(on_main(), |draft, drawn| draft.apply(&name(drawn), &[], &drawn.object));
+    let former =
+        drawn.iter().fold(on_main(), |draft, drawn| draft.apply(&name(drawn), &[], &drawn.object));
     let deployed = run(&former).await;
 
     let mut next = on_main();
@@ -75,7 +81,10 @@ async fn run_that_is_rolled_back_leaves_every_object_as_it_was() {
             history.push(format!("our own change, {}", edit::change(dice, &mut changed)));
         }
         // What an API server refuses would end the run before the others are changed.
-        let path = format!("{}?fieldManager={MANAGER}&force=true&fieldValidation=Strict&dryRun=All", drawn.path);
+        let path = format!(
+            "{}?fieldManager={MANAGER}&force=true&fieldValidation=Strict&dryRun=All",
+            drawn.path
+        );
         if server.ask("PATCH", &path, "application/apply-patch+yaml", &changed).await.is_none() {
             continue;
         }
@@ -90,12 +99,23 @@ async fn run_that_is_rolled_back_leaves_every_object_as_it_was() {
         next = next.apply(&name(drawn), &[], &changed);
         before.push((drawn, object, changed, history));
     }
-    assert!(before.len() as u64 * 2 > objects, "only {} objects can be changed: {:?}", before.len(), deployed.summary);
-    let wrong = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "wrong", "namespace": "reverted"},
-        "data": {"no such key!": "x"}});
+    assert!(
+        before.len() as u64 * 2 > objects,
+        "only {} objects can be changed: {:?}",
+        before.len(),
+        deployed.summary
+    );
+    let wrong = json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "wrong", "namespace": "reverted"},
+        "data": {"no such key!": "x"},
+    });
     let names: Vec<_> = before.iter().map(|(drawn, ..)| name(drawn)).collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
-    let next = next.apply("wrong", &names, &wrong).options(|options| options.set_on_failure(OnFailure::RollBack));
+    let next = next
+        .apply("wrong", &names, &wrong)
+        .options(|options| options.set_on_failure(OnFailure::RollBack));
     let outcome = run(&next).await;
 
     assert_ne!(outcome.verdict(), Verdict::Succeeded);
@@ -111,7 +131,10 @@ async fn run_that_is_rolled_back_leaves_every_object_as_it_was() {
         let now = state(server.get(&drawn.path).await.unwrap());
         if !is_reverted || then != now {
             let differs = super::differences(&then, &now);
-            wrong.push(format!("{differs:#?}\n{:#?}\n{history:#?}\n{then:#}\n{changed:#}", result.rolled_back));
+            wrong.push(format!(
+                "{differs:#?}\n{:#?}\n{history:#?}\n{then:#}\n{changed:#}",
+                result.rolled_back
+            ));
         }
     }
     println!("{reverted} objects were reverted, {} are not as before", wrong.len());

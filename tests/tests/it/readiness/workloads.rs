@@ -1,13 +1,17 @@
 //! Workloads that are late, repaired or not readable.
 
-use switchyard_proto::v1::{Change, OnFailure, Outcome, Readiness, Verdict, execute_response::Event};
+use switchyard_proto::v1::{
+    Change, OnFailure, Outcome, Readiness, Verdict, execute_response::Event,
+};
 use switchyard_tests::{
     client,
     fault::{Fault, Proxy, Rule, Seen},
     sandbox::Credential,
 };
 
-use super::{PODS, Patch, PatchParams, api, json, readiness, requiring, says, target, waiting, workload};
+use super::{
+    PODS, Patch, PatchParams, api, json, readiness, requiring, says, target, waiting, workload,
+};
 use crate::{
     design::Design,
     world::{RUNS_OUT, World},
@@ -24,7 +28,12 @@ async fn late_workload_says_why_and_only_then_are_pods_read() {
     let namespace = world.cluster().namespace_for("late").await.unwrap();
     let full = world.cluster().namespace_for("quota").await.unwrap();
     let quotas = api(world.cluster(), "", "ResourceQuota", &full).await;
-    let quota = json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "none"}, "spec": {"hard": {"pods": "0"}}});
+    let quota = json!({
+        "apiVersion": "v1",
+        "kind": "ResourceQuota",
+        "metadata": {"name": "none"},
+        "spec": {"hard": {"pods": "0"}},
+    });
     quotas.patch("none", &PatchParams::apply("test"), &Patch::Apply(quota)).await.unwrap();
     let status = json!({"status": {"hard": {"pods": "0"}, "used": {"pods": "0"}}});
     quotas.patch_status("none", &PatchParams::default(), &Patch::Merge(status)).await.unwrap();
@@ -38,13 +47,20 @@ async fn late_workload_says_why_and_only_then_are_pods_read() {
     let reads_pods = || {
         let requests = world.cluster().audit().unwrap();
         requests.iter().any(|event| {
-            event.user.username == "sandbox-admin" && event.verb == "list" && event.is_about("pods", &namespace)
+            event.user.username == "sandbox-admin"
+                && event.verb == "list"
+                && event.is_about("pods", &namespace)
         })
     };
     assert!(!reads_pods());
     let outcome = world.run(waiting(&design, 2 * RUNS_OUT)).await;
 
-    says(&outcome, "web", Readiness::Progressing, &["0 of 1 replicas are available", "pod web-", "Unschedulable"]);
+    says(
+        &outcome,
+        "web",
+        Readiness::Progressing,
+        &["0 of 1 replicas are available", "pod web-", "Unschedulable"],
+    );
     says(&outcome, "api", Readiness::Progressing, &["exceeded quota"]);
     says(&outcome, "db", Readiness::Progressing, &["exceeded quota"]);
     assert!(reads_pods());
@@ -55,7 +71,8 @@ async fn repaired_deployment_is_not_judged_by_its_former_failure() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("repaired").await.unwrap();
     let versions = Design::new();
-    let design = |spec: &str| versions.next_version().component("web", ("apps/v1", "Deployment"), &[], spec);
+    let design =
+        |spec: &str| versions.next_version().component("web", ("apps/v1", "Deployment"), &[], spec);
     let working = workload(&namespace, ", replicas: 2");
     let broken = nowhere(&workload(&namespace, ", replicas: 2, progressDeadlineSeconds: 1"));
     says(&world.run(waiting(&design(&working), 110)).await, "web", Readiness::Ready, &[]);
@@ -82,7 +99,8 @@ async fn pod_that_stays_on_an_unwanted_revision_is_named() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("revision").await.unwrap();
     let versions = Design::new();
-    let design = |spec: &str| versions.next_version().component("db", ("apps/v1", "StatefulSet"), &[], spec);
+    let design =
+        |spec: &str| versions.next_version().component("db", ("apps/v1", "StatefulSet"), &[], spec);
     let working = workload(&namespace, ", serviceName: db");
     let outcome = world.run(waiting(&design(&nowhere(&working)), 2 * RUNS_OUT)).await;
     says(&outcome, "db", Readiness::Progressing, &["pod db-0: Unschedulable"]);
@@ -90,7 +108,11 @@ async fn pod_that_stays_on_an_unwanted_revision_is_named() {
     let advice = format!("kubectl delete pod -n {namespace} db-0");
     says(&outcome, "db", Readiness::Progressing, &["no longer wanted", &advice]);
 
-    api(world.cluster(), "", "Pod", &namespace).await.delete("db-0", &Default::default()).await.unwrap();
+    api(world.cluster(), "", "Pod", &namespace)
+        .await
+        .delete("db-0", &Default::default())
+        .await
+        .unwrap();
     says(&world.run(waiting(&design(&working), 110)).await, "db", Readiness::Ready, &[]);
 }
 
@@ -99,11 +121,18 @@ async fn missing_right_to_read_ends_the_wait_and_is_named() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("may-not-read").await.unwrap();
     let (token, user) = World::DEPLOYER;
-    world.cluster().grant_in(&namespace, user, &["patch", "create"], "apps", &["replicasets"]).await.unwrap();
-    let design = Design::new().component("web", ("apps/v1", "ReplicaSet"), &[], &workload(&namespace, ""));
+    world
+        .cluster()
+        .grant_in(&namespace, user, &["patch", "create"], "apps", &["replicasets"])
+        .await
+        .unwrap();
+    let design =
+        Design::new().component("web", ("apps/v1", "ReplicaSet"), &[], &workload(&namespace, ""));
     let kubeconfig = world.cluster().kubeconfig(Credential::Token(token.into()));
     // Longer than the test's limit, so only the refusal can end the wait.
-    let outcome = world.run_with(waiting(&design, 600), vec![client::kubeconfig("main", kubeconfig.to_string())]).await;
+    let outcome = world
+        .run_with(waiting(&design, 600), vec![client::kubeconfig("main", kubeconfig.to_string())])
+        .await;
 
     says(&outcome, "web", Readiness::Unknown, &["403", "replicasets"]);
 }
@@ -115,7 +144,12 @@ async fn stateful_set_is_not_ready_before_its_min_ready_seconds() {
     let set = workload(&namespace, ", serviceName: db, minReadySeconds: 3600");
     let design = Design::new().component("db", ("apps/v1", "StatefulSet"), &[], &set);
 
-    says(&world.run(waiting(&design, RUNS_OUT)).await, "db", Readiness::Progressing, &["0 of 1 replicas are"]);
+    says(
+        &world.run(waiting(&design, RUNS_OUT)).await,
+        "db",
+        Readiness::Progressing,
+        &["0 of 1 replicas are"],
+    );
 }
 
 #[tokio::test]
@@ -129,8 +163,8 @@ async fn job_that_is_deleted_when_it_ends_has_its_result_even_if_the_watch_misse
         }
         let job = |more: &str| {
             format!(
-                "{{metadata: {{namespace: {namespace}}}, spec: {{ttlSecondsAfterFinished: 0{more}, \
-                 template: {{spec: {{restartPolicy: Never, {PODS}}}}}}}}}"
+                "{{metadata: {{namespace: {namespace}}}, spec: {{ttlSecondsAfterFinished: \
+                 0{more}, template: {{spec: {{restartPolicy: Never, {PODS}}}}}}}}}"
             )
         };
         let design = Design::new().component("good", ("batch/v1", "Job"), &[], &job("")).component(
@@ -152,14 +186,28 @@ async fn workload_without_the_label_is_seen_to_become_ready() {
     let world = World::shared().await;
     let namespace = world.cluster().namespace_for("unlabelled").await.unwrap();
     let deployments = api(world.cluster(), "apps", "Deployment", &namespace).await;
-    let patch = async |name: &str, patch| deployments.patch(name, &PatchParams::default(), &Patch::Merge(patch)).await;
+    let patch = async |name: &str, patch| {
+        deployments.patch(name, &PatchParams::default(), &Patch::Merge(patch)).await
+    };
     for (name, seconds) in [("kept", 500), ("adopted", 0)] {
-        let theirs = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": {
-            "minReadySeconds": seconds, "selector": {"matchLabels": {"a": "b"}},
-            "template": {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "app", "image": "app"}]}}}});
+        let theirs = json!({
+            "apiVersion": "apps/v1",
+            "kind": "Deployment",
+            "metadata": {"name": name},
+            "spec": {
+                "minReadySeconds": seconds,
+                "selector": {"matchLabels": {"a": "b"}},
+                "template": {
+                    "metadata": {"labels": {"a": "b"}},
+                    "spec": {"containers": [{"name": "app", "image": "app"}]},
+                },
+            },
+        });
         deployments.patch(name, &PatchParams::apply("test"), &Patch::Apply(theirs)).await.unwrap();
     }
-    let design = |name: &str, spec: &str| Design::new().component(name, ("apps/v1", "Deployment"), &[], spec);
+    let design = |name: &str, spec: &str| {
+        Design::new().component(name, ("apps/v1", "Deployment"), &[], spec)
+    };
 
     let create_only = "metadata: {annotations: {switchyard.dev/apply: create-only}, ";
     let kept = workload(&namespace, "").replacen("metadata: {", create_only, 1);
@@ -170,10 +218,16 @@ async fn workload_without_the_label_is_seen_to_become_ready() {
         let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
         let request = requiring(&design(name, &spec), 60);
         let client = world.client().await;
-        let mut execution = client.execute(client.plan(request).await.unwrap(), access).await.unwrap();
+        let mut execution =
+            client.execute(client.plan(request).await.unwrap(), access).await.unwrap();
         proxy.wait_for(1, Seen::is_watch).await.unwrap();
-        while !matches!(execution.next().await.unwrap().unwrap().event, Some(Event::StepProgress(_))) {}
-        patch(name, json!({"metadata": {"labels": null}, "spec": {"minReadySeconds": 0}})).await.unwrap();
+        while !matches!(
+            execution.next().await.unwrap().unwrap().event,
+            Some(Event::StepProgress(_))
+        ) {}
+        patch(name, json!({"metadata": {"labels": null}, "spec": {"minReadySeconds": 0}}))
+            .await
+            .unwrap();
         says(&execution.finish().await.unwrap(), name, Readiness::Ready, &[]);
     }
 
@@ -196,19 +250,35 @@ async fn stalled_deployment_gets_time_to_recover_only_if_the_run_changes_somethi
     let versions = Design::new();
     let design = || {
         let id = "0b0e7c0e-5d0c-4f6b-9a53-000000000001";
-        versions.next_version().with_id(id, ("kubernetes", "web"), ("apps/v1", "Deployment"), &[], &web)
+        versions.next_version().with_id(
+            id,
+            ("kubernetes", "web"),
+            ("apps/v1", "Deployment"),
+            &[],
+            &web,
+        )
     };
-    says(&world.run(waiting(&design(), 110)).await, "web", Readiness::Stalled, &["ProgressDeadlineExceeded"]);
+    says(
+        &world.run(waiting(&design(), 110)).await,
+        "web",
+        Readiness::Stalled,
+        &["ProgressDeadlineExceeded"],
+    );
 
     // A dependent cannot repair it, since it comes after the wait.
-    let outcome = world.run(requiring(&design().config_map("later", &namespace, &["web"]), 110)).await;
+    let outcome =
+        world.run(requiring(&design().config_map("later", &namespace, &["web"]), 110)).await;
     says(&outcome, "web", Readiness::Stalled, &["ProgressDeadlineExceeded"]);
     assert_eq!(target(&outcome, "web").change(), Change::Unchanged);
-    let has_waited = outcome.events.iter().any(|response| matches!(response.event, Some(Event::StepProgress(_))));
+    let has_waited = outcome
+        .events
+        .iter()
+        .any(|response| matches!(response.event, Some(Event::StepProgress(_))));
     assert!(!has_waited, "{:#?}", outcome.events);
 
     let account = format!("{{metadata: {{namespace: {namespace}}}}}");
-    let mut request = requiring(&design().component("account", ("v1", "ServiceAccount"), &[], &account), 110);
+    let mut request =
+        requiring(&design().component("account", ("v1", "ServiceAccount"), &[], &account), 110);
     request.options.get_or_insert_default().set_on_failure(OnFailure::RollBack);
     let outcome = world.run(request).await;
     says(&outcome, "web", Readiness::Ready, &[]);

@@ -6,7 +6,8 @@ use super::{Case, workload};
 use crate::deletion::{until, with};
 
 fn hook(object: &Value, event: &str, policy: &str) -> Value {
-    let annotations = json!({"argocd.argoproj.io/hook": event, "argocd.argoproj.io/hook-delete-policy": policy});
+    let annotations =
+        json!({"argocd.argoproj.io/hook": event, "argocd.argoproj.io/hook-delete-policy": policy});
     with(object, "metadata annotations", annotations)
 }
 
@@ -17,13 +18,29 @@ fn in_wave(object: &Value, wave: &str) -> Value {
 #[tokio::test]
 async fn workflow_is_waited_for_and_hooks_are_deleted_only_after_the_last_one() {
     let case = Case::new("argo-workflow").await;
-    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
-    let crd = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+    let schema = json!({
+        "openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true},
+    });
+    let crd = json!({
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
         "metadata": {"name": "workflows.argoproj.io"},
-        "spec": {"group": "argoproj.io", "scope": "Namespaced", "names": {"kind": "Workflow", "plural": "workflows"},
-            "versions": [{"name": "v1alpha1", "served": true, "storage": true, "schema": schema}]}});
-    let workflow = |name: &str| json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Workflow", "metadata": {"name": name, "namespace": case.id}});
-    let path = |name: &str| format!("/apis/argoproj.io/v1alpha1/namespaces/{}/workflows/{name}", case.id);
+        "spec": {
+            "group": "argoproj.io",
+            "scope": "Namespaced",
+            "names": {"kind": "Workflow", "plural": "workflows"},
+            "versions": [{"name": "v1alpha1", "served": true, "storage": true, "schema": schema}],
+        },
+    });
+    let workflow = |name: &str| {
+        json!({
+            "apiVersion": "argoproj.io/v1alpha1",
+            "kind": "Workflow",
+            "metadata": {"name": name, "namespace": case.id},
+        })
+    };
+    let path =
+        |name: &str| format!("/apis/argoproj.io/v1alpha1/namespaces/{}/workflows/{name}", case.id);
     let exists = async |name: &str| case.api.send("GET", &path(name), &Value::Null).await.is_ok();
     let end = async |name: &str, phase: &str| {
         case.api.send("PATCH", &path(name), &json!({"status": {"phase": phase}})).await.unwrap();
@@ -53,8 +70,22 @@ async fn waves_that_do_not_wait_and_a_wave_that_is_no_number_are_pointed_out() {
     let advice = "add --wait to wait until that is ready";
 
     case.run("deploy --dry-run", &[&db, &config]).await.ends(0, &[advice]);
-    assert!(!case.run("deploy --dry-run --wait", &[&db, &config]).await.ends(0, &[]).out.contains(advice));
+    assert!(
+        !case
+            .run("deploy --dry-run --wait", &[&db, &config])
+            .await
+            .ends(0, &[])
+            .out
+            .contains(advice)
+    );
 
-    case.run("deploy --dry-run", &[&in_wave(&config, "2 ")]).await.ends(0, &[]).notes(&["no whole number"]);
-    case.user.run("switchyard validate -f app.yaml --strict").await.ends(2, &[]).notes(&["ANNOTATION_INVALID"]);
+    case.run("deploy --dry-run", &[&in_wave(&config, "2 ")])
+        .await
+        .ends(0, &[])
+        .notes(&["no whole number"]);
+    case.user
+        .run("switchyard validate -f app.yaml --strict")
+        .await
+        .ends(2, &[])
+        .notes(&["ANNOTATION_INVALID"]);
 }

@@ -25,18 +25,29 @@ async fn old_config_map_is_pruned_once_its_last_pod_has_gone() {
         proxy.forget();
     }
     case.run("deploy --prune", &first).await.ends(0, &["2 unchanged"]);
-    assert_eq!(proxy.count(|seen| seen.path.ends_with("/pods") && !seen.query.contains("labelSelector")), 0);
+    assert_eq!(
+        proxy.count(|seen| seen.path.ends_with("/pods") && !seen.query.contains("labelSelector")),
+        0
+    );
 
-    case.run("deploy --prune", &[&new, &workload(&web, "never", &[&new])]).await.ends(0, &["h1", "web-"]);
+    case.run("deploy --prune", &[&new, &workload(&web, "never", &[&new])])
+        .await
+        .ends(0, &["h1", "web-"]);
     assert!(case.api.has(&old).await);
-    case.run("deploy --prune --wait", &[&new, &workload(&web, "v2", &[&new])]).await.ends(0, &["1 deleted"]);
+    case.run("deploy --prune --wait", &[&new, &workload(&web, "v2", &[&new])])
+        .await
+        .ends(0, &["1 deleted"]);
     assert!(!case.api.has(&old).await);
 }
 
 #[tokio::test]
 async fn volume_of_a_kept_claim_stays() {
     let case = Case::new("kept-volume").await;
-    let spec = json!({"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/data"}});
+    let spec = json!({
+        "accessModes": ["ReadWriteOnce"],
+        "capacity": {"storage": "1Gi"},
+        "hostPath": {"path": "/data"},
+    });
     let volume = with(&case.cluster_scoped("PersistentVolume"), "spec", spec);
     let claim = with(&case.object(PVC, "data"), "spec volumeName", &*case.id);
     let claim = with(&claim, "metadata annotations switchyard.dev/keep", "true");
@@ -53,11 +64,17 @@ async fn operator_goes_after_its_resource_and_stays_if_that_does_not_go() {
     let case = Case::new("operator").await;
     let widget = with(&case.object("Widget", "one"), "metadata finalizers", json!([FINALIZER]));
     let account = case.object("ServiceAccount", "operator");
-    let operator = with(&case.object("Deployment", "operator"), "spec template spec serviceAccountName", "operator");
+    let operator = with(
+        &case.object("Deployment", "operator"),
+        "spec template spec serviceAccountName",
+        "operator",
+    );
     let all = [&case.crd(json!({})), &widget, &account, &operator];
     case.run("deploy", &all).await.ends(0, &[]);
     for files in [&all[..], &[]] {
-        case.run(&format!("undeploy --timeout {RUNS_OUT}s"), files).await.ends(4, &["FINALIZERS_PENDING"]);
+        case.run(&format!("undeploy --timeout {RUNS_OUT}s"), files)
+            .await
+            .ends(4, &["FINALIZERS_PENDING"]);
         assert!(case.api.has(&operator).await && case.api.has(&account).await);
     }
     case.api.edit(&widget, json!({"finalizers": null})).await;
@@ -93,7 +110,9 @@ async fn rollback_deletes_a_resource_before_its_operator() {
     assert!(!case.api.has(&operator).await);
 
     // Nobody clears the finalizer this time.
-    case.run(&format!("deploy --atomic --timeout {RUNS_OUT}s"), &all).await.ends(4, &["FINALIZERS_PENDING"]);
+    case.run(&format!("deploy --atomic --timeout {RUNS_OUT}s"), &all)
+        .await
+        .ends(4, &["FINALIZERS_PENDING"]);
     assert!(case.api.has(&operator).await);
 }
 
@@ -101,7 +120,12 @@ async fn rollback_deletes_a_resource_before_its_operator() {
 async fn namespace_goes_with_a_leaders_lease_and_with_a_crd() {
     let case = Case::new("leader").await;
     let space = case.cluster_scoped("Namespace");
-    let all = [&space, &case.crd(json!({})), &case.object("Widget", "one"), &case.object("Deployment", "operator")];
+    let all = [
+        &space,
+        &case.crd(json!({})),
+        &case.object("Widget", "one"),
+        &case.object("Deployment", "operator"),
+    ];
     case.run("deploy", &all).await.ends(0, &[]);
     let lease = with(&case.object("Lease", "leader"), "apiVersion", "coordination.k8s.io/v1");
     case.api.restore(&with(&lease, "spec holderIdentity", "operator-1")).await.unwrap();
@@ -113,7 +137,11 @@ async fn namespace_goes_with_a_leaders_lease_and_with_a_crd() {
 async fn aggregated_role_goes_before_its_parts() {
     let case = Case::new("aggregated").await;
     let role = |name: &str| object("ClusterRole", &format!("{}-{name}", case.id), "");
-    let part = with(&role("part"), "rules", json!([{"apiGroups": ["a.test"], "resources": ["r"], "verbs": ["get"]}]));
+    let part = with(
+        &role("part"),
+        "rules",
+        json!([{"apiGroups": ["a.test"], "resources": ["r"], "verbs": ["get"]}]),
+    );
     let part = with(&part, "metadata labels of", &*case.id);
     let selectors = json!([{"matchLabels": {"of": case.id}}]);
     let whole = with(&role("whole"), "aggregationRule clusterRoleSelectors", selectors);
@@ -127,14 +155,24 @@ async fn aggregated_role_goes_before_its_parts() {
         proxy.forget();
         case.run("undeploy", files).await.ends(0, &["2 deleted"]);
         let sent = |name| {
-            proxy.seen().iter().rfind(|request| request.method == "DELETE" && request.path.ends_with(name)).unwrap().at
+            proxy
+                .seen()
+                .iter()
+                .rfind(|request| request.method == "DELETE" && request.path.ends_with(name))
+                .unwrap()
+                .at
         };
-        assert!(sent("-part") >= sent("-whole") + delay, "the part did not wait for the deletion of the whole");
+        assert!(
+            sent("-part") >= sent("-whole") + delay,
+            "the part did not wait for the deletion of the whole"
+        );
     }
 }
 
 async fn token(cluster: &Cluster, namespace: &str, account: &str) -> String {
-    let request = http::Request::post(format!("/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token"));
+    let request = http::Request::post(format!(
+        "/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token"
+    ));
     let request = request.header("content-type", "application/json").body(b"{}".to_vec()).unwrap();
     let response: Value = cluster.client().await.unwrap().request(request).await.unwrap();
     response["status"]["token"].as_str().unwrap().to_owned()
@@ -145,7 +183,11 @@ async fn undeploy_removes_its_own_rights_last() {
     let case = Case::new("own-rights").await;
     let binding = with(&case.object("RoleBinding", "ci"), "apiVersion", format!("{RBAC}/v1"));
     let binding = with(&binding, "subjects", json!([{"kind": "ServiceAccount", "name": "ci"}]));
-    let binding = with(&binding, "roleRef", json!({"apiGroup": RBAC, "kind": "ClusterRole", "name": "admin"}));
+    let binding = with(
+        &binding,
+        "roleRef",
+        json!({"apiGroup": RBAC, "kind": "ClusterRole", "name": "admin"}),
+    );
     let account = case.object("ServiceAccount", "ci");
     let maps = (0..60).map(|number| format!("c{number}"));
     let maps: Vec<_> = maps.map(|name| case.object("ConfigMap", &name)).collect();
@@ -153,7 +195,10 @@ async fn undeploy_removes_its_own_rights_last() {
     case.run("deploy", &all).await.ends(0, &[]);
 
     let proxy = Proxy::with_callers_token(case.cluster).await.unwrap();
-    case.user.write("ci", &proxy.kubeconfig_with_token(&token(case.cluster, &case.id, "ci").await).to_string());
+    case.user.write(
+        "ci",
+        &proxy.kubeconfig_with_token(&token(case.cluster, &case.id, "ci").await).to_string(),
+    );
     let undeployed = case.run(&format!("undeploy --kubeconfig ci -n {}", case.id), &all).await;
     for map in &maps {
         assert!(!case.api.has(map).await, "{undeployed:?}");

@@ -1,5 +1,5 @@
-//! Seeded sequences of runs on two clusters, one of which is disturbed in the middle of a run, checked by the laws of the model.
-//! With an odd seed, each cluster has a design of its own.
+//! Seeded sequences of runs on two clusters, one of which is disturbed in the middle of a run,
+//! checked by the laws of the model. With an odd seed, each cluster has a design of its own.
 //!
 //! `SWITCHYARD_HISTORIES=100..600` chooses the seeds.
 
@@ -8,7 +8,9 @@ use std::{collections::BTreeMap, time::Duration};
 use anyhow::Context as _;
 use futures::{StreamExt as _, future::join_all, stream};
 use serde_json::{Value, json};
-use switchyard_proto::v1::{CancelledBy, OnFailure, Operation, PlanRequest, Prune, RunOptions, Verdict};
+use switchyard_proto::v1::{
+    CancelledBy, OnFailure, Operation, PlanRequest, Prune, RunOptions, Verdict,
+};
 use switchyard_tests::{
     client::{self, Client, Outcome},
     fault::{Fault, Gate, Proxy, Rule},
@@ -58,10 +60,16 @@ struct History<'a> {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn pods_keep_what_they_use_and_each_cluster_ends_as_the_summary_says() {
     let _turn = heavy().await;
-    let builder = CLUSTERS.iter().fold(ControlPlane::builder(), |builder, name| builder.cluster(name));
+    let builder =
+        CLUSTERS.iter().fold(ControlPlane::builder(), |builder, name| builder.cluster(name));
     let control_plane = builder.controller_manager().kwok().start().await.unwrap();
     let planner = Program::Planner.prepare().start().await.unwrap();
-    let executor = Program::Executor.prepare().env("SWITCHYARD_TEST_LEASE_RENEWAL", "1").start().await.unwrap();
+    let executor = Program::Executor
+        .prepare()
+        .env("SWITCHYARD_TEST_LEASE_RENEWAL", "1")
+        .start()
+        .await
+        .unwrap();
     let clusters = control_plane.clusters();
     let client = &Client::connect(&planner.url(), &executor.url()).await.unwrap();
     let apis = &join_all(clusters.iter().map(Api::of)).await;
@@ -78,7 +86,16 @@ async fn pods_keep_what_they_use_and_each_cluster_ends_as_the_summary_says() {
         let log = Vec::new();
         let seen = Vec::new();
         let dice_of_west = (seed % 2 == 1).then_some(Dice(!seed));
-        let mut history = History { clusters, apis, client, dice: Dice(seed), dice_of_west, id: id.clone(), log, seen };
+        let mut history = History {
+            clusters,
+            apis,
+            client,
+            dice: Dice(seed),
+            dice_of_west,
+            id: id.clone(),
+            log,
+            seen,
+        };
         let result = tokio::select! {
             result = history.play() => result,
             () = operate(apis, &id) => unreachable!(),
@@ -94,7 +111,15 @@ async fn pods_keep_what_they_use_and_each_cluster_ends_as_the_summary_says() {
     seen.into_iter().flatten().for_each(|observation| *counts.entry(observation).or_default() += 1);
     eprintln!("{counts:?}");
     assert_eq!(failed.into_iter().flatten().collect::<Vec<_>>(), [0_u64; 0], "seeds that failed");
-    for word in ["Deployed", "Undeployed", "RolledBack", "PartlyChanged", "Paused", "LosesLease", "EditedByHand"] {
+    for word in [
+        "Deployed",
+        "Undeployed",
+        "RolledBack",
+        "PartlyChanged",
+        "Paused",
+        "LosesLease",
+        "EditedByHand",
+    ] {
         assert!(
             seeds().is_some() || counts.keys().any(|observation| observation.contains(word)),
             "no history led to {word}"
@@ -106,13 +131,15 @@ fn placed(namespace: &str, kind: &str, name: &str) -> Value {
     with(&object(kind, name, GROUP), "metadata namespace", namespace)
 }
 
-/// Plays the operator: clears the widget's finalizer, as long as the operator's Deployment is there.
+/// Plays the operator: clears the widget's finalizer, as long as the operator's Deployment is
+/// there.
 async fn operate(apis: &[Api], namespace: &str) {
     let widget = placed(namespace, "Widget", "widget");
     let operator = placed(namespace, "Deployment", "operator");
     loop {
         for api in apis {
-            if api.get(&widget).await.is_some_and(|live| !lives(&live)) && api.has(&operator).await {
+            if api.get(&widget).await.is_some_and(|live| !lives(&live)) && api.has(&operator).await
+            {
                 api.patch(&widget, &json!({"metadata": {"finalizers": null}})).await.ok();
             }
         }
@@ -131,7 +158,10 @@ impl History<'_> {
             let undeploys = number > 1 && self.dice.percent(25);
             if !undeploys {
                 let east = Self::design(&mut self.dice, &self.id, number, &plans[0]);
-                let west = self.dice_of_west.as_mut().map(|dice| Self::design(dice, &self.id, number, &plans[1]));
+                let west = self
+                    .dice_of_west
+                    .as_mut()
+                    .map(|dice| Self::design(dice, &self.id, number, &plans[1]));
                 plans = [east.clone(), west.unwrap_or(east)];
             }
             self.run(plans.clone(), undeploys, number == 0).await?;
@@ -139,42 +169,59 @@ impl History<'_> {
         Ok(())
     }
 
-    /// Returns the next version of the design. What the workload mounts is kept, edited, renamed or dropped.
+    /// Returns the next version of the design. What the workload mounts is kept, edited, renamed or
+    /// dropped.
     fn design(dice: &mut Dice, id: &str, number: usize, former: &[Value]) -> Vec<Value> {
-        let versioned = |object: &Value| with(object, "metadata labels version", number.to_string());
+        let versioned =
+            |object: &Value| with(object, "metadata labels version", number.to_string());
         let mut objects = Vec::new();
         for kind in MOUNTED {
             let new = placed(id, kind, &format!("{}-{number}", kind.to_lowercase()));
             let new = if kind == PVC { with(&new, "spec storageClassName", "late") } else { new };
-            objects.extend(match (former.iter().find(|object| object["kind"] == kind), dice.below(5)) {
-                (_, 0) => None,
-                (Some(kept), 1) => Some(kept.clone()),
-                (Some(kept), 2) => Some(versioned(kept)),
-                _ => Some(versioned(&new)),
-            });
+            objects.extend(
+                match (former.iter().find(|object| object["kind"] == kind), dice.below(5)) {
+                    (_, 0) => None,
+                    (Some(kept), 1) => Some(kept.clone()),
+                    (Some(kept), 2) => Some(versioned(kept)),
+                    _ => Some(versioned(&new)),
+                },
+            );
         }
-        let image = if number > 0 && dice.percent(25) { "never".into() } else { format!("v{number}") };
-        let web = workload(&placed(id, "Deployment", "web"), &image, &objects.iter().collect::<Vec<_>>());
+        let image =
+            if number > 0 && dice.percent(25) { "never".into() } else { format!("v{number}") };
+        let web =
+            workload(&placed(id, "Deployment", "web"), &image, &objects.iter().collect::<Vec<_>>());
         objects.push(versioned(&web));
         if dice.percent(60) {
-            let widget = with(&placed(id, "Widget", "widget"), "metadata finalizers", json!([FINALIZER]));
+            let widget =
+                with(&placed(id, "Widget", "widget"), "metadata finalizers", json!([FINALIZER]));
             // Without the dependency, a widget may be written whose operator never was.
             let operator = format!("apps/namespaces/{id}/Deployment/operator");
-            let widget = with(&widget, "metadata annotations config.kubernetes.io/depends-on", operator);
+            let widget =
+                with(&widget, "metadata annotations config.kubernetes.io/depends-on", operator);
             objects.extend([versioned(&placed(id, "Deployment", "operator")), versioned(&widget)]);
         }
         objects
     }
 
-    async fn run(&mut self, mut plans: [Vec<Value>; 2], undeploys: bool, is_first: bool) -> anyhow::Result<()> {
+    async fn run(
+        &mut self,
+        mut plans: [Vec<Value>; 2],
+        undeploys: bool,
+        is_first: bool,
+    ) -> anyhow::Result<()> {
         let rolls_back = !undeploys && self.dice.percent(60);
         let prunes = self.dice.percent(60);
         if !undeploys && !is_first && self.dice.percent(30) {
             let web = format!("apps/namespaces/{}/Deployment/web", self.id);
-            let broken = with(&placed(&self.id, "ConfigMap", "broken"), "data", json!({"no such key!": ""}));
+            let broken =
+                with(&placed(&self.id, "ConfigMap", "broken"), "data", json!({"no such key!": ""}));
             let broken = with(&broken, "metadata annotations config.kubernetes.io/depends-on", web);
             let is_equal = self.dice_of_west.is_none();
-            plans.iter_mut().take(1 + usize::from(is_equal)).for_each(|plan| plan.push(broken.clone()));
+            plans
+                .iter_mut()
+                .take(1 + usize::from(is_equal))
+                .for_each(|plan| plan.push(broken.clone()));
         }
         let waits = is_first || self.dice.percent(if rolls_back { 80 } else { 30 });
         let options = RunOptions {
@@ -193,23 +240,28 @@ impl History<'_> {
             ..client::deploy(documents(plans[0].iter()), &CLUSTERS)
         };
         if self.dice_of_west.is_some() {
-            request.design =
-                Some(client::by_cluster(CLUSTERS.into_iter().zip(plans.iter().map(|plan| documents(plan.iter())))));
+            request.design = Some(client::by_cluster(
+                CLUSTERS.into_iter().zip(plans.iter().map(|plan| documents(plan.iter()))),
+            ));
         }
-        let trouble = *self.dice.one_of(&[Trouble::Paused, Trouble::LosesLease, Trouble::EditedByHand]);
+        let trouble =
+            *self.dice.one_of(&[Trouble::Paused, Trouble::LosesLease, Trouble::EditedByHand]);
         let moment = if is_first { usize::MAX } else { self.dice.below(16) };
         let at = self.dice.below(CLUSTERS.len());
 
         let before = self.snapshots().await;
         let (outcome, is_disturbed) = self.disturbed(request, trouble, at, moment).await?;
         let after = self.snapshots().await;
-        let names =
-            plans.each_ref().map(|plan| Vec::from_iter(plan.iter().map(|object| text(&object["metadata"]["name"]))));
+        let names = plans.each_ref().map(|plan| {
+            Vec::from_iter(plan.iter().map(|object| text(&object["metadata"]["name"])))
+        });
         let summary = &outcome.summary;
         let notes = summary.rows.iter().filter(|row| !row.because.is_empty());
-        let notes: Vec<_> = notes.map(|row| format!("{}: {:.200}", row.component, row.because)).collect();
+        let notes: Vec<_> =
+            notes.map(|row| format!("{}: {:.200}", row.component, row.because)).collect();
         self.log.push(format!(
-            "undeploy={undeploys} rollback={rolls_back} prune={prunes} wait={waits} {names:?} {:?}\n    {:?} {:?} {notes:?} {:?}",
+            "undeploy={undeploys} rollback={rolls_back} prune={prunes} wait={waits} {names:?} \
+             {:?}\n    {:?} {:?} {notes:?} {:?}",
             is_disturbed.then_some((trouble, CLUSTERS[at], moment)),
             outcome.verdict(),
             summary.clusters,
@@ -217,23 +269,38 @@ impl History<'_> {
         ));
         // A prune comes after the last step, and is not rolled back.
         let has_failed = summary.cancelled_by() == CancelledBy::Failure
-            || outcome.results.iter().any(|result| result.outcome() != switchyard_proto::v1::Outcome::Succeeded);
-        anyhow::ensure!(!has_failed || outcome.verdict() != Verdict::Succeeded, "the verdict hides a failure");
-        let is_cut_short = is_disturbed && trouble != Trouble::EditedByHand && (prunes || undeploys);
+            || outcome
+                .results
+                .iter()
+                .any(|result| result.outcome() != switchyard_proto::v1::Outcome::Succeeded);
+        anyhow::ensure!(
+            !has_failed || outcome.verdict() != Verdict::Succeeded,
+            "the verdict hides a failure"
+        );
+        let is_cut_short =
+            is_disturbed && trouble != Trouble::EditedByHand && (prunes || undeploys);
         for (ix, name) in CLUSTERS.into_iter().enumerate() {
             let trouble = Some(trouble).filter(|_| is_disturbed && ix == at);
-            let state = summary.clusters.iter().find(|listed| listed.cluster == name).context("no state")?.state();
+            let state = summary
+                .clusters
+                .iter()
+                .find(|listed| listed.cluster == name)
+                .context("no state")?
+                .state();
             self.seen.push(format!("{state:?} {trouble:?}"));
             let must_revert = rolls_back && has_failed && trouble.is_none();
             let may_not_know = is_cut_short || trouble == Some(Trouble::Paused);
             let before = &before[ix];
             let after = &after[ix];
-            Run { plan: &plans[ix], prunes, must_revert, may_not_know, state, before, after }.check().context(name)?;
+            Run { plan: &plans[ix], prunes, must_revert, may_not_know, state, before, after }
+                .check()
+                .context(name)?;
         }
         Ok(())
     }
 
-    /// Runs a request. The trouble begins on the cluster `at` once it has seen `moment` requests for the namespace, if it does.
+    /// Runs a request. The trouble begins on the cluster `at` once it has seen `moment` requests
+    /// for the namespace, if it does.
     async fn disturbed(
         &self,
         request: PlanRequest,
@@ -245,7 +312,9 @@ impl History<'_> {
         let gate = Gate::shut();
         let scope = format!("/{}/", self.id);
         proxy.add(
-            Rule::any(&scope, Fault::Hold(gate.clone())).sparing_locks().after(moment.try_into().unwrap_or(u32::MAX)),
+            Rule::any(&scope, Fault::Hold(gate.clone()))
+                .sparing_locks()
+                .after(moment.try_into().unwrap_or(u32::MAX)),
         );
         let access = self.clusters.iter().enumerate().map(|(ix, cluster)| {
             let kubeconfig = if ix == at { proxy.kubeconfig() } else { cluster.kubeconfig_admin() };
@@ -253,12 +322,15 @@ impl History<'_> {
         });
         let plan = self.client.plan(request).await?;
         let lease = lease(&plan.header.design.as_ref().context("no design")?.id);
-        let held_by =
-            async |holder: &str| self.apis[at].patch(&lease, &json!({"spec": {"holderIdentity": holder}})).await;
+        let held_by = async |holder: &str| {
+            self.apis[at].patch(&lease, &json!({"spec": {"holderIdentity": holder}})).await
+        };
         let mut is_disturbed = false;
         let disturb = async {
             while proxy
-                .wait_for(moment.saturating_add(1), |seen| seen.path.contains(&scope) && !seen.is_about_a_lock())
+                .wait_for(moment.saturating_add(1), |seen| {
+                    seen.path.contains(&scope) && !seen.is_about_a_lock()
+                })
                 .await
                 .is_err()
             {}
@@ -272,14 +344,19 @@ impl History<'_> {
                     gate.open();
                 }
                 Trouble::EditedByHand => {
-                    set_image(&self.apis[at], &placed(&self.id, "Deployment", "web"), "hotfix").await;
+                    set_image(&self.apis[at], &placed(&self.id, "Deployment", "web"), "hotfix")
+                        .await;
                     gate.open();
                 }
             }
             std::future::pending().await
         };
         let outcome = tokio::select! {
-            outcome = async { self.client.execute(plan, access.collect()).await?.finish().await } => outcome?,
+            outcome = async {
+                self.client.execute(plan, access.collect()).await?.finish().await
+            } => {
+                outcome?
+            }
             () = disturb => unreachable!(),
         };
         // An undeploy may have removed it.
@@ -290,15 +367,24 @@ impl History<'_> {
     async fn snapshots(&self) -> Vec<Snapshot> {
         let snapshot = async |api: &Api| {
             let list = async |kind: &str| {
-                let list = api.send("GET", &path(&placed(&self.id, kind, "")), &Value::Null).await.unwrap();
+                let list = api
+                    .send("GET", &path(&placed(&self.id, kind, "")), &Value::Null)
+                    .await
+                    .unwrap();
                 list["items"].as_array().unwrap().clone()
             };
             let pods = list("Pod").await;
-            let objects = join_all([&MOUNTED[..], &["Deployment", "Widget"]].concat().into_iter().map(list)).await;
             let objects =
-                objects.concat().into_iter().filter(|object| object["metadata"]["labels"]["version"].is_string());
+                join_all([&MOUNTED[..], &["Deployment", "Widget"]].concat().into_iter().map(list))
+                    .await;
+            let objects = objects
+                .concat()
+                .into_iter()
+                .filter(|object| object["metadata"]["labels"]["version"].is_string());
             Snapshot {
-                objects: objects.map(|object| (text(&object["metadata"]["name"]).to_owned(), object)).collect(),
+                objects: objects
+                    .map(|object| (text(&object["metadata"]["name"]).to_owned(), object))
+                    .collect(),
                 pods,
             }
         };

@@ -1,4 +1,5 @@
-//! Hooks of Helm and Argo CD among manifests. What Helm does too is compared with it in `charts::judge`.
+//! Hooks of Helm and Argo CD among manifests. What Helm does too is compared with it in
+//! `charts::judge`.
 
 use serde_json::{Value, json};
 use switchyard_tests::fault::{Canned, Fault, Proxy, Rule};
@@ -20,10 +21,12 @@ fn hook(object: &Value, events: &str) -> Value {
 }
 
 impl Case {
-    /// Returns a Job. With the image `never` it does not end, and with `fails` it fails after a second.
+    /// Returns a Job. With the image `never` it does not end, and with `fails` it fails after a
+    /// second.
     fn job(&self, name: &str, image: &str) -> Value {
-        let pod =
-            workload(&Value::Null, if image == "fails" { "never" } else { image }, &[])["spec"]["template"].take();
+        let pod = workload(&Value::Null, if image == "fails" { "never" } else { image }, &[])
+            ["spec"]["template"]
+            .take();
         let spec = json!({"template": with(&pod, "spec restartPolicy", "Never")});
         let spec = if image == "fails" { with(&spec, "activeDeadlineSeconds", 1) } else { spec };
         with(&with(&self.object("Job", name), "apiVersion", "batch/v1"), "spec", spec)
@@ -38,7 +41,8 @@ impl Case {
     }
 
     async fn names(&self, resource: &str) -> Vec<String> {
-        let list = self.api.send("GET", &resource.replace("NS", &self.id), &Value::Null).await.unwrap();
+        let list =
+            self.api.send("GET", &resource.replace("NS", &self.id), &Value::Null).await.unwrap();
         list["items"]
             .as_array()
             .unwrap()
@@ -60,11 +64,23 @@ async fn hooks_run_only_where_there_is_a_reason() {
         preview.ends(0, &[because.unwrap_or("")]);
         assert_eq!(preview.out.contains("> run"), because.is_some(), "{}", preview.out);
         case.run(&format!("deploy {arguments}"), objects).await.ends(0, &[]);
-        assert_eq!(Some(case.uid(&marker).await) != before, because.is_some(), "{arguments} {because:?}");
+        assert_eq!(
+            Some(case.uid(&marker).await) != before,
+            because.is_some(),
+            "{arguments} {because:?}"
+        );
     };
-    expect("", &[&config, &marker], Some("pre-install hook, because the deployment has never succeeded")).await;
+    expect(
+        "",
+        &[&config, &marker],
+        Some("pre-install hook, because the deployment has never succeeded"),
+    )
+    .await;
     expect("--prune", &[&config, &marker], None).await;
-    case.user.run(&format!("switchyard diff -f app.yaml --name {}", case.id)).await.ends(0, &["nothing to change"]);
+    case.user
+        .run(&format!("switchyard diff -f app.yaml --name {}", case.id))
+        .await
+        .ends(0, &["nothing to change"]);
     expect("--hooks always", &[&config, &marker], Some("pre-upgrade hook")).await;
     let config = case.config("app", "2");
     let more = case.config("more", "1");
@@ -78,13 +94,18 @@ async fn hooks_run_only_where_there_is_a_reason() {
     let changed = hook(&case.config("marker", "b"), PRE);
     expect("", &[&config, &changed], Some("a hook is new or has changed")).await;
     expect("--no-hooks", &[&case.config("app", "3"), &changed], None).await;
-    case.run("deploy --no-hooks", &[&config, &changed, &with(&more, "nonsense", 1)]).await.ends(4, &[]);
+    case.run("deploy --no-hooks", &[&config, &changed, &with(&more, "nonsense", 1)])
+        .await
+        .ends(4, &[]);
     expect("", &[&config, &changed], Some("the last run did not succeed")).await;
 
     // A hook that the files no longer have is no left-over, and the record goes with the last one.
     case.run("deploy --prune", &[&config]).await.ends(0, &[": 1 unchanged"]);
     assert!(case.api.has(&marker).await);
-    assert_eq!(case.names("/api/v1/namespaces/NS/secrets?labelSelector=switchyard.dev/hooks-of").await, [""; 0]);
+    assert_eq!(
+        case.names("/api/v1/namespaces/NS/secrets?labelSelector=switchyard.dev/hooks-of").await,
+        [""; 0]
+    );
 }
 
 #[tokio::test]
@@ -92,13 +113,20 @@ async fn failed_migration_holds_the_release_back_and_runs_again() {
     let case = Case::new("hooks-fail").await;
     let web = |image| workload(&case.object("Deployment", "web"), image, &[]);
     let migrate = |image| hook(&case.job("migrate", image), PRE);
-    case.run("deploy", &[&migrate("v1"), &web("v1")]).await.ends(0, &["ran Job", "pre-install", "1 hook ran"]);
+    case.run("deploy", &[&migrate("v1"), &web("v1")])
+        .await
+        .ends(0, &["ran Job", "pre-install", "1 hook ran"]);
     let mut uids = Vec::new();
     for _ in 0..2 {
         let failed = case.run("deploy", &[&migrate("fails"), &web("v2")]).await;
         failed.ends(
             4,
-            &["a pre-upgrade hook, has failed: DeadlineExceeded", "[HOOK_FAILED]", "withheld", "partly changed"],
+            &[
+                "a pre-upgrade hook, has failed: DeadlineExceeded",
+                "[HOOK_FAILED]",
+                "withheld",
+                "partly changed",
+            ],
         );
         uids.push(case.uid(&migrate("fails")).await);
     }
@@ -109,19 +137,33 @@ async fn failed_migration_holds_the_release_back_and_runs_again() {
 
     let check = hook(&case.job("check", "fails"), "post-upgrade");
     let rolled_back = case.run("deploy --atomic", &[&migrate("v2"), &web("v2"), &check]).await;
-    rolled_back.ends(4, &["failed, rolled back", "does not undo what hooks have done; these have run: check, migrate"]);
+    rolled_back.ends(
+        4,
+        &[
+            "failed, rolled back",
+            "does not undo what hooks have done; these have run: check, migrate",
+        ],
+    );
     assert_eq!(image(&case.live(&web("v1")).await), "v1");
 }
 
 #[tokio::test]
 async fn generated_password_outlives_upgrades_and_a_repeated_install() {
     let case = Case::new("hooks-password").await;
-    let secret = |key: &str| hook(&with(&case.object("Secret", "key"), "stringData key", key), "pre-install");
+    let secret = |key: &str| {
+        hook(&with(&case.object("Secret", "key"), "stringData key", key), "pre-install")
+    };
     let check = |image| hook(&case.job("check", image), "post-install");
-    case.run("deploy", &[&secret("first"), &case.config("app", "1"), &check("fails")]).await.ends(4, &[]);
+    case.run("deploy", &[&secret("first"), &case.config("app", "1"), &check("fails")])
+        .await
+        .ends(4, &[]);
     let first = case.live(&secret("")).await;
-    case.run("deploy", &[&secret("second"), &case.config("app", "1"), &check("v1")]).await.ends(0, &["post-install"]);
-    case.run("deploy --prune", &[&secret("third"), &case.config("app", "2")]).await.ends(0, &[": 1 configured"]);
+    case.run("deploy", &[&secret("second"), &case.config("app", "1"), &check("v1")])
+        .await
+        .ends(0, &["post-install"]);
+    case.run("deploy --prune", &[&secret("third"), &case.config("app", "2")])
+        .await
+        .ends(0, &[": 1 configured"]);
     assert_eq!(case.live(&secret("")).await, first);
 }
 
@@ -130,7 +172,10 @@ async fn what_helm_has_installed_is_upgraded() {
     let case = Case::new("hooks-adopt").await;
     let config = case.config("app", "1");
     let secret = hook(&case.object("Secret", "key"), "pre-install");
-    case.api.restore(&annotated(&config, json!({"meta.helm.sh/release-name": "app"}))).await.unwrap();
+    case.api
+        .restore(&annotated(&config, json!({"meta.helm.sh/release-name": "app"})))
+        .await
+        .unwrap();
     let first = case.api.restore(&secret).await.unwrap();
     let marker = hook(&case.config("marker", "a"), "pre-upgrade");
     case.api.restore(&marker).await.unwrap();
@@ -142,13 +187,16 @@ async fn what_helm_has_installed_is_upgraded() {
 async fn hook_deletes_no_data_and_nothing_of_others() {
     let case = Case::new("hooks-spare").await;
     let policy = |object: &Value, more: Value| {
-        let mut annotations = json!({"helm.sh/hook": PRE, "helm.sh/hook-delete-policy": "before-hook-creation"});
+        let mut annotations =
+            json!({"helm.sh/hook": PRE, "helm.sh/hook-delete-policy": "before-hook-creation"});
         annotations.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         annotated(object, annotations)
     };
     let claim = policy(&case.object("PersistentVolumeClaim", "data"), json!({}));
     let kept = policy(&case.config("kept", "a"), json!({"helm.sh/resource-policy": "keep"}));
-    let copy = |value| policy(&case.config("app", value), json!({"helm.sh/hook-delete-policy": "hook-succeeded"}));
+    let copy = |value| {
+        policy(&case.config("app", value), json!({"helm.sh/hook-delete-policy": "hook-succeeded"}))
+    };
     let generated = with(
         &hook(&case.job("", "v1"), PRE),
         "metadata",
@@ -156,7 +204,9 @@ async fn hook_deletes_no_data_and_nothing_of_others() {
     );
     let mut uids = Vec::new();
     for value in ["1", "2"] {
-        case.run("deploy", &[&claim, &kept, &copy(value), &case.config("app", value), &generated]).await.ends(0, &[]);
+        case.run("deploy", &[&claim, &kept, &copy(value), &case.config("app", value), &generated])
+            .await
+            .ends(0, &[]);
         uids.push([case.uid(&claim).await, case.uid(&kept).await, case.uid(&copy(value)).await]);
     }
     assert_eq!(uids[0], uids[1]);
@@ -194,13 +244,21 @@ async fn name_alone_runs_tests_and_delete_hooks_also_in_a_namespace_of_the_deplo
     case.id += "-own";
     let namespace = case.cluster_scoped("Namespace");
     let account = hook(&case.object("ServiceAccount", "hooks"), "pre-install,pre-delete");
-    let [before, after] = ["pre-delete", "post-delete"].map(|event| hook(&case.job(event, "v1"), event));
+    let [before, after] =
+        ["pre-delete", "post-delete"].map(|event| hook(&case.job(event, "v1"), event));
     let test = |image| hook(&case.job("test", image), "test");
-    let by_name = async |arguments: &str| case.user.run(&format!("switchyard {arguments} --name {}", case.id)).await;
+    let by_name = async |arguments: &str| {
+        case.user.run(&format!("switchyard {arguments} --name {}", case.id)).await
+    };
     by_name("test").await.ends(4, &[]).notes(&["no test hook was found"]);
     let config = case.config("app", "1");
-    case.run("deploy", &[&namespace, &config, &account, &before, &after, &test("v1")]).await.ends(0, &["1 hook ran"]);
-    assert_eq!(case.names(&format!("/api/v1/namespaces/{default_namespace}/secrets")).await, [""; 0]);
+    case.run("deploy", &[&namespace, &config, &account, &before, &after, &test("v1")])
+        .await
+        .ends(0, &["1 hook ran"]);
+    assert_eq!(
+        case.names(&format!("/api/v1/namespaces/{default_namespace}/secrets")).await,
+        [""; 0]
+    );
     by_name("test").await.ends(0, &["ran Job", "/test test", "1 hook ran"]);
     case.line("", &[&config, &test("fails")]);
     by_name("test -f app.yaml").await.ends(4, &["a test hook, has failed"]);
@@ -223,9 +281,13 @@ async fn name_alone_runs_tests_and_delete_hooks_also_in_a_namespace_of_the_deplo
 #[tokio::test]
 async fn failed_hook_shows_the_end_of_its_log_without_secrets() {
     let case = Case::new("hooks-log").await;
-    let live = with(&case.object("Secret", "existing"), "stringData password", "canary-of-the-cluster");
+    let live =
+        with(&case.object("Secret", "existing"), "stringData password", "canary-of-the-cluster");
     case.api.restore(&live).await.unwrap();
-    let planned = hook(&with(&case.object("Secret", "planned"), "stringData token", "canary-of-the-plan"), PRE);
+    let planned = hook(
+        &with(&case.object("Secret", "planned"), "stringData token", "canary-of-the-plan"),
+        PRE,
+    );
     let pod = with(
         &case.object("Pod", "task"),
         "spec",
@@ -236,47 +298,72 @@ async fn failed_hook_shows_the_end_of_its_log_without_secrets() {
     let log = "login with canary-of-the-cluster and canary-of-the-plan\n\u{1b}[2Jno such table\n";
     proxy.add(Rule::get("/pods/task/log", Fault::Respond(Canned::status(200).text(log))));
     case.user.write("proxy", &proxy.kubeconfig().to_string());
-    let going =
-        case.start(&format!("deploy --kubeconfig proxy -n {} --report r.html", case.id), &[&planned, &pod]).await;
+    let going = case
+        .start(
+            &format!("deploy --kubeconfig proxy -n {} --report r.html", case.id),
+            &[&planned, &pod],
+        )
+        .await;
     until(async || case.api.has(&pod).await).await;
-    let container = json!({"name": "c", "image": "i", "imageID": "", "ready": false, "restartCount": 0,
-        "state": {"terminated": {"exitCode": 3}}});
+    let container = json!({
+        "name": "c",
+        "image": "i",
+        "imageID": "",
+        "ready": false,
+        "restartCount": 0,
+        "state": {"terminated": {"exitCode": 3}},
+    });
     let status = json!({"status": {"phase": "Failed", "containerStatuses": [container]}});
     case.api.send("PATCH", &(crate::deletion::path(&pod) + "/status"), &status).await.unwrap();
 
     let ran = going.end().await;
     ran.ends(
         4,
-        &["end of the log of pod task, container c", "| login with [redacted] and [redacted]", "no such table"],
+        &[
+            "end of the log of pod task, container c",
+            "| login with [redacted] and [redacted]",
+            "no such table",
+        ],
     );
     let report = case.user.run("cat r.html").await.out;
     assert!(
-        report.contains("no such table") && !(report + &ran.out).contains("canary") && !ran.out.contains("\u{1b}[2J")
+        report.contains("no such table")
+            && !(report + &ran.out).contains("canary")
+            && !ran.out.contains("\u{1b}[2J")
     );
 }
 
 #[tokio::test]
 async fn waves_and_hooks_of_argo_cd_wait_for_each_other() {
     let case = Case::new("hooks-argo").await;
-    let wave = |object: &Value, wave: &str| annotated(object, json!({"argocd.argoproj.io/sync-wave": wave}));
-    let argo = |object: &Value, event: &str| annotated(object, json!({"argocd.argoproj.io/hook": event}));
+    let wave = |object: &Value, wave: &str| {
+        annotated(object, json!({"argocd.argoproj.io/sync-wave": wave}))
+    };
+    let argo =
+        |object: &Value, event: &str| annotated(object, json!({"argocd.argoproj.io/hook": event}));
     // Large waves, so that they are linked through one object.
-    let configs =
-        |number: &str| Vec::from_iter((0..6).map(|ix| wave(&case.config(&format!("w{number}-{ix}"), ""), number)));
+    let configs = |number: &str| {
+        Vec::from_iter((0..6).map(|ix| wave(&case.config(&format!("w{number}-{ix}"), ""), number)))
+    };
     let db = |image| wave(&workload(&case.object("Deployment", "db"), image, &[]), "-1");
     let earlier = configs("-1");
     let later = configs("1");
-    let [before, after, skipped] =
-        ["PreSync", "PostSync", "Skip"].map(|phase| argo(&case.config(&phase.to_lowercase(), ""), phase));
+    let [before, after, skipped] = ["PreSync", "PostSync", "Skip"]
+        .map(|phase| argo(&case.config(&phase.to_lowercase(), ""), phase));
     let run = async |arguments: &str, db: &Value| {
-        let objects: Vec<_> = [&after, &skipped, &before, db].into_iter().chain(&later).chain(&earlier).collect();
+        let objects: Vec<_> =
+            [&after, &skipped, &before, db].into_iter().chain(&later).chain(&earlier).collect();
         case.run(arguments, &objects).await
     };
     run(&format!("deploy --wait --timeout {RUNS_OUT}s"), &db("never"))
         .await
         .ends(4, &["7 withheld"])
         .notes(&["HOOK_LEFT_OUT"]);
-    assert!(case.api.has(&before).await && case.api.has(&earlier[5]).await && !case.api.has(&later[5]).await);
+    assert!(
+        case.api.has(&before).await
+            && case.api.has(&earlier[5]).await
+            && !case.api.has(&later[5]).await
+    );
     run("deploy --wait", &db("v1")).await.ends(0, &["6 created", "2 hooks ran"]);
     assert!(case.api.has(&after).await && !case.api.has(&skipped).await);
 }
@@ -290,7 +377,9 @@ async fn credentials_without_rights_to_secrets_run_hooks_each_time_and_are_told_
     let objects = [&case.config("app", "1"), &hook(&case.config("marker", ""), PRE)];
     let flags = format!("--kubeconfig narrow -n {}", case.id);
     for event in ["pre-install", "pre-upgrade"] {
-        case.run(&format!("deploy {flags}"), &objects).await.ends(0, &[event, "so hooks run in every deployment"]);
+        case.run(&format!("deploy {flags}"), &objects)
+            .await
+            .ends(0, &[event, "so hooks run in every deployment"]);
     }
     case.user
         .run(&format!("switchyard diff -f app.yaml --name {} {flags}", case.id))
@@ -312,10 +401,13 @@ async fn unknown_field_does_not_keep_a_recorded_hook_from_running() {
 }
 
 #[tokio::test]
-async fn hooks_that_an_earlier_release_deployed_as_objects_are_neither_pruned_nor_installed_again() {
+async fn hooks_that_an_earlier_release_deployed_as_objects_are_neither_pruned_nor_installed_again()
+{
     let case = Case::new("hooks-legacy").await;
     let secret = |key: &str| with(&case.object("Secret", "key"), "stringData key", key);
-    case.run("deploy", &[&secret("first"), &case.job("migrate", "v1"), &case.config("app", "1")]).await.ends(0, &[]);
+    case.run("deploy", &[&secret("first"), &case.job("migrate", "v1"), &case.config("app", "1")])
+        .await
+        .ends(0, &[]);
     for (object, events) in [(secret(""), "pre-install"), (case.job("migrate", "v1"), PRE)] {
         case.api.edit(&object, json!({"annotations": {"helm.sh/hook": events}})).await;
     }

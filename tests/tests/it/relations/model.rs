@@ -1,4 +1,5 @@
-//! Laws for a run on one cluster, from what the cluster held before and after it. They read none of the executor's annotations.
+//! Laws for a run on one cluster, from what the cluster held before and after it. They read none of
+//! the executor's annotations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,9 +21,11 @@ pub(super) struct Snapshot {
 pub(super) struct Run<'a> {
     pub(super) plan: &'a [Value],
     pub(super) prunes: bool,
-    /// Whether the run is to be rolled back, and nothing has happened to this cluster that could prevent it.
+    /// Whether the run is to be rolled back, and nothing has happened to this cluster that could
+    /// prevent it.
     pub(super) must_revert: bool,
-    /// Whether the cluster stopped answering, or the run may have been stopped while it waited for a deletion.
+    /// Whether the cluster stopped answering, or the run may have been stopped while it waited for
+    /// a deletion.
     pub(super) may_not_know: bool,
     pub(super) state: State,
     pub(super) before: &'a Snapshot,
@@ -68,23 +71,31 @@ impl Run<'_> {
     pub(super) fn check(&self) -> anyhow::Result<()> {
         let Self { before, after, state, .. } = *self;
         let running = after.pods().filter(|pod| lives(pod) && pod["status"]["phase"] == "Running");
-        let templates =
-            after.objects.values().filter(|object| lives(object)).map(|object| &object["spec"]["template"]["spec"]);
+        let templates = after
+            .objects
+            .values()
+            .filter(|object| lives(object))
+            .map(|object| &object["spec"]["template"]["spec"]);
         for name in running.map(|pod| &pod["spec"]).chain(templates).flat_map(mounted) {
             ensure!(after.has(name), "{name} is mounted, and is gone");
         }
-        ensure!(after.has("operator") || !after.objects.contains_key("widget"), "the widget has lost its operator");
+        ensure!(
+            after.has("operator") || !after.objects.contains_key("widget"),
+            "the widget has lost its operator"
+        );
 
         let was = before.versions();
         let is = after.versions();
         let planned: BTreeSet<_> = self.plan.iter().map(version).collect();
         // A pod that kept an object may have gone by now.
         let may_stay = |name: &str| {
-            !planned.iter().any(|object| object.0 == name) && (before.is_mounted(name) || after.is_mounted(name))
+            !planned.iter().any(|object| object.0 == name)
+                && (before.is_mounted(name) || after.is_mounted(name))
         };
         let is_true = match state {
             State::Deployed => {
-                planned.is_subset(&is) && (!self.prunes || is.difference(&planned).all(|object| may_stay(object.0)))
+                planned.is_subset(&is)
+                    && (!self.prunes || is.difference(&planned).all(|object| may_stay(object.0)))
             }
             State::Undeployed => planned.iter().all(|object| !after.objects.contains_key(object.0)),
             State::Untouched | State::RolledBack => was == is,
@@ -93,8 +104,10 @@ impl Run<'_> {
             State::Unspecified => false,
         };
         ensure!(is_true, "the state is not {state:?}: {was:?} became {is:?}");
-        let is_reverted =
-            was.is_subset(&is) && is.difference(&was).all(|object| !before.has(object.0) && after.is_mounted(object.0));
+        let is_reverted = was.is_subset(&is)
+            && is
+                .difference(&was)
+                .all(|object| !before.has(object.0) && after.is_mounted(object.0));
         ensure!(!self.must_revert || is_reverted, "not rolled back: {was:?} became {is:?}");
         Ok(())
     }

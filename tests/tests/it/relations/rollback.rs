@@ -15,7 +15,9 @@ async fn signal_rolls_an_atomic_run_back() {
     let web = case.object("Deployment", "web");
     let config = case.object("ConfigMap", "next");
     case.run("deploy --wait", &[&workload(&web, "v1", &[])]).await.ends(0, &[]);
-    let going = case.start("deploy --atomic --timeout 10m", &[&config, &workload(&web, "never", &[&config])]).await;
+    let going = case
+        .start("deploy --atomic --timeout 10m", &[&config, &workload(&web, "never", &[&config])])
+        .await;
     case.until_image(&web, "never").await;
     going.interrupt();
     going.end().await.ends(130, &[", rolled back in", "stopped by: caller"]);
@@ -39,7 +41,9 @@ async fn workload_that_cannot_be_reverted_keeps_what_it_mounts() {
     assert!(set_image(&case.api, &web, "hotfix").await);
     going.interrupt();
     going.end().await.ends(130, &[", partly changed in", "changed during the run, and stays"]);
-    assert!(case.api.has(&config).await && case.api.has(&claim).await && !case.api.has(&other).await);
+    assert!(
+        case.api.has(&config).await && case.api.has(&claim).await && !case.api.has(&other).await
+    );
 }
 
 #[tokio::test]
@@ -48,7 +52,8 @@ async fn crd_stays_while_objects_have_its_newer_fields() {
     let old = case.crd(json!({"size": {"type": "integer"}}));
     let new = case.crd(json!({"size": {"type": "integer"}, "backup": {"type": "string"}}));
     let first = case.run("deploy -o json", &[&old]).await;
-    let run = first.ends(0, &[]).json().last().unwrap()["summary"]["runId"].as_str().unwrap().to_owned();
+    let run =
+        first.ends(0, &[]).json().last().unwrap()["summary"]["runId"].as_str().unwrap().to_owned();
     let never = workload(&case.object("Deployment", "web"), "never", &[]);
     let going = case.start("deploy --atomic --timeout 10m", &[&new, &never]).await;
     until(async || case.api.has(&never).await).await;
@@ -56,21 +61,30 @@ async fn crd_stays_while_objects_have_its_newer_fields() {
     case.api.restore(&theirs).await.unwrap();
     // The API server takes a moment to serve the new schema.
     let set = json!({"spec": {"backup": "daily"}});
-    until(async || case.api.patch(&theirs, &set).await.is_ok_and(|patched| patched["spec"] == set["spec"])).await;
+    until(async || {
+        case.api.patch(&theirs, &set).await.is_ok_and(|patched| patched["spec"] == set["spec"])
+    })
+    .await;
 
     going.interrupt();
     going.end().await.ends(130, &["spec.backup", "partly changed"]);
-    case.user.run(&format!("switchyard rollback --to {run} -y")).await.ends(0, &["left as it is", "spec.backup"]);
+    case.user
+        .run(&format!("switchyard rollback --to {run} -y"))
+        .await
+        .ends(0, &["left as it is", "spec.backup"]);
     case.run("deploy --dry-run", &[&old]).await.ends(0, &["may destroy data", "spec.backup"]);
     let proxy = Proxy::before(case.cluster).await.unwrap();
     let forbidden = Fault::Respond(Canned::refusal(403, "Forbidden", "no", json!(null)));
-    proxy.add(Rule::get("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", forbidden).whole());
+    proxy.add(
+        Rule::get("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", forbidden).whole(),
+    );
     case.user.write("narrow", &proxy.kubeconfig().to_string());
     let unlisted = format!("deploy --keep-crds-in-use --kubeconfig narrow -n {}", case.id);
     case.run(&unlisted, &[&old]).await.ends(0, &["left as it is"]);
     // An API server stores deeper JSON than the executor parses.
     let deep = (0..200).fold(json!({}), |inner, _| json!({"a": inner}));
-    let list = Canned::status(200).json(&json!({"kind": "WidgetList", "metadata": {}, "items": [deep]}));
+    let list =
+        Canned::status(200).json(&json!({"kind": "WidgetList", "metadata": {}, "items": [deep]}));
     proxy.add(Rule::get("/v1/widgets", Fault::Respond(list)));
     case.run(&unlisted, &[&old]).await.ends(0, &["left as it is", "cannot be parsed"]);
     assert_eq!(case.live(&old).await["spec"]["versions"], new["spec"]["versions"]);
@@ -95,8 +109,12 @@ async fn settings_are_restored_before_their_user_and_stay_if_that_cannot_be() {
     proxy.forget();
     going.interrupt();
     going.end().await.ends(130, &[", rolled back in"]);
-    let writes = proxy.seen().into_iter().filter(|seen| seen.method != "GET" && !seen.query.contains("dryRun"));
-    let mut names: Vec<_> = writes.map(|seen| seen.path.rsplit('/').next().unwrap().to_owned()).collect();
+    let writes = proxy
+        .seen()
+        .into_iter()
+        .filter(|seen| seen.method != "GET" && !seen.query.contains("dryRun"));
+    let mut names: Vec<_> =
+        writes.map(|seen| seen.path.rsplit('/').next().unwrap().to_owned()).collect();
     names.retain(|name| !name.starts_with("switchyard-"));
     names.dedup();
     assert_eq!(names, ["settings", "web", "blocker"]);
@@ -105,7 +123,10 @@ async fn settings_are_restored_before_their_user_and_stay_if_that_cannot_be() {
     going.until("/web  main").await;
     assert!(set_image(&case.api, &web(""), "hotfix").await);
     going.interrupt();
-    going.end().await.ends(130, &[", partly changed in", "web, which uses it, was not rolled back either"]);
+    going
+        .end()
+        .await
+        .ends(130, &[", partly changed in", "web, which uses it, was not rolled back either"]);
     assert_eq!(case.live(&config("")).await["data"]["mode"], "bad");
 }
 
@@ -117,9 +138,16 @@ async fn rollback_to_a_version_that_is_not_ready_says_so() {
     let web = workload(&case.object("Deployment", "web"), "never", &[]);
     case.run("deploy", &[&config("1"), &web]).await.ends(0, &[]);
 
-    let ran = case.run(&format!("deploy --atomic --timeout {RUNS_OUT}s"), &[&config("2"), &web]).await;
+    let ran =
+        case.run(&format!("deploy --atomic --timeout {RUNS_OUT}s"), &[&config("2"), &web]).await;
 
-    ran.ends(4, &["web is not ready on cluster main after the rollback", "failed, rolled back but not ready"]);
+    ran.ends(
+        4,
+        &[
+            "web is not ready on cluster main after the rollback",
+            "failed, rolled back but not ready",
+        ],
+    );
 }
 
 #[tokio::test]
@@ -127,7 +155,11 @@ async fn rollback_to_a_version_that_is_not_ready_says_so() {
 async fn repeated_rollback_has_the_target_of_the_first_and_takes_a_timeout() {
     let case = Case::new("rollback-again").await;
     let config = |mode: &str| with(&case.object("ConfigMap", "settings"), "data mode", mode);
-    let pod = with(&workload(&json!(null), "never", &[])["spec"]["template"], "spec restartPolicy", "Never");
+    let pod = with(
+        &workload(&json!(null), "never", &[])["spec"]["template"],
+        "spec restartPolicy",
+        "Never",
+    );
     let hook = json!({"apiVersion": "batch/v1", "kind": "Job", "spec": {"template": pod},
         "metadata": {"name": "down", "annotations": {"helm.sh/hook": "pre-rollback"}}});
     for mode in ["old", "good", "bad"] {
@@ -136,7 +168,8 @@ async fn repeated_rollback_has_the_target_of_the_first_and_takes_a_timeout() {
 
     for _ in 0..2 {
         let ran = case.run(&format!("rollback --timeout {RUNS_OUT}s"), &[]).await;
-        ran.ends(4, &["has not completed after", "may still be running"]).notes(&["going back to revision 2"]);
+        ran.ends(4, &["has not completed after", "may still be running"])
+            .notes(&["going back to revision 2"]);
         assert!(!ran.out.contains("2 attempts"), "{}", ran.out);
     }
     case.run("rollback --no-hooks", &[]).await.ends(0, &[]);
@@ -148,10 +181,17 @@ async fn repeated_rollback_has_the_target_of_the_first_and_takes_a_timeout() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn stateful_set_that_keeps_its_bad_pod_is_named_without_a_wait() {
     let case = Case::new("stuck-pod").await;
-    let db = |image| with(&workload(&case.object("Deployment", "db"), image, &[]), "kind", "StatefulSet");
+    let db = |image| {
+        with(&workload(&case.object("Deployment", "db"), image, &[]), "kind", "StatefulSet")
+    };
     let set = format!("/apis/apps/v1/namespaces/{}/statefulsets/db", case.id);
     case.run("deploy", &[&db("never")]).await.ends(0, &[]);
-    until(async || case.api.send("GET", &set, &json!(null)).await.unwrap()["status"]["replicas"] == 1).await;
+    until(async || {
+        case.api.send("GET", &set, &json!(null)).await.unwrap()["status"]["replicas"] == 1
+    })
+    .await;
 
-    case.run("deploy", &[&db("v1")]).await.ends(0, &["pod db-0 is on a revision that is no longer wanted"]);
+    case.run("deploy", &[&db("v1")])
+        .await
+        .ends(0, &["pod db-0 is on a revision that is no longer wanted"]);
 }

@@ -1,5 +1,6 @@
-//! Seeded histories in which somebody scales, edits and annotates objects during a run that is then rolled back. Afterwards each
-//! field that the run has changed is as before, and every other field is as the third party has left it.
+//! Seeded histories in which somebody scales, edits and annotates objects during a run that is then
+//! rolled back. Afterwards each field that the run has changed is as before, and every other field
+//! is as the third party has left it.
 //!
 //! `SWITCHYARD_HISTORIES=100..600` chooses the seeds.
 
@@ -14,8 +15,8 @@ use crate::{
     dice::Dice,
 };
 
-/// A field that a version may declare: the kind of its object, its keys, and its values. A key such as `env=A` selects the item
-/// with that name.
+/// A field that a version may declare: the kind of its object, its keys, and its values. A key such
+/// as `env=A` selects the item with that name.
 type Field = (&'static str, &'static str, [&'static str; 4]);
 
 const REPLICAS: Field = ("Deployment", "spec replicas", ["2", "3", "0", "4"]);
@@ -29,7 +30,11 @@ const FIELDS: [Field; 11] = [
     ("Deployment", "spec template spec containers=c workingDir", TEXTS),
     ("Deployment", "spec template spec containers=c env=A value", TEXTS),
     ("Deployment", "spec template spec containers=c env=B value", TEXTS),
-    ("Deployment", "spec template spec containers=c resources requests cpu", ["0.001", "0.002", "0.003", "0.004"]),
+    (
+        "Deployment",
+        "spec template spec containers=c resources requests cpu",
+        ["0.001", "0.002", "0.003", "0.004"],
+    ),
     ("ConfigMap", "data one", TEXTS),
     ("ConfigMap", "metadata labels team", TEXTS),
 ];
@@ -62,15 +67,17 @@ impl Case {
         web["spec"].as_object_mut().unwrap().remove("replicas");
         let mut objects = [config, web];
         for ((kind, keys, _), value) in version {
-            *place(objects.iter_mut().find(|object| object["kind"] == *kind).unwrap(), keys) = value.clone();
+            *place(objects.iter_mut().find(|object| object["kind"] == *kind).unwrap(), keys) =
+                value.clone();
         }
         objects
     }
 
     async fn values(&self, objects: &[Value; 2]) -> Version {
         let mut live = [self.live(&objects[0]).await, self.live(&objects[1]).await];
-        let mut value =
-            |(kind, keys, _): Field| place(live.iter_mut().find(|one| one["kind"] == kind).unwrap(), keys).clone();
+        let mut value = |(kind, keys, _): Field| {
+            place(live.iter_mut().find(|one| one["kind"] == kind).unwrap(), keys).clone()
+        };
         FIELDS.into_iter().map(|field| (field, value(field))).collect()
     }
 
@@ -89,7 +96,11 @@ impl Case {
             let parent = place(&mut object, parent);
             parent[key] = value.clone();
             parent.as_object_mut().unwrap().retain(|_, member| !member.is_null());
-            self.api.send("PUT", &path, &object).await.inspect_err(|code| assert_eq!(*code, 409)).is_ok()
+            self.api
+                .send("PUT", &path, &object)
+                .await
+                .inspect_err(|code| assert_eq!(*code, 409))
+                .is_ok()
         })
         .await;
     }
@@ -103,7 +114,11 @@ async fn play(seed: u64) -> Vec<String> {
     let mut second = Version::new();
     for field in FIELDS {
         let declared = dice.percent(65).then(|| value(field, 0));
-        let next = if dice.percent(65) { declared.clone() } else { dice.percent(65).then(|| value(field, 1)) };
+        let next = if dice.percent(65) {
+            declared.clone()
+        } else {
+            dice.percent(65).then(|| value(field, 1))
+        };
         first.extend(declared.map(|value| (field, value)));
         second.extend(next.map(|value| (field, value)));
     }
@@ -112,7 +127,8 @@ async fn play(seed: u64) -> Vec<String> {
     let objects = case.objects(&second, "v2");
     let before = case.values(&objects).await;
     let blocker = workload(&case.object("Deployment", "blocker"), "never", &[]);
-    let mut going = case.start("deploy --atomic --timeout 10m", &[&objects[0], &objects[1], &blocker]).await;
+    let mut going =
+        case.start("deploy --atomic --timeout 10m", &[&objects[0], &objects[1], &blocker]).await;
     going.until("/web  main").await;
 
     let mut edits = Version::new();
@@ -130,11 +146,16 @@ async fn play(seed: u64) -> Vec<String> {
     let ran = going.end().await;
 
     let after = case.values(&objects).await;
-    let expected = |field: &Field| if edits.contains_key(field) { &left[field] } else { &before[field] };
+    let expected =
+        |field: &Field| if edits.contains_key(field) { &left[field] } else { &before[field] };
     let wrong = FIELDS.iter().filter(|field| after[*field] != *expected(field));
-    let mut wrong: Vec<_> =
-        wrong.map(|field| format!("seed {seed}: {} is {}, not {}", field.1, after[field], expected(field))).collect();
-    if !ran.out.contains("cancelled, rolled back in") || super::image(&case.live(web).await) != "v1" {
+    let mut wrong: Vec<_> = wrong
+        .map(|field| {
+            format!("seed {seed}: {} is {}, not {}", field.1, after[field], expected(field))
+        })
+        .collect();
+    if !ran.out.contains("cancelled, rolled back in") || super::image(&case.live(web).await) != "v1"
+    {
         wrong.push(format!("seed {seed}: {}", ran.out));
     }
     wrong

@@ -25,9 +25,17 @@ async fn files_give_the_same_plans_and_objects() {
     for release in since(FIRST) {
         let user = user_with_project(release, &[]).await;
         // A pattern in a fleet needs the names of contexts, but no cluster.
-        user.write(".kube/config", "contexts: [{name: east, context: {}}, {name: west, context: {}}]");
+        user.write(
+            ".kube/config",
+            "contexts: [{name: east, context: {}}, {name: west, context: {}}]",
+        );
 
-        replay(&user, &format!("tests/releases/{release}/project/offline.jsonl"), &["planId", "message"]).await;
+        replay(
+            &user,
+            &format!("tests/releases/{release}/project/offline.jsonl"),
+            &["planId", "message"],
+        )
+        .await;
     }
 }
 

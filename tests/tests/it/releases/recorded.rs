@@ -1,4 +1,5 @@
-//! Repeats what `tests/releases/record.py` has recorded: its user, the objects on its clusters, and its lines of the shell.
+//! Repeats what `tests/releases/record.py` has recorded: its user, the objects on its clusters, and
+//! its lines of the shell.
 
 use std::fs;
 
@@ -19,7 +20,8 @@ use crate::{
 /// The command's own store, below the user's home folder.
 pub(super) const STORE: &str = "state/switchyard/runs.db";
 
-/// Keys whose values are texts for people, or differ between runs or servers. Only their type is promised.
+/// Keys whose values are texts for people, or differ between runs or servers. Only their type is
+/// promised.
 pub(super) const VARYING: &[&str] = &[
     "message",
     "hint",
@@ -57,10 +59,11 @@ pub(super) struct Recorded {
     pub(super) json: Vec<Value>,
 }
 
-/// Runs the lines of a file, and checks that each exits as it did and prints at least what it did. Of the keys in
-/// `varying`, only the type is compared.
+/// Runs the lines of a file, and checks that each exits as it did and prints at least what it did.
+/// Of the keys in `varying`, only the type is compared.
 pub(super) async fn replay(user: &User, file: &str, varying: &[&str]) -> Vec<Recorded> {
-    let lines: Vec<Recorded> = read(file).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let lines: Vec<Recorded> =
+        read(file).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert!(lines.iter().any(|line| !line.json.is_empty()), "{file} has no output");
     for Recorded { line, exit, json } in &lines {
         let ran = user.run(line).await;
@@ -68,7 +71,9 @@ pub(super) async fn replay(user: &User, file: &str, varying: &[&str]) -> Vec<Rec
         let mut now = if json.is_empty() { Vec::new() } else { ran.json() };
         for then in json {
             let at = now.iter().position(|now| has(now, then, varying));
-            now.remove(at.unwrap_or_else(|| panic!("{file}: {line}\nprinted {then}\nand now prints\n{}", ran.out)));
+            now.remove(at.unwrap_or_else(|| {
+                panic!("{file}: {line}\nprinted {then}\nand now prints\n{}", ran.out)
+            }));
         }
     }
     lines
@@ -90,18 +95,24 @@ pub(super) fn has(now: &Value, then: &Value, varying: &[&str]) -> bool {
     }
 }
 
-/// Returns the user of the recordings, with the manifests under `name` and a context for each cluster. A stored plan runs
-/// only at the address that it had, so the clusters get those addresses through proxies.
+/// Returns the user of the recordings, with the manifests under `name` and a context for each
+/// cluster. A stored plan runs only at the address that it had, so the clusters get those addresses
+/// through proxies.
 pub(crate) async fn user(name: &str, contexts: &[(&str, &Cluster)]) -> User {
     let mut user = User::new("");
     let mut kubeconfigs = Vec::new();
     for (context, cluster) in contexts {
         let host = if *context == "main" { "cluster" } else { context };
         let proxy = tunnel(cluster.port()).await;
-        let server = format!("https://{host}.invalid\n    tls-server-name: localhost\n    proxy-url: {proxy}");
+        let server = format!(
+            "https://{host}.invalid\n    tls-server-name: localhost\n    proxy-url: {proxy}"
+        );
         let kubeconfig = cluster.kubeconfig_admin().to_string();
-        let renamed = kubeconfig.replace(&format!(": {}\n", cluster.name()), &format!(": {context}\n"));
-        kubeconfigs.push(serde_saphyr::from_str::<Value>(&renamed.replace(&cluster.url(), &server)).unwrap());
+        let renamed =
+            kubeconfig.replace(&format!(": {}\n", cluster.name()), &format!(": {context}\n"));
+        kubeconfigs.push(
+            serde_saphyr::from_str::<Value>(&renamed.replace(&cluster.url(), &server)).unwrap(),
+        );
     }
     let merged = kubeconfigs.into_iter().reduce(|mut merged, next| {
         for list in ["clusters", "contexts", "users"] {
@@ -110,7 +121,10 @@ pub(crate) async fn user(name: &str, contexts: &[(&str, &Cluster)]) -> User {
         merged
     });
     user.write(".kube/config", &merged.unwrap_or_default().to_string());
-    user.write("app.yaml", &read("tests/releases/manifests.yaml").replace("fixture-", &format!("{name}-")));
+    user.write(
+        "app.yaml",
+        &read("tests/releases/manifests.yaml").replace("fixture-", &format!("{name}-")),
+    );
     fs::create_dir_all(user.folder.path().join(STORE).parent().unwrap()).unwrap();
     user.write(&format!("{STORE}.key"), &STANDARD.encode([7; 32]));
     // The default would delete the runs of a fixture after 30 days.
@@ -118,7 +132,8 @@ pub(crate) async fn user(name: &str, contexts: &[(&str, &Cluster)]) -> User {
     user
 }
 
-/// Starts an HTTP proxy that leads every connection to a port on loopback, and returns the proxy's URL.
+/// Starts an HTTP proxy that leads every connection to a port on loopback, and returns the proxy's
+/// URL.
 pub(super) async fn tunnel(port: u16) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -128,7 +143,8 @@ pub(super) async fn tunnel(port: u16) -> String {
                 let mut stream = BufReader::new(stream);
                 while stream.read_line(&mut String::new()).await? > 2 {}
                 stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
-                copy_bidirectional(&mut stream, &mut TcpStream::connect(("127.0.0.1", port)).await?).await
+                copy_bidirectional(&mut stream, &mut TcpStream::connect(("127.0.0.1", port)).await?)
+                    .await
             });
         }
     });

@@ -25,7 +25,8 @@ use crate::{
 const FIRST: &str = "a56267d";
 
 /// Ends the claims of the executor that was killed, whatever the clock of this machine says.
-const EXPIRE: &str = "UPDATE runs SET expires = 0 WHERE expires > 0; UPDATE rollout_tasks SET expires = 0";
+const EXPIRE: &str =
+    "UPDATE runs SET expires = 0 WHERE expires > 0; UPDATE rollout_tasks SET expires = 0";
 
 /// The ConfigMaps of a deployment with their versions.
 const FIRST_VERSION: &str = "only-1=1 shared=1";
@@ -34,7 +35,8 @@ const SECOND_VERSION: &str = "only-2=2 shared=2";
 /// An open rollout of `tests/releases/rollouts.py`, and how it ends.
 struct Open {
     case: &'static str,
-    /// What a person has to do. Without that, a server goes on by itself, and a command with `resume`.
+    /// What a person has to do. Without that, a server goes on by itself, and a command with
+    /// `resume`.
     order: Option<&'static str>,
     ends: RolloutState,
 }
@@ -63,7 +65,8 @@ fn query_of(case: &str) -> String {
     format!(r#"errors{{case="{case}"}}"#)
 }
 
-/// The clusters as the rollouts of a command or of a server have left them, and a user who reaches them.
+/// The clusters as the rollouts of a command or of a server have left them, and a user who reaches
+/// them.
 struct Scene {
     user: User,
     namespace: String,
@@ -94,32 +97,60 @@ impl Scene {
 
     async fn assert_reads_as_recorded(&self) {
         let lines = replay(&self.user, &format!("{}.jsonl", self.files), &[]).await;
-        let states: BTreeSet<_> = lines[0].json.iter().map(|line| text(&line["rollout"]["state"])).collect();
-        assert_eq!(states.len(), RolloutState::Aborted as usize, "a state has no rollout: {states:?}");
+        let states: BTreeSet<_> =
+            lines[0].json.iter().map(|line| text(&line["rollout"]["state"])).collect();
+        assert_eq!(
+            states.len(),
+            RolloutState::Aborted as usize,
+            "a state has no rollout: {states:?}"
+        );
     }
 
-    /// Takes all open rollouts to their end. `by_default` is the subcommand for those that need no order.
+    /// Takes all open rollouts to their end. `by_default` is the subcommand for those that need no
+    /// order.
     async fn assert_goes_on(&self, by_default: &str) {
         let sandbox = Sandbox::shared().await.unwrap();
         let finish = async |open: &Open| {
             let name = format!("{}-{}", open.case, self.namespace);
-            let ran =
-                self.user.run(&format!("switchyard rollout {} {name} -o json", open.order.unwrap_or(by_default))).await;
+            let ran = self
+                .user
+                .run(&format!(
+                    "switchyard rollout {} {name} -o json",
+                    open.order.unwrap_or(by_default)
+                ))
+                .await;
             let last = ran.json().pop().unwrap_or_default();
-            assert_eq!(last["status"]["rollout"]["state"], open.ends.as_str_name(), "{name}: {last}\n{}", ran.err);
-            let wanted = if open.ends == RolloutState::Succeeded { SECOND_VERSION } else { FIRST_VERSION };
+            assert_eq!(
+                last["status"]["rollout"]["state"],
+                open.ends.as_str_name(),
+                "{name}: {last}\n{}",
+                ran.err
+            );
+            let wanted =
+                if open.ends == RolloutState::Succeeded { SECOND_VERSION } else { FIRST_VERSION };
             for cluster in [sandbox.east(), sandbox.west()] {
-                assert_eq!(self.versions(&Api::of(cluster).await, &name).await, wanted, "{name} on {}", cluster.name());
+                assert_eq!(
+                    self.versions(&Api::of(cluster).await, &name).await,
+                    wanted,
+                    "{name} on {}",
+                    cluster.name()
+                );
             }
         };
         join_all(OPEN.iter().chain(self.with_checks).map(finish)).await;
 
-        assert_eq!(self.stubs.queries(), self.with_checks.iter().map(|open| query_of(open.case)).collect());
+        assert_eq!(
+            self.stubs.queries(),
+            self.with_checks.iter().map(|open| query_of(open.case)).collect()
+        );
     }
 
     /// Returns the ConfigMaps of a deployment with their versions, without its hook.
     async fn versions(&self, api: &Api, name: &str) -> String {
-        let path = format!("/api/v1/namespaces/{}/configmaps?labelSelector=deployment%3D{name}", self.namespace);
+        let path = format!(
+            "/api/v1/namespaces/{}/configmaps?labelSelector=deployment%3D{name}",
+            self.namespace
+        );
         let list = api.send("GET", &path, &Value::Null).await.unwrap();
         let mut versions = Vec::new();
         for object in list["items"].as_array().unwrap() {
@@ -154,8 +185,10 @@ async fn rollouts_of_a_server_read_as_they_did_and_go_on() {
         let mut scene = Scene::restore(release, "server").await;
         let home = scene.user.folder.path().to_owned();
         let key = home.join(format!("{STORE}.key"));
-        // A command that reads a store ends its abandoned runs, so the server gets a copy of its own.
-        let [to_read, to_serve] = [postgres.database().await.unwrap(), postgres.database().await.unwrap()];
+        // A command that reads a store ends its abandoned runs, so the server gets a copy of its
+        // own.
+        let [to_read, to_serve] =
+            [postgres.database().await.unwrap(), postgres.database().await.unwrap()];
         for url in [&to_read, &to_serve] {
             postgres.restore(url, &read(&format!("{}.sql", scene.files))).await.unwrap();
             postgres.sql(url, EXPIRE).await.unwrap();
@@ -164,11 +197,19 @@ async fn rollouts_of_a_server_read_as_they_did_and_go_on() {
         scene.user.set("SWITCHYARD_STORE_KEY_FILE", key.to_str().unwrap());
         scene.assert_reads_as_recorded().await;
 
-        let executor = Program::Executor.prepare().env("SWITCHYARD_STORE", to_serve).arg("--retention=100years");
-        let executor = executor.arg("--store-key-file").arg(key).arg("--kubeconfig").arg(home.join(".kube/config"));
+        let executor = Program::Executor
+            .prepare()
+            .env("SWITCHYARD_STORE", to_serve)
+            .arg("--retention=100years");
+        let executor = executor
+            .arg("--store-key-file")
+            .arg(key)
+            .arg("--kubeconfig")
+            .arg(home.join(".kube/config"));
         let executor = executor.arg("--prometheus-config").arg(home.join("prometheus.yaml"));
         let executor = scene.stubs.lead_here(executor).start_serving().await.unwrap();
-        // Dropping the first user would remove the kubeconfig and the key while the executor needs them.
+        // Dropping the first user would remove the kubeconfig and the key while the executor needs
+        // them.
         let _owner_of_the_files = std::mem::replace(&mut scene.user, User::new(""));
         scene.user.set("SWITCHYARD_EXECUTOR", &executor.url());
         scene.assert_goes_on("watch").await;

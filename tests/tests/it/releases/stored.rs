@@ -23,12 +23,14 @@ use crate::{
     world::World,
 };
 
-/// Reports whether a release wrote no tracking annotation, and derived an id from the name of a design in a Meshery response.
+/// Reports whether a release wrote no tracking annotation, and derived an id from the name of a
+/// design in a Meshery response.
 fn is_before_format_3(release: &str) -> bool {
     !since("b525fc5").any(|later| later == release)
 }
 
-/// What a release left of `tests/releases/design.json`, under an id and in a namespace of the test's own.
+/// What a release left of `tests/releases/design.json`, under an id and in a namespace of the
+/// test's own.
 struct Stored {
     api: Api,
     namespace: String,
@@ -38,18 +40,24 @@ struct Stored {
 }
 
 fn fixture(name: &str, namespace: &str, id: &str) -> String {
-    read(&format!("tests/releases/{name}")).replace("fixture-space", namespace).replace("fixture-design", id)
+    read(&format!("tests/releases/{name}"))
+        .replace("fixture-space", namespace)
+        .replace("fixture-design", id)
 }
 
 /// Puts the test's namespace into the compressed lists of objects that a Lease has since format 4.
 fn move_listed_objects(lease: &mut Value, namespace: &str) {
-    let Some(annotation) = lease.pointer_mut("/metadata/annotations/switchyard.dev~1deployments") else { return };
+    let Some(annotation) = lease.pointer_mut("/metadata/annotations/switchyard.dev~1deployments")
+    else {
+        return;
+    };
     let mut deployments: Vec<Value> = serde_json::from_str(text(annotation)).unwrap();
     for deployment in &mut deployments {
         let packed = STANDARD.decode(text(&deployment["objects"])).unwrap();
         let list = String::from_utf8(zstd::decode_all(&*packed).unwrap()).unwrap();
         let moved = list.replace("fixture-space", namespace);
-        deployment["objects"] = STANDARD.encode(zstd::encode_all(moved.as_bytes(), 1).unwrap()).into();
+        deployment["objects"] =
+            STANDARD.encode(zstd::encode_all(moved.as_bytes(), 1).unwrap()).into();
     }
     *annotation = Value::from(deployments).to_string().into();
 }
@@ -61,15 +69,23 @@ impl Stored {
         let namespace = cluster.namespace_for("stored").await.unwrap();
         let id = id_of_name(&namespace);
         let file = |name: &str| fixture(name, &namespace, &id);
-        let mut objects: Vec<Value> =
-            file(&format!("{release}/objects.jsonl")).lines().map(|line| line.parse().unwrap()).collect();
+        let mut objects: Vec<Value> = file(&format!("{release}/objects.jsonl"))
+            .lines()
+            .map(|line| line.parse().unwrap())
+            .collect();
         // The Lease of 9fe7bad exists during a run, and after a crash. By now it has expired.
-        let mut stored_lease = with(&objects.pop().unwrap(), "metadata name", lease(&id)["metadata"]["name"].clone());
+        let mut stored_lease =
+            with(&objects.pop().unwrap(), "metadata name", lease(&id)["metadata"]["name"].clone());
         move_listed_objects(&mut stored_lease, &namespace);
         for object in objects.iter().chain([&stored_lease]) {
             api.restore(object).await.unwrap();
         }
-        Self { api, design: file("design.json").parse().unwrap(), namespace, objects: objects.try_into().unwrap() }
+        Self {
+            api,
+            design: file("design.json").parse().unwrap(),
+            namespace,
+            objects: objects.try_into().unwrap(),
+        }
     }
 
     fn request(&self) -> Request {
@@ -102,11 +118,21 @@ async fn deployment_is_found_by_its_name_and_a_later_run_completes_its_record() 
             "{release}: {status:?}"
         );
         let listed = user.run("switchyard list").await;
-        assert_eq!(listed.ends(0, &[]).out.contains(known_as), release != "9fe7bad", "{release}: {}", listed.out);
+        assert_eq!(
+            listed.ends(0, &[]).out.contains(known_as),
+            release != "9fe7bad",
+            "{release}: {}",
+            listed.out
+        );
 
         stored.request().run(Succeeded).await;
-        let listed = user.run(&format!("switchyard history {id} -o json")).await.ends(0, &[]).json();
-        assert_eq!((listed.len(), text(&listed[0]["deployment"]["namespace"])), (1, name.as_str()), "{release}");
+        let listed =
+            user.run(&format!("switchyard history {id} -o json")).await.ends(0, &[]).json();
+        assert_eq!(
+            (listed.len(), text(&listed[0]["deployment"]["namespace"])),
+            (1, name.as_str()),
+            "{release}"
+        );
     }
 }
 
@@ -115,12 +141,22 @@ async fn objects_are_migrated_once_and_no_pod_restarts() {
     for release in RELEASES {
         let stored = Stored::by(release, str::to_owned).await;
         stored.request().run(Succeeded).await;
-        assert!(stored.request().run(Succeeded).await.targets().all(|target| target.attempts == 0), "{release}");
-        until(async || stored.live(1).await["metadata"]["annotations"]["deployment.kubernetes.io/revision"] == "1")
-            .await;
+        assert!(
+            stored.request().run(Succeeded).await.targets().all(|target| target.attempts == 0),
+            "{release}"
+        );
+        until(async || {
+            stored.live(1).await["metadata"]["annotations"]["deployment.kubernetes.io/revision"]
+                == "1"
+        })
+        .await;
         let web = stored.live(1).await;
         assert_eq!(web["spec"], stored.objects[1]["spec"]);
-        let managers = web["metadata"]["managedFields"].as_array().unwrap().iter().map(|entry| text(&entry["manager"]));
+        let managers = web["metadata"]["managedFields"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|entry| text(&entry["manager"]));
         let name = &stored.namespace;
         assert_eq!(
             managers.filter(|manager| manager.starts_with("switchyard")).collect::<Vec<_>>(),
@@ -138,9 +174,10 @@ async fn objects_are_migrated_once_and_no_pod_restarts() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn values_are_changed_and_dropped_as_the_dry_run_shows() {
     for release in RELEASES {
-        for (data, path) in
-            [(json!({"colour": "red", "size": "10"}), "data.colour"), (json!({"colour": "blue"}), "data.size")]
-        {
+        for (data, path) in [
+            (json!({"colour": "red", "size": "10"}), "data.colour"),
+            (json!({"colour": "blue"}), "data.size"),
+        ] {
             let mut stored = Stored::by(release, str::to_owned).await;
             stored.configuration(0)["data"] = data.clone();
             // A volume with its old source beside the new one would be invalid.
@@ -148,7 +185,11 @@ async fn values_are_changed_and_dropped_as_the_dry_run_shows() {
                 json!([{"name": "cache", "configMap": {"name": "settings"}}]);
             let dry = Request(stored.request().dry()).run(Succeeded).await;
             let diff = &dry.result("settings").unwrap().targets[0].diff;
-            assert_eq!(diff.iter().map(|field| field.path.as_str()).collect::<Vec<_>>(), [path], "{release}");
+            assert_eq!(
+                diff.iter().map(|field| field.path.as_str()).collect::<Vec<_>>(),
+                [path],
+                "{release}"
+            );
             assert_eq!(
                 stored.request().run(Succeeded).await.target("settings", "main").unwrap().change(),
                 Change::Configured
@@ -167,7 +208,11 @@ async fn rollback_of_the_migrating_run_restores_what_it_dropped() {
         stored.configuration(1)["spec"]["replicas"] = json!(-1);
         stored.design["components"][1]["metadata"] = json!({"dependsOn": ["settings"]});
         stored.design["components"].as_array_mut().unwrap().truncate(2);
-        stored.request().options(|options| options.set_on_failure(OnFailure::RollBack)).run(Failed).await;
+        stored
+            .request()
+            .options(|options| options.set_on_failure(OnFailure::RollBack))
+            .run(Failed)
+            .await;
         assert_eq!(stored.live(0).await["data"], stored.objects[0]["data"], "{release}");
     }
 }
@@ -201,7 +246,10 @@ async fn objects_with_the_id_derived_from_the_name_move_to_the_outer_id() {
     for release in RELEASES.into_iter().filter(|release| is_before_format_3(release)) {
         let mut stored = Stored::by(release, |name| derived::id(name, "")).await;
         stored.configuration(0)["data"] = json!({"colour": "red"});
-        stored.design = json!({"id": stored.namespace, "patternFile": with(&stored.design, "id", "").to_string()});
+        stored.design = json!({
+            "id": stored.namespace,
+            "patternFile": with(&stored.design, "id", "").to_string(),
+        });
         Request(stored.request().dry()).run(Succeeded).await;
         stored.request().run(Succeeded).await;
         let live = stored.live(0).await;
@@ -211,7 +259,8 @@ async fn objects_with_the_id_derived_from_the_name_move_to_the_outer_id() {
 }
 
 /// Keys of a deployment's record whose values differ between runs.
-const VARYING_IN_A_RECORD: &[&str] = &["run", "time", "caller", "plan", "digest", "unordered_digest", "objects"];
+const VARYING_IN_A_RECORD: &[&str] =
+    &["run", "time", "caller", "plan", "digest", "unordered_digest", "objects"];
 
 /// Executors of that release may still work on the same cluster, and read these.
 #[tokio::test]
@@ -226,7 +275,10 @@ async fn labels_and_annotations_since_format_3_are_still_written() {
         request.options(|options| options.history_max = 10).run(Succeeded).await;
         for line in fixture(&format!("{release}/objects.jsonl"), &name, &name).lines() {
             let then: Value = line.parse().unwrap();
-            let now = api.get(&if then["kind"] == "Lease" { lease(&name) } else { then.clone() }).await.unwrap();
+            let now = api
+                .get(&if then["kind"] == "Lease" { lease(&name) } else { then.clone() })
+                .await
+                .unwrap();
             for map in ["labels", "annotations"] {
                 for (key, value) in then["metadata"][map].as_object().into_iter().flatten() {
                     let found = &now["metadata"][map][key];
@@ -234,17 +286,29 @@ async fn labels_and_annotations_since_format_3_are_still_written() {
                         // A digest that includes the names, and the schema of the server.
                         "switchyard.dev/applied" => assert!(found.is_string(), "{release}: {now}"),
                         "switchyard.dev/last-run" => {
-                            let [then, now] =
-                                [value, found].map(|annotation| text(annotation).parse::<Value>().unwrap());
-                            let keys: Vec<_> = then.as_object().unwrap().keys().map(String::as_str).collect();
-                            assert!(recorded::has(&now, &then, &keys), "{release}: {now}\nwas {then}");
-                            assert_eq!((&now["operation"], &now["verdict"]), (&then["operation"], &then["verdict"]));
+                            let [then, now] = [value, found]
+                                .map(|annotation| text(annotation).parse::<Value>().unwrap());
+                            let keys: Vec<_> =
+                                then.as_object().unwrap().keys().map(String::as_str).collect();
+                            assert!(
+                                recorded::has(&now, &then, &keys),
+                                "{release}: {now}\nwas {then}"
+                            );
+                            assert_eq!(
+                                (&now["operation"], &now["verdict"]),
+                                (&then["operation"], &then["verdict"])
+                            );
                         }
                         "switchyard.dev/deployments" => {
-                            // Every release finds a revision in the namespace that the record names.
-                            let then: Value = text(value).replace("kube-system", &name).parse().unwrap();
+                            // Every release finds a revision in the namespace that the record
+                            // names.
+                            let then: Value =
+                                text(value).replace("kube-system", &name).parse().unwrap();
                             let now: Value = text(found).parse().unwrap();
-                            assert!(recorded::has(&now, &then, VARYING_IN_A_RECORD), "{release}: {now}\nwas {then}");
+                            assert!(
+                                recorded::has(&now, &then, VARYING_IN_A_RECORD),
+                                "{release}: {now}\nwas {then}"
+                            );
                         }
                         _ => assert_eq!(found, value, "{release}: {key} of the {}", then["kind"]),
                     }
@@ -261,15 +325,20 @@ async fn shared_object_passes_to_its_user_and_goes_with_it() {
         let cluster = World::shared().await.cluster();
         let api = Api::of(cluster).await;
         let name = cluster.namespace_for("shared").await.unwrap();
-        let shared: Value = fixture(&format!("{release}/shared.json"), &name, &name).parse().unwrap();
+        let shared: Value =
+            fixture(&format!("{release}/shared.json"), &name, &name).parse().unwrap();
         api.restore(&shared).await.unwrap();
         let mut design: Value = fixture("design.json", &name, &name).parse().unwrap();
         design["components"].as_array_mut().unwrap().truncate(1);
-        let undeploy = |id: &str| Request::of(&with(&design, "id", id)).default_namespace(&name).undeploy();
+        let undeploy =
+            |id: &str| Request::of(&with(&design, "id", id)).default_namespace(&name).undeploy();
 
         undeploy(&name).expect(Succeeded, &[(&shared, "SHARED")]).await;
         let user = format!("{name}-user");
-        assert_eq!(api.get(&shared).await.unwrap()["metadata"]["labels"]["design.meshery.io/id"], user);
+        assert_eq!(
+            api.get(&shared).await.unwrap()["metadata"]["labels"]["design.meshery.io/id"],
+            user
+        );
         undeploy(&user).expect(Succeeded, &[(&shared, "REMOVED")]).await;
     }
 }
@@ -280,19 +349,31 @@ async fn revisions_and_recorded_hooks_are_read_used_and_removed() {
     let api = Api::of(cluster).await;
     for release in since("a56267d") {
         let name = format!("revisions-{release}");
-        let objects = recorded::restore(cluster, &format!("tests/releases/{release}/revisions.objects.jsonl")).await;
+        let objects = recorded::restore(
+            cluster,
+            &format!("tests/releases/{release}/revisions.objects.jsonl"),
+        )
+        .await;
         let user = recorded::user(&name, &[("main", cluster)]).await;
-        replay(&user, &format!("tests/releases/{release}/revisions.jsonl"), &["resourceVersion"]).await;
-        let run = async |words: &str| user.run(&format!("switchyard {words} --name {name} -n {name}")).await;
+        replay(&user, &format!("tests/releases/{release}/revisions.jsonl"), &["resourceVersion"])
+            .await;
+        let run = async |words: &str| {
+            user.run(&format!("switchyard {words} --name {name} -n {name}")).await
+        };
         let live = async |suffix: &str| {
-            let object = objects.iter().find(|object| object["metadata"]["name"] == format!("{name}-{suffix}"));
+            let object = objects
+                .iter()
+                .find(|object| object["metadata"]["name"] == format!("{name}-{suffix}"));
             api.get(object.unwrap()).await.unwrap()
         };
 
         run("test").await.ends(0, &[&format!("ConfigMap {name}/check")]);
         run("rollback --yes").await.ends(0, &[]);
         assert_eq!(live("settings").await["data"]["colour"], "blue");
-        assert_eq!(live("login").await["data"]["password"], STANDARD.encode("made-up-for-the-fixture"));
+        assert_eq!(
+            live("login").await["data"]["password"],
+            STANDARD.encode("made-up-for-the-fixture")
+        );
         run("history").await.ends(0, &["3 1.0 deployed"]);
 
         run("undeploy --yes").await.ends(0, &[]);

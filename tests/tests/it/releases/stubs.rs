@@ -41,12 +41,19 @@ impl Stubs {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let proxy = tunnel(listener.local_addr().unwrap().port()).await;
         let content = Arc::default();
-        tokio::spawn(serve(listener, acceptor(&identity, &["http/1.1"]).unwrap(), Arc::clone(&content)));
+        tokio::spawn(serve(
+            listener,
+            acceptor(&identity, &["http/1.1"]).unwrap(),
+            Arc::clone(&content),
+        ));
 
         user.set("HTTPS_PROXY", &proxy);
         user.write("ca.pem", authority.certificate());
         user.write("prometheus.yaml", "[{url: 'https://prometheus.invalid', ca: ca.pem}]");
-        user.write("webhooks.yaml", "[{name: chat, url: 'https://receiver.invalid/events', ca: ca.pem}]");
+        user.write(
+            "webhooks.yaml",
+            "[{name: chat, url: 'https://receiver.invalid/events', ca: ca.pem}]",
+        );
 
         Self { proxy, content }
     }
@@ -84,7 +91,10 @@ async fn serve(listener: TcpListener, acceptor: TlsAcceptor, content: Arc<Mutex<
     }
 }
 
-async fn respond(request: Request<Incoming>, content: &Mutex<Content>) -> anyhow::Result<Response<String>> {
+async fn respond(
+    request: Request<Incoming>,
+    content: &Mutex<Content>,
+) -> anyhow::Result<Response<String>> {
     if request.method() == Method::POST {
         let event = serde_json::from_slice(&request.into_body().collect().await?.to_bytes())?;
         content.lock().unwrap().events.push(event);
@@ -92,12 +102,14 @@ async fn respond(request: Request<Incoming>, content: &Mutex<Content>) -> anyhow
     }
 
     let mut parameters = request.uri().query().unwrap_or_default().split('&');
-    let encoded = parameters.find_map(|parameter| parameter.strip_prefix("query=")).unwrap_or_default();
+    let encoded =
+        parameters.find_map(|parameter| parameter.strip_prefix("query=")).unwrap_or_default();
     let query = percent_decode_str(encoded).decode_utf8()?.into_owned();
 
     let mut content = content.lock().unwrap();
     let result = content.results.get(&query);
-    let series = Vec::from_iter(result.map(|value| json!({"metric": {}, "value": [1, value.to_string()]})));
+    let series =
+        Vec::from_iter(result.map(|value| json!({"metric": {}, "value": [1, value.to_string()]})));
     content.queries.insert(query);
 
     let body = json!({"status": "success", "data": {"resultType": "vector", "result": series}});

@@ -42,7 +42,9 @@ async fn command_sends_the_events_that_are_left_once() {
         let store = user.folder.path().join(STORE);
         rusqlite::Connection::open(store).unwrap().execute_batch(EXPIRE).unwrap();
 
-        let status = format!("switchyard rollout status awaiting-sending-command-{release} --webhooks webhooks.yaml");
+        let status = format!(
+            "switchyard rollout status awaiting-sending-command-{release} --webhooks webhooks.yaml"
+        );
         for _ in 0..2 {
             user.run(&status).await.ends(0, &[]);
             assert_are_as_recorded(stubs.events(), &format!("{files}.jsonl"));
@@ -62,14 +64,16 @@ async fn server_sends_the_events_that_are_left() {
         postgres.sql(&url, EXPIRE).await.unwrap();
 
         let home = user.folder.path();
-        let executor = Program::Executor.prepare().env("SWITCHYARD_STORE", &url).arg("--retention=100years");
+        let executor =
+            Program::Executor.prepare().env("SWITCHYARD_STORE", &url).arg("--retention=100years");
         let executor = executor.arg("--store-key-file").arg(home.join(format!("{STORE}.key")));
         let executor = executor.arg("--webhooks").arg(home.join("webhooks.yaml"));
         let _executor = stubs.lead_here(executor).start_serving().await.unwrap();
 
-        let due = "SELECT count(*) FROM webhook_deliveries AS had JOIN rollouts ON number = rollout \
-                   WHERE had.version < rollouts.version";
-        eventually("the last delivery", async || postgres.sql(&url, due).await.unwrap() == "0").await;
+        let due = "SELECT count(*) FROM webhook_deliveries AS had JOIN rollouts ON number = \
+                   rollout WHERE had.version < rollouts.version";
+        eventually("the last delivery", async || postgres.sql(&url, due).await.unwrap() == "0")
+            .await;
         assert_are_as_recorded(stubs.events(), &format!("{files}.jsonl"));
     }
 }

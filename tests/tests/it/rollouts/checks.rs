@@ -1,4 +1,5 @@
-//! Checks with a Prometheus that all clusters share. `tests/node/checks.rs` has one in the cluster, which scrapes real pods.
+//! Checks with a Prometheus that all clusters share. `tests/node/checks.rs` has one in the cluster,
+//! which scrapes real pods.
 
 use serde_json::json;
 use switchyard_proto::v1::{self, CheckState, RolloutState, start_rollout_request::Part};
@@ -22,7 +23,8 @@ use crate::{
 };
 
 /// A query that is 1 on cluster `b`, and 0 on the others.
-const IS_B: &str = r#"count(absent(none{is="${{ cluster.labels.is }}"}) and absent(none{is="b"})) or vector(0)"#;
+const IS_B: &str =
+    r#"count(absent(none{is="${{ cluster.labels.is }}"}) and absent(none{is="b"})) or vector(0)"#;
 
 /// Returns a fleet whose first two stages have a check with this query.
 fn checked(prometheus: &str, query: &str) -> String {
@@ -32,7 +34,8 @@ fn checked(prometheus: &str, query: &str) -> String {
 
 /// Returns the response of a Prometheus whose result is this number.
 fn scalar(value: &str) -> Canned {
-    Canned::status(200).json(&json!({"status": "success", "data": {"resultType": "scalar", "result": [1, value]}}))
+    Canned::status(200)
+        .json(&json!({"status": "success", "data": {"resultType": "scalar", "result": [1, value]}}))
 }
 
 #[tokio::test]
@@ -49,13 +52,21 @@ async fn query_that_prometheus_refuses_stops_the_rollout_before_any_write() {
         ("{service: 'default/none:9090'}", "up", "services \"none\" not found"),
         ("{service: 'bad-query/metrics:9091'}", "up", "no service port 9091"),
     ] {
-        site.roll_out(&manifests, &checked(prometheus, query)).await.ends(3, &["check errors is refused", wanted]);
+        site.roll_out(&manifests, &checked(prometheus, query))
+            .await
+            .ends(3, &["check errors is refused", wanted]);
     }
-    // Only on cluster b is the name of the label empty, and the stage could do without that cluster.
-    let check = json!({"name": "errors", "query": r#"count_values("${{ cluster.labels.key }}", vector(1))"#, "max": 1});
+    // Only on cluster b is the name of the label empty, and the stage could do without that
+    // cluster.
+    let check = json!({
+        "name": "errors",
+        "query": r#"count_values("${{ cluster.labels.key }}", vector(1))"#,
+        "max": 1,
+    });
     let clusters = "[{name: b, labels: {key: ''}}, {name: '*', labels: {key: value}}]";
     let stages = format!(
-        "{{clusters: {clusters}, prometheus: {url}, stages: [{{name: all, maxFailures: 1, checks: [{check}]}}]}}"
+        "{{clusters: {clusters}, prometheus: {url}, stages: [{{name: all, maxFailures: 1, checks: \
+         [{check}]}}]}}"
     );
     site.roll_out(&manifests, &stages).await.ends(3, &["a check was refused on cluster b;"]);
     assert_eq!([0, 1, 2].map(|cluster| site.writes(cluster)), [writes_before, 0, 0]);
@@ -72,23 +83,38 @@ async fn url_gets_its_token_and_an_outage_only_pauses() {
     };
     site.user.write("token", "planted-token\n");
     site.user.write("ca.pem", gateway.authority());
-    site.user.write("servers.yaml", &format!("[{{url: '{}/gateway', tokenFile: token, ca: ca.pem}}]", gateway.url()));
+    site.user.write(
+        "servers.yaml",
+        &format!("[{{url: '{}/gateway', tokenFile: token, ca: ca.pem}}]", gateway.url()),
+    );
     let stages = checked(&format!("{{url: '{}/gateway/'}}", gateway.url()), "errors");
     let line = site.line(&config_map("one", "1"), &stages).replace("2m", "8s");
 
-    respond_with(Canned::status(503).json(&json!({"status": "error", "error": "planted-token is busy"})));
-    let paused = site.user.run(&format!("{line} --context a --yes --prometheus-config servers.yaml")).await;
+    respond_with(
+        Canned::status(503).json(&json!({"status": "error", "error": "planted-token is busy"})),
+    );
+    let paused =
+        site.user.run(&format!("{line} --context a --yes --prometheus-config servers.yaml")).await;
 
     paused.ends(4, &["paused", "could not be judged", "Prometheus says: [redacted] is busy"]);
     paused.notes(&["warning: before the change, check errors cannot be evaluated"]);
     assert_eq!(site.contents().await, ["one=1", "", ""]);
     assert!(gateway.seen().iter().all(|request| request.authorization == "Bearer planted-token"));
     site.rollout("resume").await.ends(3, &[]).notes(&["with --prometheus-config"]);
-    let mut going = site.user.start("switchyard rollout resume --prometheus-config servers.yaml credentials").await;
+    let mut going = site
+        .user
+        .start("switchyard rollout resume --prometheus-config servers.yaml credentials")
+        .await;
     going.until("a soaking").await;
-    // Executors of a56267d claim the tasks of the queues from 0 up, and would keep this one for ever.
-    let store = rusqlite::Connection::open(site.user.folder.path().join("state/switchyard/runs.db")).unwrap();
-    assert!(store.query_row("SELECT queue FROM rollout_tasks", [], |row| row.get::<_, i64>(0)).unwrap() < 0);
+    // Executors of a56267d claim the tasks of the queues from 0 up, and would keep this one for
+    // ever.
+    let store =
+        rusqlite::Connection::open(site.user.folder.path().join("state/switchyard/runs.db"))
+            .unwrap();
+    assert!(
+        store.query_row("SELECT queue FROM rollout_tasks", [], |row| row.get::<_, i64>(0)).unwrap()
+            < 0
+    );
     respond_with(scalar("0.25"));
     going.end().await.ends(0, &["check errors (at most 0.5): 0.25"]);
 }
@@ -99,8 +125,12 @@ async fn server_judges_each_cluster_by_its_own_values_and_shows_them() {
     let site = Site::new("own-values").await;
     let collector = Collector::start().await.unwrap();
     site.user.write("servers.yaml", &format!("[{{url: '{}'}}]", prometheus.url()));
-    let executor = Program::Executor.prepare().arg("--metrics-listen=127.0.0.1:0").traced(&collector.otlp_url());
-    let executor = executor.arg("--prometheus-config").arg(site.user.folder.path().join("servers.yaml"));
+    let executor = Program::Executor
+        .prepare()
+        .arg("--metrics-listen=127.0.0.1:0")
+        .traced(&collector.otlp_url());
+    let executor =
+        executor.arg("--prometheus-config").arg(site.user.folder.path().join("servers.yaml"));
     let (client, _planner, executor) = serve(&site, executor).await;
     let stages = checked(&format!("{{url: '{}'}}", prometheus.url()), IS_B);
     let parts = plan(&client, &site, config_map("one", "1"), &stages).await;
@@ -111,9 +141,18 @@ async fn server_judges_each_cluster_by_its_own_values_and_shows_them() {
         parts
     };
     for (parts, wanted) in [
-        (changed(|strategy| strategy.prometheus.as_mut().unwrap().url += "/other"), "--prometheus-config"),
-        (changed(|strategy| strategy.stages.iter_mut().for_each(|stage| stage.checks.clear())), "older protos"),
-        (changed(|strategy| strategy.set_on_failure(v1::OnStageFailure::Pause)), "must be WITH_CHECKS"),
+        (
+            changed(|strategy| strategy.prometheus.as_mut().unwrap().url += "/other"),
+            "--prometheus-config",
+        ),
+        (
+            changed(|strategy| strategy.stages.iter_mut().for_each(|stage| stage.checks.clear())),
+            "older protos",
+        ),
+        (
+            changed(|strategy| strategy.set_on_failure(v1::OnStageFailure::Pause)),
+            "must be WITH_CHECKS",
+        ),
         (changed(|strategy| strategy.stages[0].soak = None), "needs a soak"),
         (changed(|strategy| strategy.stages[0].checks[0].max = Some(f64::NAN)), "finite"),
         (changed(|strategy| strategy.labeled.clear()), "the label `is`"),
@@ -131,20 +170,31 @@ async fn server_judges_each_cluster_by_its_own_values_and_shows_them() {
     assert_eq!(shown(&end.clusters[0].checks[0]), (CheckState::Passed, Some(0.0), 0));
     assert_eq!(shown(&end.clusters[1].checks_before[0]), (CheckState::Failed, Some(1.0), 0));
     assert_eq!(shown(&end.clusters[1].checks[0]), (CheckState::Failed, Some(1.0), 2));
-    let counts = metrics::get(&metrics::address(&executor), "/metrics").replace(",otel_scope_name=\"switchyard\"", "");
+    let counts = metrics::get(&metrics::address(&executor), "/metrics")
+        .replace(",otel_scope_name=\"switchyard\"", "");
     assert!(counts.contains("switchyard_rollout_checks_total{state=\"failed\"} 3"), "{counts}");
     // The dry run and each failure have a span.
-    let trace = collector.wait_for(&end.stages[1].trace_id, LIMIT, |trace| trace.named("check errors").count() == 3);
+    let trace = collector
+        .wait_for(&end.stages[1].trace_id, LIMIT, |trace| trace.named("check errors").count() == 3);
     for span in trace.await.unwrap().named("check errors") {
         assert_eq!(span.attribute("switchyard.check.state"), Some("failed"));
-        assert_eq!(span.attribute("switchyard.check.query"), Some(&*IS_B.replace("${{ cluster.labels.is }}", "b")));
+        assert_eq!(
+            span.attribute("switchyard.check.query"),
+            Some(&*IS_B.replace("${{ cluster.labels.is }}", "b"))
+        );
     }
 
-    let values =
-        ["check errors (at most 0.5): 0; before the change: 0", "check errors is 1, above its max of 0.5", IS_B];
+    let values = [
+        "check errors (at most 0.5): 0; before the change: 0",
+        "check errors is 1, above its max of 0.5",
+        IS_B,
+    ];
     site.rollout(&format!("status --executor {}", executor.url())).await.ends(0, &values);
     site.rollout(&format!("report -o page.html --executor {}", executor.url())).await.ends(0, &[]);
-    site.user.run("cat page.html").await.ends(0, &["(at most 0.5)", "check errors: 1, failed", "none{is=&#34;b&#34;}"]);
+    site.user
+        .run("cat page.html")
+        .await
+        .ends(0, &["(at most 0.5)", "check errors: 1, failed", "none{is=&#34;b&#34;}"]);
     let series = ["<g class=\"good\"><title>a: 0, 0", "<g class=\"bad\"><title>b: 1, 1, 1<"];
     site.user.run("cat page.html").await.ends(0, &series);
 }
@@ -158,15 +208,22 @@ async fn checks_are_evaluated_again_before_a_later_stage_unless_nothing_changes(
         site.proxies[0].add(Rule::get("/proxy/api/v1/query", Fault::Respond(scalar(value))));
     };
     let settings = ["checks: [{name: errors, query: errors, max: 0.5}]", "approval: true", ""];
-    let stages = fleet(settings, "onFailure: rollBackAll\nprometheus: {service: 'monitoring/prometheus:9090'}");
+    let stages = fleet(
+        settings,
+        "onFailure: rollBackAll\nprometheus: {service: 'monitoring/prometheus:9090'}",
+    );
     site.deploy(&config_map("one", "1"), "--context a --context b --context c").await.ends(0, &[]);
 
     respond_with("1");
-    site.roll_out(&config_map("one", "1"), &stages).await.ends(0, &["every cluster has this version already"]);
+    site.roll_out(&config_map("one", "1"), &stages)
+        .await
+        .ends(0, &["every cluster has this version already"]);
 
     respond_with("0");
     site.roll_out(&config_map("one", "2"), &stages).await.ends(6, &["1 passed a"]);
     respond_with("1");
-    site.rollout("approve --yes").await.ends(4, &["before the next stage, check errors is 1", "failed, rolled back"]);
+    site.rollout("approve --yes")
+        .await
+        .ends(4, &["before the next stage, check errors is 1", "failed, rolled back"]);
     assert_eq!(site.contents().await, ["one=1"; 3]);
 }

@@ -1,4 +1,5 @@
-//! The jobs for rollouts in `docs/guides/ci.md`, each on a fresh machine and with the rights that the manual grants.
+//! The jobs for rollouts in `docs/guides/ci.md`, each on a fresh machine and with the rights that
+//! the manual grants.
 
 use switchyard_tests::{
     fleet::KeyFile,
@@ -31,7 +32,10 @@ struct Scripts {
 impl Pipeline {
     async fn new(name: &'static str, database: Option<String>) -> Self {
         let site = Site::new(name).await;
-        site.user.write("rights.yaml", &examples("docs/reference/rights.md", "yaml").concat().replace("shop", name));
+        site.user.write(
+            "rights.yaml",
+            &examples("docs/reference/rights.md", "yaml").concat().replace("shop", name),
+        );
         let mut kubeconfig = Kubeconfig::new();
         for cluster in site.plane.clusters() {
             site.kubectl(cluster.name(), "apply -f rights.yaml").await;
@@ -40,7 +44,8 @@ impl Pipeline {
         }
         let key = std::fs::read_to_string(KeyFile::random().unwrap().path()).unwrap();
         let pipeline = Self { site, kubeconfig: kubeconfig.to_string(), key, database };
-        let install = "switchyard deploy --name web -n shop -f manifests/ --context a,b,c --wait --yes";
+        let install =
+            "switchyard deploy --name web -n shop -f manifests/ --context a,b,c --wait --yes";
         pipeline.machine("1", "").run(&pipeline.named(install)).await.ends(0, &[]);
         pipeline
     }
@@ -50,12 +55,18 @@ impl Pipeline {
     }
 
     fn scripts(&self) -> Scripts {
-        let [_, key, database, folder, deploy, approve] = examples("docs/guides/ci.md", "sh").try_into().unwrap();
+        let [_, key, database, folder, deploy, approve] =
+            examples("docs/guides/ci.md", "sh").try_into().unwrap();
         let store = if self.database.is_some() { database } else { folder };
-        Scripts { start: format!("set -e{key}{store}"), deploy: self.named(&deploy), approve: self.named(&approve) }
+        Scripts {
+            start: format!("set -e{key}{store}"),
+            deploy: self.named(&deploy),
+            approve: self.named(&approve),
+        }
     }
 
-    /// Returns a machine with the secrets of the pipeline and a commit. `soak` is a setting of the first stage.
+    /// Returns a machine with the secrets of the pipeline and a commit. `soak` is a setting of the
+    /// first stage.
     fn machine(&self, number: &str, soak: &str) -> User {
         let mut machine = User::new(&self.kubeconfig);
         machine.set("STORE_KEY", self.key.trim());
@@ -69,7 +80,10 @@ impl Pipeline {
 
     async fn job(&self, machine: &User, script: &str) -> Ran {
         let ran = machine.run(&format!("{}{script}", self.scripts().start)).await;
-        assert!(!format!("{ran:?}").contains(Postgres::PASSWORD) && !format!("{ran:?}").contains(self.key.trim()));
+        assert!(
+            !format!("{ran:?}").contains(Postgres::PASSWORD)
+                && !format!("{ran:?}").contains(self.key.trim())
+        );
         ran
     }
 
@@ -80,7 +94,10 @@ impl Pipeline {
 
 /// Restores the artifact of an earlier job.
 async fn restore(machine: &User, earlier: &User) {
-    machine.run(&format!("cp -R {}/rollout-store .", earlier.folder.path().display())).await.ends(0, &[]);
+    machine
+        .run(&format!("cp -R {}/rollout-store .", earlier.folder.path().display()))
+        .await
+        .ends(0, &[]);
 }
 
 #[track_caller]
@@ -113,7 +130,10 @@ async fn jobs_pass_a_folder_on_and_start_anew_if_it_is_lost() {
 
     let with_old_copy = machine();
     restore(&with_old_copy, &first).await;
-    pipeline.approve(&with_old_copy, digest_in(&started)).await.ends(1, &["unknown", "old copy", "paused"]);
+    pipeline
+        .approve(&with_old_copy, digest_in(&started))
+        .await
+        .ends(1, &["unknown", "old copy", "paused"]);
     assert_eq!(pipeline.site.contents().await, [SECOND; 3]);
 }
 
@@ -127,7 +147,8 @@ async fn jobs_share_a_database_and_one_that_is_cancelled_or_killed_is_repeated()
     let begin = async |machine: &User| {
         // The command takes the place of the shell, so that it gets the signals.
         let command = deploy.split("||").next().unwrap().trim();
-        let short_claims = "export SWITCHYARD_TEST_LEASE_HELD_FOR=6 SWITCHYARD_TEST_LEASE_RENEWAL=1";
+        let short_claims =
+            "export SWITCHYARD_TEST_LEASE_HELD_FOR=6 SWITCHYARD_TEST_LEASE_RENEWAL=1";
         machine.write("job.sh", &format!("{start}{short_claims}\nexec {command}"));
         let mut going = machine.start("sh job.sh").await;
         going.until("a soaking").await;
@@ -143,9 +164,16 @@ async fn jobs_share_a_database_and_one_that_is_cancelled_or_killed_is_repeated()
     let repeated = pipeline.job(&machine("2"), &deploy).await;
     repeated.notes(&["joins it", "and is running"]);
 
-    pipeline.job(&machine("3"), &deploy).await.ends(1, &[]).notes(&["was started with other input"]);
+    pipeline
+        .job(&machine("3"), &deploy)
+        .await
+        .ends(1, &[])
+        .notes(&["was started with other input"]);
     assert_eq!(pipeline.site.contents().await, [SECOND_UNPRUNED, FIRST, FIRST]);
     pipeline.approve(&machine("2"), digest_in(&repeated)).await.ends(0, &["succeeded"]);
     assert_eq!(pipeline.site.contents().await, [SECOND; 3]);
-    assert_eq!(pipeline.job(&machine("2"), "switchyard rollout list -o json").await.json().len(), 1);
+    assert_eq!(
+        pipeline.job(&machine("2"), "switchyard rollout list -o json").await.json().len(),
+        1
+    );
 }

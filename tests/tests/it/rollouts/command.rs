@@ -16,8 +16,17 @@ async fn version_that_crashes_after_ten_seconds_never_reaches_the_second_stage()
     let site = Site::new("crashes").await;
     site.roll_out(&web("1"), &fleet(["soak: 1s", "", ""], "")).await.ends(0, &["succeeded"]);
     site.proxies.iter().for_each(|proxy| proxy.forget());
-    let ran = site.roll_out(&web("crashes"), &fleet(["soak: 30s", "", ""], "onFailure: rollBackAll")).await;
-    ran.ends(4, &["failed, rolled back", "a: in the soak, a container of pod crashes/web-", "second not started"]);
+    let ran = site
+        .roll_out(&web("crashes"), &fleet(["soak: 30s", "", ""], "onFailure: rollBackAll"))
+        .await;
+    ran.ends(
+        4,
+        &[
+            "failed, rolled back",
+            "a: in the soak, a container of pod crashes/web-",
+            "second not started",
+        ],
+    );
     assert_eq!(site.contents().await, ["web=shop:1"; 3]);
     assert_eq!([1, 2].map(|cluster| site.writes(cluster)), [0, 0]);
 }
@@ -27,7 +36,8 @@ async fn version_that_crashes_after_ten_seconds_never_reaches_the_second_stage()
 async fn job_that_is_cancelled_in_the_soak_and_repeated_elsewhere_leaves_no_good_revision() {
     let site = Site::new("repeated").await;
     site.deploy(&config_map("one", "1"), "--context a").await.ends(0, &[]);
-    let line = site.line(&config_map("one", "2"), &fleet(["soak: 5m", "", ""], "onFailure: rollBackAll"));
+    let line =
+        site.line(&config_map("one", "2"), &fleet(["soak: 5m", "", ""], "onFailure: rollBackAll"));
     let mut cancelled = site.user.start(&format!("{line} --yes")).await;
     cancelled.until("a soaking").await;
     drop(cancelled);
@@ -37,9 +47,18 @@ async fn job_that_is_cancelled_in_the_soak_and_repeated_elsewhere_leaves_no_good
     repeated.until("a soaking").await;
     site.kubectl("a", "delete configmap one").await;
     let ran = repeated.end().await;
-    ran.ends(4, &["nothing was rolled back", "cluster a had the objects of this version before the rollout"]);
+    ran.ends(
+        4,
+        &[
+            "nothing was rolled back",
+            "cluster a had the objects of this version before the rollout",
+        ],
+    );
     assert!(!ran.out.contains("failed, rolled back"), "{}", ran.out);
-    site.user.run("switchyard rollback --name repeated --context a --store none -y").await.ends(0, &[]);
+    site.user
+        .run("switchyard rollback --name repeated --context a --store none -y")
+        .await
+        .ends(0, &[]);
     assert_eq!(site.contents().await, ["one=1", "", ""]);
 }
 
@@ -47,7 +66,8 @@ async fn job_that_is_cancelled_in_the_soak_and_repeated_elsewhere_leaves_no_good
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn cluster_that_cannot_record_its_soak_passes_with_a_warning() {
     let site = Site::new("unrecorded").await;
-    // Only the checks of the soak list all pods. The first one waits until the Leases can no longer be written.
+    // Only the checks of the soak list all pods. The first one waits until the Leases can no longer
+    // be written.
     let gate = Gate::shut();
     let pods = "/api/v1/namespaces/unrecorded/pods";
     site.proxies[0].add(Rule::get(pods, Fault::Hold(gate.clone())).whole());
@@ -72,13 +92,18 @@ async fn soak_warns_of_a_restart_in_a_pod_whose_owner_cannot_be_read() {
     let spec = "{containers: [{name: db, image: 'db:fails'}]}";
     site.user.write(
         "pod.yaml",
-        &format!("apiVersion: v1\nkind: Pod\nmetadata: {{name: db, ownerReferences: [{owner}]}}\nspec: {spec}"),
+        &format!(
+            "apiVersion: v1\nkind: Pod\nmetadata: {{name: db, ownerReferences: [{owner}]}}\n\
+             spec: {spec}"
+        ),
     );
     site.deploy(&web("1"), "--context a").await.ends(0, &[]);
     site.kubectl("a", "create -f pod.yaml").await;
     let restart = async |count: u32| {
-        let status = json!({"status": {"containerStatuses": [{"name": "db", "restartCount": count}]}});
-        site.kubectl("a", &format!("patch pod db --subresource status --type merge -p '{status}'")).await
+        let status =
+            json!({"status": {"containerStatuses": [{"name": "db", "restartCount": count}]}});
+        site.kubectl("a", &format!("patch pod db --subresource status --type merge -p '{status}'"))
+            .await
     };
     restart(1).await;
 
@@ -105,10 +130,13 @@ async fn crash_that_its_workload_shows_only_later_has_its_exit_code() {
     going.until("a soaking").await;
     let pod = site.kubectl("a", "get pods -o name").await;
     let ended = site.kubectl("a", "get pods -o jsonpath={..metadata.creationTimestamp}").await;
-    let last_state = json!({"terminated": {"exitCode": 9, "startedAt": ended, "finishedAt": ended}});
-    let states = [json!({"waiting": {}}), json!({"running": {"startedAt": "2100-01-01T00:00:00Z"}})];
+    let last_state =
+        json!({"terminated": {"exitCode": 9, "startedAt": ended, "finishedAt": ended}});
+    let states =
+        [json!({"waiting": {}}), json!({"running": {"startedAt": "2100-01-01T00:00:00Z"}})];
 
-    // A look ends by reading this Lease. So exactly one sees the restart in the first state, in which the Deployment looks healthy.
+    // A look ends by reading this Lease. So exactly one sees the restart in the first state, in
+    // which the Deployment looks healthy.
     let lease = "/late-crash/leases/";
     let mut held = Gate::shut();
     for state in states {
@@ -118,12 +146,20 @@ async fn crash_that_its_workload_shows_only_later_has_its_exit_code() {
         proxy.forget();
         std::mem::replace(&mut held, gate).open();
         proxy.wait_for(1, |request| request.path.contains(lease)).await.unwrap();
-        let container = json!({"name": "web", "restartCount": 1, "state": state, "lastState": last_state});
+        let container =
+            json!({"name": "web", "restartCount": 1, "state": state, "lastState": last_state});
         let status = json!({"status": {"containerStatuses": [container]}});
-        site.kubectl("a", &format!("patch {} --subresource status --type merge -p '{status}'", pod.trim())).await;
+        site.kubectl(
+            "a",
+            &format!("patch {} --subresource status --type merge -p '{status}'", pod.trim()),
+        )
+        .await;
     }
     held.open();
-    going.end().await.ends(4, &["a: in the soak, a container of pod late-crash/web-", "exit code 9"]);
+    going
+        .end()
+        .await
+        .ends(4, &["a: in the soak, a container of pod late-crash/web-", "exit code 9"]);
 }
 
 #[tokio::test]
@@ -132,16 +168,32 @@ async fn failure_in_the_third_stage_puts_back_objects_records_and_hooks() {
     let site = Site::new("back").await;
     let first = version("1") + &hook("old-test", "test") + &hook("old-undo", "post-rollback");
     site.deploy(&first, "--context a,c --app-version v1").await.ends(0, &[]);
-    let secret = "---\n{apiVersion: v1, kind: Secret, metadata: {name: key}, stringData: {key: planted-secret}}\n";
-    let second =
-        version("2") + secret + &hook("check", "post-install,post-upgrade") + &hook("new-undo", "post-rollback,test");
+    let secret = "---\n{apiVersion: v1, kind: Secret, metadata: {name: key}, \
+                  stringData: {key: planted-secret}}\n";
+    let second = version("2")
+        + secret
+        + &hook("check", "post-install,post-upgrade")
+        + &hook("new-undo", "post-rollback,test");
     let line = site.line(&second, &fleet(["soak: 1s", "", ""], FAILS_LAST));
-    let ran = site.user.run(&format!("{line} --yes --app-version v2 --history-max 1 --report 'a #1.html'")).await;
+    let ran = site
+        .user
+        .run(&format!("{line} --yes --app-version v2 --history-max 1 --report 'a #1.html'"))
+        .await;
     ran.ends(4, &["failed, rolled back", "cluster c failed"]);
-    assert!(ran.err.find(" b rolled back").unwrap() < ran.err.find(" a rolling back").unwrap(), "{}", ran.err);
+    assert!(
+        ran.err.find(" b rolled back").unwrap() < ran.err.find(" a rolling back").unwrap(),
+        "{}",
+        ran.err
+    );
     assert_eq!(site.contents().await, [FIRST, "", FIRST]);
 
-    let status = site.user.run("switchyard status back --context a -o json").await.ends(0, &[]).json().remove(0);
+    let status = site
+        .user
+        .run("switchyard status back --context a -o json")
+        .await
+        .ends(0, &[])
+        .json()
+        .remove(0);
     let record = &status
         .as_object()
         .unwrap()
@@ -156,16 +208,32 @@ async fn failure_in_the_third_stage_puts_back_objects_records_and_hooks() {
     assert!(pods.contains("old-undo") && !pods.contains("new-undo"), "{pods}");
 
     let page = std::fs::read_to_string(site.user.folder.path().join("a #1.html")).unwrap();
-    let links: Vec<_> =
-        page.split("href=\"a%20%231-runs/").skip(1).map(|rest| rest.split('"').next().unwrap()).collect();
+    let links: Vec<_> = page
+        .split("href=\"a%20%231-runs/")
+        .skip(1)
+        .map(|rest| rest.split('"').next().unwrap())
+        .collect();
     assert!(
-        links.len() == 8 && links.iter().all(|link| site.user.folder.path().join("a #1-runs").join(link).exists()),
+        links.len() == 8
+            && links.iter().all(|link| site
+                .user
+                .folder
+                .path()
+                .join("a #1-runs")
+                .join(link)
+                .exists()),
         "{links:?}"
     );
     let shown = site.user.run("cat a\\ #1.html").await;
     shown.ends(
         0,
-        &["On a, c<", "Secret back/key <span", "only-1 <span class=\"badge bad\">to DELETE", "shop:2", ">soak</a>"],
+        &[
+            "On a, c<",
+            "Secret back/key <span",
+            "only-1 <span class=\"badge bad\">to DELETE",
+            "shop:2",
+            ">soak</a>",
+        ],
     );
     let titles = site.user.run("grep -h '<title>.* back' a\\ #1-runs/*").await;
     titles.ends(0, &["<title>Roll back back: rolled back<", "<title>Deploy back: succeeded<"]);
@@ -173,8 +241,14 @@ async fn failure_in_the_third_stage_puts_back_objects_records_and_hooks() {
     rollbacks.ends(0, &["(rollback) back a rolled back", "(rollback) back b rolled back"]);
     let rollback = rollbacks.out.split(' ').next().unwrap();
     let watched = site.user.run(&format!("switchyard watch {rollback} -o markdown")).await;
-    watched.ends(4, &["Rollback of", "rolled back in", ": 4 rolled back, 1 hook ran; reason: cluster c failed"]);
-    site.user.run("grep -r -e planted-secret -e cGxhbnRlZC1zZWNyZXQ state a\\ *").await.ends(1, &[]);
+    watched.ends(
+        4,
+        &["Rollback of", "rolled back in", ": 4 rolled back, 1 hook ran; reason: cluster c failed"],
+    );
+    site.user
+        .run("grep -r -e planted-secret -e cGxhbnRlZC1zZWNyZXQ state a\\ *")
+        .await
+        .ends(1, &[]);
 
     // A version without hooks deletes their record, and going back restores that too.
     site.roll_out(&version("2"), &fleet(["", APPROVAL, ""], "")).await.ends(6, &[]);
@@ -189,12 +263,19 @@ async fn approval_is_void_after_a_change_by_hand_and_pruning_comes_last() {
     site.deploy(&version("1"), "--context a,b,c").await.ends(0, &[]);
     let line = site.line(&version("2"), &fleet(["", APPROVAL, ""], "onFailure: rollBackAll"));
     let preview = site.user.run(&format!("{line} --dry-run")).await;
-    assert_eq!(preview.ends(0, &["On a, b, c:", "(dry run)"]).out.matches("DELETE ConfigMap").count(), 1);
+    assert_eq!(
+        preview.ends(0, &["On a, b, c:", "(dry run)"]).out.matches("DELETE ConfigMap").count(),
+        1
+    );
     let digest = |out: &str| out.split_whitespace().last().unwrap().to_owned();
-    let shown = digest(&site.user.run(&format!("{line} --yes")).await.ends(6, &["On b:", "awaiting approval"]).out);
+    let shown = digest(
+        &site.user.run(&format!("{line} --yes")).await.ends(6, &["On b:", "awaiting approval"]).out,
+    );
     assert_eq!(site.contents().await, [SECOND_UNPRUNED, FIRST, FIRST]);
 
-    let id = site.user.run("switchyard rollout list --active -o json").await.json()[0]["rollout"]["rolloutId"].clone();
+    let id = site.user.run("switchyard rollout list --active -o json").await.json()[0]["rollout"]
+        ["rolloutId"]
+        .clone();
     site.deploy(&version("3"), "--context c").await.ends(3, &[]).notes(&[id.as_str().unwrap()]);
     site.user
         .run("switchyard undeploy --name approval -n approval --context a -y")
@@ -205,20 +286,37 @@ async fn approval_is_void_after_a_change_by_hand_and_pruning_comes_last() {
         .await
         .ends(3, &[])
         .notes(&[id.as_str().unwrap()]);
-    site.rollout("abort --run-lock process").await.ends(3, &[]).notes(&["started with --lock-namespace kube-system"]);
+    site.rollout("abort --run-lock process")
+        .await
+        .ends(3, &[])
+        .notes(&["started with --lock-namespace kube-system"]);
     site.user.write("other", &site.plane.kubeconfig().to_string());
-    site.rollout("approve --yes --kubeconfig other").await.ends(3, &[]).notes(&["the rollout was started for"]);
+    site.rollout("approve --yes --kubeconfig other")
+        .await
+        .ends(3, &[])
+        .notes(&["the rollout was started for"]);
 
     site.kubectl("b", "patch configmap one -p '{\"data\": {\"mode\": \"by hand\"}}'").await;
-    site.rollout(&format!("approve --digest {shown}")).await.ends(6, &["the approval is void", "would fail"]);
-    site.rollout(&format!("approve --digest {shown}")).await.ends(3, &[]).notes(&["another digest"]);
+    site.rollout(&format!("approve --digest {shown}"))
+        .await
+        .ends(6, &["the approval is void", "would fail"]);
+    site.rollout(&format!("approve --digest {shown}"))
+        .await
+        .ends(3, &[])
+        .notes(&["another digest"]);
     site.kubectl("b", "delete configmap one").await;
     let shown = digest(&site.rollout("approve --yes").await.ends(6, &["the approval is void"]).out);
     assert_eq!(site.contents().await, [SECOND_UNPRUNED, "only-1=1 web=shop:1", FIRST]);
     site.rollout(&format!("approve --digest {shown}")).await.ends(0, &["succeeded"]);
     assert_eq!(site.contents().await, [SECOND; 3]);
-    site.user.run("switchyard runs").await.ends(0, &["(prune) approval c succeeded", "(deploy) approval c succeeded"]);
-    site.user.run("switchyard rollback --name approval --context a,b,c --prune -y").await.ends(0, &[]);
+    site.user
+        .run("switchyard runs")
+        .await
+        .ends(0, &["(prune) approval c succeeded", "(deploy) approval c succeeded"]);
+    site.user
+        .run("switchyard rollback --name approval --context a,b,c --prune -y")
+        .await
+        .ends(0, &[]);
     assert_eq!(site.contents().await, [FIRST; 3]);
 }
 
@@ -229,13 +327,18 @@ async fn object_that_was_there_among_many_new_ones_is_restored_and_not_deleted()
     for cluster in ["a", "b"] {
         site.kubectl(cluster, "create configmap map-7 --from-literal=mode=mine").await;
     }
-    site.proxies[1].add(Rule::get("/api/v1/namespaces/many/configmaps", Fault::Respond(Canned::status(403))).whole());
-    let manifests: String = (0..60).map(|index| config_map(&format!("map-{index}"), "new")).collect();
+    site.proxies[1].add(
+        Rule::get("/api/v1/namespaces/many/configmaps", Fault::Respond(Canned::status(403)))
+            .whole(),
+    );
+    let manifests: String =
+        (0..60).map(|index| config_map(&format!("map-{index}"), "new")).collect();
     let line = site.line(&manifests, &fleet(["", "", APPROVAL], ""));
     site.user.run(&format!("{line} --yes --force-conflicts")).await.ends(6, &[]);
     assert_eq!(site.contents().await.concat().matches("=new").count(), 120);
     let reads = [0, 1].map(|cluster| {
-        site.proxies[cluster].count(|request| !request.is_write() && request.path.contains("/configmaps/map-"))
+        site.proxies[cluster]
+            .count(|request| !request.is_write() && request.path.contains("/configmaps/map-"))
     });
     assert!(reads[0] < reads[1], "a list saves reads: {reads:?}");
     site.rollout("abort").await.ends(0, &[]);
@@ -252,9 +355,13 @@ async fn unreachable_cluster_stops_nothing_within_the_budget() {
         .ends(3, &["cluster b could not be judged", "nothing was changed"]);
     assert_eq!([0, 2].map(|cluster| site.writes(cluster)), [0, 0]);
     let alone = fleet(["", "maxFailures: 1", ""], "");
-    site.roll_out(&config_map("one", "1"), &alone).await.ends(3, &["stage second needs one cluster that passes"]);
+    site.roll_out(&config_map("one", "1"), &alone)
+        .await
+        .ends(3, &["stage second needs one cluster that passes"]);
     let with_another = alone.replace("select: is=b,", "").replace("- {name: third", "#");
-    site.roll_out(&config_map("one", "1"), &with_another).await.ends(7, &["cluster b could not be judged"]);
+    site.roll_out(&config_map("one", "1"), &with_another)
+        .await
+        .ends(7, &["cluster b could not be judged"]);
     assert_eq!(site.contents().await, ["one=1", "", "one=1"]);
 
     site.user.install(Tool::Helm, "helm").await;
@@ -270,14 +377,22 @@ async fn unreachable_cluster_stops_nothing_within_the_budget() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_from_another_store_is_overwritten_neither_by_a_later_stage_nor_by_going_back() {
     let site = Site::new("foreign").await;
-    site.roll_out(&config_map("one", "2"), &fleet(["", APPROVAL, ""], "onFailure: rollBackAll")).await.ends(6, &[]);
+    site.roll_out(&config_map("one", "2"), &fleet(["", APPROVAL, ""], "onFailure: rollBackAll"))
+        .await
+        .ends(6, &[]);
     site.deploy(&config_map("one", "fix"), "--context c --store none").await.ends(0, &[]);
-    site.rollout("approve --yes").await.ends(4, &["cluster c had a run from outside", "1 rolled back b"]);
+    site.rollout("approve --yes")
+        .await
+        .ends(4, &["cluster c had a run from outside", "1 rolled back b"]);
     assert_eq!(site.contents().await, ["", "", "one=fix"]);
 
-    site.roll_out(&config_map("one", "3"), &fleet(["", APPROVAL, ""], "onFailure: rollBackAll")).await.ends(6, &[]);
+    site.roll_out(&config_map("one", "3"), &fleet(["", APPROVAL, ""], "onFailure: rollBackAll"))
+        .await
+        .ends(6, &[]);
     site.deploy(&config_map("one", "fix"), "--context a --store none").await.ends(0, &[]);
-    site.rollout("approve --yes").await.ends(4, &["cluster a had a run from outside", "second not started"]);
+    site.rollout("approve --yes")
+        .await
+        .ends(4, &["cluster a had a run from outside", "second not started"]);
     assert_eq!(site.contents().await, ["one=fix", "", "one=fix"]);
 }
 
@@ -285,8 +400,10 @@ async fn run_from_another_store_is_overwritten_neither_by_a_later_stage_nor_by_g
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn paused_rollout_retries_and_skips_and_waits_for_a_cluster_that_cannot_go_back() {
     let site = Site::new("paused").await;
-    let refuse =
-        |cluster: usize| site.proxies[cluster].add(Rule::patch("/configmaps/one", Fault::Respond(Canned::status(422))));
+    let refuse = |cluster: usize| {
+        site.proxies[cluster]
+            .add(Rule::patch("/configmaps/one", Fault::Respond(Canned::status(422))))
+    };
     site.roll_out(&config_map("one", "1"), &fleet([APPROVAL, "", ""], "")).await.ends(6, &[]);
     [1, 2].into_iter().for_each(refuse);
     site.rollout("approve --yes").await.ends(4, &["paused", "cluster b failed", "--retry"]);
@@ -297,11 +414,18 @@ async fn paused_rollout_retries_and_skips_and_waits_for_a_cluster_that_cannot_go
     assert_eq!(site.contents().await, ["one=1", "one=1", ""]);
 
     site.proxies[2].clear();
-    site.roll_out(&config_map("one", "2"), &fleet(["", APPROVAL, ""], "onFailure: rollBackAll")).await.ends(6, &[]);
+    site.roll_out(&config_map("one", "2"), &fleet(["", APPROVAL, ""], "onFailure: rollBackAll"))
+        .await
+        .ends(6, &[]);
     [0, 2].into_iter().for_each(refuse);
     site.rollout("approve --yes").await.ends(
         4,
-        &["paused", "cluster a could not be fully rolled back", "first not fully rolled back", "reverted 0 of 1"],
+        &[
+            "paused",
+            "cluster a could not be fully rolled back",
+            "first not fully rolled back",
+            "reverted 0 of 1",
+        ],
     );
     assert_eq!(site.contents().await, ["one=2", "one=1", ""]);
     site.proxies[0].clear();
@@ -320,7 +444,13 @@ async fn team_with_one_namespace_soaks_tests_and_rolls_one_stage_back() {
             ("coordination.k8s.io", &["leases"]),
         ] {
             cluster
-                .grant_in("team", "team", &["get", "list", "watch", "create", "patch", "delete"], group, resources)
+                .grant_in(
+                    "team",
+                    "team",
+                    &["get", "list", "watch", "create", "patch", "delete"],
+                    group,
+                    resources,
+                )
                 .await
                 .unwrap();
         }
@@ -328,7 +458,10 @@ async fn team_with_one_namespace_soaks_tests_and_rolls_one_stage_back() {
     }
     site.user.write(".kube/config", &kubeconfig.to_string());
     let fleet = fleet(["soak: 1s, runTests: true"; 3], &FAILS_LAST.replace("All", "Stage"));
-    site.roll_out(&(version("1") + &hook("check", "post-delete")), &fleet).await.ends(2, &[]).notes(&["no test hook"]);
+    site.roll_out(&(version("1") + &hook("check", "post-delete")), &fleet)
+        .await
+        .ends(2, &[])
+        .notes(&["no test hook"]);
     site.roll_out(&(version("1") + &hook("check", "test")), &fleet)
         .await
         .ends(4, &["clusters a, b kept the new version"]);
@@ -340,7 +473,10 @@ async fn team_with_one_namespace_soaks_tests_and_rolls_one_stage_back() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn terminal_asks_first_and_again_at_an_approval() {
     let site = Site::new("asks").await;
-    let line = site.line(&config_map("one", "1"), &fleet(["", APPROVAL, ""], "").replace("- {name: third", "#"));
+    let line = site.line(
+        &config_map("one", "1"),
+        &fleet(["", APPROVAL, ""], "").replace("- {name: third", "#"),
+    );
     let mut going = site.user.on_terminal(&line).await;
     going.until("in these stages?").await;
     going.types("n\n").await;
@@ -359,8 +495,12 @@ async fn terminal_asks_first_and_again_at_an_approval() {
     assert_eq!(site.contents().await, ["one=1", "one=1", ""]);
 
     site.user.write("fleet.yaml", &examples("docs/guides/rollouts.md", "yaml")[2]);
-    let plan = "switchyard plan -f app.yaml --fleet fleet.yaml --context canary,prod-eu-1,prod-eu-2";
-    site.user.run(plan).await.ends(0, &["europe prod-eu-1, prod-eu-2 1 at once, soak 30m, 1 may fail"]);
+    let plan =
+        "switchyard plan -f app.yaml --fleet fleet.yaml --context canary,prod-eu-1,prod-eu-2";
+    site.user
+        .run(plan)
+        .await
+        .ends(0, &["europe prod-eu-1, prod-eu-2 1 at once, soak 30m, 1 may fail"]);
 }
 
 #[tokio::test]
@@ -368,8 +508,10 @@ async fn terminal_asks_first_and_again_at_an_approval() {
 async fn interrupt_pauses_and_a_killed_command_is_continued_by_the_next() {
     let site = Site::new("killed").await;
     site.deploy(&version("1"), "--context a,b,c").await.ends(0, &[]);
-    let mut going =
-        site.user.start(&format!("{} --yes", site.line(&version("2"), &fleet(["soak: 5s", "", ""], "")))).await;
+    let mut going = site
+        .user
+        .start(&format!("{} --yes", site.line(&version("2"), &fleet(["soak: 5s", "", ""], ""))))
+        .await;
     going.until("a soaking").await;
     going.interrupt();
     going.end().await.ends(130, &["paused: interrupted"]);
@@ -380,7 +522,13 @@ async fn interrupt_pauses_and_a_killed_command_is_continued_by_the_next() {
     let going = site.user.start(&format!("{short} switchyard rollout resume killed")).await;
     site.proxies[1].wait_for(1, |request| request.is_apply_of("/deployments/web")).await.unwrap();
     drop(going);
-    while !site.rollout("status").await.ends(0, &["running"]).out.contains("no executor works on it") {
+    while !site
+        .rollout("status")
+        .await
+        .ends(0, &["running"])
+        .out
+        .contains("no executor works on it")
+    {
         assert!(site.proxies[1].seen()[0].at.elapsed() < crate::world::LIMIT);
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     }

@@ -1,4 +1,5 @@
-//! Three executors on PostgreSQL are killed at seeded moments of a rollout, and the database is restarted.
+//! Three executors on PostgreSQL are killed at seeded moments of a rollout, and the database is
+//! restarted.
 
 use std::time::Duration;
 
@@ -33,24 +34,40 @@ async fn disturb(name: &'static str, seed: u64) {
     let url = postgres.database().await.unwrap();
     site.deploy(&version("1"), "--context a,c").await.ends(0, &[]);
     let mut executors =
-        Fleet::start(3, api::reaching(&site, fleet::with_term(fleet::executor(&url, &key), 6))).await.unwrap();
+        Fleet::start(3, api::reaching(&site, fleet::with_term(fleet::executor(&url, &key), 6)))
+            .await
+            .unwrap();
     let planner = Program::Planner.prepare().start().await.unwrap();
     let client = Client::connect(&planner.url(), &executors.url()).await.unwrap();
     let stages = fleet(["soak: 3s", "approval: true", ""], if fails { FAILS_LAST } else { "" });
-    let parts = api::plan(&client, &site, version("2") + &hook("check", "post-install,post-upgrade"), &stages).await;
+    let parts = api::plan(
+        &client,
+        &site,
+        version("2") + &hook("check", "post-install,post-upgrade"),
+        &stages,
+    )
+    .await;
     let mut rollout = Rollout::start(&client, parts).await.unwrap();
 
     let last = if fails { State::RollingBack } else { State::Pruning };
     let restart = dice.below(5);
     for (turn, moment) in
-        [Some(State::Deploying), Some(State::Soaking), None, Some(State::Deploying), Some(last)].into_iter().enumerate()
+        [Some(State::Deploying), Some(State::Soaking), None, Some(State::Deploying), Some(last)]
+            .into_iter()
+            .enumerate()
     {
         let is_moment = |response: &v1::WatchRolloutResponse| match &response.event {
             Some(Event::Cluster(cluster)) => Some(cluster.state()) == moment,
-            Some(Event::Stage(stage)) => moment.is_none() && stage.state() == StageState::AwaitingApproval,
+            Some(Event::Stage(stage)) => {
+                moment.is_none() && stage.state() == StageState::AwaitingApproval
+            }
             _ => false,
         };
-        assert!(within(rollout.until(is_moment)).await.unwrap(), "seed {seed}: no {moment:?} in {:#?}", rollout.events);
+        assert!(
+            within(rollout.until(is_moment)).await.unwrap(),
+            "seed {seed}: no {moment:?} in {:#?}",
+            rollout.events
+        );
         tokio::time::sleep(Duration::from_millis(dice.below(600) as u64)).await;
         // Which of them has the task is not known here.
         (0..3).for_each(|index| executors.kill(index));
@@ -62,9 +79,18 @@ async fn disturb(name: &'static str, seed: u64) {
             postgres.restart().await.unwrap();
         }
         if let Some(Event::Stage(stage)) = &rollout.events.last().unwrap().event {
-            assert_eq!(postgres.sql(&url, "SELECT count(*) FROM rollout_tasks").await.unwrap(), "0");
-            let request = v1::ApproveRolloutRequest { rollout_id: rollout.id.clone(), digest: stage.digest.clone() };
-            eventually("the approval", async || client.rollouts().approve_rollout(request.clone()).await.is_ok()).await;
+            assert_eq!(
+                postgres.sql(&url, "SELECT count(*) FROM rollout_tasks").await.unwrap(),
+                "0"
+            );
+            let request = v1::ApproveRolloutRequest {
+                rollout_id: rollout.id.clone(),
+                digest: stage.digest.clone(),
+            };
+            eventually("the approval", async || {
+                client.rollouts().approve_rollout(request.clone()).await.is_ok()
+            })
+            .await;
         }
     }
 
@@ -75,7 +101,10 @@ async fn disturb(name: &'static str, seed: u64) {
     );
     let (wanted, contents) = match fails {
         true => (
-            (RolloutState::RolledBack, [false, false, true].map(|failed| (State::RolledBack, failed)).to_vec()),
+            (
+                RolloutState::RolledBack,
+                [false, false, true].map(|failed| (State::RolledBack, failed)).to_vec(),
+            ),
             [FIRST, "", FIRST],
         ),
         false => ((RolloutState::Succeeded, vec![(State::Passed, false); 3]), [SECOND; 3]),
@@ -84,11 +113,15 @@ async fn disturb(name: &'static str, seed: u64) {
     assert_eq!(site.contents().await, contents, "seed {seed}");
     let all = client
         .rollouts()
-        .watch_rollout(v1::WatchRolloutRequest { rollout_id: rollout.id.clone(), after_sequence: 0 })
+        .watch_rollout(v1::WatchRolloutRequest {
+            rollout_id: rollout.id.clone(),
+            after_sequence: 0,
+        })
         .await;
     assert_eq!(all.unwrap().into_inner().try_collect::<Vec<_>>().await.unwrap(), rollout.events);
     assert!(rollout.events.iter().map(|response| response.sequence).eq(1..=end.last_sequence));
-    let kept = "SELECT kind FROM rollout_parts UNION SELECT kind FROM run_parts WHERE kind IN ('checkpoints', 'secrets') ORDER BY 1";
+    let kept = "SELECT kind FROM rollout_parts UNION SELECT kind FROM run_parts WHERE kind IN \
+                ('checkpoints', 'secrets') ORDER BY 1";
     assert_eq!(postgres.sql(&url, kept).await.unwrap(), "log\nsetup");
 }
 
@@ -103,15 +136,26 @@ async fn former_owner_of_a_soak_that_wakes_up_changes_nothing() {
     let mut former = Fleet::start(1, executor.clone()).await.unwrap();
     let planner = Program::Planner.prepare().start().await.unwrap();
     let client = Client::connect(&planner.url(), &former.url()).await.unwrap();
-    let parts = api::plan(&client, &site, config_map("one", "1"), &fleet(["soak: 5s", "", ""], "")).await;
+    let parts =
+        api::plan(&client, &site, config_map("one", "1"), &fleet(["soak: 5s", "", ""], "")).await;
     let mut rollout = Rollout::start(&client, parts).await.unwrap();
-    let soaks = |event: &v1::WatchRolloutResponse| matches!(&event.event, Some(Event::Cluster(cluster)) if cluster.soaked.is_some());
+    let soaks = |event: &v1::WatchRolloutResponse| {
+        matches!(
+            &event.event,
+            Some(Event::Cluster(cluster)) if cluster.soaked.is_some(),
+        )
+    };
     assert!(within(rollout.until(soaks)).await.unwrap());
     former.pause(0).await.unwrap();
 
     let successor = executor.start_serving().await.unwrap();
     let watch = format!("watch --executor {}", successor.url());
-    let before = site.rollout(&format!("{watch} -o json")).await.ends(0, &["ROLLOUT_STATE_SUCCEEDED"]).out.clone();
+    let before = site
+        .rollout(&format!("{watch} -o json"))
+        .await
+        .ends(0, &["ROLLOUT_STATE_SUCCEEDED"])
+        .out
+        .clone();
     // Its next check would fail the cluster, and roll it back.
     site.kubectl("a", "delete configmap one").await;
     site.proxies[0].forget();

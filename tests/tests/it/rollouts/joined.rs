@@ -17,20 +17,30 @@ async fn only_the_same_deploy_joins_and_it_ends_no_pause_of_a_person() {
     let manifests = config_map("one", "1").repeat(2);
     let line = format!("{} --yes", site.line(&manifests, &stages));
     let started = site.user.run(&line).await;
-    started.ends(6, &[]).notes(&["app.yaml", "/state/switchyard/runs.db* must survive. One of them is the key"]);
+    started
+        .ends(6, &[])
+        .notes(&["app.yaml", "/state/switchyard/runs.db* must survive. One of them is the key"]);
 
     let elsewhere = line.replace("app.yaml", "$PWD/app.yaml");
-    let repeated = site.user.run(&format!("{elsewhere} --labels job=2 --show-diff --logs -o json")).await;
+    let repeated =
+        site.user.run(&format!("{elsewhere} --labels job=2 --show-diff --logs -o json")).await;
     let status = repeated.ends(6, &[]).notes(&[JOINS, "must survive"]).json().pop().unwrap();
-    assert!(started.out.contains(status["status"]["rollout"]["rolloutId"].as_str().unwrap()), "{status}");
+    assert!(
+        started.out.contains(status["status"]["rollout"]["rolloutId"].as_str().unwrap()),
+        "{status}"
+    );
 
     // The first cluster has the same URL as before, and the others have not.
     let direct = site.plane.clusters().iter().skip(1).map(Cluster::kubeconfig_admin);
-    site.user.write("moved", &direct.fold(site.proxies[0].kubeconfig(), Kubeconfig::merge).to_string());
+    site.user
+        .write("moved", &direct.fold(site.proxies[0].kubeconfig(), Kubeconfig::merge).to_string());
     for flags in ["--force-conflicts", "--app-version 2", "--context a,b", "--kubeconfig moved"] {
         site.user.run(&format!("{line} {flags}")).await.ends(3, &[]).notes(&[DIFFERS]);
     }
-    site.roll_out(&config_map("one", "2"), &stages).await.ends(3, &[]).notes(&[DIFFERS, "rollout abort"]);
+    site.roll_out(&config_map("one", "2"), &stages)
+        .await
+        .ends(3, &[])
+        .notes(&[DIFFERS, "rollout abort"]);
     site.roll_out(&manifests, &fleet(["", "", ""], "")).await.ends(3, &[]).notes(&[DIFFERS]);
 
     site.rollout("pause --reason freeze").await.ends(0, &[]);
@@ -64,7 +74,8 @@ async fn terminal_asks_before_it_goes_on_and_a_no_leaves_the_rollout_open() {
     site.rollout("pause").await.ends(0, &[]);
     accepted.end().await.ends(6, &[]);
 
-    // Whoever stops `resume` has not started the rollout, and does not expect a repeated job to undo that.
+    // Whoever stops `resume` has not started the rollout, and does not expect a repeated job to
+    // undo that.
     interrupt("switchyard rollout resume joins-asks").await;
     site.user.run(&format!("{line} --yes")).await.ends(6, &["paused: interrupted"]).notes(&[JOINS]);
 }
@@ -74,7 +85,8 @@ async fn terminal_asks_before_it_goes_on_and_a_no_leaves_the_rollout_open() {
 async fn chart_that_generates_values_joins_unless_its_files_or_values_have_changed() {
     let site = Site::new("joins-chart").await;
     site.user.install(Tool::Helm, "helm").await;
-    let template = config_map("one", "{{ .Values.mode }}") + "  generated: {{ randAlpha 16 | quote }}\n";
+    let template =
+        config_map("one", "{{ .Values.mode }}") + "  generated: {{ randAlpha 16 | quote }}\n";
     let write = |template: &str, of_fleet: &str| {
         site.user.chart(&[("templates/one.yaml", template), (".helmignore", "*.log")]);
         site.user.write("c.yaml", of_fleet);
@@ -83,7 +95,8 @@ async fn chart_that_generates_values_joins_unless_its_files_or_values_have_chang
     let stages = fleet(["", "approval: true", ""], "overrides: [{select: is=c, values: [c.yaml]}]");
     site.user.write("fleet.yaml", &stages);
     let deploy = async |flags: &str| {
-        let line = "switchyard deploy --chart chart --name joins-chart -n joins-chart --fleet fleet.yaml --yes";
+        let line = "switchyard deploy --chart chart --name joins-chart -n joins-chart --fleet \
+                    fleet.yaml --yes";
         site.user.run(&format!("{line} {flags}")).await
     };
     deploy("--set mode=first").await.ends(6, &[]);
@@ -92,7 +105,9 @@ async fn chart_that_generates_values_joins_unless_its_files_or_values_have_chang
     deploy("--set mode=first").await.ends(6, &[]).notes(&[JOINS]);
     deploy("--set mode=second").await.ends(3, &[]).notes(&[DIFFERS]);
     deploy("--set mode=first --prune").await.ends(3, &[]).notes(&[DIFFERS]);
-    for (template, of_fleet) in [(template.replace("16", "17"), "size: 1"), (template.clone(), "size: 2")] {
+    for (template, of_fleet) in
+        [(template.replace("16", "17"), "size: 1"), (template.clone(), "size: 2")]
+    {
         write(&template, of_fleet);
         deploy("--set mode=first").await.ends(3, &[]).notes(&[DIFFERS]);
     }

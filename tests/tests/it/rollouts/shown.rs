@@ -12,7 +12,8 @@ async fn terminal_and_log_say_why_a_cluster_waits_and_no_log_stays_silent() {
     let site = Site::new("silent").await;
     let line = site.line(&web("fails"), &fleet(["", "", ""], "")).replace("2m", "10m");
     let mut rollout = site.user.start(&format!("{line} --yes --context a")).await;
-    let run = "switchyard deploy -f app.yaml --name silent -n silent --context b --wait --timeout 10m --yes";
+    let run = "switchyard deploy -f app.yaml --name silent -n silent --context b --wait --timeout \
+               10m --yes";
     let mut run = site.user.start(&format!("{run} --store none")).await;
     let reader = recorded::user("silent", &[]).await;
     recorded::copy_store(&reader, "tests/releases/a56267d/rollouts/command.db");
@@ -22,10 +23,18 @@ async fn terminal_and_log_say_why_a_cluster_waits_and_no_log_stays_silent() {
     let mut terminal = site.user.on_terminal("switchyard rollout watch silent").await;
     terminal.until(NOT_READY).await;
 
-    rollout.until(&format!("running in stage first: 1 deploying\n  waiting on a: {NOT_READY}")).await;
-    run.until("still in progress:\n  Deployment silent/web on b: waiting for the object to be ready").await;
+    rollout
+        .until(&format!("running in stage first: 1 deploying\n  waiting on a: {NOT_READY}"))
+        .await;
+    run.until(
+        "still in progress:\n  Deployment silent/web on b: waiting for the object to be ready",
+    )
+    .await;
     abandoned.until("1 waiting\n  no executor works on the rollout").await;
     site.rollout("abort").await.ends(0, &["aborted"]);
     let shown = terminal.end().await.out;
-    assert!(!shown.contains("in stage first:") && !shown.contains("waits"), "the table says it all:\n{shown}");
+    assert!(
+        !shown.contains("in stage first:") && !shown.contains("waits"),
+        "the table says it all:\n{shown}"
+    );
 }

@@ -17,8 +17,17 @@ fn volume(name: &str) -> String {
         json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}),
         json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name},
             "spec": {"accessModes": modes, "capacity": size, "hostPath": {"path": "/data"}}}),
-        json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data", "namespace": name},
-            "spec": {"accessModes": modes, "storageClassName": "", "volumeName": name, "resources": {"requests": size}}}),
+        json!({
+            "apiVersion": "v1",
+            "kind": "PersistentVolumeClaim",
+            "metadata": {"name": "data", "namespace": name},
+            "spec": {
+                "accessModes": modes,
+                "storageClassName": "",
+                "volumeName": name,
+                "resources": {"requests": size},
+            },
+        }),
     ];
     objects.map(|object| format!("---\n{object}\n")).concat()
 }
@@ -28,7 +37,8 @@ fn volume(name: &str) -> String {
 async fn canary_that_somebody_undoes_or_scales_to_zero_does_not_pass() {
     let site = Site::new("undone").await;
     let plain = web("1");
-    let with_variable = plain.replace(r#""image""#, r#""env":[{"name":"NEW","value":"1"}],"image""#);
+    let with_variable =
+        plain.replace(r#""image""#, r#""env":[{"name":"NEW","value":"1"}],"image""#);
     let stages = fleet(["soak: 5m", "", ""], ALL_BACK);
     site.deploy(&plain, "--context a").await.ends(0, &[]);
     let mut going = site.user.start(&format!("{} --yes", site.line(&with_variable, &stages))).await;
@@ -36,7 +46,10 @@ async fn canary_that_somebody_undoes_or_scales_to_zero_does_not_pass() {
     site.kubectl("a", "scale deployment web --replicas 0").await;
     going.until("a waits").await;
     site.kubectl("a", "rollout undo deployment web").await;
-    going.end().await.ends(4, &["somebody else has changed spec.template.spec.containers[0].env of Deployment web"]);
+    going.end().await.ends(
+        4,
+        &["somebody else has changed spec.template.spec.containers[0].env of Deployment web"],
+    );
     assert_eq!([1, 2].map(|cluster| site.writes(cluster)), [0, 0]);
 }
 
@@ -44,12 +57,20 @@ async fn canary_that_somebody_undoes_or_scales_to_zero_does_not_pass() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn earlier_stages_are_checked_again_before_a_stage_begins() {
     let site = Site::new("recheck").await;
-    let with_variable = web("1").replace(r#""image""#, r#""env":[{"name":"OLD","value":"1"}],"image""#);
+    let with_variable =
+        web("1").replace(r#""image""#, r#""env":[{"name":"OLD","value":"1"}],"image""#);
     site.deploy(&with_variable, "--context a").await.ends(0, &[]);
     site.roll_out(&web("1"), &fleet(["", APPROVAL, ""], "")).await.ends(6, &[]);
     site.kubectl("a", "rollout undo deployment web").await;
     let ran = site.rollout("approve --yes").await;
-    ran.ends(4, &["before the next stage, somebody else has changed spec.template of", "first failed", "paused"]);
+    ran.ends(
+        4,
+        &[
+            "before the next stage, somebody else has changed spec.template of",
+            "first failed",
+            "paused",
+        ],
+    );
     assert_eq!(site.writes(1), 0);
 
     site.kubectl("a", "delete deployment web").await;
@@ -71,7 +92,10 @@ async fn outage_is_waited_for_and_a_missing_right_only_pauses() {
     site.proxies[1].open();
     going.until("a waits").await;
     site.proxies[0].clear();
-    going.end().await.ends(4, &["paused", "cluster c could not be judged", "nothing shows that the version does harm"]);
+    going.end().await.ends(
+        4,
+        &["paused", "cluster c could not be judged", "nothing shows that the version does harm"],
+    );
     assert_eq!(site.contents().await, ["one=1", "one=1", ""]);
     site.proxies[2].clear();
     site.rollout("resume").await.ends(0, &["succeeded"]);
@@ -81,8 +105,9 @@ async fn outage_is_waited_for_and_a_missing_right_only_pauses() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn context_that_was_removed_is_left_behind_after_the_timeout() {
     let site = Site::new("retired").await;
-    let stages = "{clusters: [{name: a, labels: {is: a}}, {name: b}, {name: c}], onFailure: rollBackAll, stages: \
-                  [{name: first, select: is=a}, {name: rest, approval: true, maxFailures: 1}]}";
+    let stages = "{clusters: [{name: a, labels: {is: a}}, {name: b}, {name: c}], onFailure: \
+                  rollBackAll, stages: [{name: first, select: is=a}, {name: rest, approval: true, \
+                  maxFailures: 1}]}";
     let line = site.line(&config_map("one", "1"), stages).replace("--timeout 2m", "--timeout 15s");
     site.user.run(&format!("{line} --yes")).await.ends(6, &[]);
     site.kubectl("a", "config delete-context c").await;
@@ -96,8 +121,11 @@ async fn abort_shows_what_it_does_keeps_a_bound_claim_and_can_be_repeated() {
     site.deploy(&config_map("one", "1"), "--context a").await.ends(0, &[]);
     let second = config_map("one", "2") + &config_map("two", "2") + &volume("claim-data");
     site.roll_out(&second, &fleet(["", APPROVAL, ""], "")).await.ends(6, &[]);
-    let shown =
-        ["revert ConfigMap claim/one", "DELETE ConfigMap claim/two", "keep PersistentVolumeClaim claim-data/data"];
+    let shown = [
+        "revert ConfigMap claim/one",
+        "DELETE ConfigMap claim/two",
+        "keep PersistentVolumeClaim claim-data/data",
+    ];
     site.rollout("abort --dry-run").await.ends(0, &shown);
     let mut asking = site.user.on_terminal("switchyard rollout abort claim").await;
     asking.until("go back?").await;
@@ -106,9 +134,16 @@ async fn abort_shows_what_it_does_keeps_a_bound_claim_and_can_be_repeated() {
     assert_eq!(site.contents().await, ["one=2 two=2", "", ""]);
 
     site.proxies[0].add(Rule::patch("/configmaps/one", Fault::Respond(Canned::status(403))));
-    site.rollout("abort").await.ends(4, &["paused", "could not be fully rolled back"]).notes(&shown);
+    site.rollout("abort")
+        .await
+        .ends(4, &["paused", "could not be fully rolled back"])
+        .notes(&shown);
     site.proxies[0].clear();
-    let kept = ["PersistentVolumeClaim claim-data/data is kept", "Namespace claim-data is kept", "1 rolled back a"];
+    let kept = [
+        "PersistentVolumeClaim claim-data/data is kept",
+        "Namespace claim-data is kept",
+        "1 rolled back a",
+    ];
     site.rollout("abort").await.ends(0, &kept);
     assert_eq!(site.contents().await, ["one=1", "", ""]);
     let states = "get -n claim-data pvc/data pv/claim-data namespace/claim-data --no-headers";
@@ -121,41 +156,70 @@ async fn abort_shows_what_it_does_keeps_a_bound_claim_and_can_be_repeated() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn going_back_deletes_a_custom_resource_only_if_it_is_known_to_own_no_claim() {
     let site = Site::new("owners").await;
-    let served =
-        json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}});
-    let crd = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-        "metadata": {"name": "databases.owners.test"}, "spec": {"group": "owners.test", "scope": "Namespaced",
-        "names": {"kind": "Database", "plural": "databases"}, "versions": [served]}});
-    let database =
-        |name: &str| format!("---\n{{apiVersion: owners.test/v1, kind: Database, metadata: {{name: {name}}}}}\n");
+    let served = json!({
+        "name": "v1",
+        "served": true,
+        "storage": true,
+        "schema": {"openAPIV3Schema": {"type": "object"}},
+    });
+    let crd = json!({
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": "databases.owners.test"},
+        "spec": {
+            "group": "owners.test",
+            "scope": "Namespaced",
+            "names": {"kind": "Database", "plural": "databases"},
+            "versions": [served],
+        },
+    });
+    let database = |name: &str| {
+        format!("---\n{{apiVersion: owners.test/v1, kind: Database, metadata: {{name: {name}}}}}\n")
+    };
     let stages = fleet(["", APPROVAL, ""], "");
     let first = format!("---\n{crd}\n") + &database("full") + &database("empty");
     site.roll_out(&first, &stages).await.ends(6, &[]);
     let uid = site.kubectl("a", "get databases.owners.test full -o jsonpath={.metadata.uid}").await;
-    let owner = json!({"apiVersion": "owners.test/v1", "kind": "Database", "name": "full", "uid": uid});
-    let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data", "ownerReferences": [owner]},
-        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
+    let owner =
+        json!({"apiVersion": "owners.test/v1", "kind": "Database", "name": "full", "uid": uid});
+    let claim = json!({
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": {"name": "data", "ownerReferences": [owner]},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+    });
     site.user.write("claim.json", &claim.to_string());
     site.kubectl("a", "create -f claim.json").await;
     site.rollout("abort").await.ends(0, &["Database owners/full is kept", "owners/data"]);
-    assert_eq!(site.kubectl("a", "get databases.owners.test -o jsonpath={..metadata.name}").await, "full");
+    assert_eq!(
+        site.kubectl("a", "get databases.owners.test -o jsonpath={..metadata.name}").await,
+        "full"
+    );
 
     site.roll_out(&first, &stages).await.ends(6, &[]);
     site.proxies[0].add(Rule::get("/persistentvolumeclaims", Fault::Respond(Canned::status(403))));
     site.rollout("abort").await.ends(0, &["Database owners/empty is kept", "could not be checked"]);
-    assert_eq!(site.kubectl("a", "get databases.owners.test -o jsonpath={..metadata.name}").await, "empty full");
+    assert_eq!(
+        site.kubectl("a", "get databases.owners.test -o jsonpath={..metadata.name}").await,
+        "empty full"
+    );
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn stage_needs_a_cluster_that_passes_and_a_kept_object_does_not_prevent_a_retry() {
     let site = Site::new("kept").await;
-    let kept = "---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: kept, annotations: {helm.sh/resource-policy: keep}}}\n";
+    let kept = "---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: kept, \
+                annotations: {helm.sh/resource-policy: keep}}}\n";
     let manifests = kept.to_owned() + &hook("check", "post-install,post-upgrade");
     let settings = ["", "", "maxFailures: 1, approval: true"];
     let line = site.line(&manifests, &fleet(settings, &FAILS_LAST.replace("rollBackAll", "pause")));
     site.user.run(&format!("{line} --yes --context c")).await.ends(6, &[]);
-    let failed = ["stage third needs one cluster that passes", "ConfigMap kept/kept is kept", "failed and rolled back"];
+    let failed = [
+        "stage third needs one cluster that passes",
+        "ConfigMap kept/kept is kept",
+        "failed and rolled back",
+    ];
     site.rollout("approve --yes").await.ends(4, &failed);
     site.rollout("resume --retry").await.ends(6, &["because cluster c is tried again"]);
 
@@ -163,58 +227,112 @@ async fn stage_needs_a_cluster_that_passes_and_a_kept_object_does_not_prevent_a_
     site.rollout("abort").await.ends(0, &[]);
     site.user.run(&format!("{line} --dry-run --context c")).await.ends(0, &[]);
     site.rollout("watch").await.ends(4, &["aborted"]);
-    site.user.run(&format!("{line} --yes --context c,cc")).await.ends(2, &[]).notes(&["--context names cc"]);
+    site.user
+        .run(&format!("{line} --yes --context c,cc"))
+        .await
+        .ends(2, &[])
+        .notes(&["--context names cc"]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollout_repeats_what_its_runs_warn_of_and_ends_at_once_if_nothing_changes() {
     let site = Site::new("notes").await;
-    site.deploy(&(config_map("one", "1") + &config_map("old", "1")), "--context a,b,c").await.ends(0, &[]);
+    site.deploy(&(config_map("one", "1") + &config_map("old", "1")), "--context a,b,c")
+        .await
+        .ends(0, &[]);
     site.kubectl("c", "annotate configmap one switchyard.dev/apply=paused").await;
-    let line = |stages| site.line(&config_map("one", "2"), &fleet(stages, "")).replace("--prune", "--yes");
+    let line =
+        |stages| site.line(&config_map("one", "2"), &fleet(stages, "")).replace("--prune", "--yes");
     let ran = site.user.run(&format!("{} --on-failure continue", line([""; 3]))).await;
-    ran.ends(0, &["on a, b, c, left over from an earlier version, and not pruned: ConfigMap notes/old", "paused"]);
+    ran.ends(
+        0,
+        &[
+            "on a, b, c, left over from an earlier version, and not pruned: ConfigMap notes/old",
+            "paused",
+        ],
+    );
     ran.notes(&["--on-failure has no effect"]);
 
-    site.user.run(&line(["soak: 10m", APPROVAL, ""])).await.ends(0, &["every cluster has this version already"]);
+    site.user
+        .run(&line(["soak: 10m", APPROVAL, ""]))
+        .await
+        .ends(0, &["every cluster has this version already"]);
     let validate = "switchyard validate -f app.yaml --fleet fleet.yaml";
-    site.user.write("fleet.yaml", &fleet(["runTests: true", "", ""], "").replace("- {name: third", "#"));
-    site.user.run(validate).await.ends(2, &[]).notes(&["no stage selects c", "no test hook would run on cluster a"]);
+    site.user
+        .write("fleet.yaml", &fleet(["runTests: true", "", ""], "").replace("- {name: third", "#"));
+    site.user
+        .run(validate)
+        .await
+        .ends(2, &[])
+        .notes(&["no stage selects c", "no test hook would run on cluster a"]);
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn failed_soak_and_its_rollback_mask_the_former_value_of_a_secret() {
     let site = Site::new("former").await;
-    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
-    let served =
-        json!({"name": "v1", "served": true, "storage": true, "subresources": {"status": {}}, "schema": schema});
-    let crd = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-        "metadata": {"name": "logins.former.test"}, "spec": {"group": "former.test", "scope": "Namespaced",
-        "names": {"kind": "Login", "plural": "logins"}, "versions": [served]}});
+    let schema = json!({
+        "openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true},
+    });
+    let served = json!({
+        "name": "v1",
+        "served": true,
+        "storage": true,
+        "subresources": {"status": {}},
+        "schema": schema,
+    });
+    let crd = json!({
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": "logins.former.test"},
+        "spec": {
+            "group": "former.test",
+            "scope": "Namespaced",
+            "names": {"kind": "Login", "plural": "logins"},
+            "versions": [served],
+        },
+    });
     let version = |password: &str| {
         let login = "{apiVersion: former.test/v1, kind: Login, metadata: {name: db}}";
-        let secret =
-            json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db"}, "stringData": {"key": password}});
+        let secret = json!({
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "metadata": {"name": "db"},
+            "stringData": {"key": password},
+        });
         format!("---\n{crd}\n---\n{login}\n---\n{secret}\n")
     };
     let report = async |is_ready: &str| {
-        let condition = json!({"type": "Ready", "status": is_ready, "message": "refused former-password"});
+        let condition =
+            json!({"type": "Ready", "status": is_ready, "message": "refused former-password"});
         let status = json!({"status": {"conditions": [condition]}});
-        site.kubectl("a", &format!("patch login db --subresource status --type merge -p '{status}'")).await
+        site.kubectl(
+            "a",
+            &format!("patch login db --subresource status --type merge -p '{status}'"),
+        )
+        .await
     };
     site.user.write("first.yaml", &version("former-password"));
-    site.user.run("switchyard deploy -f first.yaml --name former -n former --context a -y").await.ends(0, &[]);
+    site.user
+        .run("switchyard deploy -f first.yaml --name former -n former --context a -y")
+        .await
+        .ends(0, &[]);
     report("True").await;
     let line = site.line(&version("present-password"), &fleet(["soak: 5m", "", ""], ""));
-    let mut going =
-        site.user.start(&format!("{} --yes --context a", line.replace("--timeout 2m", "--timeout 15s"))).await;
+    let mut going = site
+        .user
+        .start(&format!("{} --yes --context a", line.replace("--timeout 2m", "--timeout 15s")))
+        .await;
     going.until("a soaking").await;
     report("False").await;
     let ran = going.end().await;
     ran.ends(4, &["refused [redacted]", "after the rollback"]);
-    assert!(!ran.out.contains("former-password") && !ran.err.contains("former-password"), "{}", ran.out);
+    assert!(
+        !ran.out.contains("former-password") && !ran.err.contains("former-password"),
+        "{}",
+        ran.out
+    );
 }
 
 #[tokio::test]
@@ -222,16 +340,24 @@ async fn failed_soak_and_its_rollback_mask_the_former_value_of_a_secret() {
 async fn rollout_whose_key_is_lost_can_be_deleted() {
     let site = Site::new("lost-key").await;
     let store = "--store sqlite://lost.db";
-    let line = format!("{} --yes {store}", site.line(&config_map("one", "1"), &fleet([APPROVAL, "", ""], "")));
+    let line = format!(
+        "{} --yes {store}",
+        site.line(&config_map("one", "1"), &fleet([APPROVAL, "", ""], ""))
+    );
     site.user.run(&line).await.ends(6, &[]);
     let listed = site.user.run(&format!("switchyard rollout list -o json {store}")).await.json();
-    let abort = format!("switchyard rollout abort {} {store}", listed[0]["rollout"]["rolloutId"].as_str().unwrap());
+    let abort = format!(
+        "switchyard rollout abort {} {store}",
+        listed[0]["rollout"]["rolloutId"].as_str().unwrap()
+    );
     // The key is changed, and the old one is dropped too early.
     let new_key = format!("{}=\n", "A".repeat(43));
     let old_key = std::fs::read_to_string(site.user.folder.path().join("lost.db.key")).unwrap();
     site.user.write("lost.db.key", &format!("{new_key}{old_key}"));
     site.user
-        .run(&format!("switchyard deploy -f app.yaml --name other -n lost-key --context c -y {store}"))
+        .run(&format!(
+            "switchyard deploy -f app.yaml --name other -n lost-key --context c -y {store}"
+        ))
         .await
         .ends(0, &[]);
     site.user.write("lost.db.key", &new_key);

@@ -1,4 +1,5 @@
-//! Webhooks of servers and of the command. The receiver is the proxy of cluster `c`, which answers some paths itself.
+//! Webhooks of servers and of the command. The receiver is the proxy of cluster `c`, which answers
+//! some paths itself.
 
 use std::collections::BTreeSet;
 
@@ -21,17 +22,19 @@ use crate::{
     world::{LIMIT, eventually, within},
 };
 
-const TWO_STAGES: &str = "{clusters: [{name: a, labels: {is: a}}, {name: b}], \
-                          stages: [{name: first, select: is=a}, {name: second, approval: true}]}";
+const TWO_STAGES: &str = "{clusters: [{name: a, labels: {is: a}}, {name: b}], stages: [{name: \
+                          first, select: is=a}, {name: second, approval: true}]}";
 
 impl Site {
-    /// Writes a file of webhooks. Each has a name, which is also the end of its path, and further keys.
+    /// Writes a file of webhooks. Each has a name, which is also the end of its path, and further
+    /// keys.
     fn write_webhooks(&self, file: &str, webhooks: &[(&str, &str)]) {
         let receiver = &self.proxies[2];
         self.user.write("ca.pem", receiver.authority());
         let item = |(name, keys): &(&str, &str)| {
             format!(
-                "- {{name: {name}, url: '{}/planted/{file}/{name}?key=planted', ca: ca.pem, {keys}}}\n",
+                "- {{name: {name}, url: '{}/planted/{file}/{name}?key=planted', ca: ca.pem, \
+                 {keys}}}\n",
                 receiver.url()
             )
         };
@@ -49,7 +52,10 @@ impl Site {
     }
 
     fn events_to(&self, end: &str) -> Vec<Value> {
-        self.requests_to(end).iter().map(|request| serde_json::from_slice(&request.body).unwrap()).collect()
+        self.requests_to(end)
+            .iter()
+            .map(|request| serde_json::from_slice(&request.body).unwrap())
+            .collect()
     }
 
     fn types_to(&self, end: &str) -> Vec<String> {
@@ -74,24 +80,47 @@ async fn command_keeps_the_events_that_it_cannot_send_for_the_next_one() {
         &[("chat", "flags: --store x"), ("short", "textOnly: true, events: ['*.succeeded']")],
     );
     site.write_webhooks("other.yaml", &[("chat", "")]);
-    site.receive(Fault::Respond(Canned::status(308).header("location", "/planted/moved").text("planted")));
+    site.receive(Fault::Respond(
+        Canned::status(308).header("location", "/planted/moved").text("planted"),
+    ));
 
     let line = site.line(&config_map("one", "1"), TWO_STAGES);
-    let waiting = site.user.run(&format!("{line} --yes --app-version 2.1 --webhooks own.yaml")).await;
-    waiting.ends(6, &[]).notes(&["events for webhook chat stay in the store", "308 Permanent Redirect"]);
-    assert!(!waiting.err.contains("planted") && !waiting.err.contains("webhook short"), "{}", waiting.err);
+    let waiting =
+        site.user.run(&format!("{line} --yes --app-version 2.1 --webhooks own.yaml")).await;
+    waiting
+        .ends(6, &[])
+        .notes(&["events for webhook chat stay in the store", "308 Permanent Redirect"]);
+    assert!(
+        !waiting.err.contains("planted") && !waiting.err.contains("webhook short"),
+        "{}",
+        waiting.err
+    );
     let refused = site.events_to("/own.yaml/chat").remove(0);
 
     site.receive(status(204));
     site.proxies[2].forget();
     site.rollout("status --webhooks other.yaml").await.ends(0, &[]);
-    assert!(site.proxies[2].seen().is_empty(), "a webhook with the same name and another URL is another team's");
-    let approve = format!("approve --digest {} --webhooks other.yaml", refused["data"]["digest"].as_str().unwrap());
-    site.rollout(&approve).await.ends(0, &["succeeded"]).notes(&["a webhook that this command was not given"]);
-    assert_eq!(site.types_to("/chat"), ["rollout.succeeded"], "a new webhook gets no earlier events");
+    assert!(
+        site.proxies[2].seen().is_empty(),
+        "a webhook with the same name and another URL is another team's"
+    );
+    let approve = format!(
+        "approve --digest {} --webhooks other.yaml",
+        refused["data"]["digest"].as_str().unwrap()
+    );
+    site.rollout(&approve)
+        .await
+        .ends(0, &["succeeded"])
+        .notes(&["a webhook that this command was not given"]);
+    assert_eq!(
+        site.types_to("/chat"),
+        ["rollout.succeeded"],
+        "a new webhook gets no earlier events"
+    );
     site.proxies[2].forget();
 
-    let plain = site.deploy(&config_map("one", "1"), "--context a --dry-run --webhooks own.yaml").await;
+    let plain =
+        site.deploy(&config_map("one", "1"), "--context a --dry-run --webhooks own.yaml").await;
     plain.ends(0, &[]).notes(&["--webhooks has no effect"]);
 
     site.user.set("SWITCHYARD_WEBHOOKS", "own.yaml");
@@ -103,7 +132,10 @@ async fn command_keeps_the_events_that_it_cannot_send_for_the_next_one() {
     let events = site.events_to("/chat");
     assert_eq!(events[0], refused);
     assert_eq!(site.events_to("/short"), [json!({"text": events[1]["text"]})]);
-    let approve = format!("switchyard rollout approve {:.8} --store x", refused["data"]["rolloutId"].as_str().unwrap());
+    let approve = format!(
+        "switchyard rollout approve {:.8} --store x",
+        refused["data"]["rolloutId"].as_str().unwrap()
+    );
     assert_eq!(refused["data"]["commands"], json!([approve]));
     let text = refused["text"].as_str().unwrap();
     assert!(
@@ -111,7 +143,10 @@ async fn command_keeps_the_events_that_it_cannot_send_for_the_next_one() {
             && text.contains(&approve),
         "{text}"
     );
-    assert_eq!(fields(&refused), fields(&examples("docs/services/rollouts.md", "json")[1].parse().unwrap()));
+    assert_eq!(
+        fields(&refused),
+        fields(&examples("docs/services/rollouts.md", "json")[1].parse().unwrap())
+    );
 }
 
 #[tokio::test]
@@ -128,12 +163,17 @@ async fn receiver_that_was_down_gets_every_event_from_other_executors() {
         executor.arg("--webhooks").arg(site.user.folder.path().join(file))
     };
     let executor = api::reaching(&site, fleet::executor(&url, &key)).traced(&collector.otlp_url());
-    let mut killed = with_file(fleet::with_term(executor.clone(), 6), "wrong.yaml").start_serving().await.unwrap();
+    let mut killed = with_file(fleet::with_term(executor.clone(), 6), "wrong.yaml")
+        .start_serving()
+        .await
+        .unwrap();
     let planner = Program::Planner.prepare().start().await.unwrap();
     let client = Client::connect(&planner.url(), &killed.url()).await.unwrap();
     site.receive(Fault::Ignore);
 
-    let parts = api::plan(&client, &site, config_map("one", "1"), &fleet(["", "approval: true", ""], "")).await;
+    let parts =
+        api::plan(&client, &site, config_map("one", "1"), &fleet(["", "approval: true", ""], ""))
+            .await;
     let mut rollout = Rollout::start(&client, parts).await.unwrap();
     within(rollout.rest()).await.unwrap();
     let rollout_id = rollout.id.clone();
@@ -143,10 +183,18 @@ async fn receiver_that_was_down_gets_every_event_from_other_executors() {
         interrupted: false,
     };
     client.rollouts().pause_rollout(pause).await.unwrap();
-    client.rollouts().abort_rollout(v1::AbortRolloutRequest { rollout_id, ..Default::default() }).await.unwrap();
+    client
+        .rollouts()
+        .abort_rollout(v1::AbortRolloutRequest { rollout_id, ..Default::default() })
+        .await
+        .unwrap();
     assert!(!within(rollout.until(|_| false)).await.unwrap());
     let end = rollout.rest().await.unwrap();
-    assert_eq!(end.rollout.unwrap().state(), RolloutState::Aborted, "a receiver that is silent delays nothing");
+    assert_eq!(
+        end.rollout.unwrap().state(),
+        RolloutState::Aborted,
+        "a receiver that is silent delays nothing"
+    );
     eventually("an attempt", async || !site.requests_to("/chat").is_empty()).await;
     assert!(!killed.log().contains("planted"));
     killed.process().kill();
@@ -157,9 +205,14 @@ async fn receiver_that_was_down_gets_every_event_from_other_executors() {
     site.proxies[2].add(Rule::any("/planted/", status(500)).times(1));
     site.proxies[2].add(Rule::any("/planted/", status(200)));
     // The URLs of this file differ.
-    let executor = with_file(executor, "mended.yaml").arg("--metrics-listen=127.0.0.1:0").arg("--retention=1s");
+    let executor = with_file(executor, "mended.yaml")
+        .arg("--metrics-listen=127.0.0.1:0")
+        .arg("--retention=1s");
     let successors = Fleet::start(2, executor).await.unwrap();
-    eventually("the expiry", async || postgres.sql(&url, "SELECT count(*) FROM rollouts").await.unwrap() == "0").await;
+    eventually("the expiry", async || {
+        postgres.sql(&url, "SELECT count(*) FROM rollouts").await.unwrap() == "0"
+    })
+    .await;
 
     let types = ["awaiting_approval", "awaiting_approval", "paused", "rolling_back", "aborted"];
     assert_eq!(site.types_to("/chat"), types.map(|name| format!("rollout.{name}")));
@@ -170,21 +223,28 @@ async fn receiver_that_was_down_gets_every_event_from_other_executors() {
     assert_eq!(events[4]["data"]["sequence"], end.last_sequence);
     for (request, event) in site.requests_to("/chat").iter().zip(&events) {
         assert_eq!(request.headers["webhook-id"], event["id"].as_str().unwrap());
-        assert!(request.headers.contains_key("webhook-signature") && request.query == "key=planted");
+        assert!(
+            request.headers.contains_key("webhook-signature") && request.query == "key=planted"
+        );
     }
     let count = |result: &str| -> u32 {
         let series = format!("switchyard_webhook_events_total{{result=\"{result}\"");
-        let pages: String =
-            successors.members().map(|member| metrics::get(&metrics::address(member), "/metrics")).collect();
+        let pages: String = successors
+            .members()
+            .map(|member| metrics::get(&metrics::address(member), "/metrics"))
+            .collect();
         let lines = pages.lines().filter(|line| line.starts_with(&series));
         lines.map(|line| line.rsplit(' ').next().unwrap().parse::<u32>().unwrap()).sum()
     };
     assert_eq!([count("accepted"), count("failed")], [4, 1]);
     let logs: String = successors.members().map(|member| member.log()).collect();
     assert!(logs.contains("500 Internal Server Error") && !logs.contains("planted"), "{logs}");
-    let trace = collector.wait_for(&end.stages[1].trace_id, LIMIT, |trace| trace.named("webhook chat").count() >= 5);
+    let trace = collector
+        .wait_for(&end.stages[1].trace_id, LIMIT, |trace| trace.named("webhook chat").count() >= 5);
     let trace = trace.await.unwrap();
     assert!(
-        trace.named("webhook chat").any(|span| span.attribute("switchyard.webhook.event") == Some("rollout.aborted"))
+        trace
+            .named("webhook chat")
+            .any(|span| span.attribute("switchyard.webhook.event") == Some("rollout.aborted"))
     );
 }

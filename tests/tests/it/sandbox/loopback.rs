@@ -45,7 +45,8 @@ async fn call_webhook(backend: Backend) -> Call {
     let client_config = match backend {
         Backend::Url(host) => json!({"url": format!("https://{host}:{port}")}),
         Backend::Service => {
-            let service = with(&object("Service", "backend", ""), "metadata namespace", &*namespace);
+            let service =
+                with(&object("Service", "backend", ""), "metadata namespace", &*namespace);
             let spec = json!({"type": "ExternalName", "externalName": ELSEWHERE});
             api.restore(&with(&service, "spec", spec)).await.unwrap();
             json!({"service": {"namespace": namespace, "name": "backend", "port": port}})
@@ -58,9 +59,10 @@ async fn call_webhook(backend: Backend) -> Call {
     let client = cluster.client().await.unwrap();
     let mut error = String::new();
     eventually("the call of the webhook", async || {
-        let request = http::Request::post(format!("/api/v1/namespaces/{namespace}/configmaps?dryRun=All"))
-            .header("content-type", "application/json")
-            .body(object("ConfigMap", "probe", "").to_string().into_bytes());
+        let request =
+            http::Request::post(format!("/api/v1/namespaces/{namespace}/configmaps?dryRun=All"))
+                .header("content-type", "application/json")
+                .body(object("ConfigMap", "probe", "").to_string().into_bytes());
         if let Err(refusal) = client.request_text(request.unwrap()).await {
             error = refusal.to_string();
         }
@@ -81,7 +83,12 @@ fn webhook_for_config_maps(namespace: &str, client_config: &Value) -> Value {
             "name": "loopback.switchyard.test",
             "clientConfig": client_config,
             "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": namespace}},
-            "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}],
+            "rules": [{
+                "apiGroups": [""],
+                "apiVersions": ["v1"],
+                "operations": ["CREATE"],
+                "resources": ["configmaps"],
+            }],
             "sideEffects": "None",
             "admissionReviewVersions": ["v1"],
             "timeoutSeconds": 30,
@@ -95,7 +102,10 @@ async fn webhook_is_dialled_only_on_loopback() {
 
     for backend in [Backend::Service, Backend::Url(ELSEWHERE)] {
         let call = call_webhook(backend).await;
-        assert!(!call.has_connected && call.error.contains(&refused_by_proxy), "{backend:?}: {call:?}");
+        assert!(
+            !call.has_connected && call.error.contains(&refused_by_proxy),
+            "{backend:?}: {call:?}"
+        );
     }
 
     let call = call_webhook(Backend::Url("127.0.0.1")).await;

@@ -1,17 +1,21 @@
-//! The calls about runs give the same answers without a store, with SQLite and with PostgreSQL, and from any executor.
+//! The calls about runs give the same answers without a store, with SQLite and with PostgreSQL, and
+//! from any executor.
 
 use std::time::Duration;
 
 use futures::future::join_all;
 use switchyard_proto::v1::{
-    CancelRunRequest, CancelledBy, ExecuteResponse, ListRunsRequest, Outcome, Start, Verdict, WatchRunRequest,
+    CancelRunRequest, CancelledBy, ExecuteResponse, ListRunsRequest, Outcome, Start, Verdict,
+    WatchRunRequest,
 };
 use switchyard_service::status::{Reason, reason_and_message};
 use switchyard_tests::{fault::Gate, fleet::Watcher};
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
-use super::stage::{App, Stage, Store, TERM, begin, check, connect, eventually, get, refused, within};
+use super::stage::{
+    App, Stage, Store, TERM, begin, check, connect, eventually, get, refused, within,
+};
 
 #[tokio::test]
 async fn calls_without_a_store() {
@@ -49,7 +53,11 @@ async fn list(url: &str, request: ListRunsRequest) -> (Vec<String>, String) {
     (page.runs.into_iter().map(|run| run.run_id).collect(), page.next_page_token)
 }
 
-async fn events_after(url: &str, run_id: &str, after_sequence: u64) -> Result<Vec<ExecuteResponse>, Status> {
+async fn events_after(
+    url: &str,
+    run_id: &str,
+    after_sequence: u64,
+) -> Result<Vec<ExecuteResponse>, Status> {
     let request = WatchRunRequest { run_id: run_id.to_owned(), after_sequence };
     let mut stream = connect(url).await.executor().watch_run(request).await?.into_inner();
     let mut events = Vec::new();
@@ -65,7 +73,9 @@ async fn runs_are_listed_by_filters_and_in_pages(stage: &Stage) {
     let urls = stage.urls();
     // Characters that have a meaning in SQL or in its patterns.
     let odd = r#"50%_'; --\ "ü""#;
-    let labels = |pairs: &[(&str, &str)]| pairs.iter().map(|&(key, value)| (key.into(), value.into())).collect();
+    let labels = |pairs: &[(&str, &str)]| {
+        pairs.iter().map(|&(key, value)| (key.into(), value.into())).collect()
+    };
     let map = other.config_map("map", "1");
     let runs = [
         (one.chain(1, "1"), &[("team", "a"), ("ticket", odd)][..]),
@@ -89,7 +99,10 @@ async fn runs_are_listed_by_filters_and_in_pages(stage: &Stage) {
         (ListRunsRequest { design_id: "%".into(), ..all() }, &[]),
         (ListRunsRequest { design_id: "a\0b".into(), ..all() }, &[]),
         (ListRunsRequest { cluster: "west".into(), ..all() }, &[3, 1]),
-        (ListRunsRequest { cluster: "east".into(), design_id: other.namespace.clone(), ..all() }, &[3]),
+        (
+            ListRunsRequest { cluster: "east".into(), design_id: other.namespace.clone(), ..all() },
+            &[3],
+        ),
         (ListRunsRequest { labels: labels(&[("team", "a")]), ..all() }, &[2, 0]),
         (ListRunsRequest { labels: labels(&[("team", "a"), ("ticket", odd)]), ..all() }, &[0]),
         (ListRunsRequest { labels: labels(&[("team", "b"), ("ticket", odd)]), ..all() }, &[]),
@@ -104,7 +117,8 @@ async fn runs_are_listed_by_filters_and_in_pages(stage: &Stage) {
         let mut page_token = String::new();
         // Each page comes from another executor.
         for url in urls.iter().cycle() {
-            let (page, next) = list(url, ListRunsRequest { page_size: 2, page_token, ..filter.clone() }).await;
+            let (page, next) =
+                list(url, ListRunsRequest { page_size: 2, page_token, ..filter.clone() }).await;
             assert!(page.len() <= 2 && listed.len() <= ids.len(), "{filter:?}");
             listed.extend(page);
             if next.is_empty() {
@@ -130,7 +144,10 @@ async fn every_executor_responds_for_a_run_that_has_ended(stage: &Stage, store: 
 
     for url in &urls {
         let got = get(url, id).await.unwrap();
-        assert_eq!((got.header, got.summary.as_ref()), (Some(draft.seal().header), Some(&outcome.summary)));
+        assert_eq!(
+            (got.header, got.summary.as_ref()),
+            (Some(draft.seal().header), Some(&outcome.summary))
+        );
         let run = got.run.unwrap();
         assert_eq!((run.verdict(), run.last_sequence), (Verdict::Succeeded, last as u64));
         assert_eq!((run.epoch, run.finished.is_some()), (u32::from(store != Store::None), true));
@@ -142,7 +159,10 @@ async fn every_executor_responds_for_a_run_that_has_ended(stage: &Stage, store: 
         }
         let mut executor = connect(url).await.executor();
         let cancel = |id: &str| CancelRunRequest { run_id: id.to_owned(), reason: String::new() };
-        assert_eq!(executor.cancel_run(cancel(id)).await.unwrap().into_inner().run.unwrap().verdict(), run.verdict());
+        assert_eq!(
+            executor.cancel_run(cancel(id)).await.unwrap().into_inner().run.unwrap().verdict(),
+            run.verdict()
+        );
         for unknown in ["00000000-0000-0000-0000-000000000000", "' OR ''='", "a\0b"] {
             refused(&get(url, unknown).await.unwrap_err(), Reason::RunUnknown);
             refused(&events_after(url, unknown, 0).await.unwrap_err(), Reason::RunUnknown);
@@ -163,7 +183,19 @@ async fn any_executor_watches_and_cancels_a_run_in_progress(stage: &Stage) {
     assert_eq!((got.summary, got.run.unwrap().finished), (None, None));
 
     let cancel = CancelRunRequest { run_id: id.clone(), reason: "wrong window".to_owned() };
-    assert_eq!(connect(other).await.executor().cancel_run(cancel).await.unwrap().into_inner().run.unwrap().run_id, id);
+    assert_eq!(
+        connect(other)
+            .await
+            .executor()
+            .cancel_run(cancel)
+            .await
+            .unwrap()
+            .into_inner()
+            .run
+            .unwrap()
+            .run_id,
+        id
+    );
     let mut watcher = Watcher::new(other, &id).unwrap();
     while watcher.outcome().result("map-3").is_none() {
         watcher.next().await.unwrap().unwrap();
@@ -173,7 +205,10 @@ async fn any_executor_watches_and_cancels_a_run_in_progress(stage: &Stage) {
     let outcome = watcher.finish().await.unwrap();
     check(&outcome);
     assert_eq!(outcome.events[1..], within(execution.finish()).await.unwrap().events);
-    assert_eq!((outcome.verdict(), outcome.summary.cancelled_by()), (Verdict::Cancelled, CancelledBy::Caller));
+    assert_eq!(
+        (outcome.verdict(), outcome.summary.cancelled_by()),
+        (Verdict::Cancelled, CancelledBy::Caller)
+    );
     assert_eq!(outcome.outcomes()["map-1"], Outcome::Succeeded);
     assert!(outcome.summary.rows[3].because.contains("wrong window"), "{:?}", outcome.summary.rows);
     assert_eq!(app.values().await, ["1"; 2]);
@@ -191,16 +226,26 @@ async fn one_request_id_starts_one_run(stage: &Stage) {
     assert_eq!(stage.proxies[0].applies("/map-0"), 1);
 
     for url in &urls {
-        assert_eq!(stage.run_at(url, requested("once"), &draft).await.unwrap().events, outcomes[0].events);
-        refused(&stage.run_at(url, requested("once"), &app.chain(3, "2")).await.unwrap_err(), Reason::RequestIdReused);
+        assert_eq!(
+            stage.run_at(url, requested("once"), &draft).await.unwrap().events,
+            outcomes[0].events
+        );
+        refused(
+            &stage.run_at(url, requested("once"), &app.chain(3, "2")).await.unwrap_err(),
+            Reason::RequestIdReused,
+        );
     }
-    let of_design = ListRunsRequest { design_id: app.namespace.clone(), ..ListRunsRequest::default() };
+    let of_design =
+        ListRunsRequest { design_id: app.namespace.clone(), ..ListRunsRequest::default() };
     assert_eq!(list(&urls[0], of_design).await.0, [outcomes[0].summary.run_id.clone()]);
 
     // A call that is refused leaves its id free.
     let gate = Gate::shut();
     let (_, execution) = stage.start_until(&app.chain(3, "2"), "map-0", &gate).await;
-    refused(&stage.run_at(&urls[0], requested("free"), &draft).await.unwrap_err(), Reason::RunConflict);
+    refused(
+        &stage.run_at(&urls[0], requested("free"), &draft).await.unwrap_err(),
+        Reason::RunConflict,
+    );
     gate.open();
     within(execution.finish()).await.unwrap();
     let again = stage.run_at(urls.last().unwrap(), requested("free"), &draft).await.unwrap();
@@ -212,7 +257,15 @@ async fn history_survives_a_restart_if_there_is_a_store(stage: &mut Stage, store
     let outcome = stage.run_at(&stage.fleet.url(), requested("before"), &draft).await.unwrap();
     let id = &outcome.summary.run_id;
     let history = async |stage: &Stage| {
-        stage.client().await.executor().list_runs(ListRunsRequest::default()).await.unwrap().into_inner().runs
+        stage
+            .client()
+            .await
+            .executor()
+            .list_runs(ListRunsRequest::default())
+            .await
+            .unwrap()
+            .into_inner()
+            .runs
     };
     let before = history(stage).await;
     let count = stage.urls().len();
@@ -226,7 +279,10 @@ async fn history_survives_a_restart_if_there_is_a_store(stage: &mut Stage, store
     assert_eq!(history(stage).await, before);
     assert_eq!(stage.get(id).await.summary.as_ref(), Some(&outcome.summary));
     assert_eq!(stage.watch(id).await.events, outcome.events);
-    assert_eq!(stage.run_at(&stage.fleet.url(), requested("before"), &draft).await.unwrap().events, outcome.events);
+    assert_eq!(
+        stage.run_at(&stage.fleet.url(), requested("before"), &draft).await.unwrap().events,
+        outcome.events
+    );
 }
 
 #[tokio::test]
@@ -245,18 +301,29 @@ async fn new_runs_are_refused_while_the_database_is_away() {
         executor.list_runs(ListRunsRequest::default()),
         get(&url, "00000000-0000-0000-0000-000000000000"),
     );
-    for status in [plain.unwrap_err(), with_id.unwrap_err(), listed.unwrap_err(), got.unwrap_err()] {
+    for status in [plain.unwrap_err(), with_id.unwrap_err(), listed.unwrap_err(), got.unwrap_err()]
+    {
         assert_eq!(
             (status.code(), reason_and_message(&status).0.as_str()),
             (tonic::Code::Unavailable, "STORE_UNAVAILABLE")
         );
-        assert!(status.get_details_retry_info().unwrap().retry_delay.is_some_and(|delay| !delay.is_zero()));
+        assert!(
+            status
+                .get_details_retry_info()
+                .unwrap()
+                .retry_delay
+                .is_some_and(|delay| !delay.is_zero())
+        );
     }
     assert!(app.state().await.is_empty());
 
     stage.own_postgres.as_mut().unwrap().restart().await.unwrap();
-    eventually("the store", async || executor.list_runs(ListRunsRequest::default()).await.is_ok()).await;
-    assert_eq!(stage.run_at(&url, requested("later"), &draft).await.unwrap().verdict(), Verdict::Succeeded);
+    eventually("the store", async || executor.list_runs(ListRunsRequest::default()).await.is_ok())
+        .await;
+    assert_eq!(
+        stage.run_at(&url, requested("later"), &draft).await.unwrap().verdict(),
+        Verdict::Succeeded
+    );
     assert_eq!(list(&url, ListRunsRequest::default()).await.0.len(), 1);
 }
 
@@ -266,12 +333,19 @@ async fn nothing_is_written_unless_the_first_event_is_stored() {
     let Some(stage) = Stage::set(Store::Postgres, 1, Some(TERM)).await else { return };
     let app = App::new().await;
     let postgres = stage.database();
-    postgres.sql(&stage.url, "ALTER TABLE run_parts ADD CONSTRAINT no_events CHECK (kind <> 'events')").await.unwrap();
-    let execution = stage.client().await.open(stage.parts(Start::default(), &app.chain(2, "1"))).await.unwrap();
+    postgres
+        .sql(&stage.url, "ALTER TABLE run_parts ADD CONSTRAINT no_events CHECK (kind <> 'events')")
+        .await
+        .unwrap();
+    let execution =
+        stage.client().await.open(stage.parts(Start::default(), &app.chain(2, "1"))).await.unwrap();
     eventually("a refused commit", async || stage.logged("accepts no writes") > 0).await;
     let expires = async || stage.sql("SELECT expires FROM runs").await.parse::<u64>().unwrap();
     let first = expires().await;
-    eventually("the owner to have tried for a term", async || expires().await >= first + TERM * 1000).await;
+    eventually("the owner to have tried for a term", async || {
+        expires().await >= first + TERM * 1000
+    })
+    .await;
     assert_eq!(stage.proxies[0].applies("/map-0"), 0);
 
     postgres.sql(&stage.url, "ALTER TABLE run_parts DROP CONSTRAINT no_events").await.unwrap();
@@ -295,7 +369,8 @@ async fn run_that_had_to_wait_for_the_database_keeps_its_claim() {
     let draft = app.chain(2, "1");
     let gate = Gate::shut();
     stage.hold("map-0", &gate);
-    let ((id, execution), ()) = tokio::join!(begin(&url, stage.parts(Start::default(), &draft)), waiting);
+    let ((id, execution), ()) =
+        tokio::join!(begin(&url, stage.parts(Start::default(), &draft)), waiting);
     // Beyond the time for which the first claim would have lasted.
     tokio::time::sleep(Duration::from_secs(3)).await;
     gate.open();

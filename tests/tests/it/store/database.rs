@@ -1,8 +1,10 @@
-//! The executors live, and PostgreSQL is in trouble: restored, full, read-only, without its standby, silent, or much read.
+//! The executors live, and PostgreSQL is in trouble: restored, full, read-only, without its
+//! standby, silent, or much read.
 
 use futures::future::join_all;
 use switchyard_proto::v1::{
-    CancelRunRequest, DeploymentState, ListRunsRequest, OnDisconnect, OnFailure, Outcome, Start, Verdict,
+    CancelRunRequest, DeploymentState, ListRunsRequest, OnDisconnect, OnFailure, Outcome, Start,
+    Verdict,
 };
 use switchyard_tests::{
     fault::{Fault, Gate, Rule},
@@ -21,7 +23,14 @@ const OURS: &str = "FROM pg_stat_activity WHERE application_name = 'switchyard'"
 
 fn metric(stage: &Stage, name: &str) -> u64 {
     let all = metrics::get(&metrics::address(stage.fleet.members().next().unwrap()), "/metrics");
-    all.lines().find(|line| line.starts_with(name)).unwrap().rsplit(' ').next().unwrap().parse().unwrap()
+    all.lines()
+        .find(|line| line.starts_with(name))
+        .unwrap()
+        .rsplit(' ')
+        .next()
+        .unwrap()
+        .parse()
+        .unwrap()
 }
 
 #[tokio::test]
@@ -44,7 +53,11 @@ async fn restore_does_not_revive_an_undeploy_that_was_cancelled() {
     for _ in 0..2 {
         stage.restore(&backup).await;
         let outcome = stage.watch(&id).await;
-        assert!(format!("{:?}", outcome.summary.warnings).contains("as cancelled"), "{:#?}", outcome.summary);
+        assert!(
+            format!("{:?}", outcome.summary.warnings).contains("as cancelled"),
+            "{:#?}",
+            outcome.summary
+        );
         assert_eq!((resumed(&outcome), app.values().await.len()), (vec![], 2));
     }
 }
@@ -61,15 +74,21 @@ async fn restored_at_ends_earlier_runs_as_indeterminate_and_spares_later_ones() 
     let path = stage.hold("map-3", &Gate::shut());
     gate.open();
     stage.proxies[0].wait_for(1, |seen| seen.is_apply_of(&path)).await.unwrap();
-    stage
-        .fleet
-        .set_env("SWITCHYARD_RESTORED_AT", &prost_types::Timestamp::from(std::time::SystemTime::now()).to_string());
+    stage.fleet.set_env(
+        "SWITCHYARD_RESTORED_AT",
+        &prost_types::Timestamp::from(std::time::SystemTime::now()).to_string(),
+    );
     stage.restore(&backup).await;
 
     let outcome = stage.watch(&id).await;
-    assert_eq!(outcome.outcomes()["map-2"], Outcome::Indeterminate, "it was written after the backup");
+    assert_eq!(
+        outcome.outcomes()["map-2"],
+        Outcome::Indeterminate,
+        "it was written after the backup"
+    );
     assert_eq!((outcome.summary.state(), app.values().await.len()), (DeploymentState::Unknown, 3));
-    let (later, _execution) = stage.start_until(&App::new().await.chain(2, "1"), "map-1", &Gate::shut()).await;
+    let (later, _execution) =
+        stage.start_until(&App::new().await.chain(2, "1"), "map-1", &Gate::shut()).await;
     stage.fleet.drain(0).await.unwrap();
     stage.fleet.restart(0).await.unwrap();
     assert_eq!(stage.watch(&later).await.verdict(), Verdict::Succeeded);
@@ -77,14 +96,19 @@ async fn restored_at_ends_earlier_runs_as_indeterminate_and_spares_later_ones() 
 
 #[tokio::test]
 async fn last_three_good_plans_outlast_the_retention_until_the_undeploy() {
-    let Some(stage) = Stage::with_flags(Store::Postgres, 1, None, &["--retention=1s"]).await else { return };
+    let Some(stage) = Stage::with_flags(Store::Postgres, 1, None, &["--retention=1s"]).await else {
+        return;
+    };
     let app = App::new().await;
     let mut ids = Vec::new();
     for version in ["1", "2", "3", "4", "4"] {
         ids.push(stage.run(&app.chain(1, version)).await.summary.run_id);
     }
     let stored = async || stage.sql("SELECT string_agg(id, ' ' ORDER BY number) FROM runs").await;
-    eventually("the others to expire", async || stored().await == [1, 2, 4].map(|index| &*ids[index]).join(" ")).await;
+    eventually("the others to expire", async || {
+        stored().await == [1, 2, 4].map(|index| &*ids[index]).join(" ")
+    })
+    .await;
     stage.run(&app.chain(1, "4").undeploy()).await;
     eventually("all to expire", async || stored().await.is_empty()).await;
 }
@@ -125,7 +149,10 @@ async fn read_only_database_is_reported_without_any_run() {
     assert_eq!(metric(&stage, "switchyard_store_up"), 0, "a read proves nothing");
     stage.set_read_only(false).await;
     eventually("the metric to rise", async || metric(&stage, "switchyard_store_up") == 1).await;
-    assert_eq!(stage.sql("SELECT (SELECT count(*) FROM plans) + (SELECT count(*) FROM run_parts)").await, "0");
+    assert_eq!(
+        stage.sql("SELECT (SELECT count(*) FROM plans) + (SELECT count(*) FROM run_parts)").await,
+        "0"
+    );
 }
 
 #[tokio::test]
@@ -139,7 +166,8 @@ async fn outages_do_not_use_up_the_takeovers() {
         gate = Gate::shut();
         let path = stage.hold("map-1", &gate);
         stage.set_read_only(true).await;
-        eventually("the claim to expire", async || stage.logged("run left to another") >= outage).await;
+        eventually("the claim to expire", async || stage.logged("run left to another") >= outage)
+            .await;
         stage.set_read_only(false).await;
         stage.proxies[0].wait_for(1, |seen| seen.is_apply_of(&path)).await.unwrap();
     }
@@ -157,7 +185,10 @@ async fn connections_do_not_pile_up_while_commits_wait_for_a_standby() {
     let retry = async |caller: u32| {
         for attempt in 0..3 {
             let start = Start { request_id: format!("{caller}-{attempt}"), ..Start::default() };
-            assert_eq!(stage.run_at(&url, start, &app.chain(1, "1")).await.unwrap_err().code(), Code::Unavailable);
+            assert_eq!(
+                stage.run_at(&url, start, &app.chain(1, "1")).await.unwrap_err().code(),
+                Code::Unavailable
+            );
         }
     };
     join_all((0..4).map(retry)).await;
@@ -176,10 +207,12 @@ async fn run_keeps_its_claim_when_connections_fall_silent_and_when_all_writers_w
     let client = stage.client().await;
     let (id, _execution) = stage.start_until(&app.chain(2, "1"), "map-0", &gate).await;
     // The run's own commits wait for this lock too, in the middle of their transaction.
-    let locked = stage.sql("BEGIN; LOCK reservations, run_parts IN EXCLUSIVE MODE; SELECT pg_sleep(16); COMMIT");
+    let locked = stage
+        .sql("BEGIN; LOCK reservations, run_parts IN EXCLUSIVE MODE; SELECT pg_sleep(16); COMMIT");
     let writers = async {
         eventually("the lock", async || {
-            stage.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'").await == "1"
+            stage.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'").await
+                == "1"
         })
         .await;
         join_all((0..12).map(async |caller| {
@@ -215,7 +248,12 @@ async fn watchers_share_their_reads() {
     }
     // A session reports its counts at the latest when it ends.
     (0..2).for_each(|number| stage.fleet.kill(number));
-    eventually("the sessions to end", async || stage.sql(&format!("SELECT count(*) {OURS}")).await == "0").await;
-    let reads = stage.sql("SELECT seq_scan + idx_scan FROM pg_stat_user_tables WHERE relname = 'run_parts'").await;
+    eventually("the sessions to end", async || {
+        stage.sql(&format!("SELECT count(*) {OURS}")).await == "0"
+    })
+    .await;
+    let reads = stage
+        .sql("SELECT seq_scan + idx_scan FROM pg_stat_user_tables WHERE relname = 'run_parts'")
+        .await;
     assert!((1..WATCHERS).contains(&reads.parse().unwrap()), "{reads}");
 }

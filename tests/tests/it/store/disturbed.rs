@@ -1,7 +1,8 @@
-//! A run of 300 components on two clusters that differ is disturbed at a seeded moment, and ends as if it had not been.
+//! A run of 300 components on two clusters that differ is disturbed at a seeded moment, and ends as
+//! if it had not been.
 //!
-//! Three executors share a PostgreSQL behind a balancer. `SWITCHYARD_TAKEOVERS` is the number of seeds for each disturbance, and
-//! `SWITCHYARD_SEED` the first of them.
+//! Three executors share a PostgreSQL behind a balancer. `SWITCHYARD_TAKEOVERS` is the number of
+//! seeds for each disturbance, and `SWITCHYARD_SEED` the first of them.
 
 use std::{collections::BTreeMap, env};
 
@@ -19,8 +20,9 @@ use crate::{deletion::with, dice::Dice, world::heavy};
 
 const COMPONENTS: usize = 300;
 
-/// Number of components in a tier. The first, its head, depends on the whole tier before, and the others depend on the head. So
-/// while the write of a head is held, the run has no other request under way.
+/// Number of components in a tier. The first, its head, depends on the whole tier before, and the
+/// others depend on the head. So while the write of a head is held, the run has no other request
+/// under way.
 const TIER: usize = 30;
 
 /// Further components of the last tier, each with the cluster that lacks it.
@@ -57,9 +59,11 @@ enum Phase {
     Rollback,
 }
 
-/// Returns the disturbances with their seeds: those given, or each one with as many seeds as a variable asks for.
+/// Returns the disturbances with their seeds: those given, or each one with as many seeds as a
+/// variable asks for.
 fn trials(by_default: &[(Disturbance, u64)]) -> Vec<(Disturbance, u64)> {
-    let number = |name| env::var(name).ok().map(|text: String| text.parse::<u64>().expect("it is a number"));
+    let number =
+        |name| env::var(name).ok().map(|text: String| text.parse::<u64>().expect("it is a number"));
     let seeds = match (number("SWITCHYARD_SEED"), number("SWITCHYARD_TAKEOVERS")) {
         (None, None) => return by_default.to_vec(),
         (first, count) => (first.unwrap_or(1)..).take(count.unwrap_or(1) as usize),
@@ -104,11 +108,15 @@ async fn deployment_ends_as_if_it_had_not_been_disturbed() {
     ];
     for (disturbance, seed) in trials(&by_default) {
         let (app, draft) = prepare(&stage).await;
-        let outcome = disturb(&mut stage, &app, &draft, disturbance, (Phase::Deployment, COMPONENTS), seed).await;
-        let failed: Vec<_> = outcome.summary.rows.iter().filter(|row| row.outcome() != Outcome::Succeeded).collect();
+        let outcome =
+            disturb(&mut stage, &app, &draft, disturbance, (Phase::Deployment, COMPONENTS), seed)
+                .await;
+        let failed: Vec<_> =
+            outcome.summary.rows.iter().filter(|row| row.outcome() != Outcome::Succeeded).collect();
         assert_eq!((outcome.verdict(), failed), (Verdict::Succeeded, vec![]));
         assert_same(&without_digests(app.state().await), &wanted);
-        // A repeated write finds its object unchanged. If it cannot tell that the run has created it, it has to say so.
+        // A repeated write finds its object unchanged. If it cannot tell that the run has created
+        // it, it has to say so.
         let untrue: Vec<_> = outcome
             .targets()
             .filter(|target| target.change() != Change::Created && target.warnings.is_empty())
@@ -118,26 +126,32 @@ async fn deployment_ends_as_if_it_had_not_been_disturbed() {
     }
 }
 
-/// With an even seed the disturbance comes before the failure, so that the successor reverts what its predecessor has written.
+/// With an even seed the disturbance comes before the failure, so that the successor reverts what
+/// its predecessor has written.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollback_ends_as_if_it_had_not_been_disturbed() {
     let _cores = heavy().await;
     let Some(mut stage) = Stage::set(Store::Relayed, 3, Some(TERM)).await else { return };
     let app = App::new().await;
-    // The run that fails changes a third of the components, leaves a third as they are, and creates a third.
+    // The run that fails changes a third of the components, leaves a third as they are, and creates
+    // a third.
     assert_eq!(
         stage.run(&design(&app, |number| [Some(1), Some(2), None][number % 3])).await.verdict(),
         Verdict::Succeeded
     );
     let before = app.state().await;
-    let last_tier: Vec<_> =
-        (COMPONENTS - TIER..COMPONENTS).map(name).chain(PLACED.map(|(name, _)| name.to_owned())).collect();
+    let last_tier: Vec<_> = (COMPONENTS - TIER..COMPONENTS)
+        .map(name)
+        .chain(PLACED.map(|(name, _)| name.to_owned()))
+        .collect();
     let draft = design(&app, |_| Some(2))
         .apply("wrong", &last_tier.iter().map(String::as_str).collect::<Vec<_>>(), &app.wrong())
         .options(|options| options.set_on_failure(OnFailure::RollBack));
-    let outcome_of = |number| if number % 3 == 1 { Outcome::Succeeded } else { Outcome::RolledBack };
-    let mut wanted: BTreeMap<_, _> = (0..COMPONENTS).map(|number| (name(number), outcome_of(number))).collect();
+    let outcome_of =
+        |number| if number % 3 == 1 { Outcome::Succeeded } else { Outcome::RolledBack };
+    let mut wanted: BTreeMap<_, _> =
+        (0..COMPONENTS).map(|number| (name(number), outcome_of(number))).collect();
     wanted.extend(PLACED.map(|(name, _)| (name.to_owned(), Outcome::RolledBack)));
     wanted.insert("wrong".to_owned(), Outcome::Failed);
 
@@ -149,16 +163,25 @@ async fn rollback_ends_as_if_it_had_not_been_disturbed() {
         (Disturbance::RollingRestart, 5),
     ];
     for (disturbance, seed) in trials(&by_default) {
-        let phase =
-            if seed % 2 == 0 { (Phase::Deployment, COMPONENTS / 3 * 2) } else { (Phase::Rollback, COMPONENTS / 3) };
+        let phase = if seed % 2 == 0 {
+            (Phase::Deployment, COMPONENTS / 3 * 2)
+        } else {
+            (Phase::Rollback, COMPONENTS / 3)
+        };
         let outcome = disturb(&mut stage, &app, &draft, disturbance, phase, seed).await;
-        let other: Vec<_> = outcome.summary.rows.iter().filter(|row| row.outcome() != wanted[&row.component]).collect();
+        let other: Vec<_> = outcome
+            .summary
+            .rows
+            .iter()
+            .filter(|row| row.outcome() != wanted[&row.component])
+            .collect();
         assert!(other.is_empty(), "{other:#?}");
         assert_same(&app.state().await, &before);
     }
 }
 
-/// Runs a plan with one disturbance in a phase that applies so many objects. Checks what caller and watcher see.
+/// Runs a plan with one disturbance in a phase that applies so many objects. Checks what caller and
+/// watcher see.
 async fn disturb(
     stage: &mut Stage,
     app: &App,
@@ -169,7 +192,10 @@ async fn disturb(
 ) -> client::Outcome {
     let moment = Moment::draw(app, disturbance, applies, seed);
     // Shown if the test fails.
-    println!("seed {seed}: {disturbance:?} in the {phase:?}, after {} writes to {}", moment.after, moment.path);
+    println!(
+        "seed {seed}: {disturbance:?} in the {phase:?}, after {} writes to {}",
+        moment.after, moment.path
+    );
     let failure = Gate::shut();
     for proxy in &stage.proxies {
         proxy.clear();
@@ -194,11 +220,18 @@ async fn disturb(
 
     let owner = stage.fleet.owner(&id).await.unwrap();
     let is_lost = |stage: &mut Stage| {
-        stage.fleet.member(owner).log().lines().any(|line| line.contains(LOST) && line.contains(&id))
+        stage
+            .fleet
+            .member(owner)
+            .log()
+            .lines()
+            .any(|line| line.contains(LOST) && line.contains(&id))
     };
     let writes = |stage: &Stage| {
         // It tries to release its Leases, which changes nothing once they have another holder.
-        let is_ours = |seen: &Seen| seen.is_write() && !seen.is_about_a_lock() && seen.path.contains(&app.namespace);
+        let is_ours = |seen: &Seen| {
+            seen.is_write() && !seen.is_about_a_lock() && seen.path.contains(&app.namespace)
+        };
         stage.proxies.iter().map(|proxy| proxy.count(is_ours)).sum::<usize>()
     };
     let mut backup = None;
@@ -239,7 +272,8 @@ async fn disturb(
             let before = stage.logged("accepts no writes");
             stage.set_full(true).await;
             moment.gate.open();
-            eventually("a refused write", async || stage.logged("accepts no writes") > before).await;
+            eventually("a refused write", async || stage.logged("accepts no writes") > before)
+                .await;
             stage.set_full(false).await;
             watcher.await
         }
@@ -266,7 +300,10 @@ async fn disturb(
             eventually("the claim to expire", async || is_lost(stage)).await;
             let before = writes(stage);
             moment.gate.open();
-            eventually("the responses", async || stage.proxies.iter().all(|proxy| proxy.in_flight() == 0)).await;
+            eventually("the responses", async || {
+                stage.proxies.iter().all(|proxy| proxy.in_flight() == 0)
+            })
+            .await;
             assert_eq!(writes(stage), before, "a run starts nothing once its claim has expired");
             stage.own_postgres.as_mut().unwrap().restart().await.unwrap();
             watcher.await
@@ -276,9 +313,15 @@ async fn disturb(
     let outcome = outcome.unwrap().unwrap();
     assert!(outcome.events == stage.watch(&id).await.events, "a sequence number has one meaning");
     let seen_by_caller = within(caller).await.unwrap();
-    assert!(outcome.events[1..].starts_with(&seen_by_caller), "the caller has seen only events that are stored");
+    assert!(
+        outcome.events[1..].starts_with(&seen_by_caller),
+        "the caller has seen only events that are stored"
+    );
     let run = stage.get(&id).await.run.unwrap();
-    assert_eq!((run.last_sequence, run.verdict()), (outcome.events.len() as u64, outcome.verdict()));
+    assert_eq!(
+        (run.last_sequence, run.verdict()),
+        (outcome.events.len() as u64, outcome.verdict())
+    );
     if let Some(backup) = backup {
         let before = writes(stage);
         stage.restore(&backup).await;
@@ -290,7 +333,8 @@ async fn disturb(
         );
         assert_eq!(writes(stage), before, "a run that has ended is not revived");
     }
-    let may_keep_owner = [Disturbance::Restart, Disturbance::Full, Disturbance::Silence, Disturbance::Restore];
+    let may_keep_owner =
+        [Disturbance::Restart, Disturbance::Full, Disturbance::Silence, Disturbance::Restore];
     assert!(
         may_keep_owner.contains(&disturbance) || !resumed(&outcome).is_empty(),
         "{:?}",
@@ -323,7 +367,8 @@ impl Moment {
     fn draw(app: &App, disturbance: Disturbance, applies: usize, seed: u64) -> Self {
         let mut dice = Dice(seed);
         match disturbance {
-            // A request that is half sent cannot be taken back, so writes are counted only where none is.
+            // A request that is half sent cannot be taken back, so writes are counted only where
+            // none is.
             Disturbance::Pause | Disturbance::Outage | Disturbance::ReadOnly => {
                 let path = format!("/configmaps/{}", name(TIER * dice.below(COMPONENTS / TIER)));
                 Self { clusters: vec![0, 1], path, after: 0, gate: Gate::shut_for_responses() }
@@ -340,14 +385,16 @@ impl Moment {
     fn arm(&self, stage: &Stage) {
         for &cluster in &self.clusters {
             stage.proxies[cluster].forget();
-            stage.proxies[cluster]
-                .add(Rule::patch(&self.path, Fault::Hold(self.gate.clone())).after(self.after as u32));
+            stage.proxies[cluster].add(
+                Rule::patch(&self.path, Fault::Hold(self.gate.clone())).after(self.after as u32),
+            );
         }
     }
 
     async fn reached(&self, stage: &Stage) {
         for &cluster in &self.clusters {
-            let is_held = |seen: &Seen| seen.method == http::Method::PATCH && seen.path.contains(&self.path);
+            let is_held =
+                |seen: &Seen| seen.method == http::Method::PATCH && seen.path.contains(&self.path);
             stage.proxies[cluster].wait_for(self.after + 1, is_held).await.unwrap();
         }
     }
@@ -364,14 +411,20 @@ fn design(app: &App, version: impl Fn(usize) -> Option<u32>) -> Draft {
         let head = number / TIER * TIER;
         let mut needs = match number - head {
             0 => (head.saturating_sub(TIER)..head).collect(),
-            // One that every version has: an object records its dependencies, and would change with them.
+            // One that every version has: an object records its dependencies, and would change with
+            // them.
             place => vec![head, head + dice.below(place) / 3 * 3],
         };
         needs.dedup();
-        let needs: Vec<_> = needs.into_iter().filter(|&other| version(other).is_some()).map(name).collect();
+        let needs: Vec<_> =
+            needs.into_iter().filter(|&other| version(other).is_some()).map(name).collect();
         let Some(version) = version(number) else { return draft };
         let object = app.object(&name(number), content((number - head) / 3, version));
-        let draft = draft.apply(&name(number), &needs.iter().map(String::as_str).collect::<Vec<_>>(), &object);
+        let draft = draft.apply(
+            &name(number),
+            &needs.iter().map(String::as_str).collect::<Vec<_>>(),
+            &object,
+        );
         let of_west = with(&object, "metadata labels site", format!("west-{version}"));
         if number % 4 == 1 { draft.instead_on("west", Some(&of_west)) } else { draft }
     });
@@ -390,13 +443,28 @@ fn content(kind: usize, version: u32) -> Value {
     let labels = json!({"app": "web"});
     match kind % 6 {
         0 => {
-            json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"key": text, text.clone(): "only in this version"}})
+            json!({
+                "apiVersion": "v1",
+                "kind": "ConfigMap",
+                "data": {"key": text, text.clone(): "only in this version"},
+            })
         }
         1 => json!({"apiVersion": "v1", "kind": "Secret", "stringData": {"key": text}}),
-        2 => json!({"apiVersion": "v1", "kind": "ServiceAccount", "automountServiceAccountToken": version == 1}),
+        2 => {
+            json!({
+                "apiVersion": "v1",
+                "kind": "ServiceAccount",
+                "automountServiceAccountToken": version == 1,
+            })
+        }
         3 => json!({
-            "apiVersion": "v1", "kind": "Service",
-            "spec": {"clusterIP": "None", "selector": labels, "ports": [{"port": 80, "targetPort": 8000 + version}]},
+            "apiVersion": "v1",
+            "kind": "Service",
+            "spec": {
+                "clusterIP": "None",
+                "selector": labels,
+                "ports": [{"port": 80, "targetPort": 8000 + version}],
+            },
         }),
         4 => json!({
             "apiVersion": "apps/v1", "kind": "Deployment",
@@ -409,8 +477,14 @@ fn content(kind: usize, version: u32) -> Value {
             },
         }),
         _ => json!({
-            "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role",
-            "rules": [{"apiGroups": [""], "resources": ["configmaps"], "resourceNames": [text], "verbs": ["get"]}],
+            "apiVersion": "rbac.authorization.k8s.io/v1",
+            "kind": "Role",
+            "rules": [{
+                "apiGroups": [""],
+                "resources": ["configmaps"],
+                "resourceNames": [text],
+                "verbs": ["get"],
+            }],
         }),
     }
 }
@@ -418,7 +492,10 @@ fn content(kind: usize, version: u32) -> Value {
 /// Removes the digests of what was applied, which depend on the namespace.
 fn without_digests(mut state: State) -> State {
     for object in state.values_mut() {
-        assert!(object["metadata"]["annotations"]["switchyard.dev/applied"].take().is_string(), "{object}");
+        assert!(
+            object["metadata"]["annotations"]["switchyard.dev/applied"].take().is_string(),
+            "{object}"
+        );
     }
     state
 }

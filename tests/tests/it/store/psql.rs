@@ -1,4 +1,5 @@
-//! psql is the judge of URLs, variables and TLS: the executor connects where it does, and as safely.
+//! psql is the judge of URLs, variables and TLS: the executor connects where it does, and as
+//! safely.
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
@@ -22,8 +23,9 @@ enum Connection {
     Refused,
 }
 
-/// The server's certificate, a URL with variables after it, and the results of psql and of the executor. A URL that begins with `?`
-/// is the usual one. docs/services/store.md lists the rows with two different results.
+/// The server's certificate, a URL with variables after it, and the results of psql and of the
+/// executor. A URL that begins with `?` is the usual one. docs/services/store.md lists the rows
+/// with two different results.
 const TABLE: &[(&str, &str, [Connection; 2])] = &[
     ("none", "?", [Plain; 2]),
     ("none", "?sslmode=require", [Refused; 2]),
@@ -35,8 +37,16 @@ const TABLE: &[(&str, &str, [Connection; 2])] = &[
     ("none", "? PGCHANNELBINDING=require", [Refused; 2]),
     ("none", "? PGGSSENCMODE=require", [Refused; 2]),
     ("none", "? PGSERVICE=absent", [Refused; 2]),
-    ("none", "?connect_timeout=9&keepalives_idle=5&keepalives_count=2&tcp_user_timeout=9000", [Plain; 2]),
-    ("none", "?client_encoding=UTF8&sslcompression=0&krbsrvname=postgres&gsslib=gssapi&sslpassword=a", [Plain; 2]),
+    (
+        "none",
+        "?connect_timeout=9&keepalives_idle=5&keepalives_count=2&tcp_user_timeout=9000",
+        [Plain; 2],
+    ),
+    (
+        "none",
+        "?client_encoding=UTF8&sslcompression=0&krbsrvname=postgres&gsslib=gssapi&sslpassword=a",
+        [Plain; 2],
+    ),
     ("none", "?replication=false", [Plain; 2]),
     ("none", "?sslnegotiation=direct", [Refused; 2]),
     ("none", "?connect_timeout=soon", [Refused; 2]),
@@ -61,10 +71,26 @@ const TABLE: &[(&str, &str, [Connection; 2])] = &[
     ("good", "?sslmode=require&user=no_tls", [Refused; 2]),
     ("good", "?channel_binding=require&ssl_min_protocol_version=TLSv1.3", [Tls; 2]),
     ("good", "?sslmode=verify-full&sslrootcert={files}/ours", [Tls; 2]),
-    ("good", "?sslmode=verify-full&sslrootcert={files}/ours&host=db.example&hostaddr=127.0.0.1", [Tls; 2]),
-    ("good", "?sslmode=verify-full&sslrootcert={files}/ours&host=else.example&hostaddr=127.0.0.1", [Refused; 2]),
-    ("good", "?sslmode=verify-ca&sslrootcert={files}/ours&host=else.example&hostaddr=127.0.0.1", [Tls; 2]),
-    ("good", "?sslmode=verify-ca&sslrootcert={files}/other SSL_CERT_FILE={files}/ours", [Refused; 2]),
+    (
+        "good",
+        "?sslmode=verify-full&sslrootcert={files}/ours&host=db.example&hostaddr=127.0.0.1",
+        [Tls; 2],
+    ),
+    (
+        "good",
+        "?sslmode=verify-full&sslrootcert={files}/ours&host=else.example&hostaddr=127.0.0.1",
+        [Refused; 2],
+    ),
+    (
+        "good",
+        "?sslmode=verify-ca&sslrootcert={files}/ours&host=else.example&hostaddr=127.0.0.1",
+        [Tls; 2],
+    ),
+    (
+        "good",
+        "?sslmode=verify-ca&sslrootcert={files}/other SSL_CERT_FILE={files}/ours",
+        [Refused; 2],
+    ),
     ("good", "?sslmode=verify-ca SSL_CERT_FILE={files}/ours", [Refused; 2]),
     ("good", "?sslmode=verify-full SSL_CERT_FILE={files}/other", [Refused; 2]),
     ("good", "?sslmode=verify-full SSL_CERT_FILE={files}/ours", [Refused, Tls]),
@@ -91,12 +117,12 @@ hostssl all only_tls all trust
 hostnossl all no_tls all trust
 hostssl all by_certificate all cert
 ";
-const USERS: &str = "CREATE USER app SUPERUSER PASSWORD 'planted+:\\'; CREATE USER only_tls SUPERUSER; \
-                     CREATE USER no_tls SUPERUSER; CREATE USER by_certificate SUPERUSER";
+const USERS: &str = "CREATE USER app SUPERUSER PASSWORD 'planted+:\\'; CREATE USER only_tls \
+                     SUPERUSER; CREATE USER no_tls SUPERUSER; CREATE USER by_certificate SUPERUSER";
 const LOGIN: &str = "app:planted+%3A%5C";
 /// The first line lacks its user.
-const PASSWORDS: &str =
-    "127.0.0.1:*:runs_0:planted\n# note\n*:*:*:other:planted\n127.0.0.1:*:runs_0:app:planted+\\:\\\\\r\n";
+const PASSWORDS: &str = "127.0.0.1:*:runs_0:planted\n# note\n*:*:*:other:planted\n\
+                         127.0.0.1:*:runs_0:app:planted+\\:\\\\\r\n";
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
@@ -127,9 +153,15 @@ async fn executor_connects_where_psql_does_and_never_less_safely() {
     for (number, &(certificate, row, wanted)) in TABLE.iter().enumerate() {
         if std::mem::replace(&mut served, certificate) != certificate {
             let (_, identity) = certificates.iter().find(|(name, _)| *name == certificate).unwrap();
-            server.write("server.crt", &identity.certificate).and(server.write("server.key", &identity.key)).unwrap();
             server
-                .set("ssl_max_protocol_version", if certificate == "self-signed" { "TLSv1.2" } else { "" })
+                .write("server.crt", &identity.certificate)
+                .and(server.write("server.key", &identity.key))
+                .unwrap();
+            server
+                .set(
+                    "ssl_max_protocol_version",
+                    if certificate == "self-signed" { "TLSv1.2" } else { "" },
+                )
                 .await
                 .unwrap();
             server.set("ssl", "on").await.unwrap();
@@ -138,14 +170,17 @@ async fn executor_connects_where_psql_does_and_never_less_safely() {
         let line = format!("postgres://{usual}{row}")
             .replace("{login}", LOGIN)
             .replace("{files}", files.path().to_str().unwrap());
-        let line = addresses.iter().fold(line, |line, (name, address)| line.replace(name, &address.to_string()));
+        let line = addresses
+            .iter()
+            .fold(line, |line, (name, address)| line.replace(name, &address.to_string()));
         let mut words = line.split(' ');
         let name = format!("row-{number}");
         let url = words.next().unwrap();
         let mut variables = vec![("HOME", files.path().to_str().unwrap()), ("PGAPPNAME", &name)];
         variables.extend(words.map(|word| word.split_once('=').unwrap()));
         let sql = format!(
-            "SELECT bool_and(ssl) FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE application_name = '{name}'"
+            "SELECT bool_and(ssl) FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE \
+             application_name = '{name}'"
         );
         let result = |text: &str| {
             [("t", Tls), ("f", Plain)]
@@ -155,23 +190,50 @@ async fn executor_connects_where_psql_does_and_never_less_safely() {
                 .1
         };
 
-        let executor = variables
-            .iter()
-            .fold(fleet::executor(url, &key), |preparation, (name, value)| preparation.env(name, value));
+        let executor =
+            variables.iter().fold(fleet::executor(url, &key), |preparation, (name, value)| {
+                preparation.env(name, value)
+            });
         let (ours, log) = match executor.arg("--log=debug").start_serving().await {
-            Ok(executor) => (result(&server.sql(&server.url("runs_0"), &sql).await.unwrap()), executor.stop().await.1),
+            Ok(executor) => (
+                result(&server.sql(&server.url("runs_0"), &sql).await.unwrap()),
+                executor.stop().await.1,
+            ),
             Err(error) => (Refused, format!("{error:#}")),
         };
-        assert!(!log.contains("planted") && (ours != Refused || log.contains("--store: ")), "{row}: {log}");
-        assert!(!row.contains("{files}/other") || log.contains("check sslmode and the certificates"), "{row}: {log}");
-        assert!(!row.contains("{files}/other") || log.contains("not signed by a trusted authority"), "{row}: {log}");
-        assert!(!row.contains("pgpass-for-all") || log.contains("~/.pgpass) mode 0600"), "{row}: {log}");
+        assert!(
+            !log.contains("planted") && (ours != Refused || log.contains("--store: ")),
+            "{row}: {log}"
+        );
+        assert!(
+            !row.contains("{files}/other") || log.contains("check sslmode and the certificates"),
+            "{row}: {log}"
+        );
+        assert!(
+            !row.contains("{files}/other") || log.contains("not signed by a trusted authority"),
+            "{row}: {log}"
+        );
+        assert!(
+            !row.contains("pgpass-for-all") || log.contains("~/.pgpass) mode 0600"),
+            "{row}: {log}"
+        );
         let mut psql = tokio::process::Command::new(Postgres::programs().unwrap().join("psql"));
-        psql.env_clear().envs(variables).args(["-XAtwc", &format!("{sql} AND pid = pg_backend_pid()"), url]);
+        psql.env_clear().envs(variables).args([
+            "-XAtwc",
+            &format!("{sql} AND pid = pg_backend_pid()"),
+            url,
+        ]);
         let output = psql.output().await.unwrap();
-        let theirs = if output.status.success() { result(str::from_utf8(&output.stdout).unwrap()) } else { Refused };
+        let theirs = if output.status.success() {
+            result(str::from_utf8(&output.stdout).unwrap())
+        } else {
+            Refused
+        };
         if [theirs, ours] != wanted {
-            wrong.push(format!("{certificate}, {row}: {theirs:?} {output:?}, and {ours:?} {:?}", log.lines().last()));
+            wrong.push(format!(
+                "{certificate}, {row}: {theirs:?} {output:?}, and {ours:?} {:?}",
+                log.lines().last()
+            ));
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
@@ -199,10 +261,12 @@ async fn write_files(files: &Folder, server: &Postgres) -> [(&'static str, Ident
         ("pgpass", PASSWORDS),
         ("pgpass-for-all", PASSWORDS),
     ];
-    for (name, text) in
-        texts.into_iter().chain(certificates.iter().map(|(name, identity)| (*name, identity.certificate.as_str())))
+    for (name, text) in texts
+        .into_iter()
+        .chain(certificates.iter().map(|(name, identity)| (*name, identity.certificate.as_str())))
     {
-        let mode = fs::Permissions::from_mode(if name.ends_with("for-all") { 0o644 } else { 0o600 });
+        let mode =
+            fs::Permissions::from_mode(if name.ends_with("for-all") { 0o644 } else { 0o600 });
         fs::set_permissions(files.write(name, text).unwrap(), mode).unwrap();
     }
     certificates
@@ -230,7 +294,8 @@ fn of_version_1() -> Identity {
     let algorithm = &der[end..end + 12];
     let signature = key.sign(&signed).unwrap();
     let content = [&signed, algorithm, &[3, signature.len() as u8 + 1, 0], &signature].concat();
-    let der = BASE64_STANDARD.encode([&[0x30, 0x82], &(content.len() as u16).to_be_bytes(), &content[..]].concat());
+    let der = BASE64_STANDARD
+        .encode([&[0x30, 0x82], &(content.len() as u16).to_be_bytes(), &content[..]].concat());
     Identity {
         certificate: format!("-----BEGIN CERTIFICATE-----\n{der}\n-----END CERTIFICATE-----\n"),
         key: key.serialize_pem(),

@@ -1,9 +1,10 @@
-//! What a successor reports of work that its predecessor did and could not record: calls of adapters, writes and deletions.
+//! What a successor reports of work that its predecessor did and could not record: calls of
+//! adapters, writes and deletions.
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{
-    AdapterProtocol, Change, OnDisconnect, OnFailure, Operation, Outcome, PlanRequest, Prune, Readiness, RunOptions,
-    Start, Verdict, execute_request::Part, execute_response::Event,
+    AdapterProtocol, Change, OnDisconnect, OnFailure, Operation, Outcome, PlanRequest, Prune,
+    Readiness, RunOptions, Start, Verdict, execute_request::Part, execute_response::Event,
 };
 use switchyard_tests::{
     adapter::{self, Adapter},
@@ -21,9 +22,11 @@ use crate::{
     world::{LIMIT, RUNS_OUT_MS, until_schema_is_published},
 };
 
-/// Returns the ConfigMaps `first` and `second` of an adapter, and `last` of the direct path. Each depends on the one before.
+/// Returns the ConfigMaps `first` and `second` of an adapter, and `last` of the direct path. Each
+/// depends on the one before.
 fn design(app: &App) -> Design {
-    let configuration = format!("{{metadata: {{namespace: {}}}, data: {{key: blue}}}}", app.namespace);
+    let configuration =
+        format!("{{metadata: {{namespace: {}}}, data: {{key: blue}}}}", app.namespace);
     Design::new()
         .mesh("first", ("v1", "ConfigMap"), &[], &configuration)
         .mesh("second", ("v1", "ConfigMap"), &["first"], &configuration)
@@ -35,16 +38,21 @@ async fn start(stage: &Stage, design: &Design, adapter: &Adapter, operation: Ope
     let request = PlanRequest {
         registry: Some(adapter::registry(adapter.address(), AdapterProtocol::Provision)),
         operation: operation.into(),
-        options: Some(RunOptions { on_disconnect: OnDisconnect::Continue.into(), ..RunOptions::default() }),
+        options: Some(RunOptions {
+            on_disconnect: OnDisconnect::Continue.into(),
+            ..RunOptions::default()
+        }),
         ..client::deploy(design.text(), &["east"])
     };
     let plan = Pair::shared().await.client().await.plan(request).await.unwrap();
-    let access = Part::Cluster(client::kubeconfig("east", stage.proxies[0].kubeconfig().to_string()));
+    let access =
+        Part::Cluster(client::kubeconfig("east", stage.proxies[0].kubeconfig().to_string()));
     let parts = [Part::Start(Start::default()), access].into_iter().chain(plan.into_parts());
     begin(&stage.fleet.url(), parts.collect()).await.0
 }
 
-/// Returns the change that the first target of a component reports, which is its adapter if it has one.
+/// Returns the change that the first target of a component reports, which is its adapter if it has
+/// one.
 fn change(outcome: &client::Outcome, component: &str) -> Change {
     outcome.result(component).unwrap().targets[0].change()
 }
@@ -55,8 +63,10 @@ fn called(adapter: &Adapter) -> Vec<String> {
 
 /// Holds the response to the next DELETE of the ConfigMap `name` on east.
 fn hold_deletion(stage: &Stage, name: &str) {
-    stage.proxies[0]
-        .add(Rule::delete(&format!("/configmaps/{name}"), Fault::Hold(Gate::shut_for_responses())).times(1));
+    stage.proxies[0].add(
+        Rule::delete(&format!("/configmaps/{name}"), Fault::Hold(Gate::shut_for_responses()))
+            .times(1),
+    );
 }
 
 #[tokio::test]
@@ -67,7 +77,9 @@ async fn adapter_call_without_a_result_is_checked_on_the_cluster_and_not_repeate
     let adapter = Adapter::prepare().start().await.unwrap();
     let design = design(&app);
     let creation = format!("/api/v1/namespaces/{}/configmaps", app.namespace);
-    stage.proxies[0].add(Rule::any(&creation, Fault::Hold(Gate::shut_for_responses())).whole().after(1).times(1));
+    stage.proxies[0].add(
+        Rule::any(&creation, Fault::Hold(Gate::shut_for_responses())).whole().after(1).times(1),
+    );
     let id = start(&stage, &design, &adapter, Operation::Deploy).await;
     eventually("the second object", async || app.values().await.len() == 2).await;
     stage.replace_owner(&id).await;
@@ -76,8 +88,13 @@ async fn adapter_call_without_a_result_is_checked_on_the_cluster_and_not_repeate
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert!(!resumed(&outcome).is_empty());
     assert_eq!(["first", "second"].map(|name| change(&outcome, name)), [Change::Created; 2]);
-    assert!(outcome.result("second").unwrap().targets[0].warnings[0].contains("recorded no answer"));
-    assert_eq!((called(&adapter), app.values().await.len()), (vec!["first".into(), "second".into()], 3));
+    assert!(
+        outcome.result("second").unwrap().targets[0].warnings[0].contains("recorded no answer")
+    );
+    assert_eq!(
+        (called(&adapter), app.values().await.len()),
+        (vec!["first".into(), "second".into()], 3)
+    );
 
     hold_deletion(&stage, "second");
     let id = start(&stage, &design, &adapter, Operation::Undeploy).await;
@@ -86,7 +103,10 @@ async fn adapter_call_without_a_result_is_checked_on_the_cluster_and_not_repeate
 
     let outcome = stage.watch(&id).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
-    assert_eq!(["first", "second", "last"].map(|name| change(&outcome, name)), [Change::Removed; 3]);
+    assert_eq!(
+        ["first", "second", "last"].map(|name| change(&outcome, name)),
+        [Change::Removed; 3]
+    );
     assert_eq!(called(&adapter), ["first", "second", "second", "first"]);
     assert!(app.values().await.is_empty());
 }
@@ -111,19 +131,27 @@ async fn adapter_call_that_left_no_trace_is_indeterminate() {
 async fn repeated_write_does_not_claim_that_nothing_changed() {
     let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;
-    let (id, _execution) = stage.start_until(&app.chain(2, "1"), "map-1", &Gate::shut_for_responses()).await;
+    let (id, _execution) =
+        stage.start_until(&app.chain(2, "1"), "map-1", &Gate::shut_for_responses()).await;
     eventually("the write", async || app.values().await.len() == 2).await;
     stage.replace_owner(&id).await;
     let outcome = stage.watch(&id).await;
     let target = outcome.target("map-1", "east").unwrap();
     // Times decide, and they are in whole seconds.
-    assert!(target.change() == Change::Created || target.warnings[0].contains("may have changed it"), "{target:?}");
+    assert!(
+        target.change() == Change::Created || target.warnings[0].contains("may have changed it"),
+        "{target:?}"
+    );
 
     let draft = app.chain(2, "2").options(|options| options.set_on_failure(OnFailure::RollBack));
     let (id, _execution) = stage.start_until(&draft, "map-1", &Gate::shut_for_responses()).await;
     eventually("the write", async || app.values().await == ["2"; 2]).await;
     stage.replace_owner(&id).await;
-    assert_eq!(change(&stage.watch(&id).await, "map-1"), Change::Configured, "the former state shows it");
+    assert_eq!(
+        change(&stage.watch(&id).await, "map-1"),
+        Change::Configured,
+        "the former state shows it"
+    );
 }
 
 #[tokio::test]
@@ -133,8 +161,12 @@ async fn object_that_the_predecessor_has_deleted_again_is_rolled_back() {
     let app = App::new().await;
     let draft = app.chain(3, "1").apply("wrong", &["map-2"], &app.wrong());
     hold_deletion(&stage, "map-1");
-    let (id, _execution) = stage.start(&draft.options(|options| options.set_on_failure(OnFailure::RollBack))).await;
-    stage.proxies[0].wait_for(1, |seen| seen.method == "DELETE" && seen.path.ends_with("/map-1")).await.unwrap();
+    let (id, _execution) =
+        stage.start(&draft.options(|options| options.set_on_failure(OnFailure::RollBack))).await;
+    stage.proxies[0]
+        .wait_for(1, |seen| seen.method == "DELETE" && seen.path.ends_with("/map-1"))
+        .await
+        .unwrap();
     eventually("the deletion", async || app.values().await.len() == 1).await;
     stage.replace_owner(&id).await;
 
@@ -149,19 +181,31 @@ async fn prune_reports_what_the_predecessor_has_deleted() {
     let app = App::new().await;
     stage.run(&app.chain(3, "1")).await;
     hold_deletion(&stage, "map-2");
-    let (id, _execution) = stage.start(&app.chain(1, "1").options(|options| options.set_prune(Prune::Delete))).await;
-    eventually("the deletion", async || !app.state().await.contains_key("east configmaps map-2")).await;
+    let (id, _execution) =
+        stage.start(&app.chain(1, "1").options(|options| options.set_prune(Prune::Delete))).await;
+    eventually("the deletion", async || !app.state().await.contains_key("east configmaps map-2"))
+        .await;
     stage.replace_owner(&id).await;
 
     let outcome = stage.watch(&id).await;
     let left_overs = outcome.events.iter().filter_map(|response| match &response.event {
-        Some(Event::LeftOver(left_over)) => Some((left_over.object.as_ref()?.name.as_str(), left_over.change())),
+        Some(Event::LeftOver(left_over)) => {
+            Some((left_over.object.as_ref()?.name.as_str(), left_over.change()))
+        }
         _ => None,
     });
     let mut left_overs: Vec<_> = left_overs.collect();
     left_overs.sort();
-    assert_eq!(left_overs, [("map-1", Change::Removed), ("map-2", Change::Removed)], "{:#?}", outcome.summary);
-    assert_eq!((outcome.verdict(), outcome.summary.left_overs, app.values().await.len()), (Verdict::Succeeded, 2, 1));
+    assert_eq!(
+        left_overs,
+        [("map-1", Change::Removed), ("map-2", Change::Removed)],
+        "{:#?}",
+        outcome.summary
+    );
+    assert_eq!(
+        (outcome.verdict(), outcome.summary.left_overs, app.values().await.len()),
+        (Verdict::Succeeded, 2, 1)
+    );
 }
 
 #[tokio::test]
@@ -169,13 +213,17 @@ async fn prune_reports_what_the_predecessor_has_deleted() {
 async fn undeploy_keeps_what_an_object_needs_that_the_predecessor_has_kept() {
     let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;
-    let add = |draft: Draft, name: &str, after: &[&str]| draft.apply(name, after, &app.config_map(name, name));
+    let add = |draft: Draft, name: &str, after: &[&str]| {
+        draft.apply(name, after, &app.config_map(name, name))
+    };
     let up = add(add(add(app.on(&["east"]), "base", &[]), "other", &["base"]), "kept", &["base"]);
     stage.run(&up).await;
-    // Only the plan has the annotation, so the successor's lists do not show why the object is still there.
+    // Only the plan has the annotation, so the successor's lists do not show why the object is
+    // still there.
     let mut kept = app.config_map("kept", "kept");
     kept["metadata"]["annotations"]["helm.sh/resource-policy"] = "keep".into();
-    let down = add(app.on(&["east"]).undeploy().apply("kept", &[], &kept), "other", &[]).runs_after(&["kept"]);
+    let down = add(app.on(&["east"]).undeploy().apply("kept", &[], &kept), "other", &[])
+        .runs_after(&["kept"]);
     hold_deletion(&stage, "other");
     let (id, mut execution) = stage.start(&add(down, "base", &["kept", "other"])).await;
     while !matches!(execution.next().await.unwrap().unwrap().event, Some(Event::StepResult(_))) {}
@@ -184,7 +232,12 @@ async fn undeploy_keeps_what_an_object_needs_that_the_predecessor_has_kept() {
 
     let outcome = stage.watch(&id).await;
     assert_eq!(app.values().await, ["base", "kept"]);
-    assert_eq!((change(&outcome, "other"), outcome.summary.kept), (Change::Removed, 2), "{:#?}", outcome.summary);
+    assert_eq!(
+        (change(&outcome, "other"), outcome.summary.kept),
+        (Change::Removed, 2),
+        "{:#?}",
+        outcome.summary
+    );
 }
 
 #[tokio::test]
@@ -193,18 +246,40 @@ async fn status_from_before_the_write_of_a_predecessor_does_not_count() {
     let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
     let app = App::new().await;
     let group = format!("{}.example", app.namespace);
-    let version = json!({"name": "v1", "served": true, "storage": true, "subresources": {"status": {}},
-        "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}}});
-    let crd = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+    let version = json!({
+        "name": "v1",
+        "served": true,
+        "storage": true,
+        "subresources": {"status": {}},
+        "schema": {
+            "openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true},
+        },
+    });
+    let crd = json!({
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
         "metadata": {"name": format!("widgets.{group}")},
-        "spec": {"group": group, "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"}, "versions": [version]}});
+        "spec": {
+            "group": group,
+            "scope": "Namespaced",
+            "names": {"plural": "widgets", "kind": "Widget"},
+            "versions": [version],
+        },
+    });
     assert_eq!(
         stage.run(&app.on(&["east"]).design(&group).apply("kind", &[], &crd)).await.verdict(),
         Verdict::Succeeded
     );
     let plan = |edited: u32, left: u32| {
         let widget = |name: &str, size: u32| {
-            app.object(name, json!({"apiVersion": format!("{group}/v1"), "kind": "Widget", "spec": {"size": size}}))
+            app.object(
+                name,
+                json!({
+                    "apiVersion": format!("{group}/v1"),
+                    "kind": "Widget",
+                    "spec": {"size": size},
+                }),
+            )
         };
         let draft = app.on(&["east"]).apply("edited", &[], &widget("edited", edited));
         let draft = draft.apply("left", &[], &widget("left", left)).runs_after(&["edited"]);
@@ -214,21 +289,28 @@ async fn status_from_before_the_write_of_a_predecessor_does_not_count() {
     until_schema_is_published(&client, &format!("{group}/v1")).await;
     assert_eq!(stage.run(&plan(1, 1)).await.verdict(), Verdict::Succeeded);
     for name in ["edited", "left"] {
-        let request =
-            http::Request::patch(format!("/apis/{group}/v1/namespaces/{}/widgets/{name}/status", app.namespace));
+        let request = http::Request::patch(format!(
+            "/apis/{group}/v1/namespaces/{}/widgets/{name}/status",
+            app.namespace
+        ));
         let status = json!({"status": {"conditions": [{"type": "Ready", "status": "True"}]}});
-        let request =
-            request.header("content-type", "application/merge-patch+json").body(status.to_string().into_bytes());
+        let request = request
+            .header("content-type", "application/merge-patch+json")
+            .body(status.to_string().into_bytes());
         client.request::<Value>(request.unwrap()).await.unwrap();
     }
     // The status of `left` is older than its spec too, but that is from an earlier run.
     assert_eq!(stage.run(&plan(1, 2)).await.verdict(), Verdict::Succeeded);
-    // To date a write before its run, a successor needs a gap of two seconds plus the duration of its own request.
+    // To date a write before its run, a successor needs a gap of two seconds plus the duration of
+    // its own request.
     tokio::time::sleep(std::time::Duration::from_secs(6)).await;
 
     stage.proxies[0].forget();
-    let (id, _execution) =
-        stage.start(&plan(2, 2).step_timeout(RUNS_OUT_MS).options(|options| options.require_ready = true)).await;
+    let (id, _execution) = stage
+        .start(
+            &plan(2, 2).step_timeout(RUNS_OUT_MS).options(|options| options.require_ready = true),
+        )
+        .await;
     stage.proxies[0].wait_for(1, Seen::is_watch).await.unwrap();
     assert!(stage.fleet.drain(0).await.unwrap().success());
     stage.fleet.restart(0).await.unwrap();
@@ -239,5 +321,8 @@ async fn status_from_before_the_write_of_a_predecessor_does_not_count() {
         let target = outcome.target(name, "east").unwrap();
         assert_eq!(target.readiness(), readiness, "{target:?}");
     }
-    assert_eq!((outcome.outcomes()["app"], app.values().await), (Outcome::Withheld, vec!["1".to_owned()]));
+    assert_eq!(
+        (outcome.outcomes()["app"], app.values().await),
+        (Outcome::Withheld, vec!["1".to_owned()])
+    );
 }

@@ -25,22 +25,35 @@ async fn plant(store: Store) {
     let Some(stage) = Stage::set(store, 1, None).await else { return };
     let app = App::new().await;
     let version = |value: &str| {
-        let data = json!({"apiVersion": "v1", "kind": "Secret", "data": {"key": STANDARD.encode(value)}});
+        let data =
+            json!({"apiVersion": "v1", "kind": "Secret", "data": {"key": STANDARD.encode(value)}});
         let text = json!({"apiVersion": "v1", "kind": "Secret", "stringData": {"key": value}});
-        app.on(&["east"]).apply("data", &[], &app.object("data", data)).apply("text", &[], &app.object("text", text))
+        app.on(&["east"]).apply("data", &[], &app.object("data", data)).apply(
+            "text",
+            &[],
+            &app.object("text", text),
+        )
     };
     assert_eq!(stage.run(&version(FORMER)).await.verdict(), Verdict::Succeeded);
     // Its events have the differences.
     assert_eq!(stage.run(&version(PLANNED).dry_run()).await.verdict(), Verdict::Succeeded);
 
     let draft = version(PLANNED).apply("wrong", &["data", "text"], &app.wrong());
-    let mut parts =
-        stage.parts(Start::default(), &draft.options(|options| options.set_on_failure(OnFailure::RollBack)));
-    parts[1] = Part::Cluster(client::kubeconfig("east", stage.proxies[0].kubeconfig_with_token(TOKEN).to_string()));
+    let mut parts = stage.parts(
+        Start::default(),
+        &draft.options(|options| options.set_on_failure(OnFailure::RollBack)),
+    );
+    parts[1] = Part::Cluster(client::kubeconfig(
+        "east",
+        stage.proxies[0].kubeconfig_with_token(TOKEN).to_string(),
+    ));
     let gate = Gate::shut();
     let path = stage.hold("wrong", &gate);
     let (id, _execution) = begin(&stage.fleet.url(), parts).await;
-    stage.proxies[0].wait_for(1, |seen| seen.is_apply_of(&path) && seen.authorization.contains(TOKEN)).await.unwrap();
+    stage.proxies[0]
+        .wait_for(1, |seen| seen.is_apply_of(&path) && seen.authorization.contains(TOKEN))
+        .await
+        .unwrap();
 
     // Kubeconfigs and former states are stored only while the run is in progress.
     search(&stage, &id).await;
@@ -54,7 +67,8 @@ async fn search(stage: &Stage, run_id: &str) {
         Some(postgres) => postgres.dump(&stage.url).await.unwrap(),
         None => {
             let files = std::fs::read_dir(stage.folder.path()).unwrap();
-            let bytes: Vec<u8> = files.flat_map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect();
+            let bytes: Vec<u8> =
+                files.flat_map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect();
             String::from_utf8_lossy(&bytes).into_owned()
         }
     };
@@ -69,7 +83,8 @@ async fn search(stage: &Stage, run_id: &str) {
     }
 }
 
-/// Returns a text as it is, in hex, and the middle of it in base64 at each of the three positions that it can have in a longer text.
+/// Returns a text as it is, in hex, and the middle of it in base64 at each of the three positions
+/// that it can have in a longer text.
 fn encodings(text: &str) -> Vec<String> {
     let shifted = (0..3).map(|skip| {
         let rest = &text.as_bytes()[skip..];

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{
-    self, GetRunRequest, GetRunResponse, OnDisconnect, Start, execute_request::Part, execute_response::Event,
+    self, GetRunRequest, GetRunResponse, OnDisconnect, Start, execute_request::Part,
+    execute_response::Event,
 };
 use switchyard_service::status::{Reason, reason_of};
 use switchyard_tests::{
@@ -20,8 +21,8 @@ use tonic::Status;
 
 pub(super) use crate::world::{eventually, within};
 
-/// Seconds for which executors rely on a claim in tests that wait for its expiry. On a busy machine an executor may miss even
-/// this, so these tests allow for more takeovers than they cause.
+/// Seconds for which executors rely on a claim in tests that wait for its expiry. On a busy machine
+/// an executor may miss even this, so these tests allow for more takeovers than they cause.
 pub(super) const TERM: u64 = 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,12 +52,18 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    /// Starts executors, with the default term unless one is given. Returns `None`, with a message, without PostgreSQL.
+    /// Starts executors, with the default term unless one is given. Returns `None`, with a message,
+    /// without PostgreSQL.
     pub(super) async fn set(store: Store, executors: usize, term: Option<u64>) -> Option<Self> {
         Self::with_flags(store, executors, term, &[]).await
     }
 
-    pub(super) async fn with_flags(store: Store, executors: usize, term: Option<u64>, flags: &[&str]) -> Option<Self> {
+    pub(super) async fn with_flags(
+        store: Store,
+        executors: usize,
+        term: Option<u64>,
+        flags: &[&str],
+    ) -> Option<Self> {
         let [east, west] = clusters().await;
         let folder = Folder::new("store").unwrap();
         let key = KeyFile::random().unwrap();
@@ -65,7 +72,9 @@ impl Stage {
         match store {
             Store::None | Store::Sqlite => {}
             Store::Postgres => shared_postgres = Some(Postgres::shared().await.unwrap()?),
-            Store::OwnPostgres | Store::Relayed => own_postgres = Some(Postgres::start().await.unwrap()?),
+            Store::OwnPostgres | Store::Relayed => {
+                own_postgres = Some(Postgres::start().await.unwrap()?)
+            }
         }
         let relay = match &mut own_postgres {
             Some(postgres) if store == Store::Relayed => {
@@ -77,13 +86,18 @@ impl Stage {
             Some(postgres) => postgres.database().await.unwrap(),
             None => format!("sqlite://{}/runs.db", folder.path().display()),
         };
-        let used = relay.as_ref().map_or(url.clone(), |relay| Postgres::url_at(&url, relay.address()));
-        let mut executor =
-            if store == Store::None { Program::Executor.prepare() } else { fleet::executor(&used, &key) };
+        let used =
+            relay.as_ref().map_or(url.clone(), |relay| Postgres::url_at(&url, relay.address()));
+        let mut executor = if store == Store::None {
+            Program::Executor.prepare()
+        } else {
+            fleet::executor(&used, &key)
+        };
         if let Some(term) = term {
             executor = fleet::with_term(executor, term);
         }
-        let fleet = Fleet::start(executors, flags.iter().fold(executor, Preparation::arg)).await.unwrap();
+        let fleet =
+            Fleet::start(executors, flags.iter().fold(executor, Preparation::arg)).await.unwrap();
         let proxies = [Proxy::before(east).await.unwrap(), Proxy::before(west).await.unwrap()];
         Some(Self { fleet, proxies, own_postgres, shared_postgres, relay, url, folder, _key: key })
     }
@@ -98,17 +112,27 @@ impl Stage {
         self.fleet.members().map(|member| member.url()).collect()
     }
 
-    /// Returns the parts of an Execute call, with access to the plan's clusters through the proxies.
+    /// Returns the parts of an Execute call, with access to the plan's clusters through the
+    /// proxies.
     pub(super) fn parts(&self, start: Start, draft: &Draft) -> Vec<Part> {
         let proxies = ["east", "west"].into_iter().zip(&self.proxies);
-        let used = proxies.filter(|(name, _)| draft.clusters().iter().any(|cluster| cluster == name));
-        let access = used.map(|(name, proxy)| Part::Cluster(client::kubeconfig(name, proxy.kubeconfig().to_string())));
+        let used =
+            proxies.filter(|(name, _)| draft.clusters().iter().any(|cluster| cluster == name));
+        let access = used.map(|(name, proxy)| {
+            Part::Cluster(client::kubeconfig(name, proxy.kubeconfig().to_string()))
+        });
         [Part::Start(start)].into_iter().chain(access).chain(draft.seal().into_parts()).collect()
     }
 
     /// Runs a plan to its end, through the executor at `url`.
-    pub(super) async fn run_at(&self, url: &str, start: Start, draft: &Draft) -> Result<Outcome, Status> {
-        within(async { connect(url).await.open(self.parts(start, draft)).await?.finish().await }).await
+    pub(super) async fn run_at(
+        &self,
+        url: &str,
+        start: Start,
+        draft: &Draft,
+    ) -> Result<Outcome, Status> {
+        within(async { connect(url).await.open(self.parts(start, draft)).await?.finish().await })
+            .await
     }
 
     /// Runs a plan to its end, through the balancer.
@@ -122,8 +146,14 @@ impl Stage {
         begin(&self.fleet.url(), self.parts(Start::default(), draft)).await
     }
 
-    /// Starts a run, and waits until the write of the ConfigMap `name` is held before east. Only that one write is held.
-    pub(super) async fn start_until(&self, draft: &Draft, name: &str, gate: &Gate) -> (String, Execution) {
+    /// Starts a run, and waits until the write of the ConfigMap `name` is held before east. Only
+    /// that one write is held.
+    pub(super) async fn start_until(
+        &self,
+        draft: &Draft,
+        name: &str,
+        gate: &Gate,
+    ) -> (String, Execution) {
         let path = self.hold(name, gate);
         let started = self.start(draft).await;
         self.proxies[0].wait_for(1, |seen| seen.is_apply_of(&path)).await.unwrap();
@@ -161,15 +191,20 @@ impl Stage {
         self.database().sql(&self.url, sql).await.unwrap()
     }
 
-    /// Makes PostgreSQL refuse new events as on a full disk, where rows can still be updated in place.
+    /// Makes PostgreSQL refuse new events as on a full disk, where rows can still be updated in
+    /// place.
     pub(super) async fn set_full(&self, is_full: bool) {
-        let full = "CREATE FUNCTION no_room() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE disk_full; END$$; \
-                    CREATE TRIGGER no_room BEFORE INSERT ON run_parts FOR EACH ROW EXECUTE FUNCTION no_room()";
+        let full = "CREATE FUNCTION no_room() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE \
+                    disk_full; END$$; CREATE TRIGGER no_room BEFORE INSERT ON run_parts FOR EACH \
+                    ROW EXECUTE FUNCTION no_room()";
         self.sql(if is_full { full } else { "DROP FUNCTION no_room CASCADE" }).await;
     }
 
     pub(super) async fn set_read_only(&self, is_read_only: bool) {
-        self.database().set("default_transaction_read_only", &is_read_only.to_string()).await.unwrap();
+        self.database()
+            .set("default_transaction_read_only", &is_read_only.to_string())
+            .await
+            .unwrap();
     }
 
     /// Replaces the database by a dump while no executor runs.
@@ -216,8 +251,10 @@ impl App {
     pub(super) async fn new() -> Self {
         let [east, west] = clusters().await;
         let namespace = east.namespace_for("store").await.unwrap();
-        let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
-        let request = http::Request::post("/api/v1/namespaces").header("content-type", "application/json");
+        let object =
+            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
+        let request =
+            http::Request::post("/api/v1/namespaces").header("content-type", "application/json");
         let request = request.body(object.to_string().into_bytes()).unwrap();
         west.client().await.unwrap().request::<Value>(request).await.unwrap();
         Self { namespace }
@@ -235,8 +272,10 @@ impl App {
     /// Adds the metadata that the planner gives to an object.
     pub(super) fn object(&self, name: &str, mut object: Value) -> Value {
         object["metadata"] = json!({
-            "name": name, "namespace": self.namespace,
-            "labels": {"design.meshery.io/id": self.namespace}, "annotations": {"component.meshery.io/id": name},
+            "name": name,
+            "namespace": self.namespace,
+            "labels": {"design.meshery.io/id": self.namespace},
+            "annotations": {"component.meshery.io/id": name},
         });
         object
     }
@@ -247,10 +286,14 @@ impl App {
 
     /// Returns a ConfigMap named `wrong` that every API server refuses.
     pub(super) fn wrong(&self) -> Value {
-        self.object("wrong", json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"no such key!": ""}}))
+        self.object(
+            "wrong",
+            json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"no such key!": ""}}),
+        )
     }
 
-    /// Returns a plan for east with the ConfigMaps `map-0`, `map-1` and so on, each of which depends on the one before.
+    /// Returns a plan for east with the ConfigMaps `map-0`, `map-1` and so on, each of which
+    /// depends on the one before.
     pub(super) fn chain(&self, length: usize, value: &str) -> Draft {
         (0..length).fold(self.on(&["east"]), |draft, number| {
             let name = format!("map-{number}");
@@ -265,15 +308,18 @@ impl App {
         state.values().map(|object| object["data"]["key"].as_str().unwrap().to_owned()).collect()
     }
 
-    /// Reads the objects, without what differs between objects that were made alike: ids, versions, times and the namespace.
+    /// Reads the objects, without what differs between objects that were made alike: ids, versions,
+    /// times and the namespace.
     pub(super) async fn state(&self) -> State {
         let mut state = State::new();
         for cluster in clusters().await {
             let client = cluster.client().await.unwrap();
             for (group, plural) in COLLECTIONS {
-                let request = http::Request::get(format!("/{group}/namespaces/{}/{plural}", self.namespace));
+                let request =
+                    http::Request::get(format!("/{group}/namespaces/{}/{plural}", self.namespace));
                 let list = client.request_text(request.body(Vec::new()).unwrap()).await.unwrap();
-                let mut list: Value = serde_json::from_str(&list.replace(&self.namespace, "app")).unwrap();
+                let mut list: Value =
+                    serde_json::from_str(&list.replace(&self.namespace, "app")).unwrap();
                 for mut object in std::mem::take(list["items"].as_array_mut().unwrap()) {
                     let metadata = object["metadata"].as_object_mut().unwrap();
                     for key in ["uid", "resourceVersion", "creationTimestamp", "generation"] {
@@ -282,7 +328,14 @@ impl App {
                     for entry in metadata["managedFields"].as_array_mut().unwrap() {
                         entry["time"] = Value::Null;
                     }
-                    state.insert(format!("{} {plural} {}", cluster.name(), metadata["name"].as_str().unwrap()), object);
+                    state.insert(
+                        format!(
+                            "{} {plural} {}",
+                            cluster.name(),
+                            metadata["name"].as_str().unwrap()
+                        ),
+                        object,
+                    );
                 }
             }
         }
@@ -326,7 +379,8 @@ pub(super) fn resumed(outcome: &Outcome) -> Vec<u32> {
     outcome.events.iter().filter_map(epoch).collect()
 }
 
-/// Checks that a run, however many owners it had, has one start, one result for each step and target, and one summary.
+/// Checks that a run, however many owners it had, has one start, one result for each step and
+/// target, and one summary.
 pub(super) fn check(outcome: &Outcome) {
     let count = |is: fn(&Event) -> bool| {
         outcome.events.iter().flat_map(|response| &response.event).filter(|event| is(event)).count()
@@ -338,7 +392,11 @@ pub(super) fn check(outcome: &Outcome) {
     let summary = &outcome.summary;
     assert_eq!(summary.run_id, started.run_id);
     let steps = started.step_count as usize;
-    assert_eq!((outcome.results.len(), summary.rows.len()), (steps, steps), "every step has one result and one row");
+    assert_eq!(
+        (outcome.results.len(), summary.rows.len()),
+        (steps, steps),
+        "every step has one result and one row"
+    );
     assert_eq!(summary.counts.values().sum::<u32>(), started.step_count);
     for row in &summary.rows {
         let result = outcome.result(&row.component).unwrap();

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 use switchyard_proto::v1::{
-    CancelRunRequest, CancelledBy, Change, DeploymentState, Expectation, OnDisconnect, OnFailure, Outcome, Start,
-    Verdict, execute_request::Part, execute_response::Event,
+    CancelRunRequest, CancelledBy, Change, DeploymentState, Expectation, OnDisconnect, OnFailure,
+    Outcome, Start, Verdict, execute_request::Part, execute_response::Event,
 };
 use switchyard_service::status::Reason;
 use switchyard_tests::{
@@ -37,7 +37,8 @@ async fn restarted_executor_continues_its_run_with_default_settings() {
 
     let outcome = stage.watch(&id).await;
     // On a busy machine a request for the Lease may time out, and the run is claimed once more.
-    let epoch = 2 + stage.fleet.member(0).log().matches("cannot take the run over now").count() as u32;
+    let epoch =
+        2 + stage.fleet.member(0).log().matches("cannot take the run over now").count() as u32;
     assert_eq!((outcome.verdict(), resumed(&outcome)), (Verdict::Succeeded, vec![epoch]));
     assert_eq!(stage.get(&id).await.run.unwrap().epoch, epoch);
     assert_eq!(app.values().await, ["1"; 4]);
@@ -56,22 +57,36 @@ async fn job_of_a_hook_is_waited_for_after_a_takeover_and_its_helpers_are_delete
         hook
     };
     let pod = json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]});
-    let job = hook("job", json!({"apiVersion": "batch/v1", "kind": "Job", "spec": {"template": {"spec": pod}}}));
+    let job = hook(
+        "job",
+        json!({"apiVersion": "batch/v1", "kind": "Job", "spec": {"template": {"spec": pod}}}),
+    );
     let helper = hook("helper", json!({"apiVersion": "v1", "kind": "ServiceAccount"}));
     let draft = app.on(&["east"]).apply("pre-install:helper", &[], &helper);
     let draft = draft.apply("pre-install:job", &["pre-install:helper"], &job);
-    let (id, _execution) = stage.start(&draft.apply("map", &["pre-install:job"], &app.config_map("map", "1"))).await;
+    let (id, _execution) =
+        stage.start(&draft.apply("map", &["pre-install:job"], &app.config_map("map", "1"))).await;
     let api = Api::of(super::stage::clusters().await[0]).await;
     eventually("the Job", async || api.has(&job).await).await;
     stage.replace_owner(&id).await;
-    stage.proxies[0].wait_for(2, |seen| seen.path.ends_with("/jobs/job") && seen.method == "GET").await.unwrap();
+    stage.proxies[0]
+        .wait_for(2, |seen| seen.path.ends_with("/jobs/job") && seen.method == "GET")
+        .await
+        .unwrap();
     assert!(api.has(&helper).await && !api.has(&app.config_map("map", "1")).await);
     crate::charts::end_job(&api, &job, true).await;
 
     let outcome = stage.watch(&id).await;
     assert_eq!((outcome.verdict(), resumed(&outcome).len()), (Verdict::Succeeded, 1));
-    assert_eq!([stage.proxies[0].applies("/jobs/job"), stage.proxies[0].applies("/helper")], [1, 1]);
-    assert!(!api.has(&job).await && !api.has(&helper).await && api.has(&app.config_map("map", "1")).await);
+    assert_eq!(
+        [stage.proxies[0].applies("/jobs/job"), stage.proxies[0].applies("/helper")],
+        [1, 1]
+    );
+    assert!(
+        !api.has(&job).await
+            && !api.has(&helper).await
+            && api.has(&app.config_map("map", "1")).await
+    );
 }
 
 #[tokio::test]
@@ -88,8 +103,14 @@ async fn run_that_stops_without_its_caller_is_ended_with_a_true_summary() {
     assert_eq!(outcome.summary.cancelled_by(), CancelledBy::ExecutorLost);
     assert_eq!((outcome.verdict(), resumed(&outcome)), (Verdict::Cancelled, vec![]));
     let outcomes = outcome.outcomes();
-    assert_eq!((outcomes["map-0"], outcomes["map-1"]), (Outcome::Succeeded, Outcome::Indeterminate));
-    assert!(["map-2", "map-3"].iter().all(|name| outcomes[name] != Outcome::Succeeded), "{outcomes:?}");
+    assert_eq!(
+        (outcomes["map-0"], outcomes["map-1"]),
+        (Outcome::Succeeded, Outcome::Indeterminate)
+    );
+    assert!(
+        ["map-2", "map-3"].iter().all(|name| outcomes[name] != Outcome::Succeeded),
+        "{outcomes:?}"
+    );
     assert_eq!(app.values().await, ["1"; 2]);
     assert_eq!(stage.get(&id).await.summary, Some(outcome.summary));
 }
@@ -131,7 +152,8 @@ async fn successor_rolls_back_the_cluster_that_it_reaches() {
     let draft = version("2").apply("last", &["b"], &app.config_map("last", "2"));
     stage.proxies[1].add(Rule::patch("/configmaps/last", Fault::Ignore));
     let (id, _execution) = stage.start_until(&draft, "last", &Gate::shut()).await;
-    // If the owner dies before it has recorded and sent its write to west, nothing is in doubt there.
+    // If the owner dies before it has recorded and sent its write to west, nothing is in doubt
+    // there.
     stage.proxies[1].wait_for(1, |seen| seen.is_apply_of("/configmaps/last")).await.unwrap();
     stored(&stage, &id, "b").await;
     stage.proxies[1].close();
@@ -179,7 +201,11 @@ async fn undeploy_is_continued_and_reports_what_either_owner_has_removed() {
 
     let outcome = stage.watch(&id).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
-    assert!(outcome.targets().all(|target| target.change() == Change::Removed), "{:#?}", outcome.results);
+    assert!(
+        outcome.targets().all(|target| target.change() == Change::Removed),
+        "{:#?}",
+        outcome.results
+    );
     assert!(app.state().await.is_empty());
 }
 
@@ -199,7 +225,10 @@ async fn cancel_of_a_run_without_an_owner_reaches_its_successor() {
     gate.open();
 
     let outcome = stage.watch(&id).await;
-    assert_eq!((outcome.verdict(), outcome.summary.cancelled_by()), (Verdict::Cancelled, CancelledBy::Caller));
+    assert_eq!(
+        (outcome.verdict(), outcome.summary.cancelled_by()),
+        (Verdict::Cancelled, CancelledBy::Caller)
+    );
     assert!(outcome.summary.rows[2].because.contains("wrong window"), "{:?}", outcome.summary.rows);
     assert_ne!(outcome.outcomes()["map-1"], Outcome::Cancelled, "its write was sent");
     assert_eq!(stage.proxies[0].applies("/map-2"), 0);
@@ -261,13 +290,21 @@ async fn run_fails_when_it_loses_its_owner_after_three_takeovers() {
     while !has_ended(&stage).await {
         let path = stage.hold("map-1", &Gate::shut());
         stage.replace_owner(&id).await;
-        eventually("a successor", async || stage.proxies[0].applies(&path) > 0 || has_ended(&stage).await).await;
+        eventually("a successor", async || {
+            stage.proxies[0].applies(&path) > 0 || has_ended(&stage).await
+        })
+        .await;
     }
 
     let outcome = stage.watch(&id).await;
-    // The first owner, three that continued, and the one that ended it. A successor may be killed before its event is stored.
+    // The first owner, three that continued, and the one that ended it. A successor may be killed
+    // before its event is stored.
     assert_eq!((outcome.verdict(), stage.get(&id).await.run.unwrap().epoch), (Verdict::Failed, 5));
-    assert!(resumed(&outcome).iter().all(|epoch| (2..=4).contains(epoch)), "{:?}", resumed(&outcome));
+    assert!(
+        resumed(&outcome).iter().all(|epoch| (2..=4).contains(epoch)),
+        "{:?}",
+        resumed(&outcome)
+    );
     assert_eq!(outcome.summary.cancelled_by(), CancelledBy::ExecutorLost);
     assert_eq!(outcome.outcomes()["map-1"], Outcome::Indeterminate);
     assert_eq!(app.values().await, ["1"]);
@@ -282,22 +319,36 @@ async fn run_that_has_lost_too_many_executors_is_still_rolled_back() {
     let draft = app.chain(3, "2").options(|options| options.set_on_failure(OnFailure::RollBack));
     let (id, _execution) = stage.start_until(&draft, "map-1", &Gate::shut()).await;
     // Stands for three losses, which would take a term each.
-    stage.sql("INSERT INTO run_owners (run, epoch) SELECT run, n FROM run_owners, generate_series(-2, 0) AS n").await;
+    stage
+        .sql(
+            "INSERT INTO run_owners (run, epoch) SELECT run, n FROM run_owners, \
+             generate_series(-2, 0) AS n",
+        )
+        .await;
     stage.replace_owner(&id).await;
 
     let summary = stage.watch(&id).await.summary;
     let ending = (summary.verdict(), summary.cancelled_by(), summary.state());
-    assert_eq!(ending, (Verdict::Failed, CancelledBy::ExecutorLost, DeploymentState::RolledBack), "{summary:#?}");
+    assert_eq!(
+        ending,
+        (Verdict::Failed, CancelledBy::ExecutorLost, DeploymentState::RolledBack),
+        "{summary:#?}"
+    );
     assert_eq!(app.values().await, ["1"; 3]);
 }
 
-/// Most of the timeout passes while no executor runs. The successor reports a wait every 5 s, so a new timeout would show.
+/// Most of the timeout passes while no executor runs. The successor reports a wait every 5 s, so a
+/// new timeout would show.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn step_keeps_its_deadline_across_a_handover() {
     let mut stage = Stage::set(Store::Sqlite, 1, None).await.unwrap();
     let app = App::new().await;
-    let spec = json!({"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false, "ports": [{"port": 80}]});
+    let spec = json!({
+        "type": "LoadBalancer",
+        "allocateLoadBalancerNodePorts": false,
+        "ports": [{"port": 80}],
+    });
     let service = app.object("gate", json!({"apiVersion": "v1", "kind": "Service", "spec": spec}));
     let draft = app
         .on(&["east"])
@@ -312,14 +363,22 @@ async fn step_keeps_its_deadline_across_a_handover() {
     stage.fleet.restart(0).await.unwrap();
 
     let outcome = stage.watch(&id).await;
-    let later = outcome.events.iter().skip_while(|response| !matches!(response.event, Some(Event::RunResumed(_))));
-    assert!((1..=3).contains(&later.filter(|response| is_wait(&response.event)).count()), "{:#?}", outcome.events);
+    let later = outcome
+        .events
+        .iter()
+        .skip_while(|response| !matches!(response.event, Some(Event::RunResumed(_))));
+    assert!(
+        (1..=3).contains(&later.filter(|response| is_wait(&response.event)).count()),
+        "{:#?}",
+        outcome.events
+    );
     assert_ne!(outcome.verdict(), Verdict::Succeeded);
 }
 
 #[tokio::test]
 async fn run_goes_on_in_a_drain_and_is_cancelled_through_another_executor() {
-    let mut stage = Stage::with_flags(Store::Sqlite, 2, None, &["--grace-period=1h"]).await.unwrap();
+    let mut stage =
+        Stage::with_flags(Store::Sqlite, 2, None, &["--grace-period=1h"]).await.unwrap();
     let app = App::new().await;
     let gates = [Gate::shut(), Gate::shut()];
     let draft = app.chain(3, "1").options(|options| options.set_on_disconnect(OnDisconnect::Stop));
@@ -331,11 +390,19 @@ async fn run_goes_on_in_a_drain_and_is_cancelled_through_another_executor() {
     gates[0].open();
     stage.proxies[0].wait_for(1, |seen| seen.is_apply_of(&path)).await.unwrap();
     let cancel = CancelRunRequest { run_id: id.clone(), reason: String::new() };
-    super::stage::connect(&stage.urls()[1 - owner]).await.executor().cancel_run(cancel).await.unwrap();
+    super::stage::connect(&stage.urls()[1 - owner])
+        .await
+        .executor()
+        .cancel_run(cancel)
+        .await
+        .unwrap();
     stored(&stage, &id, "map-2").await;
     gates[1].open();
 
-    assert_eq!(within(execution.finish()).await.unwrap().summary.cancelled_by(), CancelledBy::Caller);
+    assert_eq!(
+        within(execution.finish()).await.unwrap().summary.cancelled_by(),
+        CancelledBy::Caller
+    );
     assert_eq!(app.values().await, ["1"; 2]);
 }
 
@@ -349,23 +416,33 @@ async fn run_is_not_continued_after_another_run_of_its_design() {
     // It knows nothing of the store, like a command on somebody's machine.
     let other = Program::Executor.prepare().start().await.unwrap();
     let newer = app.chain(3, "new");
-    eventually("the Lease to expire", async || match stage.run_at(&other.url(), Start::default(), &newer).await {
-        Err(status) if status.code() == Code::Aborted => false,
-        result => result.unwrap().verdict() == Verdict::Succeeded,
+    eventually("the Lease to expire", async || {
+        match stage.run_at(&other.url(), Start::default(), &newer).await {
+            Err(status) if status.code() == Code::Aborted => false,
+            result => result.unwrap().verdict() == Verdict::Succeeded,
+        }
     })
     .await;
     stage.fleet.restart(0).await.unwrap();
 
     let outcome = stage.watch(&id).await;
-    assert_eq!((outcome.summary.cancelled_by(), resumed(&outcome)), (CancelledBy::ExecutorLost, vec![]));
+    assert_eq!(
+        (outcome.summary.cancelled_by(), resumed(&outcome)),
+        (CancelledBy::ExecutorLost, vec![])
+    );
     assert_eq!(app.values().await, ["new"; 3]);
-    assert_eq!(stage.run(&newer).await.verdict(), Verdict::Succeeded, "the design is not left locked");
+    assert_eq!(
+        stage.run(&newer).await.verdict(),
+        Verdict::Succeeded,
+        "the design is not left locked"
+    );
 }
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn without_leases_the_store_shows_that_another_run_came_in_between() {
-    is_overtaken(Stage::with_flags(Store::Sqlite, 2, None, &["--run-lock=process"]).await.unwrap()).await;
+    is_overtaken(Stage::with_flags(Store::Sqlite, 2, None, &["--run-lock=process"]).await.unwrap())
+        .await;
 }
 
 #[tokio::test]
@@ -382,7 +459,9 @@ async fn is_overtaken(mut stage: Stage) {
     let mut ids = Vec::new();
     for app in [&overtaken, &compared] {
         let path = stage.hold("map-1", &Gate::shut());
-        ids.push(begin(&stage.urls()[0], stage.parts(Start::default(), &app.chain(3, "old"))).await);
+        ids.push(
+            begin(&stage.urls()[0], stage.parts(Start::default(), &app.chain(3, "old"))).await,
+        );
         stage.proxies[0].wait_for(1, |seen| seen.is_apply_of(&path)).await.unwrap();
     }
     // While their owner lives, so that both come before the takeover.
@@ -393,9 +472,16 @@ async fn is_overtaken(mut stage: Stage) {
     stage.fleet.kill(0);
 
     let outcome = stage.watch(&ids[0].0).await;
-    assert_eq!((outcome.summary.cancelled_by(), resumed(&outcome)), (CancelledBy::ExecutorLost, vec![]));
+    assert_eq!(
+        (outcome.summary.cancelled_by(), resumed(&outcome)),
+        (CancelledBy::ExecutorLost, vec![])
+    );
     assert_eq!(overtaken.values().await, ["new"; 3]);
-    assert_eq!(stage.watch(&ids[1].0).await.verdict(), Verdict::Succeeded, "a dry run overtakes nothing");
+    assert_eq!(
+        stage.watch(&ids[1].0).await.verdict(),
+        Verdict::Succeeded,
+        "a dry run overtakes nothing"
+    );
     assert_eq!(compared.values().await, ["old"; 3]);
 }
 
@@ -440,8 +526,20 @@ async fn successor_holds_the_run_to_what_its_caller_has_observed() {
     stage.fleet.kill(0);
     let theirs = json!({"metadata": {"name": "map-2"}, "data": {"key": "theirs"}});
     let request = http::Request::post(format!("/api/v1/namespaces/{}/configmaps", app.namespace));
-    let request = request.header("content-type", "application/json").body(theirs.to_string().into_bytes()).unwrap();
-    Sandbox::shared().await.unwrap().east().client().await.unwrap().request_text(request).await.unwrap();
+    let request = request
+        .header("content-type", "application/json")
+        .body(theirs.to_string().into_bytes())
+        .unwrap();
+    Sandbox::shared()
+        .await
+        .unwrap()
+        .east()
+        .client()
+        .await
+        .unwrap()
+        .request_text(request)
+        .await
+        .unwrap();
     stage.fleet.restart(0).await.unwrap();
 
     let outcome = stage.watch(&id).await;
@@ -456,7 +554,9 @@ async fn command_goes_on_watching_when_its_executor_is_replaced() {
     let app = App::new().await;
     let user = User::new("");
     let (id, _execution) = stage.start_until(&app.chain(3, "1"), "map-1", &Gate::shut()).await;
-    let mut watching = user.start(&format!("switchyard watch {id} --executor {} -o json", stage.fleet.url())).await;
+    let mut watching = user
+        .start(&format!("switchyard watch {id} --executor {} -o json", stage.fleet.url()))
+        .await;
     watching.until("runStarted").await;
     assert!(stage.fleet.drain(0).await.unwrap().success());
     watching.until("connecting again").await;

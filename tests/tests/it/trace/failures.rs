@@ -1,10 +1,13 @@
-//! From the trace alone, a person finds the component, the cluster and the cause of a failure, and nothing else is red.
+//! From the trace alone, a person finds the component, the cluster and the cause of a failure, and
+//! nothing else is red.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
 use serde_json::{Value, json};
-use switchyard_proto::v1::{self, AdapterProtocol, OnFailure, PlanRequest, Prune, RunOptions, Verdict};
+use switchyard_proto::v1::{
+    self, AdapterProtocol, OnFailure, PlanRequest, Prune, RunOptions, Verdict,
+};
 use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, Outcome, TraceParent},
@@ -13,7 +16,9 @@ use switchyard_tests::{
 };
 
 use super::LIMIT;
-use crate::{adapter::ThroughAdapter, design::Design, pair::Pair, readme::read, world::RUNS_OUT_MS};
+use crate::{
+    adapter::ThroughAdapter, design::Design, pair::Pair, readme::read, world::RUNS_OUT_MS,
+};
 
 /// Both clusters, with a proxy before `east`, and a namespace of one test.
 struct Scene {
@@ -37,31 +42,51 @@ impl Scene {
     async fn run(&self, request: PlanRequest) -> (Outcome, Trace) {
         let parent = TraceParent::random();
         let access = vec![client::kubeconfig("east", self.east.kubeconfig().to_string())];
-        let outcome = self.pair.client().await.traced(parent.clone()).run(request, access).await.unwrap();
+        let outcome =
+            self.pair.client().await.traced(parent.clone()).run(request, access).await.unwrap();
         let complete = |trace: &Trace| {
-            ["run", "switchyard.v1.ExecutorService/Execute"].iter().all(|name| trace.named(name).count() == 1)
+            ["run", "switchyard.v1.ExecutorService/Execute"]
+                .iter()
+                .all(|name| trace.named(name).count() == 1)
         };
-        (outcome, self.pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap())
+        (
+            outcome,
+            self.pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap(),
+        )
     }
 }
 
 /// Returns the options of a run in which a step is meant to time out.
 fn running_out() -> RunOptions {
-    RunOptions { step_timeout: Some(Duration::from_millis(RUNS_OUT_MS).try_into().unwrap()), ..RunOptions::default() }
+    RunOptions {
+        step_timeout: Some(Duration::from_millis(RUNS_OUT_MS).try_into().unwrap()),
+        ..RunOptions::default()
+    }
 }
 
 fn red(trace: &Trace) -> Vec<&Span> {
-    trace.spans.iter().filter(|span| span.service.starts_with("switchyard-") && span.error.is_some()).collect()
+    trace
+        .spans
+        .iter()
+        .filter(|span| span.service.starts_with("switchyard-") && span.error.is_some())
+        .collect()
 }
 
-/// Asserts that the span of this name and that of the run have reason and cause, and that all else that is red is below the former.
+/// Asserts that the span of this name and that of the run have reason and cause, and that all else
+/// that is red is below the former.
 #[track_caller]
 fn assert_tells(trace: &Trace, name: &str, reason: &str, cause: &str) {
-    let span = trace.named(name).next().unwrap_or_else(|| panic!("no `{name}` for {reason}:\n{}", trace.tree()));
+    let span = trace
+        .named(name)
+        .next()
+        .unwrap_or_else(|| panic!("no `{name}` for {reason}:\n{}", trace.tree()));
     let run = trace.named("run").next().unwrap();
     for span in [span, run] {
         assert_eq!(span.attribute("error.type"), Some(reason), "{span:?}");
-        assert!(span.error.as_ref().is_some_and(|error| error.contains(cause)), "no `{cause}` in {span:?}");
+        assert!(
+            span.error.as_ref().is_some_and(|error| error.contains(cause)),
+            "no `{cause}` in {span:?}"
+        );
     }
     for other in red(trace) {
         let is_expected = other == span || other == run || trace.is_below(other, span);
@@ -69,13 +94,17 @@ fn assert_tells(trace: &Trace, name: &str, reason: &str, cause: &str) {
     }
 }
 
-/// Returns a fault for each reason that a write can fail for. Most are responses that were recorded from real API servers.
+/// Returns a fault for each reason that a write can fail for. Most are responses that were recorded
+/// from real API servers.
 fn faults() -> BTreeMap<String, Fault> {
     let mut faults = BTreeMap::new();
     for line in read("executor/src/policy/responses/classify/refusals.jsonl").lines() {
         let refusal: Value = serde_json::from_str(line).unwrap();
-        let response = Canned::status(refusal["code"].as_u64().unwrap() as u16).json(&refusal["status"]);
-        faults.entry(refusal["expected"].as_str().unwrap().to_owned()).or_insert(Fault::Respond(response));
+        let response =
+            Canned::status(refusal["code"].as_u64().unwrap() as u16).json(&refusal["status"]);
+        faults
+            .entry(refusal["expected"].as_str().unwrap().to_owned())
+            .or_insert(Fault::Respond(response));
     }
     faults.insert("TIMEOUT".into(), Fault::Respond(Canned::status(504)));
     faults.insert("THROTTLED".into(), Fault::Respond(Canned::status(429)));
@@ -92,9 +121,11 @@ async fn failed_write_is_found_with_component_cluster_and_cause() {
         let scene = Scene::new(&format!("red-{}", wanted.to_lowercase().replace('_', "-"))).await;
         let ns = &scene.namespace;
         scene.east.add(Rule::patch("/configmaps/broken", fault));
-        let design = Design::new().config_map("broken", ns, &[]).config_map("after", ns, &["broken"]);
+        let design =
+            Design::new().config_map("broken", ns, &[]).config_map("after", ns, &["broken"]);
 
-        let (outcome, trace) = scene.run(scene.request(&design, &["east", "west"], running_out())).await;
+        let (outcome, trace) =
+            scene.run(scene.request(&design, &["east", "west"], running_out())).await;
 
         let failure = outcome.target("broken", "east").unwrap().error.as_ref().unwrap();
         let cause: String = failure.message.chars().take(60).collect();
@@ -102,10 +133,17 @@ async fn failed_write_is_found_with_component_cluster_and_cause() {
         let on_cluster = format!("broken on east: {}", failure.reason);
         assert_eq!(trace.named(&on_cluster).count(), 1, "{}", trace.tree());
         let is_on_east = |span: &&Span| span.attribute("k8s.cluster.name") == Some("east");
-        assert!(red(&trace).iter().all(|span| span.name == "run" || is_on_east(span)), "{:#?}", red(&trace));
+        assert!(
+            red(&trace).iter().all(|span| span.name == "run" || is_on_east(span)),
+            "{:#?}",
+            red(&trace)
+        );
         let withheld = trace.named("step after").next().unwrap();
         let broken = trace.named("step broken").next().unwrap();
-        assert!(withheld.links.iter().any(|link| link.span_id == broken.id), "{wanted}: {withheld:?}");
+        assert!(
+            withheld.links.iter().any(|link| link.span_id == broken.id),
+            "{wanted}: {withheld:?}"
+        );
         failure.reason.clone()
     };
     let mut reasons = Vec::new();
@@ -123,14 +161,28 @@ async fn run_that_succeeds_has_no_red_span_whatever_it_has_retried_or_not_found(
     scene.east.add(Rule::patch("/configmaps/again", Fault::Respond(Canned::status(503))).times(1));
     let versions = Design::new();
     let absent = format!("{}-new", scene.namespace);
-    let first =
-        versions.next_version().config_map("again", &scene.namespace, &[]).config_map("elsewhere", &absent, &[]);
+    let first = versions.next_version().config_map("again", &scene.namespace, &[]).config_map(
+        "elsewhere",
+        &absent,
+        &[],
+    );
     let second = versions.next_version().config_map("again", &scene.namespace, &[]);
-    let prune =
-        RunOptions { prune: Prune::Delete.into(), on_failure: OnFailure::RollBack.into(), ..RunOptions::default() };
+    let prune = RunOptions {
+        prune: Prune::Delete.into(),
+        on_failure: OnFailure::RollBack.into(),
+        ..RunOptions::default()
+    };
     let request = |design| scene.request(design, &["east"], prune.clone());
-    let undeploy = PlanRequest { operation: v1::Operation::Undeploy.into(), ..client::deploy(first.text(), &["east"]) };
-    for request in [PlanRequest { dry_run: true, ..request(&first) }, request(&first), request(&second), undeploy] {
+    let undeploy = PlanRequest {
+        operation: v1::Operation::Undeploy.into(),
+        ..client::deploy(first.text(), &["east"])
+    };
+    for request in [
+        PlanRequest { dry_run: true, ..request(&first) },
+        request(&first),
+        request(&second),
+        undeploy,
+    ] {
         let (outcome, trace) = scene.run(request).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
         assert_eq!(red(&trace), [] as [&Span; 0], "{}", trace.tree());
@@ -141,8 +193,9 @@ async fn run_that_succeeds_has_no_red_span_whatever_it_has_retried_or_not_found(
 async fn object_that_is_not_ready_is_red_and_its_rollback_is_not() {
     let scene = Scene::new("red-not-ready").await;
     let workload = format!(
-        "{{metadata: {{namespace: {}}}, spec: {{selector: {{matchLabels: {{a: b}}}}, template: {{metadata: {{labels: {{a: b}}}}, \
-         spec: {{nodeSelector: {{has: nothing}}, containers: [{{name: app, image: app}}]}}}}}}}}",
+        "{{metadata: {{namespace: {}}}, spec: {{selector: {{matchLabels: {{a: b}}}}, template: \
+         {{metadata: {{labels: {{a: b}}}}, spec: {{nodeSelector: {{has: nothing}}, containers: \
+         [{{name: app, image: app}}]}}}}}}}}",
         scene.namespace
     );
     let design = Design::new().config_map("config", &scene.namespace, &[]).component(
@@ -171,7 +224,10 @@ async fn object_that_is_not_ready_is_red_and_its_rollback_is_not() {
     ));
     let (_, trace) = scene.run(scene.request(&design, &["east"], options)).await;
     let rollback = trace.named("roll back config on east").next().unwrap();
-    assert!(rollback.error.as_ref().is_some_and(|error| error.contains("no deleting")), "{rollback:?}");
+    assert!(
+        rollback.error.as_ref().is_some_and(|error| error.contains("no deleting")),
+        "{rollback:?}"
+    );
 }
 
 #[tokio::test]
@@ -179,8 +235,11 @@ async fn left_over_that_cannot_be_deleted_is_red() {
     let scene = Scene::new("red-prune").await;
     let versions = Design::new();
     let second = versions.next_version().config_map("stays", &scene.namespace, &[]);
-    let first =
-        versions.next_version().config_map("stays", &scene.namespace, &[]).config_map("goes", &scene.namespace, &[]);
+    let first = versions.next_version().config_map("stays", &scene.namespace, &[]).config_map(
+        "goes",
+        &scene.namespace,
+        &[],
+    );
     let options = RunOptions { prune: Prune::Delete.into(), ..RunOptions::default() };
     scene.run(scene.request(&first, &["east"], options.clone())).await;
     scene.east.add(Rule::delete(
@@ -191,7 +250,8 @@ async fn left_over_that_cannot_be_deleted_is_red() {
     let (_, trace) = scene.run(scene.request(&second, &["east"], options)).await;
 
     for name in ["prune goes (ConfigMap) on east", "run"] {
-        let span = trace.named(name).next().unwrap_or_else(|| panic!("no {name}:\n{}", trace.tree()));
+        let span =
+            trace.named(name).next().unwrap_or_else(|| panic!("no {name}:\n{}", trace.tree()));
         assert!(span.error.as_ref().is_some_and(|error| error.contains("no deleting")), "{span:?}");
     }
     assert!(trace.named("step stays").all(|span| span.error.is_none()));
@@ -201,12 +261,16 @@ async fn left_over_that_cannot_be_deleted_is_red() {
 async fn adapter_that_fails_is_named_by_its_address() {
     let scene = Scene::new("red-adapter").await;
     let slow = Adapter::prepare().knob("-hang").start().await.unwrap();
-    for (address, reason) in [(slow.address(), "ADAPTER_TIMEOUT"), (closed_address(), "ADAPTER_UNREACHABLE")] {
+    for (address, reason) in
+        [(slow.address(), "ADAPTER_TIMEOUT"), (closed_address(), "ADAPTER_UNREACHABLE")]
+    {
         let configuration = json!({"metadata": {"namespace": scene.namespace}}).to_string();
         let design = Design::new().mesh("late", ("v1", "ConfigMap"), &[], &configuration);
         let registry = Some(adapter::registry(address, AdapterProtocol::Provision));
 
-        let (_, trace) = scene.run(PlanRequest { registry, ..scene.request(&design, &["east"], running_out()) }).await;
+        let (_, trace) = scene
+            .run(PlanRequest { registry, ..scene.request(&design, &["east"], running_out()) })
+            .await;
 
         assert_tells(&trace, "step late", reason, "adapter");
         let step = trace.named("step late").next().unwrap();

@@ -8,7 +8,8 @@ use switchyard_planner::problem::{Kind, Problem};
 use super::Judgement;
 
 /// The beginnings of the rows in `docs/meshery/yaml.md`.
-pub(super) const ROWS: &[&str] = &[BOOLEANS, TWICE, DIGITS, MERGED, LINES, SECOND, EMPTY, VERSION, TABS, REFUSED];
+pub(super) const ROWS: &[&str] =
+    &[BOOLEANS, TWICE, DIGITS, MERGED, LINES, SECOND, EMPTY, VERSION, TABS, REFUSED];
 const BOOLEANS: &str = "`yes`, `no`, `on`, `off`, `y`, `n` without quotes";
 const TWICE: &str = "a key twice in one map";
 const DIGITS: &str = "digits of numbers";
@@ -37,8 +38,11 @@ impl Met {
                 self.row(BOOLEANS);
                 None
             }
-            (Value::Array(a), Value::Array(b)) if a.len() == b.len() => (a.iter().zip(b).enumerate())
-                .find_map(|(index, (a, b))| Some(format!("[{index}]{}", self.difference(a, b)?))),
+            (Value::Array(a), Value::Array(b)) if a.len() == b.len() => {
+                (a.iter().zip(b).enumerate()).find_map(|(index, (a, b))| {
+                    Some(format!("[{index}]{}", self.difference(a, b)?))
+                })
+            }
             (Value::Object(a), Value::Object(b)) => match (number(a), number(b)) {
                 (Some(a), Some(b)) => (!self.one_number(a, b)).then(String::new),
                 (None, None) if a.len() == b.len() => a.iter().find_map(|(key, value)| {
@@ -47,7 +51,8 @@ impl Met {
                         self.row(BOOLEANS);
                         b.get(old()?)
                     });
-                    let deeper = other.map_or(Some(String::new()), |other| self.difference(value, other))?;
+                    let deeper =
+                        other.map_or(Some(String::new()), |other| self.difference(value, other))?;
                     Some(format!(".{key}{deeper}"))
                 }),
                 _ => Some(String::new()),
@@ -56,11 +61,13 @@ impl Met {
         }
     }
 
-    /// Reports whether two texts are the same number. Those that fit 64 bits must be equal to the last digit; the rest are
-    /// doubles in Go.
+    /// Reports whether two texts are the same number. Those that fit 64 bits must be equal to the
+    /// last digit; the rest are doubles in Go.
     fn one_number(&mut self, ours: &str, go: &str) -> bool {
         let whole = |text: &str| {
-            text.parse::<i128>().ok().filter(|n| (i128::from(i64::MIN)..=i128::from(u64::MAX)).contains(n))
+            text.parse::<i128>()
+                .ok()
+                .filter(|n| (i128::from(i64::MIN)..=i128::from(u64::MAX)).contains(n))
         };
         if ours != go && whole(ours).is_none() {
             self.row(DIGITS);
@@ -74,7 +81,8 @@ impl Met {
     /// Reports whether a difference between Go's value of a document and ours is decided.
     pub(super) fn otherwise(&mut self, ours: &Value, go: &Judgement) -> bool {
         // yaml.v3 is the reference only for merges.
-        let merged = go.merged.as_ref().is_some_and(|merged| self.difference(ours, merged).is_none());
+        let merged =
+            go.merged.as_ref().is_some_and(|merged| self.difference(ours, merged).is_none());
         merged && self.row(MERGED)
     }
 
@@ -85,7 +93,9 @@ impl Met {
             VERSION
         } else if TAB.iter().any(|text| error.contains(text)) && line(has_tab_for_blank) {
             TABS
-        } else if error.contains("did not find expected node content") && line(|line| line.starts_with("...")) {
+        } else if error.contains("did not find expected node content")
+            && line(|line| line.starts_with("..."))
+        {
             EMPTY
         } else {
             return false;
@@ -114,7 +124,9 @@ impl Met {
         if document.contains(super::SEPARATORS.map(|(separator, _)| separator)) {
             self.row(LINES);
         }
-        super::SEPARATORS.iter().fold(document.to_owned(), |text, &(from, to)| text.replace(from, to))
+        super::SEPARATORS
+            .iter()
+            .fold(document.to_owned(), |text, &(from, to)| text.replace(from, to))
     }
 }
 
@@ -142,13 +154,15 @@ const TAB: &[&str] = &[
     "found a tab character that violates indentation",
 ];
 
-/// Reports whether there is a tab in the white space before a line's content, dashes, or question marks.
+/// Reports whether there is a tab in the white space before a line's content, dashes, or question
+/// marks.
 fn has_tab_for_blank(line: &str) -> bool {
     let content = line.trim_start_matches([' ', '\t', '-', '?', ':']);
     line[..line.len() - content.len()].contains('\t')
 }
 
-/// Reports whether our error is about text that the two versions of YAML read differently, or that only one of them accepts.
+/// Reports whether our error is about text that the two versions of YAML read differently, or that
+/// only one of them accepts.
 fn reported(document: &str, message: &str) -> bool {
     let ends_in_colon = || {
         let ends = |(_, rest): (&str, &str)| rest.starts_with([',', '[', ']', '{', '}']);
@@ -161,7 +175,8 @@ fn reported(document: &str, message: &str) -> bool {
         | "inside brackets, the colon after a key must be followed by a space"
         | "inside brackets, a key and its colon must be on the same line"
         | "an anchor name has only letters, digits, `-` and `_`, and a space after it"
-        | "infinity and NaN cannot be sent to Kubernetes; put the value in quotes if it is meant as text"
+        | "infinity and NaN cannot be sent to Kubernetes; put the value in quotes if it is \
+         meant as text"
         | "the value does not have the type of its tag"
         | "a value tagged as binary must be text in base64"
         | "the only supported directive is `%YAML 1.1`"
@@ -170,9 +185,13 @@ fn reported(document: &str, message: &str) -> bool {
         | "comments must be separated from other tokens by whitespace" => true,
         "while parsing a quoted scalar, found unknown escape character" => document.contains("\\'"),
         "plain scalar cannot start with '-' followed by ,[]{}" => document.contains(['[', '{']),
-        "this alias has no anchor before it; put text that starts with `*` in quotes" => document.contains('*'),
+        "this alias has no anchor before it; put text that starts with `*` in quotes" => {
+            document.contains('*')
+        }
         "illegal placement of ':' indicator" => ends_in_colon(),
-        _ if message.starts_with("while parsing a flow mapping, did not find expected") => ends_in_colon(),
+        _ if message.starts_with("while parsing a flow mapping, did not find expected") => {
+            ends_in_colon()
+        }
         _ if message.contains("tag") => document.contains('!'),
         _ => false,
     }

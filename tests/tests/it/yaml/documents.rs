@@ -50,8 +50,17 @@ fn mutated(dice: &mut Dice) -> String {
 }
 
 /// The places for a scalar.
-const PLACES: &[&str] =
-    &["$\n", "a: $\n", "- $\n", "a: [$, b]\n", "a: {b: $}\n", "$: 1\n", "{$: 1}\n", "- a: $\n  b: $\n", "a: $"];
+const PLACES: &[&str] = &[
+    "$\n",
+    "a: $\n",
+    "- $\n",
+    "a: [$, b]\n",
+    "a: {b: $}\n",
+    "$: 1\n",
+    "{$: 1}\n",
+    "- a: $\n  b: $\n",
+    "a: $",
+];
 
 const DOCUMENTS: &[&str] = &[
     "a: 1\nb:\n  - x\n  - y: 2\n    z: 3\nc: {d: e, f: [1, 2]}\n",
@@ -77,7 +86,8 @@ const DOCUMENTS: &[&str] = &[
     "{\"a\": [1, 2.5, \"x\", null, true], \"b\": {\"c\": \"d\"}}",
     "[1, [2, [3, {a: b}]]]\n",
     "a: \"x\\\n  y\"\n",
-    "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: a\n  labels: {app: web}\ndata:\n  key: value\n",
+    "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: a\n  labels: {app: web}\n\
+     data:\n  key: value\n",
     "a: 1\n<<: {a: 2, b: 3}\nb: 4\n",
     "a: &x {b: 1}\nc: {b: 2, <<: *x}\n",
     "a: &x {b: 1, c: 2}\nd: {<<: [*x, {c: 3}], e: 4}\n",
@@ -86,7 +96,8 @@ const DOCUMENTS: &[&str] = &[
     "a: >\n x\n\n  y\n z\n",
     "a: {\n  b: 1,\n  c: 2\n}\n",
     "a:\n  - b: 1\n    c:\n      - d\n  - e\nf: g\n",
-    "kind: Pod\nspec:\n  containers:\n  - name: a\n    args: [\"-c\", \"x y\"]\n    command:\n    - sh\n",
+    "kind: Pod\nspec:\n  containers:\n  - name: a\n    args: [\"-c\", \"x y\"]\n    command:\n    \
+     - sh\n",
     "a: \"b\\tc\\u00e9\\x41\\\n  d\"\n",
     "a: 'b''c'\n",
     "%YAML 1.2\n---\na: 1\n",

@@ -17,8 +17,8 @@ use crate::{
 /// Time after which a client that does not read loses its stream.
 const READER_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Time that writes in flight at the caller's deadline may take before the stream ends without their results (case 113). The run
-/// continues to its end, and WatchRun can read it.
+/// Time that writes in flight at the caller's deadline may take before the stream ends without
+/// their results (case 113). The run continues to its end, and WatchRun can read it.
 const AFTER_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Streams the run's events to their end, and listens for a cancel from the client.
@@ -44,7 +44,10 @@ pub(super) async fn follow(
                     Some(Ok(())) if late => Err(refuse::late("the run was stopped")),
                     Some(end) => end,
                     None => {
-                        tracing::warn!({ attributes::RUN_ID } = run_id, "the client stopped reading; closing its stream");
+                        tracing::warn!(
+                            { attributes::RUN_ID } = run_id,
+                            "the client stopped reading; closing its stream",
+                        );
                         Ok(())
                     }
                 };
@@ -56,7 +59,12 @@ pub(super) async fn follow(
             }
             () = responses.closed() => {
                 let run_continues = caller.run_continues();
-                tracing::info!({ attributes::RUN_ID } = run_id, run_continues, "{}", why_closed(&engine.shutdown));
+                tracing::info!(
+                    { attributes::RUN_ID } = run_id,
+                    run_continues,
+                    "{}",
+                    why_closed(&engine.shutdown),
+                );
                 return Ok(());
             }
             () = at(due) => {
@@ -67,7 +75,11 @@ pub(super) async fn follow(
                 }
                 if late {
                     caller.detach();
-                    let text = format!("run {} was stopped and waits for writes in flight; use WatchRun to read it", run_id);
+                    let text = format!(
+                        "run {} was stopped and waits for writes in flight; use WatchRun to read \
+                         it",
+                        run_id,
+                    );
                     return Err(refuse::late(&text));
                 }
                 late = true;
@@ -87,9 +99,12 @@ async fn at(deadline: Option<Instant>) {
     }
 }
 
-/// Sends the events of `feed`, and returns how the stream ends; `None` if the client has stopped reading. If the client disconnects,
-/// this never returns; the caller must watch for that.
-pub(crate) async fn hand_on(mut feed: Feed, responses: &ResponseSender) -> Option<Result<(), Status>> {
+/// Sends the events of `feed`, and returns how the stream ends; `None` if the client has stopped
+/// reading. If the client disconnects, this never returns; the caller must watch for that.
+pub(crate) async fn hand_on(
+    mut feed: Feed,
+    responses: &ResponseSender,
+) -> Option<Result<(), Status>> {
     loop {
         let events = match feed.next().await {
             Ok(events) => events,
@@ -102,7 +117,8 @@ pub(crate) async fn hand_on(mut feed: Feed, responses: &ResponseSender) -> Optio
     }
 }
 
-/// Passes cancels on to the run. Returns only if the client violates the protocol. If it stops sending, the run continues.
+/// Passes cancels on to the run. Returns only if the client violates the protocol. If it stops
+/// sending, the run continues.
 async fn listen(
     engine: &Engine,
     permit: CancelPermit,
@@ -117,7 +133,11 @@ async fn listen(
         match message.part {
             Some(Part::Cancel(cancel)) => {
                 cancelled = true;
-                let reason = if cancel.reason.is_empty() { "cancelled by the client".into() } else { cancel.reason };
+                let reason = if cancel.reason.is_empty() {
+                    "cancelled by the client".into()
+                } else {
+                    cancel.reason
+                };
                 // The client must not believe that a run in another executor was stopped.
                 if let Err(error) = engine.cancel(&permit, &reason).await
                     && !engine.has_in_memory(&permit)
@@ -130,8 +150,8 @@ async fn listen(
                 return refuse::intake(&intake::Error::Invalid {
                     field: "part".into(),
                     what: format!(
-                        "only cancel may follow {after}; a stream carries one plan. Run {} continues: use WatchRun to read it, \
-                         CancelRun to stop it",
+                        "only cancel may follow {after}; a stream carries one plan. Run {} \
+                         continues: use WatchRun to read it, CancelRun to stop it",
                         permit.run_id()
                     ),
                 });

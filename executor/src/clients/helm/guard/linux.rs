@@ -1,12 +1,13 @@
 //! The guard on Linux, where the kernel does the work.
 //!
-//! After a `kill -9` no code is left to end a child process. Linux does it if the child has requested that with
-//! `PR_SET_PDEATHSIG`. A process can only request it for itself, after the fork and before helm is executed, and there
-//! the standard library only allows unsafe code. So the executor's program is started once more, with a first argument
-//! of its own. That process makes the request, and then becomes helm under the same process id.
+//! After a `kill -9` no code is left to end a child process. Linux does it if the child has
+//! requested that with `PR_SET_PDEATHSIG`. A process can only request it for itself, after the fork
+//! and before helm is executed, and there the standard library only allows unsafe code. So the
+//! executor's program is started once more, with a first argument of its own. That process makes
+//! the request, and then becomes helm under the same process id.
 //!
-//! Linux watches the thread that forked, not its process. So helm must be started from a thread that lives as long as
-//! the runtime, such as one of the runtime's own workers.
+//! Linux watches the thread that forked, not its process. So helm must be started from a thread
+//! that lives as long as the runtime, such as one of the runtime's own workers.
 
 use std::{
     env,
@@ -18,19 +19,22 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-use rustix::process::{Resource, Rlimit, Signal, getppid, prlimit, set_parent_process_death_signal};
+use rustix::process::{
+    Resource, Rlimit, Signal, getppid, prlimit, set_parent_process_death_signal,
+};
 use tokio::process::{Child, ChildStdin};
 
 use super::ProcessLimits;
 use crate::clients::helm::pid;
 
-/// First argument of a process that is to become helm. The executor's process id, helm's path and helm's arguments
-/// follow.
+/// First argument of a process that is to become helm. The executor's process id, helm's path and
+/// helm's arguments follow.
 const ARGUMENT: &str = "become-helm";
 /// Path of the running program, even if its file has been replaced.
 const THIS_PROGRAM: &str = "/proc/self/exe";
 
-/// Whether this program calls [`become_helm`] in its `main`. A test that runs the executor in its own process does not.
+/// Whether this program calls [`become_helm`] in its `main`. A test that runs the executor in its
+/// own process does not.
 static HAS_GUARD: AtomicBool = AtomicBool::new(false);
 
 pub(super) fn become_helm() -> Option<ExitCode> {
@@ -56,9 +60,13 @@ pub(super) fn become_helm() -> Option<ExitCode> {
 }
 
 /// Returns the command that starts helm, with the arguments that come before helm's own.
-pub(in crate::clients::helm) fn command(program: &Path, _: ProcessLimits) -> tokio::process::Command {
+pub(in crate::clients::helm) fn command(
+    program: &Path,
+    _: ProcessLimits,
+) -> tokio::process::Command {
     let has_guard = HAS_GUARD.load(Ordering::Relaxed);
-    let mut command = tokio::process::Command::new(if has_guard { Path::new(THIS_PROGRAM) } else { program });
+    let mut command =
+        tokio::process::Command::new(if has_guard { Path::new(THIS_PROGRAM) } else { program });
     if has_guard {
         command.arg(ARGUMENT).arg(OsString::from(std::process::id().to_string())).arg(program);
     }

@@ -14,7 +14,10 @@ pub(super) struct Selected<'a> {
     pub(super) user: &'a NamedAuthInfo,
 }
 
-pub(super) fn select<'a>(kubeconfig: &'a Kubeconfig, context: Option<&'a str>) -> Result<Selected<'a>, Error> {
+pub(super) fn select<'a>(
+    kubeconfig: &'a Kubeconfig,
+    context: Option<&'a str>,
+) -> Result<Selected<'a>, Error> {
     let name = context.or(kubeconfig.current_context.as_deref()).filter(|name| !name.is_empty());
     let name = name.ok_or(Error::NoContext)?;
     let missing = |what, name: &str| Error::Missing { what, name: name.to_owned() };
@@ -26,8 +29,16 @@ pub(super) fn select<'a>(kubeconfig: &'a Kubeconfig, context: Option<&'a str>) -
     }
     let cluster = kubeconfig.clusters.iter().find(|named| named.name == entry.cluster);
     let cluster = cluster.ok_or_else(|| missing("cluster", &entry.cluster))?;
-    let user = entry.user.as_deref().filter(|user| !user.is_empty()).ok_or_else(|| Error::NoUser(name.to_owned()))?;
-    let user = kubeconfig.auth_infos.iter().find(|named| named.name == user).ok_or_else(|| missing("user", user))?;
+    let user = entry
+        .user
+        .as_deref()
+        .filter(|user| !user.is_empty())
+        .ok_or_else(|| Error::NoUser(name.to_owned()))?;
+    let user = kubeconfig
+        .auth_infos
+        .iter()
+        .find(|named| named.name == user)
+        .ok_or_else(|| missing("user", user))?;
     Ok(Selected { context, cluster, user })
 }
 
@@ -36,7 +47,10 @@ pub(super) fn namespace(named: &NamedContext) -> Option<&str> {
 }
 
 /// Returns a kubeconfig with only the entries of one context, and warnings about them.
-pub(super) fn minify(all: &Kubeconfig, context: Option<&str>) -> Result<(Kubeconfig, Vec<String>), Error> {
+pub(super) fn minify(
+    all: &Kubeconfig,
+    context: Option<&str>,
+) -> Result<(Kubeconfig, Vec<String>), Error> {
     let Selected { context, cluster, user } = select(all, context)?;
     let minified = Kubeconfig {
         api_version: Some("v1".into()),
@@ -51,7 +65,8 @@ pub(super) fn minify(all: &Kubeconfig, context: Option<&str>) -> Result<(Kubecon
     Ok((minified, duplicates(all, |what, name| used.contains(&(what, name)))))
 }
 
-/// Returns a warning for each name that matters and that several entries have. kubectl refuses such a file.
+/// Returns a warning for each name that matters and that several entries have. kubectl refuses such
+/// a file.
 pub(super) fn duplicates(all: &Kubeconfig, matters: impl Fn(&str, &str) -> bool) -> Vec<String> {
     let contexts = all.contexts.iter().map(|context| ("context", &context.name));
     let clusters = all.clusters.iter().map(|cluster| ("cluster", &cluster.name));
@@ -64,7 +79,10 @@ pub(super) fn duplicates(all: &Kubeconfig, matters: impl Fn(&str, &str) -> bool)
         .collect();
     let warning = |(what, name): (&str, &String)| {
         let name = switchyard_service::status::capped(name, 256);
-        format!("the kubeconfig has more than one {what} `{name}`, and the first is used; remove or rename the others")
+        format!(
+            "the kubeconfig has more than one {what} `{name}`, and the first is used; remove or \
+             rename the others"
+        )
     };
     twice.into_iter().map(warning).collect()
 }

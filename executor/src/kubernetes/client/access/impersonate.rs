@@ -1,8 +1,9 @@
 //! Who the executor acts as on behalf of a caller
-//! (<https://kubernetes.io/docs/reference/access-authn-authz/authentication/#user-impersonation>). Pure.
+//! (<https://kubernetes.io/docs/reference/access-authn-authz/authentication/#user-impersonation>).
+//! Pure.
 //!
-//! Another cluster, or a certificate, has vouched for the caller. So names that have rights in every cluster, without anybody
-//! having granted them there, are not passed on.
+//! Another cluster, or a certificate, has vouched for the caller. So names that have rights in
+//! every cluster, without anybody having granted them there, are not passed on.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,13 +18,14 @@ const KUBE_SYSTEM: &str = "kube-system";
 /// Longest name that is quoted, in bytes.
 const MAX_QUOTED: usize = 256;
 
-/// The user that requests are sent as. It has no UID, which RBAC ignores and which would need a further right.
+/// The user that requests are sent as. It has no UID, which RBAC ignores and which would need a
+/// further right.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub(crate) struct Impersonation {
     user: String,
     groups: BTreeSet<String>,
-    /// The extra fields that narrow a token's rights, such as `scopes.authorization.openshift.io`. Each key needs a further
-    /// right, and others may hold credentials, so the rest is left out.
+    /// The extra fields that narrow a token's rights, such as `scopes.authorization.openshift.io`.
+    /// Each key needs a further right, and others may hold credentials, so the rest is left out.
     scopes: BTreeMap<String, Vec<String>>,
 }
 
@@ -31,36 +33,45 @@ pub(crate) struct Impersonation {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
     #[error(
-        "the caller's {what} {name:?} cannot be sent in an HTTP header: it is empty, has a control character, or begins or \
-         ends with white space; call with another identity"
+        "the caller's {what} {name:?} cannot be sent in an HTTP header: it is empty, has a \
+         control character, or begins or ends with white space; call with another identity"
     )]
     Unsendable { what: &'static str, name: String },
     #[error(
-        "the executor does not act as {0:?}, a name that Kubernetes reserves for its own components; call as a user, or as a \
-         ServiceAccount outside {KUBE_SYSTEM}"
+        "the executor does not act as {0:?}, a name that Kubernetes reserves for its own \
+         components; call as a user, or as a ServiceAccount outside {KUBE_SYSTEM}"
     )]
     Reserved(String),
-    #[error("the executor acts only as callers (--impersonate), and this run has none; start the run again")]
+    #[error(
+        "the executor acts only as callers (--impersonate), and this run has none; start the run \
+         again"
+    )]
     NoCaller,
 }
 
 impl Impersonation {
     pub(super) fn of(caller: &Identity) -> Result<Self, Error> {
         let user = sendable("name", &caller.name)?;
-        if user.starts_with(RESERVED) && service_account(&user).is_none_or(|(namespace, _)| namespace == KUBE_SYSTEM) {
+        if user.starts_with(RESERVED)
+            && service_account(&user).is_none_or(|(namespace, _)| namespace == KUBE_SYSTEM)
+        {
             return Err(Error::Reserved(capped(&user, MAX_QUOTED)));
         }
         let groups = caller.groups.iter().filter(|group| is_passed_on(group));
         let groups = groups.map(|group| sendable("group", group)).collect::<Result<_, _>>()?;
         let mut scopes = BTreeMap::new();
-        for (key, values) in caller.extra.iter().filter(|(key, _)| key.to_ascii_lowercase().contains("scope")) {
-            let values = values.iter().map(|value| sendable("scope", value)).collect::<Result<_, _>>()?;
+        for (key, values) in
+            caller.extra.iter().filter(|(key, _)| key.to_ascii_lowercase().contains("scope"))
+        {
+            let values =
+                values.iter().map(|value| sendable("scope", value)).collect::<Result<_, _>>()?;
             scopes.insert(sendable("extra field", key)?, values);
         }
         Ok(Self { user, groups, scopes })
     }
 
-    /// Makes `credentials` act as this user. Nothing is left of whom they acted as before, so that rights never add up.
+    /// Makes `credentials` act as this user. Nothing is left of whom they acted as before, so that
+    /// rights never add up.
     pub(crate) fn apply(&self, credentials: &mut AuthInfo) {
         credentials.impersonate = Some(self.user.clone());
         credentials.impersonate_uid = None;
@@ -72,14 +83,18 @@ impl Impersonation {
     pub(crate) fn resources(&self) -> String {
         let quoted = |name: &str| format!("{:?}", capped(name, MAX_QUOTED));
         let mut all = vec![match service_account(&self.user) {
-            Some((namespace, name)) => format!("serviceaccounts {} in namespace {}", quoted(name), quoted(namespace)),
+            Some((namespace, name)) => {
+                format!("serviceaccounts {} in namespace {}", quoted(name), quoted(namespace))
+            }
             None => format!("users {}", quoted(&self.user)),
         }];
         if !self.groups.is_empty() {
             let groups: Vec<_> = self.groups.iter().map(|group| quoted(group)).collect();
             all.push(format!("groups {}", capped(&groups.join(", "), 4 * MAX_QUOTED)));
         }
-        let extra = |key: &String| format!("{} of authentication.k8s.io", quoted(&format!("userextras/{key}")));
+        let extra = |key: &String| {
+            format!("{} of authentication.k8s.io", quoted(&format!("userextras/{key}")))
+        };
         all.extend(self.scopes.keys().map(extra));
         all.join(" and on ")
     }
@@ -94,17 +109,23 @@ fn service_account(user: &str) -> Option<(&str, &str)> {
 fn is_passed_on(group: &str) -> bool {
     match group.strip_prefix(RESERVED) {
         Some("serviceaccounts" | "authenticated:oauth") => true,
-        Some(rest) => rest.strip_prefix("serviceaccounts:").is_some_and(|namespace| namespace != KUBE_SYSTEM),
-        // kubeadm binds this group to `cluster-admin`. A token file gives a user without groups the empty one.
+        Some(rest) => {
+            rest.strip_prefix("serviceaccounts:").is_some_and(|namespace| namespace != KUBE_SYSTEM)
+        }
+        // kubeadm binds this group to `cluster-admin`. A token file gives a user without groups the
+        // empty one.
         None => !matches!(group, "kubeadm:cluster-admins" | ""),
     }
 }
 
-/// Returns a name if it arrives unchanged through a header and a kubeconfig. HTTP strips white space around a value, YAML has
-/// line breaks of its own, and with an empty user the request would be the executor's.
+/// Returns a name if it arrives unchanged through a header and a kubeconfig. HTTP strips white
+/// space around a value, YAML has line breaks of its own, and with an empty user the request would
+/// be the executor's.
 fn sendable(what: &'static str, name: &str) -> Result<String, Error> {
-    let is_special =
-        |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}');
+    let is_special = |c: char| {
+        c.is_control()
+            || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
+    };
     if name.is_empty() || name.trim() != name || name.contains(is_special) {
         return Err(Error::Unsendable { what, name: capped(name, MAX_QUOTED) });
     }
@@ -116,17 +137,30 @@ mod tests {
     use super::*;
 
     fn of(name: &str, groups: &[&str]) -> Result<Impersonation, Error> {
-        Impersonation::of(&Identity::new(name.into(), groups.iter().map(|group| (*group).to_owned()).collect()))
+        Impersonation::of(&Identity::new(
+            name.into(),
+            groups.iter().map(|group| (*group).to_owned()).collect(),
+        ))
     }
 
     #[test]
     fn privileged_names_are_not_passed_on() {
         let kept = ["CN=dev,O=Zürich", "system:serviceaccounts", "system:serviceaccounts:shop"];
-        let dropped =
-            ["", "system:masters", "system:nodes", "kubeadm:cluster-admins", "system:serviceaccounts:kube-system"];
-        let sent = of("system:serviceaccount:shop:ci", &[&kept[..], &dropped[..]].concat()).unwrap();
+        let dropped = [
+            "",
+            "system:masters",
+            "system:nodes",
+            "kubeadm:cluster-admins",
+            "system:serviceaccounts:kube-system",
+        ];
+        let sent =
+            of("system:serviceaccount:shop:ci", &[&kept[..], &dropped[..]].concat()).unwrap();
         assert_eq!(sent.groups, BTreeSet::from(kept.map(String::from)));
-        for name in ["system:kube-controller-manager", "system:node:a", "system:serviceaccount:kube-system:a"] {
+        for name in [
+            "system:kube-controller-manager",
+            "system:node:a",
+            "system:serviceaccount:kube-system:a",
+        ] {
             assert_eq!(of(name, &[]), Err(Error::Reserved(name.into())));
         }
     }
@@ -134,7 +168,13 @@ mod tests {
     #[test]
     fn name_that_would_arrive_as_another_is_refused() {
         assert!(matches!(of("", &[]), Err(Error::Unsendable { .. })));
-        for name in [" system:masters", "a ", "a\r\nImpersonate-Group: system:masters", "a\u{85}b", "a\u{2028}b"] {
+        for name in [
+            " system:masters",
+            "a ",
+            "a\r\nImpersonate-Group: system:masters",
+            "a\u{85}b",
+            "a\u{2028}b",
+        ] {
             for refused in [of(name, &[]), of("a", &[name])] {
                 assert!(matches!(refused, Err(Error::Unsendable { .. })), "{name:?}");
                 assert!(!refused.unwrap_err().to_string().contains(char::is_control));

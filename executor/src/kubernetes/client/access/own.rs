@@ -28,8 +28,8 @@ impl ExecutorKubeconfig {
         self.last.lock().expect("nothing panics while it holds the lock").1.clone()
     }
 
-    /// Reads the files again if they have changed. With `only_users`, a change of contexts or clusters is ignored: a command
-    /// must deploy to the cluster that it has shown.
+    /// Reads the files again if they have changed. With `only_users`, a change of contexts or
+    /// clusters is ignored: a command must deploy to the cluster that it has shown.
     pub(super) fn refresh(&self, only_users: bool) {
         let mut last = self.last.lock().expect("nothing panics while it holds the lock");
         let now = digest(&self.path);
@@ -37,16 +37,26 @@ impl ExecutorKubeconfig {
             return;
         }
         let targets = |kubeconfig: &Kubeconfig| {
-            serde_json::to_value((&kubeconfig.current_context, &kubeconfig.contexts, &kubeconfig.clusters)).ok()
+            serde_json::to_value((
+                &kubeconfig.current_context,
+                &kubeconfig.contexts,
+                &kubeconfig.clusters,
+            ))
+            .ok()
         };
         match read_own(&self.path) {
             // A file that is rewritten in place is empty for a moment.
             Ok(new) if new.contexts.is_empty() => {
-                tracing::warn!("the kubeconfig has no contexts now; its previous content stays in use");
+                tracing::warn!(
+                    "the kubeconfig has no contexts now; its previous content stays in use"
+                );
             }
             Ok(new) if only_users && targets(&new) != targets(&last.1) => {}
             Ok(new) => last.1 = Arc::new(new),
-            Err(error) => tracing::warn!(%error, "the kubeconfig has changed; its previous content stays in use"),
+            Err(error) => {
+                tracing::warn!(%error, "the kubeconfig has changed; its previous content stays in \
+                                        use")
+            }
         }
     }
 
@@ -63,10 +73,15 @@ impl ExecutorKubeconfig {
 }
 
 fn digest(path: &Path) -> [u8; 32] {
-    let files = if path.exists() { vec![path.to_owned()] } else { std::env::split_paths(path).collect() };
+    let files =
+        if path.exists() { vec![path.to_owned()] } else { std::env::split_paths(path).collect() };
     // A pipe can be read only once.
-    let contents = files.iter().filter(|path| path.is_file()).filter_map(|path| file::lossy_text(path).ok());
-    contents.fold(Sha256::new(), |digest, text| digest.chain_update(text).chain_update([0])).finalize().into()
+    let contents =
+        files.iter().filter(|path| path.is_file()).filter_map(|path| file::lossy_text(path).ok());
+    contents
+        .fold(Sha256::new(), |digest, text| digest.chain_update(text).chain_update([0]))
+        .finalize()
+        .into()
 }
 
 pub(super) fn read_own(path: &Path) -> Result<Kubeconfig, Error> {

@@ -1,5 +1,6 @@
-//! Kubeconfigs in requests, which are only data. Any field, even of an unused entry, that would make the executor run a program,
-//! read one of its own files, use a proxy or impersonate somebody is refused, and the error names it.
+//! Kubeconfigs in requests, which are only data. Any field, even of an unused entry, that would
+//! make the executor run a program, read one of its own files, use a proxy or impersonate somebody
+//! is refused, and the error names it.
 
 use kube::config::Kubeconfig;
 use serde_json::Value;
@@ -8,8 +9,8 @@ use switchyard_service::{cluster::kubeconfig, file};
 
 use super::{Error, MAX_KUBECONFIG};
 
-/// Maximum number of YAML events that aliases may add to a kubeconfig. Normal files have no aliases; a YAML bomb of 880 bytes
-/// would take 86 MB.
+/// Maximum number of YAML events that aliases may add to a kubeconfig. Normal files have no
+/// aliases; a YAML bomb of 880 bytes would take 86 MB.
 const MAX_REPLAYED: usize = 10_000;
 
 /// Keys that a user entry in a request must not have, and their effects.
@@ -46,15 +47,16 @@ pub(super) fn parse(text: &str) -> Result<Kubeconfig, Error> {
         duplicate_keys: DuplicateKeyPolicy::LastWins,
         alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MAX_REPLAYED },
     };
-    let mut documents: Vec<Value> =
-        file::documents(text, options).map_err(|error| Error::Unreadable(file::unparsed(&error)))?;
+    let mut documents: Vec<Value> = file::documents(text, options)
+        .map_err(|error| Error::Unreadable(file::unparsed(&error)))?;
     let value = documents.pop().ok_or(Error::Empty)?;
     if !documents.is_empty() {
         return Err(Error::Unreadable("it has several YAML documents".into()));
     }
-    for (list, entry, what, keys) in
-        [("users", "user", "user", USER_KEYS.as_slice()), ("clusters", "cluster", "cluster", CLUSTER_KEYS.as_slice())]
-    {
+    for (list, entry, what, keys) in [
+        ("users", "user", "user", USER_KEYS.as_slice()),
+        ("clusters", "cluster", "cluster", CLUSTER_KEYS.as_slice()),
+    ] {
         for named in value[list].as_array().into_iter().flatten() {
             for &(key, does) in keys {
                 let set = &named[entry][key];
@@ -66,5 +68,6 @@ pub(super) fn parse(text: &str) -> Result<Kubeconfig, Error> {
             }
         }
     }
-    kubeconfig::of_value(value).ok_or_else(|| Error::Unreadable("a field has the wrong type".into()))
+    kubeconfig::of_value(value)
+        .ok_or_else(|| Error::Unreadable("a field has the wrong type".into()))
 }

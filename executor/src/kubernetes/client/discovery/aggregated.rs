@@ -1,7 +1,8 @@
-//! Reads all kinds that a cluster serves: in one response if the API server supports aggregated discovery, or else one group
-//! version at a time (case 314).
+//! Reads all kinds that a cluster serves: in one response if the API server supports aggregated
+//! discovery, or else one group version at a time (case 314).
 //!
-//! Aggregated discovery has the format `apidiscovery.k8s.io/v2` since Kubernetes 1.30 and `v2beta1` before. Both are parsed alike.
+//! Aggregated discovery has the format `apidiscovery.k8s.io/v2` since Kubernetes 1.30 and `v2beta1`
+//! before. Both are parsed alike.
 
 use http::StatusCode;
 use serde::Deserialize;
@@ -11,13 +12,15 @@ use super::{Resource, get, plain};
 use crate::{
     kubernetes::client::Connection,
     wire::discovery::{
-        CoreVersions, DiscoveryVersion, Form, GroupList, GroupMetadata, Groups, NAMESPACED, NamedGroup, STALE, Served,
+        CoreVersions, DiscoveryVersion, Form, GroupList, GroupMetadata, Groups, NAMESPACED,
+        NamedGroup, STALE, Served,
     },
 };
 
 pub(crate) use crate::wire::discovery::ApiGroupDiscovery;
 
-/// `Accept` header with both versions of aggregated discovery, and plain discovery, which every API server supports.
+/// `Accept` header with both versions of aggregated discovery, and plain discovery, which every API
+/// server supports.
 const ACCEPT: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,\
                       application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList,\
                       application/json";
@@ -59,16 +62,20 @@ impl ApiGroupDiscovery {
     /// Returns the versions, the preferred one first.
     pub(crate) fn versions(self) -> impl Iterator<Item = AggregatedGroupVersion> {
         let Self { metadata: GroupMetadata { name }, versions } = self;
-        versions.into_iter().map(move |DiscoveryVersion { version, freshness, resources }| AggregatedGroupVersion {
-            api_version: if name.is_empty() { version } else { format!("{name}/{version}") },
-            is_stale: freshness == STALE,
-            kinds: resources.into_iter().map(DiscoveredKind::from).collect(),
+        versions.into_iter().map(move |DiscoveryVersion { version, freshness, resources }| {
+            AggregatedGroupVersion {
+                api_version: if name.is_empty() { version } else { format!("{name}/{version}") },
+                is_stale: freshness == STALE,
+                kinds: resources.into_iter().map(DiscoveredKind::from).collect(),
+            }
         })
     }
 }
 
 impl From<Served> for DiscoveredKind {
-    fn from(Served { resource: plural, response_kind, scope, verbs, subresources }: Served) -> Self {
+    fn from(
+        Served { resource: plural, response_kind, scope, verbs, subresources }: Served,
+    ) -> Self {
         let has_status = subresources.iter().any(|part| part.subresource == "status");
         let can = |wanted: &str| verbs.iter().any(|verb| verb == wanted);
         Self {
@@ -80,7 +87,8 @@ impl From<Served> for DiscoveredKind {
     }
 }
 
-/// Reads all groups at `path`, which is [`CORE`] or [`NAMED`]. A version whose kinds cannot be read is marked as stale.
+/// Reads all groups at `path`, which is [`CORE`] or [`NAMED`]. A version whose kinds cannot be read
+/// is marked as stale.
 pub(crate) async fn read(
     cluster: &Connection,
     path: &'static str,
@@ -92,7 +100,8 @@ pub(crate) async fn read(
     }
 }
 
-/// Returns all groups but the core group if the API server supports aggregated discovery, and else an empty list.
+/// Returns all groups but the core group if the API server supports aggregated discovery, and else
+/// an empty list.
 pub(super) async fn at_once(cluster: &Connection, deadline: Instant) -> Vec<ApiGroupDiscovery> {
     match ask(cluster, NAMED, deadline).await {
         Ok(DiscoveryResponse::Everything(groups)) => groups,
@@ -100,20 +109,30 @@ pub(super) async fn at_once(cluster: &Connection, deadline: Instant) -> Vec<ApiG
     }
 }
 
-async fn ask(cluster: &Connection, path: &'static str, deadline: Instant) -> Result<DiscoveryResponse, String> {
+async fn ask(
+    cluster: &Connection,
+    path: &'static str,
+    deadline: Instant,
+) -> Result<DiscoveryResponse, String> {
     let reply = get(cluster, path, Some(ACCEPT), "", deadline).await?;
     if reply.status != StatusCode::OK {
         return Err(format!("discovery failed with {}", reply.status));
     }
-    parse_response(&reply.body).map_err(|why| format!("the discovery document at {path} cannot be read: {why}"))
+    parse_response(&reply.body)
+        .map_err(|why| format!("the discovery document at {path} cannot be read: {why}"))
 }
 
-/// Parses a response by its `kind`. Any other kind is an error: it must not be taken for an empty list of groups.
+/// Parses a response by its `kind`. Any other kind is an error: it must not be taken for an empty
+/// list of groups.
 fn parse_response(body: &[u8]) -> Result<DiscoveryResponse, String> {
     let Form { kind } = parse(body)?;
     match kind.as_str() {
-        "APIGroupDiscoveryList" => parse(body).map(|Groups { items }| DiscoveryResponse::Everything(items)),
-        "APIVersions" => parse(body).map(|core: CoreVersions| DiscoveryResponse::Names(vec![plain::core(core)])),
+        "APIGroupDiscoveryList" => {
+            parse(body).map(|Groups { items }| DiscoveryResponse::Everything(items))
+        }
+        "APIVersions" => {
+            parse(body).map(|core: CoreVersions| DiscoveryResponse::Names(vec![plain::core(core)]))
+        }
         "APIGroupList" => parse(body).map(|list: GroupList| DiscoveryResponse::Names(list.groups)),
         _ => Err("it is not a list of API groups".to_owned()),
     }
@@ -133,27 +152,59 @@ mod tests {
             let body = serde_json::json!({
                 "kind": "APIGroupDiscoveryList",
                 "apiVersion": format!("apidiscovery.k8s.io/{version}"),
-                "items": [{"metadata": {"name": "apps"}, "versions": [
-                    {"version": "v1", "freshness": "Current", "resources": [
-                        {"resource": "deployments", "responseKind": {"group": "apps", "version": "v1", "kind": "Deployment"},
-                         "scope": "Namespaced", "verbs": ["get", "list"], "subresources": [
-                            {"subresource": "status", "responseKind": null, "verbs": ["get"]}]},
-                        {"resource": "odd", "responseKind": null, "scope": "Cluster", "verbs": null},
-                    ]},
-                    {"version": "v2alpha1", "freshness": "Stale"},
-                ]}],
+                "items": [{
+                    "metadata": {"name": "apps"},
+                    "versions": [
+                        {
+                            "version": "v1",
+                            "freshness": "Current",
+                            "resources": [
+                                {
+                                    "resource": "deployments",
+                                    "responseKind": {
+                                        "group": "apps",
+                                        "version": "v1",
+                                        "kind": "Deployment",
+                                    },
+                                    "scope": "Namespaced",
+                                    "verbs": ["get", "list"],
+                                    "subresources": [{
+                                        "subresource": "status",
+                                        "responseKind": null,
+                                        "verbs": ["get"],
+                                    }],
+                                },
+                                {
+                                    "resource": "odd",
+                                    "responseKind": null,
+                                    "scope": "Cluster",
+                                    "verbs": null,
+                                },
+                            ],
+                        },
+                        {"version": "v2alpha1", "freshness": "Stale"},
+                    ],
+                }],
             });
-            let Ok(DiscoveryResponse::Everything(groups)) = parse_response(body.to_string().as_bytes()) else {
+            let Ok(DiscoveryResponse::Everything(groups)) =
+                parse_response(body.to_string().as_bytes())
+            else {
                 panic!("{body}")
             };
             let group = groups.into_iter().next().expect("there is one");
             assert_eq!(group.name(), "apps");
             let versions: Vec<_> = group.versions().collect();
-            let seen: Vec<_> =
-                versions.iter().map(|version| (version.api_version.as_str(), version.is_stale)).collect();
+            let seen: Vec<_> = versions
+                .iter()
+                .map(|version| (version.api_version.as_str(), version.is_stale))
+                .collect();
             assert_eq!(seen, [("apps/v1", false), ("apps/v2alpha1", true)]);
             let deployment = &versions[0].kinds[0];
-            assert!(deployment.can_be_listed && deployment.resource.namespaced && deployment.resource.has_status);
+            assert!(
+                deployment.can_be_listed
+                    && deployment.resource.namespaced
+                    && deployment.resource.has_status
+            );
         }
     }
 
@@ -174,8 +225,14 @@ mod tests {
     #[test]
     fn plain_responses_name_the_groups() {
         let groups = br#"{"kind":"APIGroupList","groups":[{"name":"apps","versions":[{"groupVersion":"apps/v1","version":"v1"}]}]}"#;
-        assert!(matches!(parse_response(groups), Ok(DiscoveryResponse::Names(names)) if names[0].name == "apps"));
+        assert!(matches!(
+            parse_response(groups),
+            Ok(DiscoveryResponse::Names(names)) if names[0].name == "apps",
+        ));
         let core = br#"{"kind":"APIVersions","versions":["v1"]}"#;
-        assert!(matches!(parse_response(core), Ok(DiscoveryResponse::Names(names)) if names[0].name.is_empty()));
+        assert!(matches!(
+            parse_response(core),
+            Ok(DiscoveryResponse::Names(names)) if names[0].name.is_empty(),
+        ));
     }
 }

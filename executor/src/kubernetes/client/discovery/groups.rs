@@ -14,7 +14,11 @@ use crate::{
 /// # Errors
 ///
 /// Returns a message if the response is anything but 200 with the list.
-pub(super) async fn versions(cluster: &Connection, group: &str, deadline: Instant) -> Result<Vec<String>, String> {
+pub(super) async fn versions(
+    cluster: &Connection,
+    group: &str,
+    deadline: Instant,
+) -> Result<Vec<String>, String> {
     let path = if group.is_empty() { "/api" } else { "/apis" };
     let reply = get(cluster, path, Some("application/json"), "", deadline).await?;
     if reply.status != StatusCode::OK {
@@ -23,25 +27,34 @@ pub(super) async fn versions(cluster: &Connection, group: &str, deadline: Instan
     read(group, &reply.body).ok_or_else(|| "its answer is not a list of API groups".to_owned())
 }
 
-/// Returns the apiVersions of one group with a request for this group alone. `None` does not prove that there is no
-/// such group.
-pub(super) async fn versions_of(cluster: &Connection, group: &str, deadline: Instant) -> Option<Vec<String>> {
+/// Returns the apiVersions of one group with a request for this group alone. `None` does not prove
+/// that there is no such group.
+pub(super) async fn versions_of(
+    cluster: &Connection,
+    group: &str,
+    deadline: Instant,
+) -> Option<Vec<String>> {
     // The core group has one version.
     if group.is_empty() {
         return None;
     }
-    let reply = get(cluster, &format!("/apis/{group}"), Some("application/json"), "", deadline).await.ok()?;
-    let group: NamedGroup = serde_json::from_slice(&reply.body).ok().filter(|_| reply.status == StatusCode::OK)?;
+    let reply = get(cluster, &format!("/apis/{group}"), Some("application/json"), "", deadline)
+        .await
+        .ok()?;
+    let group: NamedGroup =
+        serde_json::from_slice(&reply.body).ok().filter(|_| reply.status == StatusCode::OK)?;
     Some(group.versions.into_iter().map(|version| version.group_version).collect())
 }
 
 fn read(group: &str, body: &[u8]) -> Option<Vec<String>> {
     if group.is_empty() {
-        let core: CoreVersions =
-            serde_json::from_slice(body).ok().filter(|core: &CoreVersions| core.kind == "APIVersions")?;
+        let core: CoreVersions = serde_json::from_slice(body)
+            .ok()
+            .filter(|core: &CoreVersions| core.kind == "APIVersions")?;
         return Some(core.versions);
     }
-    let all: GroupList = serde_json::from_slice(body).ok().filter(|all: &GroupList| all.kind == "APIGroupList")?;
+    let all: GroupList =
+        serde_json::from_slice(body).ok().filter(|all: &GroupList| all.kind == "APIGroupList")?;
     let group = all.groups.into_iter().find(|listed| listed.name == group);
     let versions = group.into_iter().flat_map(|group| group.versions);
     Some(versions.map(|version| version.group_version).collect())
@@ -57,8 +70,16 @@ mod tests {
             br#"{"kind":"APIGroupList","groups":[{"name":"a.example","versions":[{"groupVersion":"a.example/v2"}]}]}"#;
         assert_eq!(read("a.example", list), Some(vec!["a.example/v2".to_owned()]));
         assert_eq!(read("b.example", list), Some(Vec::new()));
-        assert_eq!(read("", br#"{"kind":"APIVersions","versions":["v1"]}"#), Some(vec!["v1".to_owned()]));
-        for body in ["{}", "<html></html>", r#"{"kind":"APIGroupList"}"#, r#"{"kind":"Status","groups":[]}"#] {
+        assert_eq!(
+            read("", br#"{"kind":"APIVersions","versions":["v1"]}"#),
+            Some(vec!["v1".to_owned()])
+        );
+        for body in [
+            "{}",
+            "<html></html>",
+            r#"{"kind":"APIGroupList"}"#,
+            r#"{"kind":"Status","groups":[]}"#,
+        ] {
             assert_eq!(read("a.example", body.as_bytes()), None, "{body}");
         }
     }

@@ -8,8 +8,8 @@ use super::{get, root};
 use crate::{
     kubernetes::client::Connection,
     wire::discovery::{
-        ApiGroupDiscovery, CoreVersions, DiscoveryVersion, GroupMetadata, GroupVersion, NAMESPACED, NamedGroup,
-        ResourceEntry, ResourceList, ResponseKind, STALE, Served, Subresource,
+        ApiGroupDiscovery, CoreVersions, DiscoveryVersion, GroupMetadata, GroupVersion, NAMESPACED,
+        NamedGroup, ResourceEntry, ResourceList, ResponseKind, STALE, Served, Subresource,
     },
 };
 
@@ -22,8 +22,13 @@ pub(super) fn core(CoreVersions { versions, .. }: CoreVersions) -> NamedGroup {
     NamedGroup { name: String::new(), versions: versions.collect() }
 }
 
-/// Reads the kinds of each version of the groups and returns them in the form of aggregated discovery.
-pub(super) async fn fill(cluster: &Connection, groups: Vec<NamedGroup>, deadline: Instant) -> Vec<ApiGroupDiscovery> {
+/// Reads the kinds of each version of the groups and returns them in the form of aggregated
+/// discovery.
+pub(super) async fn fill(
+    cluster: &Connection,
+    groups: Vec<NamedGroup>,
+    deadline: Instant,
+) -> Vec<ApiGroupDiscovery> {
     let filled = groups.into_iter().map(|group| fill_one(cluster, group, deadline));
     stream::iter(filled).buffered(AT_ONCE).collect().await
 }
@@ -36,9 +41,13 @@ async fn fill_one(
     let filled = versions.into_iter().map(|known| async move {
         let version = known.version().to_owned();
         match kinds(cluster, &known.group_version, deadline).await {
-            Ok(Some(resources)) => DiscoveryVersion { version, freshness: String::new(), resources },
+            Ok(Some(resources)) => {
+                DiscoveryVersion { version, freshness: String::new(), resources }
+            }
             // The version is just being added or removed, or its own server does not answer.
-            Ok(None) | Err(_) => DiscoveryVersion { version, freshness: STALE.to_owned(), resources: Vec::new() },
+            Ok(None) | Err(_) => {
+                DiscoveryVersion { version, freshness: STALE.to_owned(), resources: Vec::new() }
+            }
         }
     });
     let versions = join_all(filled).await;
@@ -64,9 +73,11 @@ pub(super) async fn kinds(
 }
 
 fn served(resources: Vec<ResourceEntry>) -> Vec<Served> {
-    let (kinds, parts): (Vec<_>, Vec<_>) = resources.into_iter().partition(|entry| !entry.name.contains('/'));
+    let (kinds, parts): (Vec<_>, Vec<_>) =
+        resources.into_iter().partition(|entry| !entry.name.contains('/'));
     let one = |ResourceEntry { name: resource, kind, namespaced, verbs }| {
-        let own = parts.iter().filter_map(|part| part.name.strip_prefix(&resource)?.strip_prefix('/'));
+        let own =
+            parts.iter().filter_map(|part| part.name.strip_prefix(&resource)?.strip_prefix('/'));
         let subresources = own.map(|name| Subresource { subresource: name.to_owned() }).collect();
         let scope = if namespaced { NAMESPACED } else { "Cluster" }.to_owned();
         Served { resource, response_kind: ResponseKind { kind }, scope, verbs, subresources }
@@ -85,7 +96,8 @@ mod tests {
             {"name":"deployments/status","kind":"Deployment","namespaced":true},
             {"name":"nodes","kind":"Node","namespaced":false,"verbs":["list"]}]}"#;
         let ResourceList { resources, .. } = serde_json::from_str(list).unwrap();
-        let kinds: Vec<_> = served(resources).into_iter().map(aggregated::DiscoveredKind::from).collect();
+        let kinds: Vec<_> =
+            served(resources).into_iter().map(aggregated::DiscoveredKind::from).collect();
         let seen: Vec<_> = kinds
             .iter()
             .map(|kind| {
@@ -98,6 +110,9 @@ mod tests {
                 )
             })
             .collect();
-        assert_eq!(seen, [("Deployment", true, true, true, true), ("Node", false, false, true, false)]);
+        assert_eq!(
+            seen,
+            [("Deployment", true, true, true, true), ("Node", false, false, true, false)]
+        );
     }
 }

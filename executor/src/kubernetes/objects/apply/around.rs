@@ -16,41 +16,69 @@ use crate::{
     wire::{ApiStatus, List},
 };
 
-/// Checks with a dry run that the object could be created if it did not exist. The API server validates and admits a new object
-/// before it finds the name taken, so that refusal is a success here.
-pub(crate) async fn validate_as_new(cluster: &Cluster, what: &Patch<'_>, deadline: Instant) -> Result<(), Verdict> {
+/// Checks with a dry run that the object could be created if it did not exist. The API server
+/// validates and admits a new object before it finds the name taken, so that refusal is a success
+/// here.
+pub(crate) async fn validate_as_new(
+    cluster: &Cluster,
+    what: &Patch<'_>,
+    deadline: Instant,
+) -> Result<(), Verdict> {
     let subject = &what.subject;
     let collection = object::collection(subject.api_version, what.resource, subject.namespace);
-    let request =
-        Request::post(format!("{collection}?fieldManager={}&fieldValidation=Strict&dryRun=All", what.manager))
-            .header(header::CONTENT_TYPE, "application/json")
-            .header(header::ACCEPT, "application/json")
-            .body(Body::from(Bytes::clone(&what.manifest)))
-            .map_err(|error| classify::no_path(&error))?;
+    let request = Request::post(format!(
+        "{collection}?fieldManager={}&fieldValidation=Strict&dryRun=All",
+        what.manager
+    ))
+    .header(header::CONTENT_TYPE, "application/json")
+    .header(header::ACCEPT, "application/json")
+    .body(Body::from(Bytes::clone(&what.manifest)))
+    .map_err(|error| classify::no_path(&error))?;
     let target = object::target("POST", subject, what.resource, what.attempt);
-    let reply = cluster.send(request, &target, deadline).await.map_err(|why| classify::unread(subject, &why))?;
-    let is_taken = reply.status == StatusCode::CONFLICT && ApiStatus::read(&reply.body).reason.is("AlreadyExists");
+    let reply = cluster
+        .send(request, &target, deadline)
+        .await
+        .map_err(|why| classify::unread(subject, &why))?;
+    let is_taken = reply.status == StatusCode::CONFLICT
+        && ApiStatus::read(&reply.body).reason.is("AlreadyExists");
     match is_taken || reply.status == StatusCode::CREATED {
         true => Ok(()),
-        false => {
-            Err(classify::classify_response(subject, &reply.error_response(), &cluster.secrets_around(&what.manifest)))
-        }
+        false => Err(classify::classify_response(
+            subject,
+            &reply.error_response(),
+            &cluster.secrets_around(&what.manifest),
+        )),
     }
 }
 
-/// Returns the HorizontalPodAutoscalers in the object's namespace; none if the credentials may not list them.
-pub(crate) async fn autoscalers(cluster: &Cluster, of: &Subject<'_>, deadline: Instant) -> Result<Vec<Value>, Verdict> {
-    let subject = Subject { api_version: "autoscaling/v1", kind: "HorizontalPodAutoscaler", ..of.clone() };
-    let resource = Resource { plural: "horizontalpodautoscalers".into(), namespaced: true, has_status: true };
-    let request = Request::get(object::collection(subject.api_version, &resource, subject.namespace));
+/// Returns the HorizontalPodAutoscalers in the object's namespace; none if the credentials may not
+/// list them.
+pub(crate) async fn autoscalers(
+    cluster: &Cluster,
+    of: &Subject<'_>,
+    deadline: Instant,
+) -> Result<Vec<Value>, Verdict> {
+    let subject =
+        Subject { api_version: "autoscaling/v1", kind: "HorizontalPodAutoscaler", ..of.clone() };
+    let resource =
+        Resource { plural: "horizontalpodautoscalers".into(), namespaced: true, has_status: true };
+    let request =
+        Request::get(object::collection(subject.api_version, &resource, subject.namespace));
     let request = request.body(Body::empty()).map_err(|error| classify::no_path(&error))?;
     let target = object::target("LIST", &subject, &resource, 1);
-    let reply = cluster.send(request, &target, deadline).await.map_err(|why| classify::unread(of, &why))?;
+    let reply =
+        cluster.send(request, &target, deadline).await.map_err(|why| classify::unread(of, &why))?;
     match reply.status {
         StatusCode::OK => serde_json::from_slice::<List<Value>>(&reply.body)
             .map(|list| list.items)
-            .map_err(|_| classify::unexpected_response(of, "the autoscalers of its namespace are not a list")),
+            .map_err(|_| {
+                classify::unexpected_response(of, "the autoscalers of its namespace are not a list")
+            }),
         StatusCode::FORBIDDEN | StatusCode::NOT_FOUND => Ok(Vec::new()),
-        _ => Err(classify::classify_response(of, &reply.error_response(), &cluster.secrets_around(b""))),
+        _ => Err(classify::classify_response(
+            of,
+            &reply.error_response(),
+            &cluster.secrets_around(b""),
+        )),
     }
 }

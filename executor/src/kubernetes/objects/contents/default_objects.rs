@@ -1,8 +1,10 @@
-//! Objects that controllers create in every namespace. They may be deleted with their namespace (case 207).
+//! Objects that controllers create in every namespace. They may be deleted with their namespace
+//! (case 207).
 
 use std::{collections::BTreeSet, str::FromStr};
 
-/// An object by resource, group and name, in any namespace: `configmaps/kube-root-ca.crt`, `widgets.example.com/default`.
+/// An object by resource, group and name, in any namespace: `configmaps/kube-root-ca.crt`,
+/// `widgets.example.com/default`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
     resource: String,
@@ -35,7 +37,9 @@ pub(crate) struct DefaultObjects(BTreeSet<Place>);
 impl DefaultObjects {
     /// Reports whether the object is in the set.
     pub(super) fn includes(&self, resource: &str, group: &str, name: &str) -> bool {
-        self.0.iter().any(|place| place.name == name && place.resource == resource && place.group == group)
+        self.0
+            .iter()
+            .any(|place| place.name == name && place.resource == resource && place.group == group)
     }
 }
 
@@ -51,10 +55,11 @@ mod tests {
 
     #[test]
     fn a_place_has_a_resource_and_a_name() {
-        let default_objects: DefaultObjects = ["configmaps/kube-root-ca.crt", "widgets.a.example/w"]
-            .map(|text| text.parse().unwrap())
-            .into_iter()
-            .collect();
+        let default_objects: DefaultObjects =
+            ["configmaps/kube-root-ca.crt", "widgets.a.example/w"]
+                .map(|text| text.parse().unwrap())
+                .into_iter()
+                .collect();
         assert!(default_objects.includes("configmaps", "", "kube-root-ca.crt"));
         assert!(!default_objects.includes("secrets", "", "kube-root-ca.crt"));
         assert!(default_objects.includes("widgets", "a.example", "w"));

@@ -13,7 +13,8 @@ use crate::{
     wire::{Metadata, OwnerReference},
 };
 
-/// Maximum length of a chain of owners. Objects at the end of a longer one, or with owners in a cycle, count as foreign.
+/// Maximum length of a chain of owners. Objects at the end of a longer one, or with owners in a
+/// cycle, count as foreign.
 const CHAIN: usize = 32;
 
 /// A listed object.
@@ -33,7 +34,9 @@ impl ContainedObject {
     pub(super) fn holders(&self) -> &[Holder] {
         match &self.ownership {
             ContentOwnership::Held(holders) => holders,
-            ContentOwnership::NoLoss | ContentOwnership::Foreign | ContentOwnership::Other(_) => &[],
+            ContentOwnership::NoLoss | ContentOwnership::Foreign | ContentOwnership::Other(_) => {
+                &[]
+            }
         }
     }
 }
@@ -79,7 +82,11 @@ pub(super) fn in_namespace(
         || default_objects.includes(plural, group, &metadata.name)
         || is_for_leader_election(plural, group, &metadata);
     let if_foreign = || {
-        if no_loss { ContentOwnership::NoLoss } else { ownership_from(holders(plural, group, &metadata), &metadata) }
+        if no_loss {
+            ContentOwnership::NoLoss
+        } else {
+            ownership_from(holders(plural, group, &metadata), &metadata)
+        }
     };
     let ownership = judged(kind, &metadata, own).unwrap_or_else(if_foreign);
     let named = match (group, plural) {
@@ -91,12 +98,13 @@ pub(super) fn in_namespace(
     item(kind, metadata, named, ownership)
 }
 
-/// Reports whether a controller has made the object in order to elect its leader. That holds no data, and is made again by any
-/// controller that still runs. Switchyard's own Leases do hold the record of a design.
+/// Reports whether a controller has made the object in order to elect its leader. That holds no
+/// data, and is made again by any controller that still runs. Switchyard's own Leases do hold the
+/// record of a design.
 fn is_for_leader_election(plural: &str, group: &str, metadata: &Metadata) -> bool {
     let Metadata { labels, annotations, managed_fields, .. } = metadata;
-    let is_of_a_design =
-        labels.contains_key(DESIGN_LABEL) || annotations.keys().any(|key| key.starts_with("switchyard.dev/"));
+    let is_of_a_design = labels.contains_key(DESIGN_LABEL)
+        || annotations.keys().any(|key| key.starts_with("switchyard.dev/"));
     match (group, plural) {
         // Without any field, it has never had a holder.
         ("coordination.k8s.io", "leases") => !is_of_a_design && !managed_fields.is_empty(),
@@ -108,8 +116,13 @@ fn is_for_leader_election(plural: &str, group: &str, metadata: &Metadata) -> boo
 }
 
 /// Judges one object of a definition's kind.
-pub(super) fn of_kind(kind: &Kind, metadata: Metadata, own: &ContentDeletionRules<'_>) -> ContainedObject {
-    let ownership = judged(kind, &metadata, own).unwrap_or_else(|| ownership_from(owners(&metadata), &metadata));
+pub(super) fn of_kind(
+    kind: &Kind,
+    metadata: Metadata,
+    own: &ContentDeletionRules<'_>,
+) -> ContainedObject {
+    let ownership = judged(kind, &metadata, own)
+        .unwrap_or_else(|| ownership_from(owners(&metadata), &metadata));
     item(kind, metadata, None, ownership)
 }
 
@@ -154,8 +167,8 @@ fn owners(metadata: &Metadata) -> Vec<Holder> {
     metadata.owner_references.iter().cloned().map(Holder::Owner).collect()
 }
 
-/// Returns the objects that an object belongs to: its owners, or the object for which a Kubernetes controller created it without
-/// an owner reference.
+/// Returns the objects that an object belongs to: its owners, or the object for which a Kubernetes
+/// controller created it without an owner reference.
 fn holders(plural: &str, group: &str, metadata: &Metadata) -> Vec<Holder> {
     let owners = owners(metadata);
     if !owners.is_empty() || !group.is_empty() {
@@ -164,16 +177,22 @@ fn holders(plural: &str, group: &str, metadata: &Metadata) -> Vec<Holder> {
     match plural {
         "endpoints" => vec![Holder::Named("services", metadata.name.clone())],
         "secrets" => {
-            let account =
-                ["kubernetes.io/service-account.name", "openshift.io/internal-registry-auth-token.service-account"];
+            let account = [
+                "kubernetes.io/service-account.name",
+                "openshift.io/internal-registry-auth-token.service-account",
+            ];
             let account = account.into_iter().find_map(|key| metadata.annotations.get(key));
-            account.map(|account| Holder::Named("serviceaccounts", account.clone())).into_iter().collect()
+            account
+                .map(|account| Holder::Named("serviceaccounts", account.clone()))
+                .into_iter()
+                .collect()
         }
         _ => Vec::new(),
     }
 }
 
-/// Returns the foreign objects among all that were listed in one namespace. `kinds` are the kinds that were listed.
+/// Returns the foreign objects among all that were listed in one namespace. `kinds` are the kinds
+/// that were listed.
 pub(super) fn namespace(kinds: &[Kind], lists: Vec<ListResult<ContainedObject>>) -> Foreign {
     let mut foreign = Foreign { more: lists.iter().any(|list| list.more), ..Foreign::default() };
     let items: Vec<_> = lists.into_iter().flat_map(|list| list.items).collect();
@@ -181,15 +200,18 @@ pub(super) fn namespace(kinds: &[Kind], lists: Vec<ListResult<ContainedObject>>)
         items.into_iter().partition(|item| matches!(item.ownership, ContentOwnership::Held(_)));
     free.iter().for_each(|item| foreign.note(item));
     if foreign.more {
-        // The lists are incomplete, so owners may be missing. The objects found so far are enough to refuse the deletion.
+        // The lists are incomplete, so owners may be missing. The objects found so far are enough
+        // to refuse the deletion.
         return foreign;
     }
     let mut seen = RootedObjects::default();
     free.iter().for_each(|item| seen.add(item));
     let mut held: Vec<_> = held.iter().collect();
     for _ in 0..CHAIN {
-        let is_held = |item: &&ContainedObject| item.holders().iter().all(|holder| seen.has(holder));
-        let (now, later): (Vec<&ContainedObject>, Vec<&ContainedObject>) = held.iter().copied().partition(is_held);
+        let is_held =
+            |item: &&ContainedObject| item.holders().iter().all(|holder| seen.has(holder));
+        let (now, later): (Vec<&ContainedObject>, Vec<&ContainedObject>) =
+            held.iter().copied().partition(is_held);
         if now.is_empty() {
             break;
         }
@@ -197,13 +219,15 @@ pub(super) fn namespace(kinds: &[Kind], lists: Vec<ListResult<ContainedObject>>)
         held = later;
     }
     let kinds: HashSet<_> = kinds.iter().map(|kind| (kind.group(), kind.kind.as_str())).collect();
-    // The owner of a namespaced kind must be in this namespace. If it was not listed it is gone, and the garbage collector is
-    // about to remove what it owned.
+    // The owner of a namespaced kind must be in this namespace. If it was not listed it is gone,
+    // and the garbage collector is about to remove what it owned.
     let is_gone = |holder: &Holder| match holder {
         Holder::Owner(owner) => kinds.contains(&(group(&owner.api_version), owner.kind.as_str())),
         Holder::Named(..) => true,
     };
-    let orphaned = |item: &&ContainedObject| item.holders().iter().all(|holder| seen.has(holder) || is_gone(holder));
+    let orphaned = |item: &&ContainedObject| {
+        item.holders().iter().all(|holder| seen.has(holder) || is_gone(holder))
+    };
     foreign.orphaned = foreign.count == 0 && !held.is_empty() && held.iter().all(orphaned);
     held.into_iter().for_each(|item| foreign.add(item.label.clone()));
     foreign
@@ -252,7 +276,12 @@ mod tests {
     }
 
     fn object(name: &str) -> Metadata {
-        Metadata { name: name.into(), namespace: "shop".into(), uid: format!("uid of {name}"), ..Metadata::default() }
+        Metadata {
+            name: name.into(),
+            namespace: "shop".into(),
+            uid: format!("uid of {name}"),
+            ..Metadata::default()
+        }
     }
 
     fn labelled(name: &str, design: &str) -> Metadata {
@@ -270,21 +299,28 @@ mod tests {
     }
 
     fn weighed(objects: Vec<(&Kind, Metadata)>) -> Foreign {
-        let kinds: Vec<_> = ["ConfigMap", "Secret", "Service", "ServiceAccount", "Endpoints", "Pod"]
-            .map(|name| kind("v1", name, &name.to_lowercase()))
-            .into();
+        let kinds: Vec<_> =
+            ["ConfigMap", "Secret", "Service", "ServiceAccount", "Endpoints", "Pod"]
+                .map(|name| kind("v1", name, &name.to_lowercase()))
+                .into();
         let default_objects = ["configmaps/kube-root-ca.crt", "serviceaccounts/default"];
-        let default_objects = default_objects.map(|place| place.parse().unwrap()).into_iter().collect();
-        let items =
-            objects.into_iter().map(|(kind, object)| in_namespace(kind, object, &OWN, &default_objects)).collect();
+        let default_objects =
+            default_objects.map(|place| place.parse().unwrap()).into_iter().collect();
+        let items = objects
+            .into_iter()
+            .map(|(kind, object)| in_namespace(kind, object, &OWN, &default_objects))
+            .collect();
         namespace(&kinds, vec![ListResult { items, more: false }])
     }
 
     #[test]
     fn what_is_not_of_the_design_is_named() {
         let maps = kind("v1", "ConfigMap", "configmaps");
-        let foreign =
-            weighed(vec![(&maps, labelled("a", "ours")), (&maps, labelled("b", "theirs")), (&maps, object("c"))]);
+        let foreign = weighed(vec![
+            (&maps, labelled("a", "ours")),
+            (&maps, labelled("b", "theirs")),
+            (&maps, object("c")),
+        ]);
         assert_eq!(foreign.names, ["configmaps shop/b", "configmaps shop/c"]);
         assert!(!foreign.orphaned);
     }
@@ -294,7 +330,11 @@ mod tests {
         let maps = kind("v1", "ConfigMap", "configmaps");
         let child = owned("child", &[("v1", "ConfigMap", "parent")]);
         let grandchild = owned("grandchild", &[("v1", "ConfigMap", "child")]);
-        let ours = vec![(&maps, grandchild.clone()), (&maps, child.clone()), (&maps, labelled("parent", "ours"))];
+        let ours = vec![
+            (&maps, grandchild.clone()),
+            (&maps, child.clone()),
+            (&maps, labelled("parent", "ours")),
+        ];
         assert_eq!(weighed(ours).count, 0);
         // If the owner is foreign, only the owner is reported.
         let theirs = vec![(&maps, grandchild), (&maps, child), (&maps, object("parent"))];
@@ -304,7 +344,10 @@ mod tests {
     #[test]
     fn an_owner_outside_the_namespace_keeps_nothing_from_being_lost() {
         let maps = kind("v1", "ConfigMap", "configmaps");
-        let foreign = weighed(vec![(&maps, owned("child", &[("v1", "Node", "n"), ("v1", "ConfigMap", "gone")]))]);
+        let foreign = weighed(vec![(
+            &maps,
+            owned("child", &[("v1", "Node", "n"), ("v1", "ConfigMap", "gone")]),
+        )]);
         assert_eq!((foreign.count, foreign.orphaned), (1, false));
         let both = owned("both", &[("v1", "Node", "n"), ("v1", "ConfigMap", "parent")]);
         assert_eq!(weighed(vec![(&maps, both), (&maps, labelled("parent", "ours"))]).count, 1);
@@ -316,7 +359,8 @@ mod tests {
         let child = owned("child", &[("v1", "ConfigMap", "parent")]);
         let foreign = weighed(vec![(&maps, child.clone())]);
         assert_eq!((foreign.count, foreign.orphaned), (1, true));
-        let going = Metadata { deletion_timestamp: Some("2026-11-30T10:00:00Z".into()), ..child.clone() };
+        let going =
+            Metadata { deletion_timestamp: Some("2026-11-30T10:00:00Z".into()), ..child.clone() };
         assert_eq!(weighed(vec![(&maps, going)]).count, 0);
         assert!(!weighed(vec![(&maps, child), (&maps, object("other"))]).orphaned);
     }
@@ -338,7 +382,8 @@ mod tests {
         let services = of("Service", "services");
         let endpoints = of("Endpoints", "endpoints");
         let token = |account: &str| Metadata {
-            annotations: [("kubernetes.io/service-account.name".to_owned(), account.to_owned())].into(),
+            annotations: [("kubernetes.io/service-account.name".to_owned(), account.to_owned())]
+                .into(),
             ..object("token")
         };
         let nobodys = vec![
@@ -350,7 +395,9 @@ mod tests {
         ];
         assert_eq!(weighed(nobodys).count, 0);
         // Created by hand, or for an object that does not exist.
-        for (kind, object) in [(&secrets, token("ci")), (&endpoints, object("external")), (&secrets, object("tls"))] {
+        for (kind, object) in
+            [(&secrets, token("ci")), (&endpoints, object("external")), (&secrets, object("tls"))]
+        {
             assert_eq!(weighed(vec![(kind, object)]).count, 1);
         }
         let slices = kind("discovery.k8s.io/v1", "EndpointSlice", "endpointslices");
@@ -366,6 +413,9 @@ mod tests {
         let ownership = |object| of_kind(&widgets, object, &OWN).ownership;
         assert_eq!(ownership(labelled("a", "ours")), ContentOwnership::NoLoss);
         assert_eq!(ownership(object("a")), ContentOwnership::Foreign);
-        assert!(matches!(ownership(owned("a", &[("v1", "Service", "s")])), ContentOwnership::Held(_)));
+        assert!(matches!(
+            ownership(owned("a", &[("v1", "Service", "s")])),
+            ContentOwnership::Held(_)
+        ));
     }
 }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use tokio::time::Instant;
 
-use super::{API_VERSION, HeldLease, Kinds, LAST_RUN, MANAGED_BY, OF_DESIGN, PURPOSE, left, name_of};
+use super::{
+    API_VERSION, HeldLease, Kinds, LAST_RUN, MANAGED_BY, OF_DESIGN, PURPOSE, left, name_of,
+};
 use crate::{
     kubernetes::{
         client::discovery::Resource,
@@ -44,8 +46,8 @@ struct DesignLease {
     taken: HeldLease,
 }
 
-/// Lists the deployments in all namespaces or, if that is forbidden, in those of `namespaces` where it is not. With
-/// `design`, only its Leases are read.
+/// Lists the deployments in all namespaces or, if that is forbidden, in those of `namespaces` where
+/// it is not. With `design`, only its Leases are read.
 pub(crate) async fn all(
     cluster: &Cluster,
     design: Option<&str>,
@@ -131,7 +133,12 @@ fn combine(mut found: Vec<DesignLease>) -> Vec<RecordedDeployment> {
         }
     }
     let key = |deployment: &Deployment| {
-        (deployment.name.is_empty(), deployment.name.clone(), deployment.instance.clone(), deployment.namespace.clone())
+        (
+            deployment.name.is_empty(),
+            deployment.name.clone(),
+            deployment.instance.clone(),
+            deployment.namespace.clone(),
+        )
     };
     all.sort_by_cached_key(|recorded| key(&recorded.deployment));
     all

@@ -1,5 +1,5 @@
-//! Data that the Lease of a design keeps between runs (L2): the kinds that the design ever had in the cluster, and the result of
-//! its last run.
+//! Data that the Lease of a design keeps between runs (L2): the kinds that the design ever had in
+//! the cluster, and the result of its last run.
 //!
 //! It is stored in annotations, readable for other executors and for people.
 
@@ -12,9 +12,11 @@ use crate::policy::deployment::{self, Deployment};
 
 /// Every kind that the design ever had in the cluster.
 pub(super) const KINDS: &str = "switchyard.dev/kinds";
-/// `true` once a search of all kinds has confirmed the list of kinds, `false` if the list is known to have been lost. Absent otherwise.
+/// `true` once a search of all kinds has confirmed the list of kinds, `false` if the list is known
+/// to have been lost. Absent otherwise.
 pub(super) const KINDS_COMPLETE: &str = "switchyard.dev/kinds-complete";
-/// Present once the design has had hooks: the namespace of their record, or empty if that is the default namespace of a run.
+/// Present once the design has had hooks: the namespace of their record, or empty if that is the
+/// default namespace of a run.
 pub(super) const HOOKS: &str = "switchyard.dev/hooks";
 /// The copies of the design, as the runs that have ended left them.
 pub(super) const DEPLOYMENTS: &str = "switchyard.dev/deployments";
@@ -36,7 +38,8 @@ pub(crate) struct Kinds(BTreeSet<(String, String)>);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KindInventory {
     pub(crate) kinds: Kinds,
-    /// `None` if that was never checked. A Lease that was lost and created again looks like that of a new design.
+    /// `None` if that was never checked. A Lease that was lost and created again looks like that of
+    /// a new design.
     pub(crate) is_complete: Option<bool>,
     /// The value of [`HOOKS`].
     pub(crate) hooks: Option<String>,
@@ -44,13 +47,22 @@ pub(crate) struct KindInventory {
 
 impl KindInventory {
     pub(crate) fn and(&self, kinds: &Kinds) -> Self {
-        Self { kinds: self.kinds.and(kinds), is_complete: self.is_complete, hooks: self.hooks.clone() }
+        Self {
+            kinds: self.kinds.and(kinds),
+            is_complete: self.is_complete,
+            hooks: self.hooks.clone(),
+        }
     }
 }
 
 impl<'a> FromIterator<(&'a str, &'a str)> for Kinds {
     fn from_iter<I: IntoIterator<Item = (&'a str, &'a str)>>(kinds: I) -> Self {
-        Self(kinds.into_iter().map(|(api_version, kind)| (api_version.to_owned(), kind.to_owned())).collect())
+        Self(
+            kinds
+                .into_iter()
+                .map(|(api_version, kind)| (api_version.to_owned(), kind.to_owned()))
+                .collect(),
+        )
     }
 }
 

@@ -16,13 +16,15 @@ pub(crate) struct ReadinessTarget<'a> {
     /// The design whose mark the object carries, if it has one.
     pub(crate) design_id: &'a str,
     pub(crate) written: AwaitedWrite,
-    /// Whether the run fails unless the object is ready. A slow controller then gets all the time there is.
+    /// Whether the run fails unless the object is ready. A slow controller then gets all the time
+    /// there is.
     pub(crate) is_required: bool,
     /// Whether it is the object of a hook, which has to complete.
     pub(crate) is_hook: bool,
     /// More time for a workload that makes progress; `None` if the deadline holds.
     pub(crate) extension: Option<Extension>,
-    /// Returns when the run has last changed, or is expected to change, something else that may repair the object.
+    /// Returns when the run has last changed, or is expected to change, something else that may
+    /// repair the object.
     pub(crate) last_repair: &'a (dyn Fn() -> Option<Instant> + Send + Sync),
     /// Called now and then with the progress of a long wait.
     pub(crate) report: &'a (dyn Fn(ReadinessReport) + Send + Sync),

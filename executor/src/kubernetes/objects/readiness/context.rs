@@ -1,5 +1,5 @@
-//! Reads what else a wait needs: the definition of a kind, the class of a claim, the last state of a deleted
-//! object. A wait goes on without them if the credentials may not read them.
+//! Reads what else a wait needs: the definition of a kind, the class of a claim, the last state of
+//! a deleted object. A wait goes on without them if the credentials may not read them.
 
 use std::{
     collections::BTreeMap,
@@ -46,11 +46,18 @@ pub(super) async fn hints(
     let plural = &resource.plural;
     let api_version = subject.api_version;
     let key = [plural.clone(), api_version.to_owned()];
-    let once =
-        cluster.crd_hints.0.lock().expect("nothing panics while it holds the lock").entry(key).or_default().clone();
+    let once = cluster
+        .crd_hints
+        .0
+        .lock()
+        .expect("nothing panics while it holds the lock")
+        .entry(key)
+        .or_default()
+        .clone();
     let read = async || {
         let (group, version) = api_version.split_once('/').unwrap_or_default();
-        let kind = ["apiextensions.k8s.io/v1", "CustomResourceDefinition", "customresourcedefinitions"];
+        let kind =
+            ["apiextensions.k8s.io/v1", "CustomResourceDefinition", "customresourcedefinitions"];
         Arc::new(match read(cluster, kind, &format!("{plural}.{group}"), deadline).await {
             Ok(ReadResult::There(crd)) => Hints::of(&crd, version),
             Ok(ReadResult::NotThere) | Err(_) => Hints::default(),
@@ -59,8 +66,9 @@ pub(super) async fn hints(
     once.get_or_init(read).await.clone()
 }
 
-/// Reports whether the object is a volume claim that is bound only when a pod uses it. Waiting for it before the pod exists
-/// would never end. Returns `None` if that is not known yet: the claim's class, or a default class, may still be created.
+/// Reports whether the object is a volume claim that is bound only when a pod uses it. Waiting for
+/// it before the pod exists would never end. Returns `None` if that is not known yet: the claim's
+/// class, or a default class, may still be created.
 pub(super) async fn is_bound_later(
     cluster: &Cluster,
     subject: &Subject<'_>,
@@ -78,14 +86,17 @@ pub(super) async fn is_bound_later(
         return Some(false);
     }
     let deadline = deadline.min(Instant::now() + READ_TIMEOUT);
-    match read(cluster, ["storage.k8s.io/v1", "StorageClass", "storageclasses"], name, deadline).await {
+    match read(cluster, ["storage.k8s.io/v1", "StorageClass", "storageclasses"], name, deadline)
+        .await
+    {
         Ok(ReadResult::There(class)) => Some(class["volumeBindingMode"] == "WaitForFirstConsumer"),
         Err(Verdict::Refused(_)) => Some(false),
         Ok(ReadResult::NotThere) | Err(_) => None,
     }
 }
 
-/// Returns the state in which an object was deleted, if the API server still has the events since it was `seen`.
+/// Returns the state in which an object was deleted, if the API server still has the events since
+/// it was `seen`.
 pub(super) async fn last_state(
     cluster: &Cluster,
     subject: &Subject<'_>,

@@ -30,9 +30,11 @@ pub(super) enum Goal {
 }
 
 impl ReadinessReport {
-    pub(crate) const READY: Self = Self { readiness: Readiness::Ready, note: None, blamed: None, is_on_its_way: false };
+    pub(crate) const READY: Self =
+        Self { readiness: Readiness::Ready, note: None, blamed: None, is_on_its_way: false };
 
-    /// Returns the report on an object in `state`. `when` states the time of that, such as "after 5s".
+    /// Returns the report on an object in `state`. `when` states the time of that, such as "after
+    /// 5s".
     pub(super) fn of(goal: Goal, state: &ReadinessState, when: &str, diagnosis: Diagnosis) -> Self {
         let (not_yet, never) = match goal {
             Goal::Ready => ("not ready", "it will not become ready"),
@@ -44,29 +46,41 @@ impl ReadinessReport {
             Some(cause) => format!("{why}; {cause}"),
             None => why.to_owned(),
         };
-        let unknown = |why: &str| (Readiness::Unknown, format!("not known to be ready {when}: {why}"));
+        let unknown =
+            |why: &str| (Readiness::Unknown, format!("not known to be ready {when}: {why}"));
         let (readiness, note) = match state {
             ReadinessState::Ready => return Self::READY,
-            ReadinessState::Partial => {
-                (Readiness::Progressing, format!("not ready {when}: its status is good so far, but may be incomplete"))
-            }
+            ReadinessState::Partial => (
+                Readiness::Progressing,
+                format!("not ready {when}: its status is good so far, but may be incomplete"),
+            ),
             ReadinessState::Progressing(why) => {
                 (Readiness::Progressing, format!("{not_yet} {when}: {}", explained(why)))
             }
-            ReadinessState::Stalled(why) => (Readiness::Stalled, format!("{never}: {}", explained(why))),
-            ReadinessState::Silent => {
-                unknown(&format!("no status was reported; check that its controller runs. If it has none, {RULE_HINT}"))
+            ReadinessState::Stalled(why) => {
+                (Readiness::Stalled, format!("{never}: {}", explained(why)))
             }
+            ReadinessState::Silent => unknown(&format!(
+                "no status was reported; check that its controller runs. If it has none, \
+                 {RULE_HINT}"
+            )),
             ReadinessState::Unclear(why) => unknown(&format!("{why}; {RULE_HINT}")),
-            ReadinessState::Outdated => {
-                unknown("its status may be about an earlier generation, since it has not changed after the write")
-            }
+            ReadinessState::Outdated => unknown(
+                "its status may be about an earlier generation, since it has not changed after \
+                 the write",
+            ),
         };
-        Self { readiness, note: Some(note.into()), blamed: diagnosis.blamed, is_on_its_way: diagnosis.is_on_its_way }
+        Self {
+            readiness,
+            note: Some(note.into()),
+            blamed: diagnosis.blamed,
+            is_on_its_way: diagnosis.is_on_its_way,
+        }
     }
 
     pub(super) fn bound_later() -> Self {
-        let note = "it is bound when the first pod that uses it is scheduled (WaitForFirstConsumer)";
+        let note =
+            "it is bound when the first pod that uses it is scheduled (WaitForFirstConsumer)";
         Self { note: Some(note.into()), ..Self::READY }
     }
 
@@ -76,7 +90,12 @@ impl ReadinessReport {
 
     /// Returns the report on a wait that goes on, whose note completes the words "waiting for".
     pub(crate) fn as_awaited(&self) -> Self {
-        let awaited = |note: &str| Some(format!("the object to be ready: {}", note.split_once(": ")?.1));
-        Self { readiness: self.readiness, note: self.note.as_ref().and_then(|note| note.find(awaited)), ..Self::READY }
+        let awaited =
+            |note: &str| Some(format!("the object to be ready: {}", note.split_once(": ")?.1));
+        Self {
+            readiness: self.readiness,
+            note: self.note.as_ref().and_then(|note| note.find(awaited)),
+            ..Self::READY
+        }
     }
 }

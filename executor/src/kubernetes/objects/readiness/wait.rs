@@ -1,4 +1,5 @@
-//! The wait for an object that was not ready when it was written. It follows a watch, and reads whenever that shows nothing.
+//! The wait for an object that was not ready when it was written. It follows a watch, and reads
+//! whenever that shows nothing.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -21,7 +22,8 @@ use crate::{
     },
     policy::{
         readiness::{
-            ReadinessJudge, ReadinessState, SinceWrite, expires, has_ended, pod_counts, pods, time_to_recover,
+            ReadinessJudge, ReadinessState, SinceWrite, expires, has_ended, pod_counts, pods,
+            time_to_recover,
         },
         responses::{classify::Verdict, failure::Reason},
     },
@@ -34,11 +36,12 @@ const SETTLING: Duration = Duration::from_secs(3);
 /// Delay before the first progress report on a wait, and the interval between later ones.
 const FIRST_REPORT: Duration = Duration::from_secs(3);
 const REPORT_EVERY: Duration = Duration::from_secs(5);
-/// Time that a watch gets to show the object for the first time, and to show it again. One that works does so whenever it is
-/// opened anew, which is after ten quiet seconds.
+/// Time that a watch gets to show the object for the first time, and to show it again. One that
+/// works does so whenever it is opened anew, which is after ten quiet seconds.
 const FIRST_LOOK: Duration = Duration::from_secs(3);
 const NEXT_LOOK: Duration = Duration::from_secs(15);
-/// Pause between reads while the watch shows nothing, and longest pause between reads of a claim's missing class.
+/// Pause between reads while the watch shows nothing, and longest pause between reads of a claim's
+/// missing class.
 const BETWEEN_READS: Duration = Duration::from_secs(2);
 /// Time limit for one read.
 const LONGEST_READ: Duration = Duration::from_secs(5);
@@ -118,8 +121,8 @@ impl<'a> ReadinessWaiter<'a> {
         // `None` once the watch has been refused.
         let mut looks = Some(self.subscribe());
         while !self.is_over() {
-            settled =
-                (self.state == ReadinessState::Partial).then(|| settled.unwrap_or_else(|| Instant::now() + SETTLING));
+            settled = (self.state == ReadinessState::Partial)
+                .then(|| settled.unwrap_or_else(|| Instant::now() + SETTLING));
             let end = self.end();
             let look = tokio::select! {
                 // Cancellation is checked first: a busy watch could starve it.
@@ -131,7 +134,8 @@ impl<'a> ReadinessWaiter<'a> {
                 },
                 () = sleep_until(next_diagnosis) => {
                     next_diagnosis = Instant::now() + began.elapsed().min(BETWEEN_DIAGNOSES);
-                    // A watch never shows what was deleted before it opened, or between two of its openings.
+                    // A watch never shows what was deleted before it opened, or between two of its
+                    // openings.
                     if self.latest.as_deref().is_some_and(expires) && let ReadOutcome::Gone(report) = self.read().await {
                         return report;
                     }
@@ -144,11 +148,18 @@ impl<'a> ReadinessWaiter<'a> {
                     continue;
                 }
                 () = sleep_until(next_class.unwrap_or(end)) => {
-                    let read = context::is_bound_later(cluster, &what.subject, self.latest.as_deref(), end);
+                    let read = context::is_bound_later(
+                        cluster,
+                        &what.subject,
+                        self.latest.as_deref(),
+                        end,
+                    );
                     match stop.run_until_cancelled(read).await.flatten() {
                         Some(true) => return ReadinessReport::bound_later(),
                         Some(false) => next_class = None,
-                        None => next_class = Some(Instant::now() + began.elapsed().min(BETWEEN_READS)),
+                        None => next_class = Some(
+                            Instant::now() + began.elapsed().min(BETWEEN_READS)
+                        ),
                     }
                     continue;
                 }
@@ -157,19 +168,26 @@ impl<'a> ReadinessWaiter<'a> {
                     match self.read().await {
                         ReadOutcome::Gone(report) => return report,
                         ReadOutcome::Forbidden(message) if looks.is_none() => {
-                            let why = "not known to be ready: the credentials may neither watch nor get it (403)";
+                            let why = "not known to be ready: the credentials may neither watch \
+                                       nor get it (403)";
                             return ReadinessReport::unknown(format!("{why}: {message}"));
                         }
                         ReadOutcome::Seen | ReadOutcome::Failed(_) | ReadOutcome::Forbidden(_) => next_read = Instant::now() + BETWEEN_READS,
                     }
                     continue;
                 }
-                () = sleep_until(settled.unwrap_or(end)), if settled.is_some() => return ReadinessReport::READY,
-                () = sleep(BETWEEN_CHECKS), if matches!(self.state, ReadinessState::Stalled(_)) => continue,
+                () = sleep_until(settled.unwrap_or(end)), if settled.is_some() => {
+                    return ReadinessReport::READY
+                }
+                () = sleep(BETWEEN_CHECKS), if matches!(self.state, ReadinessState::Stalled(_)) => {
+                    continue
+                }
             };
             match look {
-                // An existing watch may still show the object from before the write, or one that the write has replaced.
-                WatchedObjectState::There(object) | WatchedObjectState::Gone(object) if self.is_outdated(&object) => {}
+                // An existing watch may still show the object from before the write, or one that
+                // the write has replaced.
+                WatchedObjectState::There(object) | WatchedObjectState::Gone(object)
+                    if self.is_outdated(&object) => {}
                 WatchedObjectState::There(object) => {
                     self.see(object);
                     next_read = Instant::now() + NEXT_LOOK;
@@ -202,11 +220,13 @@ impl<'a> ReadinessWaiter<'a> {
     /// Returns when the wait ends, as things stand.
     fn end(&self) -> Instant {
         let extended = self.what.extension.zip(self.last_progress);
-        let deadline = extended.map_or(self.deadline, |(extension, progress)| extension.of(self.deadline, progress));
+        let deadline = extended
+            .map_or(self.deadline, |(extension, progress)| extension.of(self.deadline, progress));
         if self.may_stay_unknown() { deadline.min(self.began + FIRST_STATUS) } else { deadline }
     }
 
-    /// Returns the report on a wait whose time is up, unless a fresh read shows that it is over or gets more time.
+    /// Returns the report on a wait whose time is up, unless a fresh read shows that it is over or
+    /// gets more time.
     async fn at_the_end(&mut self) -> Option<ReadinessReport> {
         let after = format!("after {:.1?}", self.began.elapsed());
         let failure = match self.read().await {
@@ -219,13 +239,16 @@ impl<'a> ReadinessWaiter<'a> {
         let is_stale = self.seen_at == self.began || self.seen_at.elapsed() > NEXT_LOOK;
         if is_stale && let Some(why) = failure {
             let is_cancelled = self.stop.is_cancelled();
-            return (!is_cancelled).then(|| ReadinessReport::unknown(format!("not known to be ready {after}: {why}")));
+            return (!is_cancelled).then(|| {
+                ReadinessReport::unknown(format!("not known to be ready {after}: {why}"))
+            });
         }
         self.diagnose().await;
         (self.end() <= Instant::now()).then(|| self.report(&after))
     }
 
-    /// Joins the watch of the design's objects, or watches the object by its name if it lacks the label.
+    /// Joins the watch of the design's objects, or watches the object by its name if it lacks the
+    /// label.
     fn subscribe(&self) -> Looks {
         let ReadinessTarget { subject, resource, design_id, .. } = self.what;
         let selector = match &self.latest {
@@ -239,7 +262,13 @@ impl<'a> ReadinessWaiter<'a> {
 
     async fn read(&mut self) -> ReadOutcome {
         let ReadinessTarget { subject, resource, .. } = self.what;
-        let read = object::read(self.cluster, subject, resource, "application/json", Instant::now() + LONGEST_READ);
+        let read = object::read(
+            self.cluster,
+            subject,
+            resource,
+            "application/json",
+            Instant::now() + LONGEST_READ,
+        );
         match self.stop.run_until_cancelled(read).await {
             Some(Ok(ReadResult::There(object))) => {
                 self.see(Arc::new(object));
@@ -249,14 +278,17 @@ impl<'a> ReadinessWaiter<'a> {
             Some(Err(Verdict::Refused(failure))) if failure.reason == Reason::Forbidden => {
                 ReadOutcome::Forbidden(failure.message)
             }
-            Some(Err(verdict)) => ReadOutcome::Failed(format!("it cannot be read: {}", verdict.failure().message)),
+            Some(Err(verdict)) => {
+                ReadOutcome::Failed(format!("it cannot be read: {}", verdict.failure().message))
+            }
             None => ReadOutcome::Failed("the wait was cancelled".into()),
         }
     }
 
     /// Resource versions within a resource type can be compared (Kubernetes 1.35).
     fn is_outdated(&self, object: &Value) -> bool {
-        let version = |object: &Value| object["metadata"]["resourceVersion"].as_str()?.parse::<u64>().ok();
+        let version =
+            |object: &Value| object["metadata"]["resourceVersion"].as_str()?.parse::<u64>().ok();
         version(object) < self.latest.as_deref().and_then(version)
     }
 
@@ -271,20 +303,28 @@ impl<'a> ReadinessWaiter<'a> {
 
     /// Reports whether the object is ready, or has stalled and has had its time to recover.
     fn is_over(&self) -> bool {
-        let ReadinessState::Stalled(_) = self.state else { return self.state == ReadinessState::Ready };
+        let ReadinessState::Stalled(_) = self.state else {
+            return self.state == ReadinessState::Ready;
+        };
         let recovery_timeout = self.latest.as_deref().and_then(time_to_recover);
         recovery_timeout.is_none_or(|recovery_timeout| {
             (self.what.last_repair)().is_none_or(|repair| repair.elapsed() >= recovery_timeout)
         })
     }
 
-    /// Returns the report on an object whose deletion no watch has shown. A Job may have ended first.
+    /// Returns the report on an object whose deletion no watch has shown. A Job may have ended
+    /// first.
     async fn deleted(&mut self) -> ReadinessReport {
         let Some(seen) = self.latest.clone().filter(|job| expires(job)) else {
             return ReadinessReport::unknown(DELETED.into());
         };
         let ReadinessTarget { subject, resource, .. } = self.what;
-        let last = self.stop.run_until_cancelled(context::last_state(self.cluster, subject, resource, &seen));
+        let last = self.stop.run_until_cancelled(context::last_state(
+            self.cluster,
+            subject,
+            resource,
+            &seen,
+        ));
         let Some(last) = last.await.flatten().filter(has_ended) else {
             return ReadinessReport::unknown(format!(
                 "{DELETED}, with no known result; raise its ttlSecondsAfterFinished"
@@ -294,8 +334,8 @@ impl<'a> ReadinessWaiter<'a> {
         self.report("")
     }
 
-    /// Reports whether a status that tells may never come: some kinds get none, and a controller does not write one that has not
-    /// changed.
+    /// Reports whether a status that tells may never come: some kinds get none, and a controller
+    /// does not write one that has not changed.
     fn may_stay_unknown(&self) -> bool {
         let may_stay = match self.state {
             ReadinessState::Outdated => true,
@@ -314,7 +354,9 @@ impl<'a> ReadinessWaiter<'a> {
             return;
         }
         let Some(workload) = self.latest.clone() else { return };
-        let Some(Some(diagnosis)) = self.stop.run_until_cancelled(diagnosis::of(self.cluster, &workload)).await else {
+        let Some(Some(diagnosis)) =
+            self.stop.run_until_cancelled(diagnosis::of(self.cluster, &workload)).await
+        else {
             return;
         };
         if diagnosis.is_on_its_way {
@@ -335,8 +377,9 @@ impl<'a> ReadinessWaiter<'a> {
     /// Returns the report on a wait that is not over, in which a stalled object may still recover.
     fn interim(&self, when: &str) -> ReadinessReport {
         let ReadinessState::Stalled(why) = &self.state else { return self.report(when) };
-        let state =
-            ReadinessState::Progressing(format!("it has stalled, and other changes of the run may repair it: {why}"));
+        let state = ReadinessState::Progressing(format!(
+            "it has stalled, and other changes of the run may repair it: {why}"
+        ));
         ReadinessReport::of(self.goal(), &state, when, self.diagnosis.clone())
     }
 

@@ -1,14 +1,16 @@
 //! Decides what the answer to a DELETE proves (D9, D18). Pure functions.
 //!
-//! API servers answer 200 whether the object is gone or only marked for deletion. The body tells them apart:
+//! API servers answer 200 whether the object is gone or only marked for deletion. The body tells
+//! them apart:
 //!
-//! - Gone: a `Status` with the object's UID or, for some kinds such as Services, the object as it was, with the resource version
-//!   of its deletion.
+//! - Gone: a `Status` with the object's UID or, for some kinds such as Services, the object as it
+//!   was, with the resource version of its deletion.
 //! - Marked, because of finalizers or a grace period: the object with a `deletionTimestamp`.
 //!
-//! A `Status` also answers a second DELETE within the grace period, and other servers than Kubernetes' own may return an object
-//! that they delete later. So an answer proves that the object is gone only if the DELETE was conditional on a resource version at
-//! which the object was not being deleted.
+//! A `Status` also answers a second DELETE within the grace period, and other servers than
+//! Kubernetes' own may return an object that they delete later. So an answer proves that the object
+//! is gone only if the DELETE was conditional on a resource version at which the object was not
+//! being deleted.
 
 use crate::wire::{Bare, Confirmation, Metadata};
 
@@ -23,10 +25,11 @@ pub(super) enum After {
     Unknown,
 }
 
-/// Returns the state of the object with this UID after a DELETE with this answer. `version` is the resource version that the
-/// DELETE was conditional on, if it was.
+/// Returns the state of the object with this UID after a DELETE with this answer. `version` is the
+/// resource version that the DELETE was conditional on, if it was.
 pub(super) fn after(body: &[u8], uid: &str, version: Option<&str>) -> After {
-    let proves = |is_gone: bool| if is_gone && version.is_some() { After::Gone } else { After::Unknown };
+    let proves =
+        |is_gone: bool| if is_gone && version.is_some() { After::Gone } else { After::Unknown };
     if let Ok(Confirmation { api_version, kind, status, details }) = serde_json::from_slice(body)
         && (api_version.as_str(), kind.as_str()) == ("v1", "Status")
     {
@@ -35,10 +38,12 @@ pub(super) fn after(body: &[u8], uid: &str, version: Option<&str>) -> After {
     let Ok(Bare { metadata }) = serde_json::from_slice(body) else { return After::Unknown };
     match metadata {
         Metadata { uid: its, .. } if its != uid => After::Unknown,
-        Metadata { deletion_timestamp: Some(_), resource_version: version, .. } => After::Marked { version },
-        Metadata { finalizers, resource_version, .. } => {
-            proves(finalizers.is_empty() && version.is_some_and(|version| version != resource_version))
+        Metadata { deletion_timestamp: Some(_), resource_version: version, .. } => {
+            After::Marked { version }
         }
+        Metadata { finalizers, resource_version, .. } => proves(
+            finalizers.is_empty() && version.is_some_and(|version| version != resource_version),
+        ),
     }
 }
 
@@ -56,7 +61,9 @@ mod tests {
 
     fn status(status: &str, uid: &str) -> String {
         let details = format!(r#"{{"name":"a","kind":"configmaps","uid":"{uid}"}}"#);
-        format!(r#"{{"kind":"Status","apiVersion":"v1","metadata":{{}},"status":"{status}","details":{details}}}"#)
+        format!(
+            r#"{{"kind":"Status","apiVersion":"v1","metadata":{{}},"status":"{status}","details":{details}}}"#
+        )
     }
 
     #[test]
@@ -67,7 +74,12 @@ mod tests {
             (status("Success", "u"), After::Gone),
             // Services, service accounts and some others.
             (object(r#""uid":"u","resourceVersion":"11""#), After::Gone),
-            (object(r#""uid":"u","resourceVersion":"11","deletionTimestamp":"t","finalizers":["f"]"#), marked()),
+            (
+                object(
+                    r#""uid":"u","resourceVersion":"11","deletionTimestamp":"t","finalizers":["f"]"#,
+                ),
+                marked(),
+            ),
             // A pod with a grace period.
             (object(r#""uid":"u","resourceVersion":"11","deletionTimestamp":"t""#), marked()),
             (status("Success", "other"), After::Unknown),
@@ -76,15 +88,26 @@ mod tests {
             // A server that deletes it later.
             (object(r#""uid":"u","resourceVersion":"10""#), After::Unknown),
             (object(r#""uid":"u","resourceVersion":"11","finalizers":["f"]"#), After::Unknown),
-            (r#"{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Success"}"#.into(), After::Unknown),
-            (r#"{"kind":"Status","apiVersion":"a.example/v1","metadata":{"uid":"other"}}"#.into(), After::Unknown),
+            (
+                r#"{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Success"}"#.into(),
+                After::Unknown,
+            ),
+            (
+                r#"{"kind":"Status","apiVersion":"a.example/v1","metadata":{"uid":"other"}}"#
+                    .into(),
+                After::Unknown,
+            ),
             ("<html>deleted</html>".into(), After::Unknown),
             (String::new(), After::Unknown),
         ];
         for (body, wanted) in cases {
             assert_eq!(after(body.as_bytes(), "u", Some(SEEN)), wanted, "{body}");
             let without = if wanted == After::Gone { After::Unknown } else { wanted };
-            assert_eq!(after(body.as_bytes(), "u", None), without, "not conditional on a version: {body}");
+            assert_eq!(
+                after(body.as_bytes(), "u", None),
+                without,
+                "not conditional on a version: {body}"
+            );
         }
     }
 }

@@ -15,10 +15,15 @@ fn assert_held(declared: &Value, object: &Value) {
 
 #[test]
 fn what_is_added_is_no_difference_and_what_is_missing_or_other_is() {
-    let declared = json!({"spec": {"replicas": 3, "paused": true, "template": {"spec": {"nodeName": "a"}}}});
+    let declared =
+        json!({"spec": {"replicas": 3, "paused": true, "template": {"spec": {"nodeName": "a"}}}});
     let object = json!({
         "metadata": {"uid": "u"},
-        "spec": {"replicas": 2, "revisionHistoryLimit": 10, "template": {"spec": {"dnsPolicy": "ClusterFirst"}}},
+        "spec": {
+            "replicas": 2,
+            "revisionHistoryLimit": 10,
+            "template": {"spec": {"dnsPolicy": "ClusterFirst"}},
+        },
         "status": {"replicas": 2},
     });
     let found = differences(&declared, &object);
@@ -27,8 +32,11 @@ fn what_is_added_is_no_difference_and_what_is_missing_or_other_is() {
         .iter()
         .map(|field| (field.path.as_str(), field.before.text.as_str(), field.after.text.as_str()))
         .collect();
-    let expected =
-        [("spec.replicas", "2", "3"), ("spec.paused", "", "true"), ("spec.template.spec.nodeName", "", "\"a\"")];
+    let expected = [
+        ("spec.replicas", "2", "3"),
+        ("spec.paused", "", "true"),
+        ("spec.template.spec.nodeName", "", "\"a\""),
+    ];
     assert_eq!(diffs, expected);
 }
 
@@ -58,13 +66,23 @@ fn text_is_text_where_it_is_no_quantity() {
 
 #[test]
 fn zero_values_need_not_be_stored_unless_their_absence_means_something_else() {
-    let declared = json!({"spec": {
-        "hostNetwork": false, "hostname": "", "priority": 0, "resources": {"limits": {}}, "volumes": [], "a": null,
-    }});
+    let declared = json!({
+        "spec": {
+            "hostNetwork": false,
+            "hostname": "",
+            "priority": 0,
+            "resources": {"limits": {}},
+            "volumes": [],
+            "a": null,
+        },
+    });
     assert_held(&declared, &json!({"spec": {}}));
     assert_held(&declared, &json!({}));
     let declared = json!({"spec": {"automountServiceAccountToken": false, "replicas": 0}});
-    assert_eq!(paths(&declared, &json!({"spec": {}})), ["spec.automountServiceAccountToken", "spec.replicas"]);
+    assert_eq!(
+        paths(&declared, &json!({"spec": {}})),
+        ["spec.automountServiceAccountToken", "spec.replicas"]
+    );
     let declared = json!({"spec": {"hostNetwork": false, "priority": 0, "ingress": []}});
     let object = json!({"spec": {"hostNetwork": true, "priority": 7, "ingress": [{}]}});
     assert_eq!(paths(&declared, &object), ["spec.hostNetwork", "spec.priority", "spec.ingress"]);
@@ -72,10 +90,18 @@ fn zero_values_need_not_be_stored_unless_their_absence_means_something_else() {
 
 #[test]
 fn items_with_a_key_are_found_among_those_of_others_and_keep_their_order() {
-    let declared = json!({"spec": {"containers": [
-        {"name": "web", "image": "b", "ports": [{"containerPort": 53, "protocol": "UDP"}, {"containerPort": 53}]},
-        {"name": "log"},
-    ]}});
+    let declared = json!({
+        "spec": {
+            "containers": [
+                {
+                    "name": "web",
+                    "image": "b",
+                    "ports": [{"containerPort": 53, "protocol": "UDP"}, {"containerPort": 53}],
+                },
+                {"name": "log"},
+            ],
+        },
+    });
     let object = |first: &str, second: &str| {
         let of = |name: &str| {
             json!({"name": name, "image": "a", "ports": [
@@ -86,12 +112,22 @@ fn items_with_a_key_are_found_among_those_of_others_and_keep_their_order() {
     assert_eq!(paths(&declared, &object("web", "log")), ["spec.containers[0].image"]);
     let expected = ["spec.containers[0].image", "spec.containers"];
     assert_eq!(paths(&declared, &object("log", "web")), expected, "another order");
-    assert_eq!(paths(&declared, &object("web", "old")), ["spec.containers[0].image", "spec.containers[1]"]);
+    assert_eq!(
+        paths(&declared, &object("web", "old")),
+        ["spec.containers[0].image", "spec.containers[1]"]
+    );
 }
 
 #[test]
 fn items_without_a_key_of_their_own_are_compared_by_position() {
-    let rules = |hosts: &[&str]| json!({"spec": {"rules": hosts, "env": hosts.iter().map(|_| json!({"name": "a"})).collect::<Vec<_>>()}});
+    let rules = |hosts: &[&str]| {
+        json!({
+            "spec": {
+                "rules": hosts,
+                "env": hosts.iter().map(|_| json!({"name": "a"})).collect::<Vec<_>>(),
+            },
+        })
+    };
     assert_held(&rules(&["a", "b"]), &rules(&["a", "b"]));
     assert_eq!(paths(&rules(&["a", "b"]), &rules(&["b", "a"])), ["spec.rules[0]", "spec.rules[1]"]);
     assert_eq!(paths(&rules(&["a"]), &rules(&["a", "b"])), ["spec.rules", "spec.env"]);
@@ -101,19 +137,31 @@ fn items_without_a_key_of_their_own_are_compared_by_position() {
 fn lists_that_others_add_to_hold_what_is_declared() {
     let object = json!({
         "metadata": {"finalizers": ["a", "b"]},
-        "spec": {"tolerations": [{"key": "x", "operator": "Exists"}, {"key": "y"}], "policyTypes": ["Ingress"]},
+        "spec": {
+            "tolerations": [{"key": "x", "operator": "Exists"}, {"key": "y"}],
+            "policyTypes": ["Ingress"],
+        },
     });
-    let declared =
-        json!({"metadata": {"finalizers": ["b"]}, "spec": {"tolerations": [{"key": "x"}], "policyTypes": []}});
+    let declared = json!({
+        "metadata": {"finalizers": ["b"]},
+        "spec": {"tolerations": [{"key": "x"}], "policyTypes": []},
+    });
     assert_held(&declared, &object);
-    let declared = json!({"metadata": {"finalizers": ["b", "c"]}, "spec": {"policyTypes": ["Egress"]}});
+    let declared =
+        json!({"metadata": {"finalizers": ["b", "c"]}, "spec": {"policyTypes": ["Egress"]}});
     assert_eq!(paths(&declared, &object), ["metadata.finalizers[1]", "spec.policyTypes[0]"]);
 }
 
 #[test]
 fn secrets_are_compared_as_they_are_stored_and_string_data_wins() {
     let object = json!({"kind": "Secret", "data": {"a": "eA==", "b": "eQ=="}});
-    let secret = |data: Value, string_data: Value| json!({"kind": "Secret", "data": data, "stringData": string_data});
+    let secret = |data: Value, string_data: Value| {
+        json!({
+            "kind": "Secret",
+            "data": data,
+            "stringData": string_data,
+        })
+    };
     assert_held(&secret(json!({"a": "bm8=", "b": "eQ=="}), json!({"a": "x"})), &object);
     assert_eq!(
         paths(&secret(json!({"b": "eg=="}), json!({"a": "z", "c": "z"})), &object),
@@ -124,14 +172,28 @@ fn secrets_are_compared_as_they_are_stored_and_string_data_wins() {
 #[test]
 fn what_the_server_and_the_engine_keep_is_not_compared() {
     let declared = json!({
-        "apiVersion": "v1", "kind": "ConfigMap", "status": {"a": 1},
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "status": {"a": 1},
         "metadata": {
-            "name": "a", "uid": "old", "resourceVersion": "1", "labels": {"app": "a"},
-            "annotations": {"design.meshery.io/version": "1", "deployment.kubernetes.io/revision": "3", "own": "x"},
+            "name": "a",
+            "uid": "old",
+            "resourceVersion": "1",
+            "labels": {"app": "a"},
+            "annotations": {
+                "design.meshery.io/version": "1",
+                "deployment.kubernetes.io/revision": "3",
+                "own": "x",
+            },
         },
     });
-    let object =
-        json!({"metadata": {"uid": "new", "labels": {"app": "b"}, "annotations": {"design.meshery.io/version": "2"}}});
+    let object = json!({
+        "metadata": {
+            "uid": "new",
+            "labels": {"app": "b"},
+            "annotations": {"design.meshery.io/version": "2"},
+        },
+    });
     assert_eq!(paths(&declared, &object), ["metadata.labels.app", "metadata.annotations.own"]);
 }
 
@@ -139,7 +201,10 @@ fn what_the_server_and_the_engine_keep_is_not_compared() {
 fn values_are_masked_where_they_are_reported() {
     let declared = json!({"spec": {"pin": "canary"}});
     let object = json!({"spec": {"pin": "other"}});
-    let diffs = to_diffs(&differences(&declared, &object), &Secrets::of_value(&json!({"password": "canary"})));
+    let diffs = to_diffs(
+        &differences(&declared, &object),
+        &Secrets::of_value(&json!({"password": "canary"})),
+    );
     // What stood in the place of a secret value was most likely one too.
     assert_eq!([&diffs[0].before.text, &diffs[0].after.text], ["\"[redacted]\""; 2]);
 }
@@ -165,14 +230,20 @@ fn tree() -> impl Strategy<Value = Value> {
 }
 
 fn object(spec: Value) -> Value {
-    json!({"apiVersion": "example.com/v1", "kind": "Thing", "metadata": {"name": "a"}, "spec": spec})
+    json!({
+        "apiVersion": "example.com/v1",
+        "kind": "Thing",
+        "metadata": {"name": "a"},
+        "spec": spec,
+    })
 }
 
 /// Adds what an API server and a controller may add anywhere: fields, never values.
 fn with_additions(value: &Value) -> Value {
     match value {
         Value::Object(map) => {
-            let mut map: Map<_, _> = map.iter().map(|(key, value)| (key.clone(), with_additions(value))).collect();
+            let mut map: Map<_, _> =
+                map.iter().map(|(key, value)| (key.clone(), with_additions(value))).collect();
             map.insert("zzAdded".into(), json!({"by": "others"}));
             map.into()
         }

@@ -1,7 +1,9 @@
-//! What an object has to be after a rollback: what it was, but for what others have written since. Pure.
+//! What an object has to be after a rollback: what it was, but for what others have written since.
+//! Pure.
 //!
-//! An apply reaches only the fields that have a manager. It leaves defaults that the run's values caused, such as
-//! `rollingUpdate` or `serviceAccount`, and the API server allocates new node ports and addresses.
+//! An apply reaches only the fields that have a manager. It leaves defaults that the run's values
+//! caused, such as `rollingUpdate` or `serviceAccount`, and the API server allocates new node ports
+//! and addresses.
 
 use serde_json::{Map, Value};
 
@@ -34,11 +36,18 @@ struct FieldStates<'a> {
     is_custom: bool,
 }
 
-/// Returns what `now` has to become. `found` is the object before the rollback wrote it. All three are in one version.
-/// `is_ours` tells the managers whose fields the run may have changed.
-pub(crate) fn target(before: &Value, found: &Value, now: &Value, is_ours: &dyn Fn(&str) -> bool) -> Value {
+/// Returns what `now` has to become. `found` is the object before the rollback wrote it. All three
+/// are in one version. `is_ours` tells the managers whose fields the run may have changed.
+pub(crate) fn target(
+    before: &Value,
+    found: &Value,
+    now: &Value,
+    is_ours: &dyn Fn(&str) -> bool,
+) -> Value {
     let of = |object, ours: bool| {
-        entries(object).filter(move |entry| ours || !is_ours(entry.manager)).filter_map(ManagedFieldsEntry::fields)
+        entries(object)
+            .filter(move |entry| ours || !is_ours(entry.manager))
+            .filter_map(ManagedFieldsEntry::fields)
     };
     let root = FieldStates {
         before: Some(before),
@@ -71,8 +80,14 @@ impl<'a> FieldStates<'a> {
             _ if self.before == self.now || OF_THE_SERVER.contains(&&path[..]) => self.now.cloned(),
             (_, Some(now)) if now.is_i64() && self.may_be_scaled(path) => Some(now.clone()),
             // The run removes a field of others only together with what it is in.
-            (Some(_), None) if has_parent && self.found.is_none() && !self.others_before.is_empty() => None,
-            (Some(Value::Object(_)), Some(Value::Object(_))) if !is_theirs_whole => Some(self.map(path)),
+            (Some(_), None)
+                if has_parent && self.found.is_none() && !self.others_before.is_empty() =>
+            {
+                None
+            }
+            (Some(Value::Object(_)), Some(Value::Object(_))) if !is_theirs_whole => {
+                Some(self.map(path))
+            }
             (Some(Value::Array(before)), Some(Value::Array(now))) if !is_theirs_whole => {
                 Some(self.list(before, now, path))
             }
@@ -81,22 +96,28 @@ impl<'a> FieldStates<'a> {
         }
     }
 
-    /// Reports whether somebody may have set the field by scaling, which records no manager for a field that has none.
+    /// Reports whether somebody may have set the field by scaling, which records no manager for a
+    /// field that has none.
     fn may_be_scaled(&self, path: &[&str]) -> bool {
-        let is_scale =
-            path == ["spec", "replicas"] || (self.is_custom && path.starts_with(&["spec"]) && !path.contains(&"[]"));
+        let is_scale = path == ["spec", "replicas"]
+            || (self.is_custom && path.starts_with(&["spec"]) && !path.contains(&"[]"));
         is_scale && self.all.is_empty()
     }
 
     fn map(&self, path: &mut Vec<&'a str>) -> Value {
         let states = [self.before, self.found, self.now];
-        let keys = [self.now, self.before].into_iter().filter_map(|state| state?.as_object()).flat_map(Map::keys);
+        let keys = [self.now, self.before]
+            .into_iter()
+            .filter_map(|state| state?.as_object())
+            .flat_map(Map::keys);
         let mut target = Map::new();
         for key in keys {
             if !target.contains_key(key) {
                 path.push(key);
                 let field = self.below(&member::of_key(key), states.map(|state| state?.get(key)));
-                target.extend(field.value(self.found.is_some(), path).map(|value| (key.clone(), value)));
+                target.extend(
+                    field.value(self.found.is_some(), path).map(|value| (key.clone(), value)),
+                );
                 path.pop();
             }
         }
@@ -104,12 +125,21 @@ impl<'a> FieldStates<'a> {
     }
 
     fn list(&self, before: &'a [Value], now: &'a [Value], path: &mut Vec<&'a str>) -> Value {
-        let lists: Vec<_> =
-            self.all.iter().map(|fields| ListMembers::read(fields)).filter(|members| !members.is_empty()).collect();
+        let lists: Vec<_> = self
+            .all
+            .iter()
+            .map(|fields| ListMembers::read(fields))
+            .filter(|members| !members.is_empty())
+            .collect();
         let Some(any) = lists.first() else { return before.into() };
-        let states = [self.before, self.found, self.now].map(|state| state.and_then(Value::as_array));
+        let states =
+            [self.before, self.found, self.now].map(|state| state.and_then(Value::as_array));
         let keyed = states.map(|items| {
-            items.into_iter().flatten().map(|list_item| (any.key_of(list_item), list_item)).collect::<Vec<_>>()
+            items
+                .into_iter()
+                .flatten()
+                .map(|list_item| (any.key_of(list_item), list_item))
+                .collect::<Vec<_>>()
         });
         let has_repeats = |items: &Vec<(String, _)>| {
             (1..items.len()).any(|ix| items[..ix].iter().any(|earlier| earlier.0 == items[ix].0))
@@ -118,14 +148,23 @@ impl<'a> FieldStates<'a> {
             return if self.others_now.is_empty() { before } else { now }.into();
         }
         // The order is that of before, unless others may have set it.
-        let [first, second] = if self.others_now.is_empty() { [&keyed[0], &keyed[2]] } else { [&keyed[2], &keyed[0]] };
-        let items = first.iter().chain(second.iter().filter(|(key, _)| first.iter().all(|listed| listed.0 != *key)));
+        let [first, second] = if self.others_now.is_empty() {
+            [&keyed[0], &keyed[2]]
+        } else {
+            [&keyed[2], &keyed[0]]
+        };
+        let items = first
+            .iter()
+            .chain(second.iter().filter(|(key, _)| first.iter().all(|listed| listed.0 != *key)));
         path.push("[]");
         let items = items.filter_map(|(key, item)| {
-            let member = lists.iter().find_map(|members| members.find(item)).map_or("", |(member, _)| member);
-            let states = keyed
-                .each_ref()
-                .map(|items| items.iter().find(|keyed_item| keyed_item.0 == *key).map(|keyed_item| keyed_item.1));
+            let member = lists
+                .iter()
+                .find_map(|members| members.find(item))
+                .map_or("", |(member, _)| member);
+            let states = keyed.each_ref().map(|items| {
+                items.iter().find(|keyed_item| keyed_item.0 == *key).map(|keyed_item| keyed_item.1)
+            });
             self.below(member, states).value(self.found.is_some(), path)
         });
         let items = items.collect();
@@ -154,37 +193,64 @@ mod tests {
     }
 
     #[test]
-    fn allocated_value_and_field_of_others_come_back_with_their_item_and_new_items_of_others_stay() {
+    fn allocated_value_and_field_of_others_come_back_with_their_item_and_new_items_of_others_stay()
+    {
         let ports = |members: Value| json!({"f:ports": members});
         let ours = ports(json!({r#"k:{"port":80}"#: {".": {}, "f:port": {}}}));
         let named = ports(json!({r#"k:{"port":80}"#: {"f:name": {}}}));
         let added = ports(json!({r#"k:{"port":9}"#: {".": {}, "f:port": {}}}));
-        let before = object(json!({"ports": [{"port": 80, "nodePort": 1, "name": "a"}]}), ours.clone(), named);
-        let found = object(json!({"ports": [{"port": 9, "nodePort": 3}]}), Value::Null, added.clone());
-        let now = object(json!({"ports": [{"port": 80, "nodePort": 2}, {"port": 9, "nodePort": 3}]}), ours, added);
+        let before = object(
+            json!({"ports": [{"port": 80, "nodePort": 1, "name": "a"}]}),
+            ours.clone(),
+            named,
+        );
+        let found =
+            object(json!({"ports": [{"port": 9, "nodePort": 3}]}), Value::Null, added.clone());
+        let now = object(
+            json!({"ports": [{"port": 80, "nodePort": 2}, {"port": 9, "nodePort": 3}]}),
+            ours,
+            added,
+        );
 
-        let expected = json!({"ports": [{"port": 80, "nodePort": 1, "name": "a"}, {"port": 9, "nodePort": 3}]});
+        let expected = json!({
+            "ports": [{"port": 80, "nodePort": 1, "name": "a"}, {"port": 9, "nodePort": 3}],
+        });
         assert_eq!(spec(&before, &found, &now), expected);
     }
 
     type Drawn = (Option<i32>, Option<i32>, bool);
 
     proptest! {
-        /// Each field has a value or none, before and now, and is either of others or has no manager.
+        /// Each field has a value or none, before and now, and is either of others or has no
+        /// manager.
         #[test]
         fn fields_of_others_stay_as_they_are_and_all_others_go_back(
-            drawn in prop::collection::vec((prop::option::of(0..3), prop::option::of(0..3), any::<bool>()), 0..8),
+            drawn in prop::collection::vec(
+                (prop::option::of(0..3), prop::option::of(0..3), any::<bool>()),
+                0..8,
+            ),
         ) {
             let state = |value: fn(&Drawn) -> Option<i32>| {
-                let present = || drawn.iter().enumerate().filter(|(_, field)| value(field).is_some());
-                let theirs: Map<_, _> = present().filter(|(_, field)| field.2).map(|(ix, _)| (format!("f:{ix}"), json!({}))).collect();
+                let present = || drawn.iter().enumerate().filter(
+                    |(_, field)| value(field).is_some()
+                );
+                let theirs: Map<_, _> = present().filter(|(_, field)| field.2).map(
+                    |(ix, _)| (format!("f:{ix}"), json!({}))
+                ).collect();
                 let theirs = if theirs.is_empty() { Value::Null } else { theirs.into() };
-                object(present().map(|(ix, field)| (ix.to_string(), value(field))).collect(), Value::Null, theirs)
+                object(
+                    present().map(|(ix, field)| (ix.to_string(), value(field))).collect(),
+                    Value::Null,
+                    theirs,
+                )
             };
             let before = state(|field| field.0);
             let now = state(|field| field.1);
 
-            prop_assert_eq!(spec(&before, &now, &now), state(|field| if field.2 { field.1 } else { field.0 })["spec"].take());
+            prop_assert_eq!(
+                spec(&before, &now, &now),
+                state(|field| if field.2 { field.1 } else { field.0 })["spec"].take(),
+            );
         }
     }
 }

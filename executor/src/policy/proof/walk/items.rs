@@ -14,11 +14,12 @@ use crate::policy::{
     proof::Unproven,
 };
 
-/// Maximum number of combinations of key fields that the items of one list may leave out. No real list has more, and it
-/// would cost too much.
+/// Maximum number of combinations of key fields that the items of one list may leave out. No real
+/// list has more, and it would cost too much.
 const MAX_COMBINATIONS: usize = 8;
 
-/// Matches the items of the manifest with the members of our entry and with the items of the object.
+/// Matches the items of the manifest with the members of our entry and with the items of the
+/// object.
 pub(super) fn items<'a>(
     list: &ComparedNode<'a>,
     manifest: &'a [Value],
@@ -71,7 +72,11 @@ fn comes_after(last: &mut Option<usize>, position: usize) -> Result<(), Unproven
     Ok(())
 }
 
-fn of_set(manifest: &[Value], members: HashMap<String, &Value>, object: &[Value]) -> Result<(), Unproven> {
+fn of_set(
+    manifest: &[Value],
+    members: HashMap<String, &Value>,
+    object: &[Value],
+) -> Result<(), Unproven> {
     if members.len() != manifest.len() {
         return Err(Unproven::Ownership);
     }
@@ -79,7 +84,8 @@ fn of_set(manifest: &[Value], members: HashMap<String, &Value>, object: &[Value]
     let mut last = None;
     for item in manifest {
         let item = scalar(item)?;
-        let below = members.get(&item).and_then(|below| below.as_object()).ok_or(Unproven::Ownership)?;
+        let below =
+            members.get(&item).and_then(|below| below.as_object()).ok_or(Unproven::Ownership)?;
         if !below.is_empty() {
             return Err(Unproven::Form);
         }
@@ -131,8 +137,10 @@ fn of_keyed<'a>(
     if members.len() != manifest.len() {
         return Err(Unproven::Ownership);
     }
-    let names: Vec<&String> = members.first().map(|member| member.key.keys().collect()).unwrap_or_default();
-    let keys: Vec<ListKeyValues> = members.iter().map(|member| whole(&member.key, &names)).collect::<Result<_, _>>()?;
+    let names: Vec<&String> =
+        members.first().map(|member| member.key.keys().collect()).unwrap_or_default();
+    let keys: Vec<ListKeyValues> =
+        members.iter().map(|member| whole(&member.key, &names)).collect::<Result<_, _>>()?;
     if members.iter().any(|member| member.key.len() != names.len()) {
         return Err(Unproven::Form);
     }
@@ -143,8 +151,9 @@ fn of_keyed<'a>(
     let mut last = None;
     for item in manifest {
         let key = key_of(item.as_object().ok_or(Unproven::Form)?, &names)?;
-        let like =
-            |known: &ListKeyValues| known.iter().zip(&key).all(|(known, field)| known.is_some() == field.is_some());
+        let like = |known: &ListKeyValues| {
+            known.iter().zip(&key).all(|(known, field)| known.is_some() == field.is_some())
+        };
         let at = match by_key.iter().position(|(known, _)| like(known)) {
             Some(at) => at,
             None if by_key.len() == MAX_COMBINATIONS => return Err(Unproven::Form),
@@ -157,11 +166,16 @@ fn of_keyed<'a>(
                 by_key.len() - 1
             }
         };
-        // The API server fills in a key field that the manifest leaves out, so we do not own that field.
-        let left_out = || names.iter().zip(&key).filter(|(_, field)| field.is_none()).map(|(name, _)| name);
-        let is_meant = |ix: &&usize| !left_out().any(|name| member::get(members[**ix].fields, name).is_some());
+        // The API server fills in a key field that the manifest leaves out, so we do not own that
+        // field.
+        let left_out =
+            || names.iter().zip(&key).filter(|(_, field)| field.is_none()).map(|(name, _)| name);
+        let is_meant =
+            |ix: &&usize| !left_out().any(|name| member::get(members[**ix].fields, name).is_some());
         let mut meant = by_key[at].1.get(&key).into_iter().flatten().filter(is_meant);
-        let (Some(&ix), None) = (meant.next(), meant.next()) else { return Err(Unproven::Ownership) };
+        let (Some(&ix), None) = (meant.next(), meant.next()) else {
+            return Err(Unproven::Ownership);
+        };
         if std::mem::replace(&mut taken[ix], true) {
             return Err(Unproven::Order);
         }
@@ -170,7 +184,14 @@ fn of_keyed<'a>(
         let fields = members[ix].fields;
         let others = below(&list.others, members[ix].name);
         let object = &object[position];
-        pending.push(ComparedNode { level: Level::Below, field: list.field, manifest: item, fields, others, object });
+        pending.push(ComparedNode {
+            level: Level::Below,
+            field: list.field,
+            manifest: item,
+            fields,
+            others,
+            object,
+        });
     }
     Ok(())
 }

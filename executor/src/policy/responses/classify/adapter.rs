@@ -22,9 +22,10 @@ pub(crate) fn adapter_did_nothing(error: &Error) -> Verdict {
         Error::Declaration(_) => Reason::ManifestInvalid,
         Error::Stopped { .. } => Reason::Cancelled,
         Error::NotGrpc { .. } => Reason::NotGrpc,
-        Error::NotOffered { .. } | Error::Failed { .. } | Error::Lost { .. } | Error::Late { .. } => {
-            Reason::AdapterFailed
-        }
+        Error::NotOffered { .. }
+        | Error::Failed { .. }
+        | Error::Lost { .. }
+        | Error::Late { .. } => Reason::AdapterFailed,
     };
     Verdict::Refused(Failure::new(reason, error.to_string()))
 }
@@ -51,8 +52,12 @@ mod tests {
         let lost = verdict(Error::Lost { address: address.clone(), why: why.clone() });
         assert!(matches!(lost, Verdict::Unknown(failure) if failure.reason == Reason::AnswerLost));
         let late = verdict(Error::Late { address: address.clone(), why: why.clone() });
-        assert!(matches!(late, Verdict::Unknown(failure) if failure.reason == Reason::AdapterTimeout));
+        assert!(
+            matches!(late, Verdict::Unknown(failure) if failure.reason == Reason::AdapterTimeout)
+        );
         let failed = verdict(Error::Failed { address, code: tonic::Code::Internal, why });
-        assert!(matches!(failed, Verdict::Refused(failure) if failure.reason == Reason::AdapterFailed));
+        assert!(
+            matches!(failed, Verdict::Refused(failure) if failure.reason == Reason::AdapterFailed)
+        );
     }
 }

@@ -8,9 +8,13 @@ use crate::{
 
 /// Returns the verdict on a kind that discovery does not know.
 ///
-/// `near` is a kind with a similar name in the same version. `elsewhere` is another version of the group that serves
-/// the kind; if there is one, waiting for the requested version is useless.
-pub(crate) fn kind_unknown(subject: &Subject<'_>, near: Option<&str>, elsewhere: Option<&str>) -> Verdict {
+/// `near` is a kind with a similar name in the same version. `elsewhere` is another version of the
+/// group that serves the kind; if there is one, waiting for the requested version is useless.
+pub(crate) fn kind_unknown(
+    subject: &Subject<'_>,
+    near: Option<&str>,
+    elsewhere: Option<&str>,
+) -> Verdict {
     let hint = match (subject.kind_in_design, near) {
         _ if let Some(version) = elsewhere => format!("; it serves it as {version}"),
         (true, _) => "; its definition is part of the design but is not served yet".into(),
@@ -24,14 +28,22 @@ pub(crate) fn kind_unknown(subject: &Subject<'_>, near: Option<&str>, elsewhere:
     );
     match elsewhere {
         Some(_) => Verdict::Refused(failure),
-        None => Verdict::Again { failure, after: None, retry_policy: kind_retry_policy(subject), lost: false },
+        None => Verdict::Again {
+            failure,
+            after: None,
+            retry_policy: kind_retry_policy(subject),
+            lost: false,
+        },
     }
 }
 
 /// Returns the verdict on an object whose apiVersion is invalid.
 pub(crate) fn no_version(subject: &Subject<'_>) -> Verdict {
     let Subject { api_version, kind, .. } = subject;
-    let text = format!("{kind} cannot be sent: {api_version:?} is not a valid apiVersion, such as `v1` or `apps/v1`");
+    let text = format!(
+        "{kind} cannot be sent: {api_version:?} is not a valid apiVersion, such as `v1` or \
+         `apps/v1`"
+    );
     Verdict::Refused(Failure::new(Reason::ManifestInvalid, text))
 }
 

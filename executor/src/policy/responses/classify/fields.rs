@@ -1,24 +1,35 @@
-//! Fields that do not fit the schema of their kind. Server-side apply reports them with status 500, and only in its message.
+//! Fields that do not fit the schema of their kind. Server-side apply reports them with status 500,
+//! and only in its message.
 
 use crate::policy::responses::failure::FailureCause;
 
 /// The API server's words for a field that the schema does not have.
 pub(crate) const UNKNOWN: &str = "field not declared in schema";
 
-/// Returns the fields that a message names; none if it is about something else. `text` is masked already.
+/// Returns the fields that a message names; none if it is about something else. `text` is masked
+/// already.
 ///
-/// The message is `failed to create typed patch object (OBJECT): .PATH: WHAT`, or has `errors:` and one line per field.
+/// The message is `failed to create typed patch object (OBJECT): .PATH:
+/// WHAT`, or has `errors:` and one line per field.
 pub(super) fn causes(text: &str) -> Vec<FailureCause> {
-    let rest = text.strip_prefix("failed to create typed patch object (").and_then(|rest| rest.split_once("): "));
+    let rest = text
+        .strip_prefix("failed to create typed patch object (")
+        .and_then(|rest| rest.split_once("): "));
     let Some((_, rest)) = rest else { return Vec::new() };
     let cause = |line: &str| {
         let line = line.trim_start().strip_prefix('.')?;
         // The name of an unknown field may itself contain the separator.
-        let unknown = line.strip_suffix(UNKNOWN).and_then(|field| Some((field.strip_suffix(": ")?, UNKNOWN)));
+        let unknown =
+            line.strip_suffix(UNKNOWN).and_then(|field| Some((field.strip_suffix(": ")?, UNKNOWN)));
         let (field, message) = unknown.or_else(|| line.split_once(": "))?;
-        Some(FailureCause { field: field.to_owned(), reason: "FieldValueInvalid".into(), message: message.to_owned() })
+        Some(FailureCause {
+            field: field.to_owned(),
+            reason: "FieldValueInvalid".into(),
+            message: message.to_owned(),
+        })
     };
-    let causes: Option<Vec<_>> = rest.strip_prefix("errors:\n").unwrap_or(rest).lines().map(cause).collect();
+    let causes: Option<Vec<_>> =
+        rest.strip_prefix("errors:\n").unwrap_or(rest).lines().map(cause).collect();
     let mut causes = causes.unwrap_or_default();
     // The server's order differs from request to request.
     causes.sort_by(|one, other| one.field.cmp(&other.field));
@@ -32,7 +43,11 @@ pub(super) fn sentence(what: &str, causes: &[FailureCause]) -> String {
         _ => format!("{field}: {message}"),
     });
     let has_unknown = causes.iter().any(|cause| cause.message == UNKNOWN);
-    let hint = if has_unknown { "; check spelling, indentation and apiVersion, or remove the field" } else { "" };
+    let hint = if has_unknown {
+        "; check spelling, indentation and apiVersion, or remove the field"
+    } else {
+        ""
+    };
     format!("{what} is invalid: {}{hint}", each.collect::<Vec<_>>().join("; "))
 }
 
@@ -42,9 +57,13 @@ mod tests {
 
     /// Returns the message and the fields of the failure for a server's text about fields.
     fn failure(text: &str) -> (String, Vec<String>) {
-        let message = format!("failed to create typed patch object (shop/web; apps/v1, Kind=Deployment): {text}");
+        let message = format!(
+            "failed to create typed patch object (shop/web; apps/v1, Kind=Deployment): {text}"
+        );
         let failure =
-            judge(500, &serde_json::json!({"kind": "Status", "message": message}).to_string()).failure().clone();
+            judge(500, &serde_json::json!({"kind": "Status", "message": message}).to_string())
+                .failure()
+                .clone();
         (failure.message, failure.causes.into_iter().map(|cause| cause.field).collect())
     }
 
@@ -52,19 +71,26 @@ mod tests {
     fn unknown_field_is_named_with_its_path() {
         for path in ["rules", "spec.containers[name=\"m\"].imagePolicy", "spec.a: b"] {
             let wanted = format!(
-                "Deployment shop/web on cluster east is invalid: unknown field {path}; check spelling, indentation and apiVersion, or \
-                 remove the field"
+                "Deployment shop/web on cluster east is invalid: unknown field {path}; check \
+                 spelling, indentation and apiVersion, or remove the field"
             );
-            assert_eq!(failure(&format!(".{path}: field not declared in schema")), (wanted, vec![path.to_owned()]));
+            assert_eq!(
+                failure(&format!(".{path}: field not declared in schema")),
+                (wanted, vec![path.to_owned()])
+            );
         }
     }
 
     #[test]
     fn every_field_is_named_in_one_order() {
-        let (message, fields) =
-            failure("errors:\n  .spec.x: field not declared in schema\n  .spec.replicas: expected numeric, got string");
+        let (message, fields) = failure(
+            "errors:\n  .spec.x: field not declared in schema\n  \
+             .spec.replicas: expected numeric, got string",
+        );
         assert!(
-            message.contains("is invalid: spec.replicas: expected numeric, got string; unknown field spec.x;"),
+            message.contains(
+                "is invalid: spec.replicas: expected numeric, got string; unknown field spec.x;"
+            ),
             "{message}"
         );
         assert_eq!(fields, ["spec.replicas", "spec.x"]);

@@ -26,10 +26,15 @@ pub(crate) enum Obstacle {
 }
 
 impl Obstacle {
-    /// Reports whether a connection with another HTTP version, or one right afterwards, would fail in the same way.
+    /// Reports whether a connection with another HTTP version, or one right afterwards, would fail
+    /// in the same way.
     pub(crate) fn stays(self) -> bool {
         match self {
-            Self::Refused | Self::NotResolved | Self::Certificate | Self::Timeout | Self::Denied => true,
+            Self::Refused
+            | Self::NotResolved
+            | Self::Certificate
+            | Self::Timeout
+            | Self::Denied => true,
             Self::Reset | Self::Other => false,
         }
     }
@@ -70,7 +75,11 @@ pub(crate) enum RequestEffect {
 }
 
 /// Returns the verdict on a request without an answer (cases 50, 51).
-pub(crate) fn classify_no_response(subject: &Subject<'_>, effect: RequestEffect, what: &NoResponse) -> Verdict {
+pub(crate) fn classify_no_response(
+    subject: &Subject<'_>,
+    effect: RequestEffect,
+    what: &NoResponse,
+) -> Verdict {
     let Subject { cluster, .. } = subject;
     let consequence = match effect {
         RequestEffect::Writes => "the object may have been applied",
@@ -78,7 +87,9 @@ pub(crate) fn classify_no_response(subject: &Subject<'_>, effect: RequestEffect,
         RequestEffect::Nothing => "the request was a dry run, so it has changed nothing",
     };
     let (reason, message, retry_policy, lost) = match what {
-        NoResponse::Fenced => return Verdict::Refused(Failure::new(Reason::Cancelled, lock_lost(cluster))),
+        NoResponse::Fenced => {
+            return Verdict::Refused(Failure::new(Reason::Cancelled, lock_lost(cluster)));
+        }
         NoResponse::NotSent(obstacle, why) => {
             let text = format!("cluster {cluster} cannot be reached: {why}; nothing was sent");
             if obstacle.is_final() {
@@ -86,19 +97,29 @@ pub(crate) fn classify_no_response(subject: &Subject<'_>, effect: RequestEffect,
             }
             (Reason::Unreachable, text, UNREACHABLE, false)
         }
-        NoResponse::Lost(_, why) => {
-            (Reason::AnswerLost, format!("the answer of cluster {cluster} was lost ({why}); {consequence}"), LOST, true)
-        }
-        NoResponse::Silent(limit) => {
-            (Reason::Timeout, format!("no answer from cluster {cluster} in {limit:.1?}; {consequence}"), LOST, true)
-        }
+        NoResponse::Lost(_, why) => (
+            Reason::AnswerLost,
+            format!("the answer of cluster {cluster} was lost ({why}); {consequence}"),
+            LOST,
+            true,
+        ),
+        NoResponse::Silent(limit) => (
+            Reason::Timeout,
+            format!("no answer from cluster {cluster} in {limit:.1?}; {consequence}"),
+            LOST,
+            true,
+        ),
     };
     Verdict::Again { failure: Failure::new(reason, message), after: None, retry_policy, lost }
 }
 
-/// Returns the message for a cluster that is not written to because its lock may have gone to another run (case 261).
+/// Returns the message for a cluster that is not written to because its lock may have gone to
+/// another run (case 261).
 pub(crate) fn lock_lost(cluster: &str) -> String {
-    format!("nothing was written to cluster {cluster}: the run can no longer prove that it holds its lock there")
+    format!(
+        "nothing was written to cluster {cluster}: the run can no longer prove that it holds its \
+         lock there"
+    )
 }
 
 /// Returns the verdict on a read without an answer. A read cannot have changed anything.
@@ -119,7 +140,9 @@ mod tests {
     #[test]
     fn only_a_broken_connection_is_worth_another_one_at_once() {
         use Obstacle::{Certificate, Denied, NotResolved, Other, Refused, Reset, Timeout};
-        assert!([Refused, NotResolved, Certificate, Timeout, Denied].into_iter().all(Obstacle::stays));
+        assert!(
+            [Refused, NotResolved, Certificate, Timeout, Denied].into_iter().all(Obstacle::stays)
+        );
         assert!(![Reset, Other].into_iter().any(Obstacle::stays));
     }
 
@@ -127,6 +150,9 @@ mod tests {
     fn lost_lock_is_named() {
         let verdict = classify_no_response(&subject(), RequestEffect::Writes, &NoResponse::Fenced);
         assert_refused(&verdict, Reason::Cancelled);
-        assert!(verdict.failure().message.starts_with("nothing was written to cluster east"), "{verdict:?}");
+        assert!(
+            verdict.failure().message.starts_with("nothing was written to cluster east"),
+            "{verdict:?}"
+        );
     }
 }

@@ -18,7 +18,8 @@ pub(crate) enum ProviderState {
     Sound,
     /// It failed, or would fail.
     Failed,
-    /// It ended without success and without a failure of its own: withheld, cancelled, or with an unknown outcome.
+    /// It ended without success and without a failure of its own: withheld, cancelled, or with an
+    /// unknown outcome.
     Missing,
 }
 
@@ -52,18 +53,26 @@ pub(crate) struct Provided<'a> {
     pub(crate) namespace: Option<Provider<'a>>,
     /// Objects that the component refers to by name.
     pub(crate) referred: &'a [Referred<'a>],
-    /// Whether a chart is installed before the component. The chart may provide the kind or the namespace.
+    /// Whether a chart is installed before the component. The chart may provide the kind or the
+    /// namespace.
     pub(crate) chart: bool,
-    /// Whether an adapter carries out the component. The adapter may provide the kind or the namespace, or be the only
-    /// one that knows them.
+    /// Whether an adapter carries out the component. The adapter may provide the kind or the
+    /// namespace, or be the only one that knows them.
     pub(crate) adapter: bool,
     /// Whether the run, or a deployment before it, creates the namespace if it is missing.
     pub(crate) creates_namespaces: bool,
 }
 
-/// Adjusts a verdict to what the design provides: nothing waits for a component that will not succeed.
-pub(crate) fn in_light_of(provided: Provided<'_>, verdict: Verdict, subject: &Subject<'_>) -> Verdict {
-    let Some(Missed { by: Some(Provider { component, state }), what }) = missed(&provided, &verdict, subject) else {
+/// Adjusts a verdict to what the design provides: nothing waits for a component that will not
+/// succeed.
+pub(crate) fn in_light_of(
+    provided: Provided<'_>,
+    verdict: Verdict,
+    subject: &Subject<'_>,
+) -> Verdict {
+    let Some(Missed { by: Some(Provider { component, state }), what }) =
+        missed(&provided, &verdict, subject)
+    else {
         return verdict;
     };
     let how = match state {
@@ -71,13 +80,18 @@ pub(crate) fn in_light_of(provided: Provided<'_>, verdict: Verdict, subject: &Su
         ProviderState::Failed => "failed",
         ProviderState::Missing => "did not succeed",
     };
-    let message = format!("{what} component {component}, which {how} on cluster {}", subject.cluster);
+    let message =
+        format!("{what} component {component}, which {how} on cluster {}", subject.cluster);
     refused(verdict.failure().clone(), message)
 }
 
 /// Adjusts the verdict of a dry run. If something fails only because
 /// nothing was created before it, the result is unknown (D20).
-pub(crate) fn in_light_of_dry_run(provided: Provided<'_>, verdict: Verdict, subject: &Subject<'_>) -> Verdict {
+pub(crate) fn in_light_of_dry_run(
+    provided: Provided<'_>,
+    verdict: Verdict,
+    subject: &Subject<'_>,
+) -> Verdict {
     let failure = verdict.failure().clone();
     let Some(Missed { by, what }) = missed(&provided, &verdict, subject) else {
         // A webhook with side effects reports that it does not support dry runs (case 83).
@@ -86,20 +100,29 @@ pub(crate) fn in_light_of_dry_run(provided: Provided<'_>, verdict: Verdict, subj
     };
     match by {
         Some(Provider { component, state: ProviderState::Failed }) => {
-            let message =
-                format!("{what} component {component}, which would fail itself on cluster {}", subject.cluster);
+            let message = format!(
+                "{what} component {component}, which would fail itself on cluster {}",
+                subject.cluster
+            );
             refused(failure, message)
         }
-        Some(Provider { component, .. }) => undetermined(&failure, &format!("{what} component {component}")),
+        Some(Provider { component, .. }) => {
+            undetermined(&failure, &format!("{what} component {component}"))
+        }
         None if failure.reason == Reason::NamespaceNotFound && provided.creates_namespaces => {
-            undetermined(&failure, &format!("namespace {} would be created first", subject.namespace))
+            undetermined(
+                &failure,
+                &format!("namespace {} would be created first", subject.namespace),
+            )
         }
-        None if provided.chart => {
-            undetermined(&failure, &format!("{}; the chart that it needs would be installed first", failure.message))
-        }
-        None if provided.adapter && failure.reason != Reason::NotFound => {
-            undetermined(&failure, &format!("{}; its adapter may take care of that", failure.message))
-        }
+        None if provided.chart => undetermined(
+            &failure,
+            &format!("{}; the chart that it needs would be installed first", failure.message),
+        ),
+        None if provided.adapter && failure.reason != Reason::NotFound => undetermined(
+            &failure,
+            &format!("{}; its adapter may take care of that", failure.message),
+        ),
         None => Verdict::Refused(failure),
     }
 }
@@ -113,19 +136,29 @@ struct Missed<'a> {
 }
 
 /// Returns what is missing according to a verdict, if it is something that a design can provide.
-fn missed<'a>(provided: &Provided<'a>, verdict: &Verdict, subject: &Subject<'_>) -> Option<Missed<'a>> {
+fn missed<'a>(
+    provided: &Provided<'a>,
+    verdict: &Verdict,
+    subject: &Subject<'_>,
+) -> Option<Missed<'a>> {
     let failure = verdict.failure();
     let Subject { kind, namespace, .. } = subject;
     Some(match failure.reason {
-        Reason::KindUnknown => Missed { by: provided.kind, what: format!("kind {kind} is defined by") },
+        Reason::KindUnknown => {
+            Missed { by: provided.kind, what: format!("kind {kind} is defined by") }
+        }
         Reason::NamespaceNotFound => {
             Missed { by: provided.namespace, what: format!("namespace {namespace} is created by") }
         }
         // The API server's message names the missing object.
-        Reason::NotFound => match provided.referred.iter().find(|referred| referred.is_missed(&failure.message)) {
-            Some(Referred { kind, name, by }) => Missed { by: Some(*by), what: format!("{kind} {name} is created by") },
-            None => Missed { by: None, what: String::new() },
-        },
+        Reason::NotFound => {
+            match provided.referred.iter().find(|referred| referred.is_missed(&failure.message)) {
+                Some(Referred { kind, name, by }) => {
+                    Missed { by: Some(*by), what: format!("{kind} {name} is created by") }
+                }
+                None => Missed { by: None, what: String::new() },
+            }
+        }
         _ => return None,
     })
 }
@@ -135,7 +168,10 @@ fn refused(failure: Failure, message: String) -> Verdict {
 }
 
 fn undetermined(failure: &Failure, because: &str) -> Verdict {
-    Verdict::Unknown(Failure { message: format!("cannot be determined in a dry run: {because}"), ..failure.clone() })
+    Verdict::Unknown(Failure {
+        message: format!("cannot be determined in a dry run: {because}"),
+        ..failure.clone()
+    })
 }
 
 #[cfg(test)]
@@ -157,12 +193,18 @@ mod tests {
         };
         let adapter = Provided { adapter: true, ..Provided::default() };
         assert!(matches!(in_light_of_dry_run(adapter, unknown(), &subject()), Verdict::Unknown(_)));
-        assert_refused(&in_light_of_dry_run(Provided::default(), unknown(), &subject()), Reason::KindUnknown);
+        assert_refused(
+            &in_light_of_dry_run(Provided::default(), unknown(), &subject()),
+            Reason::KindUnknown,
+        );
         assert_again(&judged(ProviderState::Sound, false), Reason::KindUnknown, false);
         for state in [ProviderState::Failed, ProviderState::Missing] {
             let verdict = judged(state, false);
             assert_refused(&verdict, Reason::KindUnknown);
-            assert!(matches!(verdict, Verdict::Refused(failure) if failure.message.contains("component definition")));
+            assert!(matches!(
+                verdict,
+                Verdict::Refused(failure) if failure.message.contains("component definition"),
+            ));
         }
         assert!(matches!(judged(ProviderState::Sound, true), Verdict::Unknown(_)));
         assert!(matches!(judged(ProviderState::Missing, true), Verdict::Unknown(_)));
@@ -175,7 +217,13 @@ mod tests {
         let judged = |kind: &str, said: &str| {
             let referred = [Referred { kind: kind.into(), name: "robot".into(), by }];
             let missing = Verdict::Refused(Failure::new(Reason::NotFound, said));
-            in_light_of(Provided { referred: &referred, ..Provided::default() }, missing, &subject()).failure().clone()
+            in_light_of(
+                Provided { referred: &referred, ..Provided::default() },
+                missing,
+                &subject(),
+            )
+            .failure()
+            .clone()
         };
         for (kind, said) in [
             ("ServiceAccount", "serviceaccount \"robot\" not found"),
@@ -183,7 +231,8 @@ mod tests {
             ("PriorityClass", "no PriorityClass with name robot was found"),
             ("Role", "roles robot not found"),
         ] {
-            let wanted = format!("{kind} robot is created by component other, which failed on cluster east");
+            let wanted =
+                format!("{kind} robot is created by component other, which failed on cluster east");
             assert_eq!(judged(kind, said).message, wanted);
             assert_eq!(judged(kind, "nobody not found").message, "nobody not found");
         }
@@ -195,14 +244,22 @@ mod tests {
     #[test]
     fn dry_run_does_not_fail_for_what_the_run_itself_would_provide() {
         let judged = |provided, reason| {
-            in_light_of_dry_run(provided, Verdict::Refused(Failure::new(reason, "missing")), &subject())
+            in_light_of_dry_run(
+                provided,
+                Verdict::Refused(Failure::new(reason, "missing")),
+                &subject(),
+            )
         };
         let creates = Provided { creates_namespaces: true, ..Provided::default() };
         let chart = Provided { chart: true, ..Provided::default() };
         let adapter = Provided { adapter: true, ..Provided::default() };
         for (provided, reason, because) in [
             (creates, Reason::NamespaceNotFound, "namespace shop would be created first"),
-            (chart, Reason::KindUnknown, "missing; the chart that it needs would be installed first"),
+            (
+                chart,
+                Reason::KindUnknown,
+                "missing; the chart that it needs would be installed first",
+            ),
             (adapter, Reason::NamespaceNotFound, "missing; its adapter may take care of that"),
         ] {
             let Verdict::Unknown(failure) = judged(provided, reason) else { panic!("{because}") };

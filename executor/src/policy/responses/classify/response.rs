@@ -26,7 +26,11 @@ pub(crate) struct ErrorResponse<'a> {
 }
 
 /// Returns the verdict on an answer other than the object that was sent.
-pub(crate) fn classify_response(subject: &Subject<'_>, response: &ErrorResponse<'_>, secrets: &Secrets) -> Verdict {
+pub(crate) fn classify_response(
+    subject: &Subject<'_>,
+    response: &ErrorResponse<'_>,
+    secrets: &Secrets,
+) -> Verdict {
     let status = ApiStatus::read(response.body);
     let details = status.details.unwrap_or_default();
     let mut text = secrets.render(&status.message);
@@ -34,9 +38,9 @@ pub(crate) fn classify_response(subject: &Subject<'_>, response: &ErrorResponse<
         text.push_str(response.status.canonical_reason().unwrap_or("without a reason"));
     }
     let class = Class::of(response.status, &status.reason, &status.message, &details, subject);
-    let after = response
-        .retry_after
-        .or_else(|| (details.retry_after_seconds > 0).then(|| Duration::from_secs(details.retry_after_seconds)));
+    let after = response.retry_after.or_else(|| {
+        (details.retry_after_seconds > 0).then(|| Duration::from_secs(details.retry_after_seconds))
+    });
     if let (Reason::Throttled, Some(level)) = (class.reason, response.priority_level) {
         text.push_str(&format!(" (the request's priority level has the uid {level})"));
     }
@@ -54,7 +58,8 @@ pub(crate) fn classify_response(subject: &Subject<'_>, response: &ErrorResponse<
     let failure = Failure {
         causes,
         // A retry resolves a race, but not a conflict with another field manager.
-        retryable: class.reason.is_retryable() || (class.reason == Reason::Conflict && class.retry_policy.is_some()),
+        retryable: class.reason.is_retryable()
+            || (class.reason == Reason::Conflict && class.retry_policy.is_some()),
         ..Failure::new(class.reason, message)
     };
     match class.retry_policy {
@@ -93,7 +98,13 @@ impl Class {
         Self { reason, retry_policy: Some(LOST), lost: true }
     }
 
-    fn of(code: StatusCode, reason: &Unmasked, message: &Unmasked, details: &Details, subject: &Subject<'_>) -> Self {
+    fn of(
+        code: StatusCode,
+        reason: &Unmasked,
+        message: &Unmasked,
+        details: &Details,
+        subject: &Subject<'_>,
+    ) -> Self {
         // A webhook chooses the status code of its refusal (case 48).
         if message.contains("admission webhook") && message.contains("denied the request") {
             return Self::refused(Reason::WebhookDenied);
@@ -107,17 +118,24 @@ impl Class {
         let has_cause = |wanted: &str| details.causes.iter().any(|cause| cause.reason.is(wanted));
         match code.as_u16() {
             401 => Self::again(Reason::CredentialsRejected, NEVER),
-            403 if has_cause("NamespaceTerminating") => Self::again(Reason::NamespaceTerminating, OVERLOAD),
-            403 if is_about_what_comes_later(message) => Self::again(Reason::NotFound, MISSING_REFERENCE),
+            403 if has_cause("NamespaceTerminating") => {
+                Self::again(Reason::NamespaceTerminating, OVERLOAD)
+            }
+            403 if is_about_what_comes_later(message) => {
+                Self::again(Reason::NotFound, MISSING_REFERENCE)
+            }
             // The quota exists, but its usage has not been counted yet.
-            403 if message.contains("status unknown for quota") => Self::again(Reason::ApiUnavailable, CONTROLLER),
+            403 if message.contains("status unknown for quota") => {
+                Self::again(Reason::ApiUnavailable, CONTROLLER)
+            }
             403 => Self::refused(Reason::Forbidden),
             404 if details.kind == "namespaces" && subject.namespace_in_design => {
                 Self::again(Reason::NamespaceNotFound, UNKNOWN_DURATION)
             }
             404 if details.kind == "namespaces" => Self::refused(Reason::NamespaceNotFound),
-            // If the API server knows the path, it names the missing object: one that this object refers to, such as
-            // the role of a binding. Some versions return the role's name with the binding's kind.
+            // If the API server knows the path, it names the missing object: one that this object
+            // refers to, such as the role of a binding. Some versions return the role's name with
+            // the binding's kind.
             404 if !details.name.is_empty() => Self::again(Reason::NotFound, MISSING_REFERENCE),
             404 => Self::again(Reason::KindUnknown, kind_retry_policy(subject)),
             409 if has_cause("FieldManagerConflict") => Self::refused(Reason::Conflict),
@@ -127,15 +145,25 @@ impl Class {
             405 | 415 => Self::refused(Reason::ApplyUnsupported),
             429 => Self::again(Reason::Throttled, OVERLOAD),
             // The object in the cluster has another uid than the expected one.
-            422 if details.causes.iter().any(|cause| cause.field.is("metadata.uid")) => Self::refused(Reason::Stale),
+            422 if details.causes.iter().any(|cause| cause.field.is("metadata.uid")) => {
+                Self::refused(Reason::Stale)
+            }
             400 | 422 if is_immutable(message) => Self::refused(Reason::Immutable),
-            500 if message.contains("failed calling webhook") => Self::again(Reason::WebhookUnavailable, OVERLOAD),
-            500 if message.contains("conversion webhook") => Self::again(Reason::ConversionUnavailable, OVERLOAD),
+            500 if message.contains("failed calling webhook") => {
+                Self::again(Reason::WebhookUnavailable, OVERLOAD)
+            }
+            500 if message.contains("conversion webhook") => {
+                Self::again(Reason::ConversionUnavailable, OVERLOAD)
+            }
             500 if is_the_objects_fault(message) => Self::refused(Reason::Invalid),
-            500 if names_a_version_that_is_gone(|words| message.contains(words)) => Self::refused(Reason::Invalid),
+            500 if names_a_version_that_is_gone(|words| message.contains(words)) => {
+                Self::refused(Reason::Invalid)
+            }
             500 if message.contains(fields::UNKNOWN) => Self::refused(Reason::Invalid),
             500 if message.contains("request is too large") => Self::refused(Reason::TooLarge),
-            500 if reason.is("Timeout") || message.contains("request timed out") => Self::lost(Reason::Timeout),
+            500 if reason.is("Timeout") || message.contains("request timed out") => {
+                Self::lost(Reason::Timeout)
+            }
             500 => Self::again(Reason::ServerError, UNKNOWN_DURATION),
             502 | 504 => Self::lost(Reason::Timeout),
             503 => Self::again(Reason::ApiUnavailable, OVERLOAD),
@@ -149,13 +177,20 @@ impl Class {
         let Subject { cluster, namespace, kind, .. } = subject;
         let what = name(subject);
         match self.reason {
-            Reason::CredentialsRejected => format!("the credentials are no longer accepted by cluster {cluster}"),
+            Reason::CredentialsRejected => {
+                format!("the credentials are no longer accepted by cluster {cluster}")
+            }
             Reason::Forbidden => format!("{what} is forbidden: {text}"),
             Reason::NamespaceNotFound => no_namespace(subject),
             Reason::NamespaceTerminating => {
-                format!("namespace {namespace} on cluster {cluster} is being terminated; wait until it is gone: {text}")
+                format!(
+                    "namespace {namespace} on cluster {cluster} is being terminated; wait until \
+                     it is gone: {text}"
+                )
             }
-            Reason::KindUnknown => format!("{what}: the API server does not serve this path (yet): {text}"),
+            Reason::KindUnknown => {
+                format!("{what}: the API server does not serve this path (yet): {text}")
+            }
             Reason::NotFound => format!("{what} refers to an object that does not exist: {text}"),
             Reason::PolicyDenied => format!("{what} was denied by a policy of the cluster: {text}"),
             Reason::Stale => format!("{what} was recreated in the meantime: {text}"),
@@ -163,62 +198,81 @@ impl Class {
                 format!("{what} was not written because of a concurrent write: {text}")
             }
             Reason::Conflict => {
-                format!("{what} conflicts with another field manager: {text}; {}", super::RESOLVE_CONFLICT)
-            }
-            Reason::Invalid
-                if names_a_version_that_is_gone(|words| text.contains(words)) && text.contains("CR from an") =>
-            {
                 format!(
-                    "{what} is stored in a version that its definition no longer has; bring that version back, migrate the stored \
-                     objects, and deploy again: {text}"
+                    "{what} conflicts with another field manager: {text}; {}",
+                    super::RESOLVE_CONFLICT
                 )
             }
-            Reason::Invalid if names_a_version_that_is_gone(|words| text.contains(words)) => format!(
-                "{what} can no longer be applied, as its managed fields name a version that its definition no longer has; \
-                 clear them (a JSON patch that replaces /metadata/managedFields with [{{}}]) and deploy again: {text}"
-            ),
-            Reason::Invalid if text.contains(fields::UNKNOWN) && !text.contains("failed to create typed ") => format!(
-                "{what} cannot be applied, as its managed fields name another version of its kind, whose schema lacks a field; add \
-                 the field to that version, or clear them (a JSON patch that replaces /metadata/managedFields with [{{}}]) and \
-                 deploy again: {text}"
-            ),
+            Reason::Invalid
+                if names_a_version_that_is_gone(|words| text.contains(words))
+                    && text.contains("CR from an") =>
+            {
+                format!(
+                    "{what} is stored in a version that its definition no longer has; bring that \
+                     version back, migrate the stored objects, and deploy again: {text}"
+                )
+            }
+            Reason::Invalid if names_a_version_that_is_gone(|words| text.contains(words)) => {
+                format!(
+                    "{what} can no longer be applied, as its managed fields name a version that \
+                     its definition no longer has; clear them (a JSON patch that replaces \
+                     /metadata/managedFields with [{{}}]) and deploy again: {text}"
+                )
+            }
+            Reason::Invalid
+                if text.contains(fields::UNKNOWN) && !text.contains("failed to create typed ") =>
+            {
+                format!(
+                    "{what} cannot be applied, as its managed fields name another version of its \
+                     kind, whose schema lacks a field; add the field to that version, or clear \
+                     them (a JSON patch that replaces /metadata/managedFields with [{{}}]) and \
+                     deploy again: {text}"
+                )
+            }
             Reason::Invalid if text.contains("Duplicate value") => format!(
-                "{what} was refused ({}): {text}; if the design has the value once, another manager, such as kubectl, has set \
-                 the other one in the cluster: see metadata.managedFields",
+                "{what} was refused ({}): {text}; if the design has the value once, another \
+                 manager, such as kubectl, has set the other one in the cluster: see \
+                 metadata.managedFields",
                 code.as_u16()
             ),
             Reason::Immutable => format!(
-                "{what} changes an immutable field; delete the object first, or have it recreated with recreate_immutable or the \
-                 annotation `switchyard.dev/on-immutable: recreate`: {text}"
+                "{what} changes an immutable field; delete the object first, or have it recreated \
+                 with recreate_immutable or the annotation `switchyard.dev/on-immutable: \
+                 recreate`: {text}"
             ),
             Reason::TooLarge => format!("{what} is too large for the API server: {text}"),
             Reason::Throttled => format!("cluster {cluster} is throttling: {text}"),
-            Reason::ApplyUnsupported => format!("{what}: this API does not support server-side apply: {text}"),
+            Reason::ApplyUnsupported => {
+                format!("{what}: this API does not support server-side apply: {text}")
+            }
             Reason::WebhookUnavailable => format!("{what}: a webhook could not be called: {text}"),
             Reason::ConversionUnavailable => {
                 format!("{what}: the conversion webhook of {kind} could not be called: {text}")
             }
-            Reason::Timeout => format!("{what}: the API server timed out and may have applied it: {text}"),
+            Reason::Timeout => {
+                format!("{what}: the API server timed out and may have applied it: {text}")
+            }
             _ => format!("{what} was refused ({}): {text}", code.as_u16()),
         }
     }
 }
 
-/// Reports whether an object could not be converted because its managed fields name a version that its definition no
-/// longer has (case 283).
+/// Reports whether an object could not be converted because its managed fields name a version that
+/// its definition no longer has (case 283).
 fn names_a_version_that_is_gone(contains: impl Fn(&str) -> bool) -> bool {
     contains("request to convert CR") && contains("invalid group/version")
 }
 
-/// Reports whether a refusal is about a service account, priority class or runtime class that a controller or the
-/// design itself may create a moment later (case 288).
+/// Reports whether a refusal is about a service account, priority class or runtime class that a
+/// controller or the design itself may create a moment later (case 288).
 fn is_about_what_comes_later(message: &Unmasked) -> bool {
     message.contains("error looking up service account") && message.contains("not found")
         || message.contains("no PriorityClass with name")
         || message.contains("pod rejected: RuntimeClass") && message.contains("not found")
 }
 
-/// Reports whether the object caused an API server's 500, so that a retry would fail in the same way.
+/// Reports whether the object caused an API server's 500, so that a retry would fail in the same
+/// way.
 fn is_the_objects_fault(message: &Unmasked) -> bool {
     [
         // Unknown fields, duplicates, and values of the wrong type (case 54).
@@ -236,7 +290,9 @@ fn is_the_objects_fault(message: &Unmasked) -> bool {
 /// Reports whether a conflict is about an object that replaced
 /// the expected one, or about the absence of the expected one.
 fn is_about_another_uid(message: &Unmasked) -> bool {
-    ["UID in precondition", "UID in the precondition", "uid mismatch"].iter().any(|phrase| message.contains(phrase))
+    ["UID in precondition", "UID in the precondition", "uid mismatch"]
+        .iter()
+        .any(|phrase| message.contains(phrase))
 }
 
 /// Reports whether a refusal is about an immutable field (cases 39, 40).
@@ -257,18 +313,27 @@ fn is_immutable(message: &Unmasked) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::policy::responses::classify::tests::{assert_again, assert_refused, judge, status, subject};
+    use crate::policy::responses::classify::tests::{
+        assert_again, assert_refused, judge, status, subject,
+    };
 
     #[test]
     fn no_response_but_the_object_is_success() {
-        // There is no variant for success here. This test makes sure that refusals which other engines ignore stay
-        // refusals (case 40).
-        let immutable =
-            status("Invalid", "Service web is invalid: spec.clusterIPs[0]: primary clusterIP can not be unset", "{}");
+        // There is no variant for success here. This test makes sure that refusals which other
+        // engines ignore stay refusals (case 40).
+        let immutable = status(
+            "Invalid",
+            "Service web is invalid: spec.clusterIPs[0]: primary clusterIP can not be unset",
+            "{}",
+        );
         assert_refused(&judge(422, &immutable), Reason::Immutable);
         let field = status("Invalid", "spec.selector: Invalid value: field is immutable", "{}");
         assert_refused(&judge(422, &field), Reason::Immutable);
-        assert_again(&judge(409, &status("AlreadyExists", "already exists", "{}")), Reason::Conflict, false);
+        assert_again(
+            &judge(409, &status("AlreadyExists", "already exists", "{}")),
+            Reason::Conflict,
+            false,
+        );
     }
 
     #[test]
@@ -291,7 +356,8 @@ mod tests {
     #[test]
     fn conflicts_are_distinguished() {
         let quota = "Operation cannot be fulfilled on resourcequotas: the object has been modified";
-        let quota = judge(409, &status("Conflict", quota, r#"{"kind":"resourcequotas","name":"q"}"#));
+        let quota =
+            judge(409, &status("Conflict", quota, r#"{"kind":"resourcequotas","name":"q"}"#));
         assert_again(&quota, Reason::Conflict, false);
         assert!(matches!(&quota, Verdict::Again { failure, .. }
             if failure.retryable && failure.message.contains("resourcequotas") && !failure.message.contains("manager")));
@@ -301,14 +367,22 @@ mod tests {
 
     #[test]
     fn missing_namespace_and_missing_kind_are_distinguished() {
-        let namespace = status("NotFound", "namespaces shop not found", r#"{"kind":"namespaces","name":"shop"}"#);
+        let namespace = status(
+            "NotFound",
+            "namespaces shop not found",
+            r#"{"kind":"namespaces","name":"shop"}"#,
+        );
         assert_refused(&judge(404, &namespace), Reason::NamespaceNotFound);
         assert_again(&judge(404, "404 page not found"), Reason::KindUnknown, false);
     }
 
     #[test]
     fn terminating_namespace_is_waited_for_and_missing_rights_are_not() {
-        let terminating = status("Forbidden", "being terminated", r#"{"causes":[{"reason":"NamespaceTerminating"}]}"#);
+        let terminating = status(
+            "Forbidden",
+            "being terminated",
+            r#"{"causes":[{"reason":"NamespaceTerminating"}]}"#,
+        );
         assert_again(&judge(403, &terminating), Reason::NamespaceTerminating, false);
         assert_refused(&judge(403, &status("Forbidden", "no rights", "{}")), Reason::Forbidden);
     }
@@ -317,15 +391,20 @@ mod tests {
     fn webhook_that_says_no_is_final_and_one_that_is_away_is_not() {
         let denied = "admission webhook \\\"a.b\\\" denied the request: no latest tag";
         assert_refused(&judge(400, &status("", denied, "{}")), Reason::WebhookDenied);
-        let away = "Internal error occurred: failed calling webhook \\\"a.b\\\": connection refused";
-        assert_again(&judge(500, &status("InternalError", away, "{}")), Reason::WebhookUnavailable, false);
+        let away =
+            "Internal error occurred: failed calling webhook \\\"a.b\\\": connection refused";
+        assert_again(
+            &judge(500, &status("InternalError", away, "{}")),
+            Reason::WebhookUnavailable,
+            false,
+        );
     }
 
     /// Case 289, with the message of Kubernetes 1.37. The policy chooses the status code.
     #[test]
     fn policy_that_denies_is_final_whatever_code_it_chose() {
-        let denied =
-            "configmaps \\\"a\\\" is forbidden: ValidatingAdmissionPolicy 'p' with binding 'b' denied request: no";
+        let denied = "configmaps \\\"a\\\" is forbidden: ValidatingAdmissionPolicy 'p' with \
+                      binding 'b' denied request: no";
         for code in [403, 413, 422] {
             assert_refused(&judge(code, &status("Invalid", denied, "{}")), Reason::PolicyDenied);
         }
@@ -334,13 +413,15 @@ mod tests {
     /// Case 288.
     #[test]
     fn what_controllers_make_in_a_moment_is_waited_for() {
-        let account = "pods \\\"a\\\" is forbidden: error looking up service account shop/default: serviceaccount \\\"default\\\" not found";
+        let account = "pods \\\"a\\\" is forbidden: error looking up service account \
+                       shop/default: serviceaccount \\\"default\\\" not found";
         assert_again(&judge(403, &status("Forbidden", account, "{}")), Reason::NotFound, false);
         let priority = "pods \\\"a\\\" is forbidden: no PriorityClass with name high was found";
         assert_again(&judge(403, &status("Forbidden", priority, "{}")), Reason::NotFound, false);
         let quota = "pods \\\"a\\\" is forbidden: status unknown for quota: q, resources: pods";
         assert_again(&judge(403, &status("Forbidden", quota, "{}")), Reason::ApiUnavailable, false);
-        let quota = "pods \\\"a\\\" is forbidden: exceeded quota: q, requested: pods=1, used: pods=1, limited: pods=1";
+        let quota = "pods \\\"a\\\" is forbidden: exceeded quota: q, requested: pods=1, used: \
+                     pods=1, limited: pods=1";
         assert_refused(&judge(403, &status("Forbidden", quota, "{}")), Reason::Forbidden);
     }
 
@@ -359,7 +440,10 @@ mod tests {
             )
         };
         for seconds in [2, 30] {
-            assert!(matches!(ask(seconds), Verdict::Again { after: Some(after), .. } if after.as_secs() == seconds));
+            assert!(matches!(
+                ask(seconds),
+                Verdict::Again { after: Some(after), .. } if after.as_secs() == seconds,
+            ));
         }
         // Without the header, the details count.
         let in_details = |details| match judge(429, &status("", "", details)) {
@@ -389,30 +473,66 @@ mod tests {
     fn similar_refusals_are_distinguished() {
         let refused = |code, text: &str| judge(code, &status("", text, "{}"));
         assert_refused(&refused(400, "admission webhook a.b is slow"), Reason::Invalid);
-        assert_refused(&refused(422, "ValidatingAdmissionPolicy 'p' denied request: no"), Reason::PolicyDenied);
-        assert_refused(&refused(422, "failed with binding 'b' denied request: no"), Reason::PolicyDenied);
-        assert_refused(&refused(403, "ValidatingAdmissionPolicy 'p' cannot be evaluated"), Reason::Forbidden);
-        assert_refused(&refused(403, "error looking up service account shop/a: no rights"), Reason::Forbidden);
-        assert_again(&refused(403, "pod rejected: RuntimeClass a not found"), Reason::NotFound, false);
-        assert_refused(&refused(403, "pod rejected: RuntimeClass a is of another node"), Reason::Forbidden);
-        assert_refused(&refused(422, "updates to a spec for fields other than b are forbidden"), Reason::Immutable);
+        assert_refused(
+            &refused(422, "ValidatingAdmissionPolicy 'p' denied request: no"),
+            Reason::PolicyDenied,
+        );
+        assert_refused(
+            &refused(422, "failed with binding 'b' denied request: no"),
+            Reason::PolicyDenied,
+        );
+        assert_refused(
+            &refused(403, "ValidatingAdmissionPolicy 'p' cannot be evaluated"),
+            Reason::Forbidden,
+        );
+        assert_refused(
+            &refused(403, "error looking up service account shop/a: no rights"),
+            Reason::Forbidden,
+        );
+        assert_again(
+            &refused(403, "pod rejected: RuntimeClass a not found"),
+            Reason::NotFound,
+            false,
+        );
+        assert_refused(
+            &refused(403, "pod rejected: RuntimeClass a is of another node"),
+            Reason::Forbidden,
+        );
+        assert_refused(
+            &refused(422, "updates to a spec for fields other than b are forbidden"),
+            Reason::Immutable,
+        );
         assert_refused(&refused(422, "updates to a are too many"), Reason::Invalid);
         assert_again(&refused(500, "invalid group/version: a"), Reason::ServerError, false);
         assert_again(&refused(500, "odd"), Reason::ServerError, false);
         assert_again(&refused(507, "odd"), Reason::ServerError, false);
         assert_again(&judge(500, &status("Timeout", "odd", "{}")), Reason::Timeout, true);
         assert_again(&refused(502, "odd"), Reason::Timeout, true);
-        let uid = r#"{"causes":[{"reason":"FieldValueInvalid","message":"","field":"metadata.uid"}]}"#;
+        let uid =
+            r#"{"causes":[{"reason":"FieldValueInvalid","message":"","field":"metadata.uid"}]}"#;
         assert_refused(&judge(422, &status("Invalid", "a is invalid", uid)), Reason::Stale);
         // The namespace comes with the design.
         let missing = status("NotFound", "not found", r#"{"kind":"namespaces","name":"shop"}"#);
         let body = missing.as_bytes();
-        let response = ErrorResponse { status: StatusCode::NOT_FOUND, retry_after: None, priority_level: None, body };
+        let response = ErrorResponse {
+            status: StatusCode::NOT_FOUND,
+            retry_after: None,
+            priority_level: None,
+            body,
+        };
         let subject = Subject { namespace_in_design: true, ..subject() };
-        assert_again(&classify_response(&subject, &response, &Secrets::default()), Reason::NamespaceNotFound, false);
+        assert_again(
+            &classify_response(&subject, &response, &Secrets::default()),
+            Reason::NamespaceNotFound,
+            false,
+        );
         let role = status("NotFound", "not found", r#"{"kind":"roles","name":"a"}"#);
         let response = ErrorResponse { body: role.as_bytes(), ..response };
-        assert_again(&classify_response(&subject, &response, &Secrets::default()), Reason::NotFound, false);
+        assert_again(
+            &classify_response(&subject, &response, &Secrets::default()),
+            Reason::NotFound,
+            false,
+        );
     }
 
     #[test]
@@ -423,16 +543,41 @@ mod tests {
         for (code, text, details, said) in [
             (401, "no", "{}", "the credentials are no longer accepted by cluster east"),
             (403, "no rights", "{}", "Deployment shop/web on cluster east is forbidden: no rights"),
-            (403, "no", &terminating, "namespace shop on cluster east is being terminated; wait until it is gone"),
+            (
+                403,
+                "no",
+                &terminating,
+                "namespace shop on cluster east is being terminated; wait until it is gone",
+            ),
             (404, "no", r#"{"kind":"namespaces","name":"shop"}"#, "namespace shop not found"),
-            (404, "no", r#"{"kind":"roles","name":"a"}"#, "refers to an object that does not exist"),
+            (
+                404,
+                "no",
+                r#"{"kind":"roles","name":"a"}"#,
+                "refers to an object that does not exist",
+            ),
             (404, "no", "{}", "does not serve this path (yet)"),
-            (403, "AdmissionPolicy 'p' denied request", "{}", "was denied by a policy of the cluster"),
+            (
+                403,
+                "AdmissionPolicy 'p' denied request",
+                "{}",
+                "was denied by a policy of the cluster",
+            ),
             (409, "uid mismatch", "{}", "was recreated in the meantime"),
             (409, "no", &owned, "set force_conflicts to take the fields over"),
             (409, "no", "{}", "because of a concurrent write"),
-            (500, "request to convert CR from an invalid group/version", "{}", "migrate the stored objects"),
-            (500, "request to convert CR to an invalid group/version", "{}", "clear them (a JSON patch"),
+            (
+                500,
+                "request to convert CR from an invalid group/version",
+                "{}",
+                "migrate the stored objects",
+            ),
+            (
+                500,
+                "request to convert CR to an invalid group/version",
+                "{}",
+                "clear them (a JSON patch",
+            ),
             (422, "Duplicate value", "{}", "see metadata.managedFields"),
             (422, "Required value", "{}", "was refused (422): Required value"),
             (422, "a is immutable", "{}", "changes an immutable field; delete the object first"),
@@ -440,7 +585,12 @@ mod tests {
             (429, "no", "{}", "cluster east is throttling"),
             (415, "no", "{}", "this API does not support server-side apply"),
             (500, "failed calling webhook", "{}", "a webhook could not be called"),
-            (500, "conversion webhook", "{}", "the conversion webhook of Deployment could not be called"),
+            (
+                500,
+                "conversion webhook",
+                "{}",
+                "the conversion webhook of Deployment could not be called",
+            ),
             (504, "no", "{}", "timed out and may have applied it"),
         ] {
             let verdict = judge(code, &status("", text, details));
@@ -453,20 +603,31 @@ mod tests {
     #[test]
     fn only_what_may_end_by_itself_is_retryable() {
         let retryable = |code| judge(code, "").failure().retryable;
-        assert_eq!([401, 403, 404, 422, 429, 503].map(retryable), [false, false, false, false, true, true]);
+        assert_eq!(
+            [401, 403, 404, 422, 429, 503].map(retryable),
+            [false, false, false, false, true, true]
+        );
     }
 
     #[test]
     fn each_limit_of_the_server_has_its_reason() {
         assert_refused(&judge(413, "too big"), Reason::TooLarge);
-        assert_refused(&judge(500, &status("", "etcdserver: request is too large", "{}")), Reason::TooLarge);
+        assert_refused(
+            &judge(500, &status("", "etcdserver: request is too large", "{}")),
+            Reason::TooLarge,
+        );
         assert_refused(&judge(415, ""), Reason::ApplyUnsupported);
         assert_again(&judge(401, ""), Reason::CredentialsRejected, false);
-        assert_refused(&judge(422, &status("Invalid", "spec.x: Required value", "{}")), Reason::Invalid);
-        let unknown = "failed to create typed patch object (shop/web; apps/v1, Kind=Deployment): .x: field not declared in schema";
+        assert_refused(
+            &judge(422, &status("Invalid", "spec.x: Required value", "{}")),
+            Reason::Invalid,
+        );
+        let unknown = "failed to create typed patch object (shop/web; apps/v1, Kind=Deployment): \
+                       .x: field not declared in schema";
         assert_refused(&judge(500, &status("", unknown, "{}")), Reason::Invalid);
-        let wrong = "failed to convert new object (shop/web; apps/v1, Kind=Deployment) to proper version: unable to convert \
-                     unstructured object to apps/v1, Kind=Deployment: quantities must match the regular expression";
+        let wrong = "failed to convert new object (shop/web; apps/v1, Kind=Deployment) to proper \
+                     version: unable to convert unstructured object to apps/v1, Kind=Deployment: \
+                     quantities must match the regular expression";
         assert_refused(&judge(500, &status("", wrong, "{}")), Reason::Invalid);
         assert_refused(&judge(302, ""), Reason::UnexpectedAnswer);
         assert_again(&judge(503, ""), Reason::ApiUnavailable, false);

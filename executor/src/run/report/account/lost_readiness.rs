@@ -12,9 +12,13 @@ use crate::{
 
 impl RunReport {
     /// Reports an object that the last look has found not ready.
-    pub(crate) fn no_longer_ready(&mut self, LostReadiness { step, cluster, ready }: LostReadiness) {
+    pub(crate) fn no_longer_ready(
+        &mut self,
+        LostReadiness { step, cluster, ready }: LostReadiness,
+    ) {
         let planned = &self.plan.steps[step];
-        let mut result = target_result(&self.plan, step, Target::Cluster(cluster), v1::Outcome::Succeeded);
+        let mut result =
+            target_result(&self.plan, step, Target::Cluster(cluster), v1::Outcome::Succeeded);
         result.object = planned.object_on(cluster).map(|object| v1::ObjectRef {
             api_version: object.head.api_version.clone(),
             kind: object.head.kind.clone(),
@@ -31,19 +35,29 @@ impl RunReport {
         self.journal.append(Event::NoLongerReady(result));
     }
 
-    /// Reports an object that is not ready although the rollback is over. The run may never have changed it.
-    pub(crate) fn not_ready_after_rollback(&mut self, LostReadiness { step, cluster, ready }: LostReadiness) {
+    /// Reports an object that is not ready although the rollback is over. The run may never have
+    /// changed it.
+    pub(crate) fn not_ready_after_rollback(
+        &mut self,
+        LostReadiness { step, cluster, ready }: LostReadiness,
+    ) {
         let component = &self.plan.steps[step].component.name;
         let note = ready.note.unwrap_or_default();
         let why = note.split_once(": ").map_or(note.as_str(), |(_, why)| why);
-        let warning =
-            format!("{component} is not ready on cluster {} after the rollback: {why}", self.plan.clusters[cluster]);
+        let warning = format!(
+            "{component} is not ready on cluster {} after the rollback: {why}",
+            self.plan.clusters[cluster]
+        );
         self.left_overs.warnings.push(capped(&warning));
         self.rollback.not_ready.insert(cluster);
     }
 
     /// Takes the result of the last look for an object, from this owner or an earlier one.
-    pub(crate) fn take_lost_readiness(&mut self, (step, cluster): (StepIx, ClusterIx), result: &v1::TargetResult) {
+    pub(crate) fn take_lost_readiness(
+        &mut self,
+        (step, cluster): (StepIx, ClusterIx),
+        result: &v1::TargetResult,
+    ) {
         let Some(row) = &mut self.ended[step] else { return };
         row.readiness = result.readiness();
         self.rollback.correct_readiness(step, result);
@@ -51,8 +65,13 @@ impl RunReport {
             return;
         }
         self.states.not_reached(&self.plan, step, cluster);
-        self.causes.not_ready(step, Target::Cluster(cluster), &vec![(Some(cluster), result.clone())]);
-        row.because = self.causes.failure_of(step).map(|failure| failure.message.clone()).unwrap_or_default();
+        self.causes.not_ready(
+            step,
+            Target::Cluster(cluster),
+            &vec![(Some(cluster), result.clone())],
+        );
+        row.because =
+            self.causes.failure_of(step).map(|failure| failure.message.clone()).unwrap_or_default();
         // After a cancel, the object did not get its time to recover.
         if self.causes.stop.is_none() {
             self.first_no_longer_ready.get_or_insert(step);

@@ -1,4 +1,5 @@
-//! The account of a run with earlier owners: takes what they have recorded, and reports what they may have done beyond that.
+//! The account of a run with earlier owners: takes what they have recorded, and reports what they
+//! may have done beyond that.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -25,13 +26,29 @@ use crate::{
 };
 
 /// Writes the summary of a run whose plan or record cannot be read.
-pub(crate) fn without_rows(ids: RunIds, journal: &Journal, reason: &str, verdict: v1::Verdict) -> Finished {
+pub(crate) fn without_rows(
+    ids: RunIds,
+    journal: &Journal,
+    reason: &str,
+    verdict: v1::Verdict,
+) -> Finished {
     let cancelled_by = v1::CancelledBy::ExecutorLost;
     let state = v1::DeploymentState::Unknown;
-    let finished = Finished { verdict, state, counts: Counts::default(), cancelled_by, elapsed: Duration::ZERO };
-    let unknown = "this summary has no rows; a component without a result among the events may have been changed";
+    let finished = Finished {
+        verdict,
+        state,
+        counts: Counts::default(),
+        cancelled_by,
+        elapsed: Duration::ZERO,
+    };
+    let unknown = "this summary has no rows; a component without a result among the events may \
+                   have been changed";
     let warnings = vec![reason.to_owned(), unknown.to_owned()];
-    journal.append(Event::Summary(v1::RunSummary { warnings, complete: true, ..finished.summary(ids) }));
+    journal.append(Event::Summary(v1::RunSummary {
+        warnings,
+        complete: true,
+        ..finished.summary(ids)
+    }));
     finished
 }
 
@@ -41,7 +58,9 @@ impl RunReport {
         let earlier = self.earlier.clone();
         let (_, before) = self.began;
         for (&step, &since) in &earlier.begun {
-            let began = Instant::now().checked_sub(before.saturating_sub(since)).unwrap_or_else(Instant::now);
+            let began = Instant::now()
+                .checked_sub(before.saturating_sub(since))
+                .unwrap_or_else(Instant::now);
             let span = match earlier.steps.contains_key(&step) {
                 true => tracing::Span::none(),
                 false => self.spans.of_step(&self.plan.steps[step]),
@@ -49,8 +68,10 @@ impl RunReport {
             self.open.insert(step, RunningStep::new(began, span));
         }
         for (&(step, _), results) in &earlier.charts {
-            let needs: Vec<_> =
-                results.iter().filter_map(|result| PrerequisiteOutcome::recorded(&self.plan, result)).collect();
+            let needs: Vec<_> = results
+                .iter()
+                .filter_map(|result| PrerequisiteOutcome::recorded(&self.plan, result))
+                .collect();
             self.began(step);
             self.opened(step).needs.extend(needs);
         }
@@ -68,7 +89,8 @@ impl RunReport {
             self.first_writer(step, target, &object.uid);
         }
         for kept in unit.results.iter().flat_map(|(_, result)| &result.kept) {
-            self.left_overs.count_kept(kept, !own.shared_with.is_empty() || is_ownership_removed(kept));
+            self.left_overs
+                .count_kept(kept, !own.shared_with.is_empty() || is_ownership_removed(kept));
         }
         self.add_results(step, target, unit.outcome, unit.results.clone(), unit.sent);
     }
@@ -80,12 +102,16 @@ impl RunReport {
         self.began.1 = earlier.times.map(|(_, last)| earlier.age(last)).unwrap_or_default();
         self.causes.lost = Some(reason.to_owned());
         left_overs.warnings.push(reason.to_owned());
-        let names: Vec<_> =
-            earlier.with_indeterminate_charts(plan).map(|step| plan.steps[step].component.name.clone()).collect();
+        let names: Vec<_> = earlier
+            .with_indeterminate_charts(plan)
+            .map(|step| plan.steps[step].component.name.clone())
+            .collect();
         if !names.is_empty() {
             let names = listed(&names, 10).join(", ");
-            let warning =
-                format!("helm may have been working on the charts of {names}; check them with `helm list --all`");
+            let warning = format!(
+                "helm may have been working on the charts of {names}; check them with `helm list \
+                 --all`"
+            );
             left_overs.warnings.push(warning);
         }
         if let Some(searched) = &earlier.searched {
@@ -99,7 +125,8 @@ impl RunReport {
         self.ended.iter().all(Option::is_some) && !self.has_indeterminate_unit
     }
 
-    /// Reports the rollback of a run that is not continued, for `reason`. Returns whether the rollback was finished.
+    /// Reports the rollback of a run that is not continued, for `reason`. Returns whether the
+    /// rollback was finished.
     pub(crate) fn end_rollback(&mut self, failed: StepIx, reason: &str) -> bool {
         self.rolls_back(failed);
         let has_rest = self.rollback.break_off(reason);
@@ -107,30 +134,35 @@ impl RunReport {
             self.step_reverted(step, StepOutcome::Succeeded, &[]);
         }
         if has_rest {
-            self.left_overs.warnings.push("the rollback was not finished, so changes of the run may remain".into());
+            self.left_overs
+                .warnings
+                .push("the rollback was not finished, so changes of the run may remain".into());
         }
         !has_rest
     }
 
-    /// Names the loss of the executor as what stopped the run, even if something else had stopped it before.
+    /// Names the loss of the executor as what stopped the run, even if something else had stopped
+    /// it before.
     pub(crate) fn stopped_by_loss(&mut self) {
         self.causes.stop.iter_mut().for_each(|stop| stop.by = v1::CancelledBy::ExecutorLost);
     }
 
-    /// Reports the left-overs that an earlier owner was about to delete, and that no search has found since. `is_proven` states
-    /// whether a search would have found them.
+    /// Reports the left-overs that an earlier owner was about to delete, and that no search has
+    /// found since. `is_proven` states whether a search would have found them.
     pub(crate) fn pruned_earlier(&mut self, is_proven: bool) {
         let indeterminate_failure = (!is_proven).then(|| self.causes.indeterminate("deleted"));
         self.left_overs.pruned_earlier(&self.earlier.pruning, indeterminate_failure, &self.journal);
     }
 
-    /// Returns the failure for a unit that this owner has not attempted, if an earlier one may have written it.
+    /// Returns the failure for a unit that this owner has not attempted, if an earlier one may have
+    /// written it.
     pub(super) fn indeterminate_failure(&self, step: StepIx, target: Target) -> Option<Failure> {
         let did = if self.plan.undeploys() { "removed" } else { "applied" };
         self.earlier.indeterminate.contains(&(step, target)).then(|| self.causes.indeterminate(did))
     }
 
-    /// Ends the units of a cancelled step that have no result yet, if one of them may have been written.
+    /// Ends the units of a cancelled step that have no result yet, if one of them may have been
+    /// written.
     pub(super) fn end_indeterminate_units(&mut self, step: StepIx) {
         if !self.is_indeterminate(step) {
             return;
@@ -147,6 +179,10 @@ impl RunReport {
     pub(super) fn is_indeterminate(&self, step: StepIx) -> bool {
         let indeterminate = &self.earlier.indeterminate;
         !indeterminate.is_empty()
-            && self.plan.targets(&self.plan.steps[step]).iter().any(|target| indeterminate.contains(&(step, *target)))
+            && self
+                .plan
+                .targets(&self.plan.steps[step])
+                .iter()
+                .any(|target| indeterminate.contains(&(step, *target)))
     }
 }

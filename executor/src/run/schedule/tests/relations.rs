@@ -23,9 +23,15 @@ fn user_starts_once_its_object_is_written_everywhere_and_is_withheld_if_that_is_
         schedule
     };
     assert_eq!(started(&begun().handle(written(WEST), now)), [(1, 0), (1, 1)]);
-    assert_eq!(started(&begun().handle(end(0, WEST, AttemptOutcome::NotReady), now)), [(1, 0), (1, 1)]);
+    assert_eq!(
+        started(&begun().handle(end(0, WEST, AttemptOutcome::NotReady), now)),
+        [(1, 0), (1, 1)]
+    );
     let withheld = StepOutcome::Withheld(Hold { by: StepIx(0), root: StepIx(0) });
-    assert_eq!(settled(&begun().handle(end(0, WEST, AttemptOutcome::Failed), now)), [(1, withheld)]);
+    assert_eq!(
+        settled(&begun().handle(end(0, WEST, AttemptOutcome::Failed), now)),
+        [(1, withheld)]
+    );
 }
 
 #[test]
@@ -36,7 +42,10 @@ fn cluster_is_reverted_while_another_one_does_not_respond() {
     assert_eq!(started(&schedule.handle(ScheduleEvent::Begin, now)), [(1, 0), (1, 1)]);
     assert_eq!(started(&schedule.handle(end(1, EAST, AttemptOutcome::Succeeded), now)), [(0, 0)]);
     let commands = schedule.handle(end(1, WEST, AttemptOutcome::Indeterminate), now);
-    assert!(commands.contains(&Command::Keep { step: StepIx(0), target: WEST, by: StepIx(1) }), "{commands:?}");
+    assert!(
+        commands.contains(&Command::Keep { step: StepIx(0), target: WEST, by: StepIx(1) }),
+        "{commands:?}"
+    );
 }
 
 /// Clusters, edges with their kinds, and phase.
@@ -45,14 +54,21 @@ type Drawn = (BTreeSet<u16>, Vec<(Index, usize)>, Option<usize>);
 /// Nodes with every kind of edge, of which some have a phase.
 fn nodes() -> impl Strategy<Value = Vec<Node>> {
     let edges = prop::collection::vec((any::<Index>(), 0..4_usize), 0..3);
-    let step = (prop::collection::btree_set(0..2_u16, 1..=2), edges, prop::option::of(0..PHASES.len()));
+    let step =
+        (prop::collection::btree_set(0..2_u16, 1..=2), edges, prop::option::of(0..PHASES.len()));
     prop::collection::vec(step, 1..16).prop_map(|steps| {
         let node = |(ix, (clusters, edges, phase)): (usize, Drawn)| {
-            let targets = clusters.into_iter().map(|cluster| Target::Cluster(ClusterIx(cluster))).collect();
-            let mut node = Node { targets, phase: phase.map(|position| PHASES[position]), ..Node::default() };
-            let edges = edges.into_iter().filter(|_| ix > 0).map(|(earlier, kind)| (earlier.index(ix), kind));
+            let targets =
+                clusters.into_iter().map(|cluster| Target::Cluster(ClusterIx(cluster))).collect();
+            let mut node =
+                Node { targets, phase: phase.map(|position| PHASES[position]), ..Node::default() };
+            let edges = edges
+                .into_iter()
+                .filter(|_| ix > 0)
+                .map(|(earlier, kind)| (earlier.index(ix), kind));
             for (earlier, kind) in edges.collect::<BTreeMap<_, _>>() {
-                [&mut node.depends_on, &mut node.uses, &mut node.runs_after, &mut node.after_write][kind]
+                [&mut node.depends_on, &mut node.uses, &mut node.runs_after, &mut node.after_write]
+                    [kind]
                     .push(earlier.into());
             }
             node
@@ -62,10 +78,18 @@ fn nodes() -> impl Strategy<Value = Vec<Node>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2_000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![
+        proptest_config(
+            ProptestConfig {
+                cases: 2_000,
+                rng_seed: RngSeed::Fixed(1),
+                ..ProptestConfig::default()
+            }
+        )
+    ]
 
-    /// Edges and phases never wait for each other. A step starts only after the writes that it needs, and after the earlier phases
-    /// unless an edge leads to it or from it.
+    /// Edges and phases never wait for each other. A step starts only after the writes that it
+    /// needs, and after the earlier phases unless an edge leads to it or from it.
     #[test]
     fn every_run_ends_and_keeps_uses_and_phases(
         nodes in nodes(),
@@ -75,9 +99,18 @@ proptest! {
         let now = Instant::now();
         let lanes = both((2, TIMEOUT));
         let mut schedule =
-            if is_inverse { Schedule::inverse(&nodes, &lanes) } else { Schedule::new(RunMode::Execute, &nodes, &lanes) };
-        let edges = |node: &Node| [&node.depends_on[..], &node.uses, &node.runs_after, &node.after_write].concat();
-        let is_free = |step: usize| edges(&nodes[step]).is_empty() && !nodes.iter().any(|node| edges(node).contains(&step.into()));
+            if is_inverse { Schedule::inverse(&nodes, &lanes) } else {
+                Schedule::new(RunMode::Execute, &nodes, &lanes)
+            };
+        let edges = |node: &Node| [
+            &node.depends_on[..],
+            &node.uses,
+            &node.runs_after,
+            &node.after_write,
+        ].concat();
+        let is_free = |step: usize| edges(&nodes[step]).is_empty() && !nodes.iter().any(
+            |node| edges(node).contains(&step.into())
+        );
         let mut running = Vec::new();
         let mut written = BTreeSet::new();
         let mut ended = BTreeSet::new();
@@ -88,15 +121,30 @@ proptest! {
                     Command::Start { step, target, .. } => {
                         let node = &nodes[usize::from(step)];
                         for &used in node.uses.iter().filter(|_| !is_inverse) {
-                            prop_assert!(nodes[usize::from(used)].targets.iter().all(|at| written.contains(&(used, *at))));
+                            prop_assert!(
+                                nodes[usize::from(used)].targets.iter().all(
+                                    |at| written.contains(&(used, *at))
+                                )
+                            );
                         }
                         let here = |step: StepIx| nodes[usize::from(step)].targets.contains(&target);
-                        for &earlier in node.after_write.iter().filter(|earlier| !is_inverse && here(**earlier)) {
-                            prop_assert!(written.contains(&(earlier, target)) || ended.contains(&(earlier, target)));
+                        for &earlier in node.after_write.iter().filter(
+                            |earlier| !is_inverse && here(**earlier)
+                        ) {
+                            prop_assert!(
+                                written.contains(&(earlier, target)) || ended.contains(&(earlier, target))
+                            );
                         }
-                        for (ix, other) in nodes.iter().enumerate().filter(|(ix, _)| here((*ix).into())) {
+                        for (ix, other) in nodes.iter().enumerate().filter(
+                            |(ix, _)| here((*ix).into())
+                        ) {
                             if is_free(step.into()) && other.phase.is_some() && other.phase < node.phase {
-                                prop_assert!(ended.contains(&(ix.into(), target)), "{:?} began before {}", step, ix);
+                                prop_assert!(
+                                    ended.contains(&(ix.into(), target)),
+                                    "{:?} began before {}",
+                                    step,
+                                    ix,
+                                );
                             }
                         }
                         running.push((step, target));

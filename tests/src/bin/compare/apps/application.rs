@@ -11,7 +11,8 @@ use switchyard_tests::sandbox::Folder;
 
 use crate::Contestant;
 
-/// The file with the CRDs. It is in a subchart, because Helm stores the main chart in a Secret of at most 1 MiB.
+/// The file with the CRDs. It is in a subchart, because Helm stores the main chart in a Secret of
+/// at most 1 MiB.
 const CRDS: &str = "chart/charts/crds/crds/crds.yaml";
 
 /// A file or a folder of manifests.
@@ -34,10 +35,16 @@ impl Application {
                 all.push(Self::read(name, std::path::absolute(path)?)?);
             }
         }
-        if let Some(name) = names.iter().find(|name| !all.iter().any(|application| application.name == **name)) {
+        if let Some(name) =
+            names.iter().find(|name| !all.iter().any(|application| application.name == **name))
+        {
             bail!("{} has no application `{name}`", folder.display());
         }
-        ensure!(!all.is_empty(), "{} has no folder and no .yaml, .yml or .json file", folder.display());
+        ensure!(
+            !all.is_empty(),
+            "{} has no folder and no .yaml, .yml or .json file",
+            folder.display()
+        );
         Ok(all)
     }
 
@@ -62,7 +69,10 @@ impl Application {
             fs::create_dir_all(forms.path().join(folder))?;
         }
         forms.write("chart/Chart.yaml", "apiVersion: v2\nname: application\nversion: 0.0.1\n")?;
-        forms.write("chart/charts/crds/Chart.yaml", "apiVersion: v2\nname: crds\nversion: 0.0.1\n")?;
+        forms.write(
+            "chart/charts/crds/Chart.yaml",
+            "apiVersion: v2\nname: crds\nversion: 0.0.1\n",
+        )?;
         // Not a template itself, because alerting rules and dashboards contain `{{`.
         forms.write("chart/rest.yaml", &rest)?;
         forms.write("chart/templates/rest.yaml", "{{ .Files.Get \"rest.yaml\" }}\n")?;
@@ -72,7 +82,8 @@ impl Application {
         Ok(Self { name, path, has_crds: !crds.is_empty(), forms })
     }
 
-    /// Returns the commands of one deployment, which run one after the other. They need `KUBECONFIG`.
+    /// Returns the commands of one deployment, which run one after the other. They need
+    /// `KUBECONFIG`.
     pub(super) fn commands(&self, who: Contestant, program: &Path, is_first: bool) -> Vec<Command> {
         let command = |arguments: &str, path: Option<&Path>| {
             let mut command = Command::new(program);
@@ -85,11 +96,18 @@ impl Application {
                 wait_for_crds(program),
                 command("apply --server-side -f chart/rest.yaml", None),
             ],
-            Contestant::Kubectl if is_first => vec![command("apply --server-side -f all.yaml", None)],
-            Contestant::Kubectl => vec![command("apply --server-side --recursive -f", Some(&self.path))],
+            Contestant::Kubectl if is_first => {
+                vec![command("apply --server-side -f all.yaml", None)]
+            }
+            Contestant::Kubectl => {
+                vec![command("apply --server-side --recursive -f", Some(&self.path))]
+            }
             Contestant::Helm => {
                 let verb = if is_first { "install" } else { "upgrade" };
-                vec![command(&format!("{verb} application ./chart --qps 1000000 --burst-limit 1000000"), None)]
+                vec![command(
+                    &format!("{verb} application ./chart --qps 1000000 --burst-limit 1000000"),
+                    None,
+                )]
             }
             Contestant::Flux => {
                 vec![command("-staged -qps -1 -concurrency 16 -file all.yaml", None)]
@@ -99,22 +117,30 @@ impl Application {
     }
 }
 
-/// Returns kubectl's wait for all CRDs. It is repeated, because it fails on a CRD that has no conditions yet.
+/// Returns kubectl's wait for all CRDs. It is repeated, because it fails on a CRD that has no
+/// conditions yet.
 fn wait_for_crds(kubectl: &Path) -> Command {
     let wait = r#""$0" wait --for condition=Established --all customresourcedefinitions"#;
     let mut command = Command::new("sh");
-    command.arg("-c").arg(format!("for _ in $(seq 100); do {wait} && exit; done; exit 1")).arg(kubectl);
+    command
+        .arg("-c")
+        .arg(format!("for _ in $(seq 100); do {wait} && exit; done; exit 1"))
+        .arg(kubectl);
     command
 }
 
 /// Returns the folders and manifest files in a folder, by name.
 fn entries(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    let paths = fs::read_dir(folder).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
-    let mut paths: Vec<PathBuf> = paths.with_context(|| format!("failed to read {}", folder.display()))?;
+    let paths =
+        fs::read_dir(folder).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+    let mut paths: Vec<PathBuf> =
+        paths.with_context(|| format!("failed to read {}", folder.display()))?;
     paths.retain(|path| {
-        let is_hidden = path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
-        let is_manifest =
-            path.extension().is_some_and(|extension| ["yaml", "yml", "json"].iter().any(|known| extension == *known));
+        let is_hidden =
+            path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+        let is_manifest = path.extension().is_some_and(|extension| {
+            ["yaml", "yml", "json"].iter().any(|known| extension == *known)
+        });
         !is_hidden && (is_manifest || path.is_dir())
     });
     paths.sort();
@@ -124,9 +150,14 @@ fn entries(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 /// Returns the text of a file, or the texts of all manifest files below a folder.
 fn texts(path: &Path) -> anyhow::Result<Vec<String>> {
     if path.is_dir() {
-        return Ok(entries(path)?.iter().map(|path| texts(path)).collect::<anyhow::Result<Vec<_>>>()?.concat());
+        return Ok(entries(path)?
+            .iter()
+            .map(|path| texts(path))
+            .collect::<anyhow::Result<Vec<_>>>()?
+            .concat());
     }
-    let text = fs::read_to_string(path).with_context(|| format!("failed to read {}", path.display()))?;
+    let text =
+        fs::read_to_string(path).with_context(|| format!("failed to read {}", path.display()))?;
     Ok(vec![text.replace("\r\n", "\n")])
 }
 
@@ -135,6 +166,7 @@ fn kind(document: &str) -> Option<String> {
     if let Ok(object) = serde_json::from_str::<serde_json::Value>(document) {
         return object["kind"].as_str().map(str::to_owned);
     }
-    let kind = document.lines().find_map(|line| line.strip_prefix("kind:"))?.split_whitespace().next()?;
+    let kind =
+        document.lines().find_map(|line| line.strip_prefix("kind:"))?.split_whitespace().next()?;
     Some(kind.trim_matches(['"', '\'']).to_owned())
 }

@@ -9,18 +9,26 @@ use super::{
 
 pub(super) fn page() -> String {
     let mut page = format!(
-        "# The gRPC API\n\nThis is the package `{PACKAGE}` in `proto/switchyard/v1`: its [services](#services), [messages](#messages) and \
-         [enums](#enums). In JSON, the names of fields are in camel case. [Calling the services](../services/calling.md) explains how \
-         to use them, and [failures](failures.md) has the codes that responses carry as strings.\n\n## Services\n\n"
+        "# The gRPC API\n\nThis is the package `{PACKAGE}` in `proto/switchyard/v1`: its \
+         [services](#services), [messages](#messages) and [enums](#enums). In JSON, the names of \
+         fields are in camel case. [Calling the services](../services/calling.md) explains how to \
+         use them, and [failures](failures.md) has the codes that responses carry as \
+         strings.\n\n## Services\n\n"
     );
-    page.extend(POOL.services().filter(|service| service.package_name() == PACKAGE).map(|found| service(&found)));
+    page.extend(
+        POOL.services()
+            .filter(|service| service.package_name() == PACKAGE)
+            .map(|found| service(&found)),
+    );
     let mut messages: Vec<MessageDescriptor> = POOL.all_messages().collect();
     messages.retain(|message| message.package_name() == PACKAGE && !message.is_map_entry());
     messages.sort_by_key(|message| message.full_name().to_owned());
     page += "## Messages\n\n";
     page.extend(messages.iter().map(message));
     let mut enums: Vec<EnumDescriptor> = POOL.all_enums().collect();
-    enums.retain(|found| found.package_name() == PACKAGE && !found.parent_file().name().ends_with("codes.proto"));
+    enums.retain(|found| {
+        found.package_name() == PACKAGE && !found.parent_file().name().ends_with("codes.proto")
+    });
     enums.sort_by_key(|found| found.full_name().to_owned());
     page += "## Enums\n\n";
     page.extend(enums.iter().map(enumeration));
@@ -31,7 +39,8 @@ pub(super) fn page() -> String {
 fn paragraphs(comment: &str) -> String {
     let mut lines: Vec<String> = Vec::new();
     for line in comment.lines() {
-        let begins_anew = line.is_empty() || line.trim_start().starts_with(|c: char| c == '-' || c.is_ascii_digit());
+        let begins_anew = line.is_empty()
+            || line.trim_start().starts_with(|c: char| c == '-' || c.is_ascii_digit());
         match lines.last_mut() {
             Some(last) if !begins_anew && !last.is_empty() => *last += &format!(" {line}"),
             _ => lines.push(line.to_owned()),
@@ -45,19 +54,22 @@ fn name_in_package(full_name: &str) -> Option<&str> {
 }
 
 fn link(full_name: &str) -> String {
-    name_in_package(full_name).map_or_else(|| code(full_name), |name| format!("[{name}](#{})", anchor(name)))
+    name_in_package(full_name)
+        .map_or_else(|| code(full_name), |name| format!("[{name}](#{})", anchor(name)))
 }
 
 fn service(service: &ServiceDescriptor) -> String {
     let file = service.parent_file();
-    let mut section = format!("### {}\n\n{}", service.name(), paragraphs(&comment(&file, service.path())));
+    let mut section =
+        format!("### {}\n\n{}", service.name(), paragraphs(&comment(&file, service.path())));
     for method in service.methods() {
         let side = |is_stream: bool, message: MessageDescriptor| {
             format!("{}{}", if is_stream { "a stream of " } else { "" }, link(message.full_name()))
         };
         let request = side(method.is_client_streaming(), method.input());
         let response = side(method.is_server_streaming(), method.output());
-        section += &format!("#### {}\n\nTakes {request}, and returns {response}.\n\n", method.name());
+        section +=
+            &format!("#### {}\n\nTakes {request}, and returns {response}.\n\n", method.name());
         section += &paragraphs(&comment(&file, method.path()));
     }
     section
@@ -80,7 +92,8 @@ fn message(message: &MessageDescriptor) -> String {
     for choice in message.oneofs().filter(|choice| !choice.is_synthetic()) {
         let fields: Vec<String> = choice.fields().map(|field| code(field.name())).collect();
         let meaning = text(&comment(&file, choice.path()));
-        section += format!("`{}` is one of {}. {meaning}", choice.name(), fields.join(", ")).trim_end();
+        section +=
+            format!("`{}` is one of {}. {meaning}", choice.name(), fields.join(", ")).trim_end();
         section += "\n\n";
     }
     section
@@ -110,7 +123,12 @@ fn type_of(field: &FieldDescriptor) -> String {
 
 fn enumeration(enumeration: &EnumDescriptor) -> String {
     let file = enumeration.parent_file();
-    let rows = enumeration.values().map(|value| [code(value.name()), text(&comment(&file, value.path()))]);
+    let rows =
+        enumeration.values().map(|value| [code(value.name()), text(&comment(&file, value.path()))]);
     let name = name_in_package(enumeration.full_name()).unwrap();
-    format!("### {name}\n\n{}{}", paragraphs(&comment(&file, enumeration.path())), table(["value", "meaning"], rows))
+    format!(
+        "### {name}\n\n{}{}",
+        paragraphs(&comment(&file, enumeration.path())),
+        table(["value", "meaning"], rows)
+    )
 }

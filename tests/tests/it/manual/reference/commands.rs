@@ -11,7 +11,10 @@ use super::{
 /// Variables that are not those of a flag.
 const VARIABLES: [[&str; 2]; 6] = [
     ["`KUBECONFIG`", "The kubeconfig files, as for kubectl."],
-    ["`HTTPS_PROXY`, `HTTP_PROXY`, `NO_PROXY`", "The proxy for clusters whose kubeconfig names none."],
+    [
+        "`HTTPS_PROXY`, `HTTP_PROXY`, `NO_PROXY`",
+        "The proxy for clusters whose kubeconfig names none.",
+    ],
     ["`XDG_STATE_HOME`", "The folder below which the store is, in place of `~/.local/state`."],
     ["`HELM_DRIVER`", "Where `--from-helm` looks for the Helm release."],
     ["`NO_COLOR`, `COLUMNS`", "No colours; the width at which text wraps if there is no terminal."],
@@ -25,20 +28,25 @@ pub(super) fn page() -> String {
     let mut root = reference::command();
     root.build();
     let names = SUBCOMMANDS.iter().flat_map(|(_, names)| names.split(' '));
-    let all: Vec<Named> = names.flat_map(|name| leaves(name, root.find_subcommand(name).unwrap())).collect();
+    let all: Vec<Named> =
+        names.flat_map(|name| leaves(name, root.find_subcommand(name).unwrap())).collect();
 
-    let mut page = "# Commands and flags\n\n`switchyard COMMAND -h` shows the usual flags of a command, and `--help` all of them. This \
-                    page has the [commands](#commands), the [flags](#flags) that they share, [variables](#variables) and \
-                    [exit codes](#exit-codes).\n\n## Commands\n\n"
+    let mut page = "# Commands and flags\n\n`switchyard COMMAND -h` shows the usual flags of a \
+                    command, and `--help` all of them. This page has the [commands](#commands), \
+                    the [flags](#flags) that they share, [variables](#variables) and [exit \
+                    codes](#exit-codes).\n\n## Commands\n\n"
         .to_owned();
     page.extend(all.iter().map(subcommand));
     page += "## Flags\n\n";
     page.extend(FLAGS.iter().map(|(title, listed)| group(title, listed, &all)));
-    page += "## Variables\n\nA flag takes precedence over the variable that its description names. These variables have no flag:\n\n";
+    page += "## Variables\n\nA flag takes precedence over the variable that its description names. \
+             These variables have no flag:\n\n";
     page += &table(["variable", "meaning"], VARIABLES.map(|row| row.map(String::from)));
-    page += "## Exit codes\n\n[The exact rules](../internals/command.md#exit-codes) have the cases of each command, and say which code \
-             counts if there are several results.\n\n";
-    let codes = reference::exit_codes().into_iter().map(|(code, meaning)| [code.to_string(), meaning.to_owned()]);
+    page += "## Exit codes\n\n[The exact rules](../internals/command.md#exit-codes) have the \
+             cases of each command, and say which code counts if there are several results.\n\n";
+    let codes = reference::exit_codes()
+        .into_iter()
+        .map(|(code, meaning)| [code.to_string(), meaning.to_owned()]);
     page + &table(["code", "meaning"], codes)
 }
 
@@ -55,11 +63,18 @@ fn subcommand((name, command): &Named) -> String {
     let examples = command.get_after_help().map(ToString::to_string).unwrap_or_default();
     let lines: Vec<&str> = usage.lines().chain(examples.lines()).map(str::trim).collect();
     let lines = lines.join("\n").replace("Examples:", "\nExamples:");
-    let mut section = format!("### switchyard {name}\n\n{}.\n\n", text(&command.get_about().unwrap().to_string()));
+    let mut section = format!(
+        "### switchyard {name}\n\n{}.\n\n",
+        text(&command.get_about().unwrap().to_string())
+    );
     section += &format!("```text\n{lines}\n```\n\n");
     let own = flags::shown(command).filter(|flag| flag.get_help_heading().is_none());
-    section += &table(["argument or flag", "meaning"], own.map(|flag| [flags::name(flag), flags::meaning(flag)]));
-    let is_used = |title: &&str| flags::shown(command).any(|flag| flag.get_help_heading() == Some(title));
+    section += &table(
+        ["argument or flag", "meaning"],
+        own.map(|flag| [flags::name(flag), flags::meaning(flag)]),
+    );
+    let is_used =
+        |title: &&str| flags::shown(command).any(|flag| flag.get_help_heading() == Some(title));
     let groups = FLAGS.iter().map(|(title, _)| *title).filter(is_used);
     let links: Vec<String> = groups.map(|title| format!("[{title}](#{})", anchor(title))).collect();
     if !links.is_empty() {
@@ -73,7 +88,11 @@ fn group(title: &str, listed: &str, all: &[Named]) -> String {
     let mut rows: Vec<[String; 3]> = Vec::new();
     for long in listed.split(' ') {
         for (name, command) in all {
-            let Some(flag) = flags::shown(command).find(|flag: &&Arg| flag.get_long() == Some(long)) else { continue };
+            let Some(flag) =
+                flags::shown(command).find(|flag: &&Arg| flag.get_long() == Some(long))
+            else {
+                continue;
+            };
             let described = [flags::name(flag), flags::meaning(flag)];
             match rows.iter_mut().find(|row| row[..2] == described) {
                 Some([_, _, commands]) => *commands += &format!(", {}", code(name)),

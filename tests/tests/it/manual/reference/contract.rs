@@ -12,7 +12,9 @@ pub(super) static POOL: LazyLock<DescriptorPool> =
 /// Returns the comment above the item at `path`, line by line as it is written.
 pub(super) fn comment(file: &FileDescriptor, path: &[i32]) -> String {
     let locations = &file.file_descriptor_proto().source_code_info.as_ref().unwrap().location;
-    let written = locations.iter().find(|location| location.path == path).unwrap().leading_comments();
-    let lines: Vec<&str> = written.lines().map(|line| line.strip_prefix(' ').unwrap_or(line)).collect();
+    let written =
+        locations.iter().find(|location| location.path == path).unwrap().leading_comments();
+    let lines: Vec<&str> =
+        written.lines().map(|line| line.strip_prefix(' ').unwrap_or(line)).collect();
     lines.join("\n")
 }

@@ -6,14 +6,19 @@ use super::markdown::{code, text};
 
 /// Returns the flags and arguments that the help shows, except those for the help itself.
 pub(super) fn shown(command: &Command) -> impl Iterator<Item = &Arg> {
-    let is_about_the_program = |flag: &Arg| matches!(flag.get_action(), ArgAction::Help | ArgAction::Version);
+    let is_about_the_program =
+        |flag: &Arg| matches!(flag.get_action(), ArgAction::Help | ArgAction::Version);
     command.get_arguments().filter(move |flag| !flag.is_hide_set() && !is_about_the_program(flag))
 }
 
 /// Returns how it is written, as in `-n, --namespace NAME`.
 pub(super) fn name(flag: &Arg) -> String {
     let short = flag.get_short().map(|letter| format!("-{letter}, ")).unwrap_or_default();
-    let value = flag.get_value_names().and_then(|names| names.first()).map(ToString::to_string).unwrap_or_default();
+    let value = flag
+        .get_value_names()
+        .and_then(|names| names.first())
+        .map(ToString::to_string)
+        .unwrap_or_default();
     code(&match flag.get_long() {
         None => value,
         Some(long) if flag.is_require_equals_set() => format!("--{long}[={value}]"),
@@ -33,10 +38,23 @@ pub(super) fn meaning(flag: &Arg) -> String {
     };
     if flag.get_action().takes_values() {
         add("Values", flag.get_possible_values().iter().map(value).collect());
-        add("Default", flag.get_default_values().iter().map(|value| code(&value.to_string_lossy())).collect());
+        add(
+            "Default",
+            flag.get_default_values().iter().map(|value| code(&value.to_string_lossy())).collect(),
+        );
     }
-    add("Alias", flag.get_visible_aliases().into_iter().flatten().map(|alias| format!("`--{alias}`")).collect());
-    add("Variable", flag.get_env().iter().map(|variable| code(&variable.to_string_lossy())).collect());
+    add(
+        "Alias",
+        flag.get_visible_aliases()
+            .into_iter()
+            .flatten()
+            .map(|alias| format!("`--{alias}`"))
+            .collect(),
+    );
+    add(
+        "Variable",
+        flag.get_env().iter().map(|variable| code(&variable.to_string_lossy())).collect(),
+    );
     sentences.join(". ") + "."
 }
 
