@@ -194,7 +194,7 @@ impl Renderer<'_> {
 
     /// Returns a client for the cluster, unless a release of Helm is in the way there.
     async fn connect(&self, context: &str) -> Result<kube::Client, Error> {
-        // If the cluster cannot be used, reading its past gives the better error.
+        // If the cluster cannot be used, reading the history gives the better error.
         self.histories.wait().await;
         let client = from_helm::client(self.calls.executor, context).await?;
         if self.source.from_helm == FromHelm::No && self.request.operation() != Operation::Test {
@@ -203,8 +203,8 @@ impl Renderer<'_> {
         Ok(client)
     }
 
-    /// Renders an upgrade while the past is read, since most runs are upgrades. Stops if there is
-    /// no deployment.
+    /// Renders an upgrade while the history is read, since most runs are upgrades. Stops if there
+    /// is no deployment.
     async fn render_ahead(&self, release: &Release, context: &str) -> Option<Manifests> {
         let is_upgrade = async || self.history(context).await.stage == InstallStage::Installed;
         // The values of the last deployment are not known yet.

@@ -143,8 +143,8 @@ fn as_written(new: &PlanRequest, files: Vec<File>, options: RunOptions) -> PlanR
 }
 
 impl Takeover {
-    /// Reads the release, and makes it the deployment's past. Returns `None` if it has been taken
-    /// over already.
+    /// Reads the release, and makes it the deployment's history. Returns `None` if it has been
+    /// taken over already.
     pub(super) async fn begin(
         client: &kube::Client,
         release: &Release,

@@ -82,8 +82,9 @@ pub(super) fn search_of(request: &PlanRequest) -> PlanRequest {
     }
 }
 
-/// Returns the past of the design with this `id` on each cluster of a search. With `needs_objects`,
-/// these are searched for in any case. Its `records` are read unless they are given.
+/// Returns the history of the design with this `id` on each cluster of a search. With
+/// `needs_objects`, these are searched for in any case. Its `records` are read unless they are
+/// given.
 pub(super) async fn read(
     calls: Calls<'_>,
     mut search: PlanRequest,

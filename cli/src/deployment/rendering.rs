@@ -1,4 +1,4 @@
-//! Renders a chart for one cluster, with the values and the revision that follow from its past
+//! Renders a chart for one cluster, with the values and the revision that follow from its history
 //! there.
 
 use prost::Message as _;

@@ -146,7 +146,8 @@ mod tests {
             ).collect();
             let among = within(&needs, &part);
             for (position, &deployment) in part.iter().enumerate() {
-                let found: Vec<_> = all_needs(&among, &[position]).into_iter().map(|need| part[need]).collect();
+                let found: Vec<_> =
+                    all_needs(&among, &[position]).into_iter().map(|need| part[need]).collect();
                 let wanted: Vec<_> = all_needs(&needs, &[deployment]).into_iter().filter(
                     |need| part.contains(need)
                 ).collect();

@@ -208,7 +208,8 @@ mod tests {
                         }
                         ScheduleCommand::Skip(_, why @ Skipped::Withheld { because }) => {
                             prop_assert!(
-                                seen[because] == Seen::Failed && all_needs(&after, &[position]).contains(&because)
+                                seen[because] == Seen::Failed
+                                    && all_needs(&after, &[position]).contains(&because)
                             );
                             Seen::Skipped(why)
                         }

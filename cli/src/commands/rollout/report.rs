@@ -54,7 +54,7 @@ pub(in crate::commands) async fn write(
 ) -> Result<(), Error> {
     let writing = async {
         // The follower's view may have begun with the state of the rollout, and only the events
-        // have its past.
+        // have its history.
         let mut report =
             RolloutReport { view: View::before_events(id), ..RolloutReport::default() };
         rollout::follow(
