@@ -54,13 +54,13 @@ impl Chart {
         self.file(&format!("templates/{name}.yaml"), text)
     }
 
-    /// Adds the definition of the kind `Widget` in the folder `crds`, which helm installs first.
+    /// Adds the CRD of the kind `Widget` in the folder `crds`, which helm installs first.
     #[must_use]
     pub fn widgets(self, group: &str) -> Self {
         self.file("crds/widgets.yaml", widget_crd(group).to_string())
     }
 
-    /// Adds the same definition as a template, which makes it an object of the release.
+    /// Adds the same CRD as a template, which makes it an object of the release.
     #[must_use]
     pub fn widgets_of_the_release(self, group: &str) -> Self {
         self.file("templates/crds/widgets.yaml", widget_crd(group).to_string())
@@ -112,7 +112,7 @@ impl Chart {
     }
 }
 
-/// Returns the definition of the kind `Widget`, as JSON.
+/// Returns the CRD of the kind `Widget`, as JSON.
 pub fn widget_crd(group: &str) -> serde_json::Value {
     serde_json::json!({
         "apiVersion": "apiextensions.k8s.io/v1",

@@ -216,7 +216,7 @@ impl Client {
     }
 
     /// Plans and executes at the same time: each part of the plan is passed on as it arrives, and
-    /// not read. If the planner's answer breaks off, the executor refuses the plan as incomplete.
+    /// not read. If the planner's response breaks off, the executor refuses the plan as incomplete.
     /// Nothing can be sent after the plan.
     pub async fn pipe(
         &self,
@@ -226,7 +226,7 @@ impl Client {
         let request = PlanRequest { encoded: true, ..request };
         let plan = self.planner().plan(self.request(request)).await?.into_inner();
         let access = stream::iter(access.into_iter().map(Part::Cluster));
-        // Ends with the first answer that is no part of a plan.
+        // Ends with the first response that is no part of a plan.
         let plan = plan.scan((), |(), next| {
             future::ready(match next.ok().and_then(|next| next.part) {
                 Some(plan_response::Part::Encoded(part)) => Some(Part::Encoded(part)),

@@ -1,9 +1,9 @@
 //! A proxy between the executor and a real API server that injects faults.
 //!
 //! The proxy terminates TLS (HTTP/2 or HTTP/1.1, by ALPN), records every request, and forwards it
-//! to the API server. A [`Rule`] can change this: the request gets another answer, a late one, none
-//! at all, or one that is lost after the write was done. Rules are tried in the order in which they
-//! were added; the first one that matches and is not used up applies.
+//! to the API server. A [`Rule`] can change this: the request gets another response, a late one,
+//! none at all, or one that is lost after the write was done. Rules are tried in the order in which
+//! they were added; the first one that matches and is not used up applies.
 
 pub(crate) mod body;
 mod gate;

@@ -11,9 +11,9 @@ use kube::{
 };
 use serde_json::json;
 
-/// Id of the design in the marks of all objects.
+/// Id of the design in the ownership metadata of all objects.
 const DESIGN: &str = "7d0f2f4e-3f0e-4f3b-9a52-0b4a51f6d0ff";
-/// Label selector for the marked objects.
+/// Label selector for the objects with the design's ownership label.
 const OWNERSHIP_SELECTOR: &str = "design.meshery.io/id=7d0f2f4e-3f0e-4f3b-9a52-0b4a51f6d0ff";
 
 /// Shape of the dependencies between components.

@@ -1,10 +1,10 @@
-//! The floor: a bare loop of server-side-apply PATCHes, as the lower bound for the time of any
+//! The baseline: a bare loop of server-side-apply PATCHes, as the lower bound for the time of any
 //! client. It uses the best known settings: one HTTP/2 connection per cluster (one for every 100
 //! writes in flight), `TCP_NODELAY` and JSON bodies.
 //!
 //! `floor OBJECTS IN_FLIGHT KUBECONFIG…` reads the file `OBJECTS`, which has one JSON document per
 //! line, writes each object to every cluster, and prints `objects=N seconds=S`. The time is from
-//! connecting to the last answer.
+//! connecting to the last response.
 
 use std::{sync::Arc, time::Instant};
 

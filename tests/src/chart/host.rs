@@ -35,9 +35,9 @@ pub enum Serving {
     Bytes(Bytes),
     /// The file, if the request has these basic credentials (`name:password`).
     Guarded(Bytes, String),
-    /// The file, after this number of answers with 503.
+    /// The file, after this number of responses with 503.
     Busy(usize, Bytes),
-    /// No answer at all.
+    /// No response at all.
     Silence,
     /// A body that arrives at one byte per second.
     Drip,

@@ -14,7 +14,7 @@ use hyper::body::{Body, Frame, Incoming};
 use tokio::time::{Sleep, sleep};
 use tokio_util::sync::CancellationToken;
 
-/// The body of an answer.
+/// The body of a response.
 pub(crate) type ResponseBody = http_body_util::combinators::BoxBody<Bytes, io::Error>;
 
 /// Delay before a break, so that the data before it is sent first.

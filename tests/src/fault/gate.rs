@@ -17,7 +17,7 @@ impl Gate {
         Self { open: Arc::new(watch::Sender::new(false)), holds_responses: false }
     }
 
-    /// Creates a gate that lets requests through and holds their answers, which then need no time
+    /// Creates a gate that lets requests through and holds their responses, which then need no time
     /// of the API server.
     pub fn shut_for_responses() -> Self {
         Self { holds_responses: true, ..Self::shut() }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{gate::Gate, log::Seen};
 
-/// An answer, from the proxy or changed by it.
+/// A response, from the proxy or changed by it.
 #[derive(Debug, Clone)]
 pub struct Canned {
     pub(super) status: StatusCode,
@@ -17,7 +17,7 @@ pub struct Canned {
 }
 
 impl Canned {
-    /// Creates an answer with this status and no body.
+    /// Creates a response with this status and no body.
     pub fn status(code: u16) -> Self {
         let status = StatusCode::from_u16(code).expect("tests use valid status codes");
         Self { status, headers: HeaderMap::new(), body: Bytes::new() }
@@ -68,19 +68,19 @@ impl Canned {
     }
 }
 
-/// Way in which the answer to a completed request is lost.
+/// Way in which the response to a completed request is lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loss {
-    /// The connection is closed before the answer's first byte.
+    /// The connection is closed before the response's first byte.
     BeforeHeaders,
-    /// The request's stream is reset before the answer's first byte. The connection and its other
+    /// The request's stream is reset before the response's first byte. The connection and its other
     /// requests stay.
     Reset,
-    /// The connection is closed after the answer's headers.
+    /// The connection is closed after the response's headers.
     AfterHeaders,
-    /// The answer breaks off in the middle of its body.
+    /// The response breaks off in the middle of its body.
     HalfBody,
-    /// The answer is replaced by a gateway's 504.
+    /// The response is replaced by a gateway's 504.
     GatewayTimeout,
     /// Nothing arrives.
     Silence,
@@ -101,20 +101,20 @@ pub enum Fault {
     Delay(Duration),
     /// The request is forwarded when the gate opens.
     Hold(Gate),
-    /// The request is forwarded, and its answer is changed.
+    /// The request is forwarded, and its response is changed.
     Alter(Arc<dyn Fn(&mut Canned) + Send + Sync>),
-    /// The request is forwarded, but its answer is lost.
+    /// The request is forwarded, but its response is lost.
     Lose(Loss),
     /// The request is neither forwarded nor answered.
     Ignore,
     /// The request is not forwarded, and the connection is closed.
     Cut,
     /// At most this number of requests of the rule are forwarded at once; further ones get this
-    /// answer.
+    /// response.
     Crowd(usize, Canned),
     /// The function is called. The request is neither forwarded nor answered.
     Before(Arc<dyn Fn() + Send + Sync>),
-    /// The function is called as soon as the API server answers, and the answer is lost.
+    /// The function is called as soon as the API server answers, and the response is lost.
     After(Arc<dyn Fn() + Send + Sync>),
 }
 

@@ -165,7 +165,7 @@ async fn handle(
         std::future::pending().await
     };
     let response = match fault {
-        // The answer to a watch has no end to wait for.
+        // The response to a watch has no end to wait for.
         None if seen.is_watch() => match shared.upstream.open(&seen, &head.headers).await {
             Ok(upstream_response) => upstream_response.map(body::passed_on),
             Err(error) => respond(Upstream::unavailable(&error), body::whole),

@@ -54,7 +54,7 @@ impl Upstream {
         Ok(Self { client, authority: format!("127.0.0.1:{}", cluster.port()), identity })
     }
 
-    /// Forwards a request and returns the API server's whole answer.
+    /// Forwards a request and returns the API server's whole response.
     pub(super) async fn send(
         &self,
         seen: &Seen,
@@ -65,7 +65,7 @@ impl Upstream {
         Ok(Canned { status: head.status, headers: head.headers, body })
     }
 
-    /// Forwards a request and returns the answer as soon as its headers have arrived.
+    /// Forwards a request and returns the response as soon as its headers have arrived.
     pub(super) async fn open(
         &self,
         seen: &Seen,
@@ -104,7 +104,7 @@ impl Upstream {
         Ok(response)
     }
 
-    /// Returns the answer for a request that the API server did not answer: 502.
+    /// Returns the response for a request that the API server did not answer: 502.
     pub(super) fn unavailable(error: &anyhow::Error) -> Canned {
         Canned::status(StatusCode::BAD_GATEWAY.as_u16()).text(format!("{error:#}"))
     }

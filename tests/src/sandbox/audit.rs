@@ -10,7 +10,7 @@ use std::{
 use anyhow::Context as _;
 use serde::Deserialize;
 
-/// Audit policy: one line for each request after its answer, without bodies. The API server's
+/// Audit policy: one line for each request after its response, without bodies. The API server's
 /// requests to itself are left out.
 pub(crate) const POLICY: &str = "apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages: \
                                  [RequestReceived]\nrules:\n- {level: None, users: \
@@ -41,7 +41,7 @@ pub struct Event {
     /// The object of the request; absent for paths like `/readyz`.
     #[serde(rename = "objectRef")]
     pub object: Option<Object>,
-    /// The answer.
+    /// The response.
     #[serde(rename = "responseStatus")]
     pub response: Option<Response>,
     /// Annotations, for example the reason why the request was allowed.
@@ -50,7 +50,7 @@ pub struct Event {
 }
 
 impl Event {
-    /// Returns the HTTP status of the answer, 0 if there is none.
+    /// Returns the HTTP status of the response, 0 if there is none.
     pub fn code(&self) -> u16 {
         self.response.as_ref().map_or(0, |response| response.code)
     }
@@ -104,7 +104,7 @@ pub struct Object {
     pub api_version: String,
 }
 
-/// The answer.
+/// The response.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Response {
     /// The HTTP status.

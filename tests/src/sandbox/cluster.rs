@@ -22,7 +22,7 @@ mod access;
 mod observe;
 mod restore;
 
-/// Limit for the stop. An API server ends within a second or two after its last answer.
+/// Limit for the stop. An API server ends within a second or two after its last response.
 const STOP: Duration = Duration::from_secs(20);
 
 /// A user that authenticates with a token.

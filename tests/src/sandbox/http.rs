@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 
-/// Limit for an answer.
+/// Limit for a response.
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Sends a GET request and returns the body. A status other than 2xx is an error.

@@ -80,7 +80,7 @@ impl Span {
 }
 
 impl Trace {
-    /// Parses the answer of `/api/v3/traces/{id}`.
+    /// Parses the response of `/api/v3/traces/{id}`.
     pub(crate) fn parse(text: &str) -> anyhow::Result<Self> {
         let mut spans = Vec::new();
         // A large trace comes as several successive documents.

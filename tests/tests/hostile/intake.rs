@@ -164,7 +164,7 @@ const CASES: [(&str, Make, Reason); 14] = [
     ),
 ];
 
-/// Cases 247 and 244, and similar ones: each is refused, takes little memory, and delays nobody.
+/// Each of these requests is refused, takes little memory, and delays nobody.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_is_made_to_grow_is_refused_before_it_has_grown() {
@@ -179,8 +179,7 @@ async fn what_is_made_to_grow_is_refused_before_it_has_grown() {
     }
 }
 
-/// Case 323: plans that never end take no more than the budget, and leave room for an ordinary
-/// plan.
+/// Plans that never end take no more than the budget, and leave room for an ordinary plan.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn plans_that_never_end_leave_room_for_others() {
@@ -248,7 +247,6 @@ fn header() -> PlanHeader {
     header
 }
 
-/// Case 323: receiving a plan has a time limit.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plan_that_does_not_come_in_time_is_refused() {
     let victim = Victim::start(&["--plan-timeout", "1s"]).await;

@@ -45,7 +45,8 @@ async fn finish(execution: Execution) -> client::Outcome {
     tokio::time::timeout(LIMIT, execution.finish()).await.unwrap().unwrap()
 }
 
-/// Case 248: one refusal with 300 causes and 2,000 dependents held 738 MiB for an hour.
+/// Reported in full, one refusal with 300 causes and 2,000 dependents would hold 738 MiB for an
+/// hour.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_refusal_with_many_causes_and_dependents_is_reported_briefly() {
@@ -144,8 +145,7 @@ async fn readers_who_do_not_read_hold_up_nobody() {
     victim.took_little(sent, "readers who do not read");
 }
 
-/// Case 249: a result with many changes fits into a message of 4 MiB, and its changes are with its
-/// targets.
+/// A result with many changes fits into a message of 4 MiB, and its changes are with its targets.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_dry_run_that_changes_much_is_reported_in_messages_that_fit() {

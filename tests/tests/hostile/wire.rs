@@ -52,7 +52,7 @@ fn beginning(bytes: usize) -> Vec<Bytes> {
     std::iter::once(prefix.freeze()).chain(std::iter::repeat_n(part, bytes / MIB)).collect()
 }
 
-/// Case 323 at the transport, which holds incomplete messages before any plan is parsed.
+/// The budget also covers the transport, which holds incomplete messages before any plan is parsed.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn messages_that_never_become_whole_hold_no_more_than_the_budget() {
@@ -89,8 +89,8 @@ async fn messages_that_never_become_whole_hold_no_more_than_the_budget() {
     victim.took_little(0, "messages that never become whole");
 }
 
-/// Case 322: clients that connect and send nothing, or send slowly, are disconnected, and block
-/// nobody meanwhile.
+/// Clients that connect and send nothing, or send slowly, are disconnected, and block nobody
+/// meanwhile.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn connections_that_say_nothing_are_closed() {
@@ -122,7 +122,7 @@ async fn connections_that_say_nothing_are_closed() {
     victim.took_little(0, "connections that say nothing");
 }
 
-/// Case 322: no peer can take all connections.
+/// No peer can take all connections.
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_have_a_bound() {
     let mut victim =
@@ -163,7 +163,7 @@ async fn connections_have_a_bound() {
     victim.took_little(0, "connections beyond the bound");
 }
 
-/// Case 321: without free file descriptors the executor waits for some, and does not spin.
+/// Without free file descriptors the executor waits for some, and does not spin.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn out_of_file_descriptors_the_executor_rests_and_comes_back() {
@@ -209,7 +209,7 @@ async fn floods_of_resets_and_headers_end_the_connection_and_nothing_else() {
     for _ in 0..3_000 {
         let url = victim.url();
         let opened = call(&channel, &url, "Execute", Vec::new());
-        // Dropped after sending, mostly before the answer.
+        // Dropped after sending, mostly before the response.
         tokio::time::timeout(Duration::from_micros(200), opened).await.ok();
     }
     victim.serves_others().await;

@@ -1,4 +1,4 @@
-//! A client with older protos than the planner's passes a plan on (L0, case 361).
+//! A client with older protos than the planner's passes a plan on.
 
 mod earlier;
 
@@ -10,7 +10,7 @@ use tonic_prost::ProstCodec;
 
 use crate::{design::Design, pair::Pair};
 
-/// One message for Plan's answer and Execute's request, as in protos whose header had no options.
+/// One message for Plan's response and Execute's request, as in protos whose header had no options.
 #[derive(Clone, PartialEq, Message)]
 struct Carried {
     #[prost(oneof = "Part", tags = "1, 2, 3, 6")]
@@ -53,7 +53,7 @@ async fn grpc(url: String) -> Grpc<Channel> {
     grpc
 }
 
-/// Plans, passes every part on unread, and returns Execute's answer.
+/// Plans, passes every part on unread, and returns Execute's response.
 async fn pass_on(pair: &Pair, request: PlanRequest) -> Result<Vec<ExecuteResponse>, Status> {
     let plan = PathAndQuery::from_static("/switchyard.v1.PlannerService/Plan");
     let codec = ProstCodec::<PlanRequest, Carried>::default();

@@ -171,7 +171,7 @@ impl Stage {
             status.success() && said.contains("last on east OUTCOME_SUCCEEDED CHANGE_UNCHANGED"),
             "{said}"
         );
-        // Unchanged objects need no write (L4).
+        // Unchanged objects need no write.
         for name in ["first", "last"] {
             assert!(
                 (1..=2).contains(&self.east.applies(&format!("/configmaps/{name}"))),

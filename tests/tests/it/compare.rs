@@ -21,8 +21,8 @@ const ONCE: usize = 12;
 /// User name of the executor on the API server.
 const USER: &str = "comparison";
 
-/// One PATCH per component and nothing else that grows with their number (D12); none for unchanged
-/// objects (L4).
+/// One PATCH per component and nothing else that grows with their number; none for unchanged
+/// objects.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn component_costs_one_request_and_a_run_at_most_a_dozen_more() -> anyhow::Result<()> {
@@ -31,7 +31,7 @@ async fn component_costs_one_request_and_a_run_at_most_a_dozen_more() -> anyhow:
     let admin = cluster.client().await?;
     let folder = Folder::new("compare-in-short")?;
     let kubeconfig = cluster.kubeconfig_for(USER, &["system:masters"])?.to_string();
-    // The floor uses another user, so that the audit log distinguishes the requests.
+    // The baseline uses another user, so that the audit log distinguishes the requests.
     let file = folder.write("kubeconfig", &cluster.kubeconfig_admin().to_string())?;
     let planner = Program::Planner.prepare().start().await?;
     let executor = Program::Executor.prepare().start().await?;
@@ -206,7 +206,7 @@ metadata: {name: shop}
     Ok(())
 }
 
-/// Runs the floor with the objects.
+/// Runs the baseline with the objects.
 async fn baseline(objects: &Path, kubeconfig: &Path) -> anyhow::Result<()> {
     let mut baseline = Command::new(programs::baseline().await?);
     let status = baseline.arg(objects).arg("64").arg(kubeconfig).stdout(Stdio::null()).status()?;

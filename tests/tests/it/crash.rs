@@ -1,6 +1,6 @@
-//! An executor that is killed costs nothing (L2): another one runs the same plan again, and the
-//! cluster ends up as if nothing had happened. The kill comes right before or right after any
-//! request to the API server.
+//! An executor that is killed costs nothing: another one runs the same plan again, and the cluster
+//! ends up as if nothing had happened. The kill comes right before or right after any request to
+//! the API server.
 //!
 //! Each trial takes one design through its life: it is deployed, then a version that changes, drops
 //! and renames components, and then it is undeployed. First nothing happens to the executor. In
@@ -245,7 +245,7 @@ impl Trial {
         timeout(LIMIT, run).await.expect("the run ends")
     }
 
-    /// Returns all objects with the design's mark, and the record of the design.
+    /// Returns all objects with the design's ownership label, and the record of the design.
     async fn state(&self) -> State {
         let mut state = State::new();
         for collection in &self.collections {

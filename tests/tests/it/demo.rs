@@ -176,7 +176,6 @@ async fn demo_shows_plan_run_summary_and_trace_and_leaves_nothing() {
     demo.nothing_is_left().await;
 }
 
-/// S3, S7, S20, S22, S24: both paths in one design, a dry run first, and the undeploy at the end.
 #[tokio::test]
 async fn demo_asks_first_shows_both_paths_and_takes_the_design_down_at_the_end() {
     let (_, output, text) = once().await;
@@ -211,7 +210,7 @@ async fn demo_asks_first_shows_both_paths_and_takes_the_design_down_at_the_end()
         line(text, "The dry run", &["create Namespace"]),
         "+ create Namespace shop east, west"
     );
-    // L11: the namespace comes with the design.
+    // The design's own namespace does not exist yet, so its objects are tried in `default`.
     line(text, "The dry run", &["tried in namespace default"]);
     assert_eq!(
         line(text, "The dry run", &["+", "db-access"]),

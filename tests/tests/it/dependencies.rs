@@ -1,4 +1,4 @@
-//! Include Dependencies (S19, D17) with the real helm, an OCI registry and a chart host with TLS.
+//! Include Dependencies with the real helm, an OCI registry and a chart host with TLS.
 
 mod fail;
 mod fetch;

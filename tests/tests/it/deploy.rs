@@ -15,7 +15,7 @@ const CONFIG_MAP: (&str, &str) = ("v1", "ConfigMap");
 /// An invalid key for a ConfigMap, which the API server refuses.
 const REFUSED: &str = "{data: {'no such key!': x}}";
 
-/// S18, D10, D11, D12; changes are determined from the answer alone.
+/// Whether an object has changed is determined from the response alone.
 #[tokio::test]
 async fn object_carries_the_ownership_metadata_and_deploying_again_changes_nothing() {
     let pair = Pair::shared().await;
@@ -54,7 +54,7 @@ async fn object_carries_the_ownership_metadata_and_deploying_again_changes_nothi
     assert_eq!(third.target("settings", "east").unwrap().change(), Change::Configured);
 }
 
-/// D6, D16, case 23: without declared dependencies, each component comes after those it needs.
+/// Without declared dependencies, each component comes after those it needs.
 #[tokio::test]
 async fn namespace_crd_and_what_needs_them_come_in_one_design() {
     let pair = Pair::shared().await;
@@ -108,7 +108,6 @@ async fn namespace_crd_and_what_needs_them_come_in_one_design() {
     );
 }
 
-/// S11, S12, S14, S16: end condition 3 of the first issue.
 #[tokio::test]
 async fn failure_in_the_middle_holds_back_its_dependents_on_both_clusters_and_nobody_else() {
     let pair = Pair::shared().await;
@@ -159,7 +158,7 @@ async fn failure_in_the_middle_holds_back_its_dependents_on_both_clusters_and_no
     assert_eq!(outcome.verdict(), Verdict::Partial);
     assert_eq!(outcome.summary.rows.len(), 6);
     let row = outcome.summary.rows.iter().find(|row| row.component == web).unwrap();
-    // Case 272: no cluster has it.
+    // No cluster has the withheld component.
     assert_eq!(row.fulfilled_by, [] as [&str; 0]);
     assert!(row.because.contains(api) && row.because.contains("db"), "{}", row.because);
     for cluster in [east, west] {
@@ -176,7 +175,6 @@ async fn failure_in_the_middle_holds_back_its_dependents_on_both_clusters_and_no
     }
 }
 
-/// S17: end condition 5 of the first issue.
 #[tokio::test]
 async fn wrong_token_for_one_cluster_stops_the_run_before_the_other_is_touched() {
     let pair = Pair::shared().await;
@@ -207,7 +205,6 @@ async fn wrong_token_for_one_cluster_stops_the_run_before_the_other_is_touched()
     }
 }
 
-/// S10: end condition 4 of the first issue.
 #[tokio::test]
 async fn five_mistakes_are_named_at_once_and_no_cluster_hears_of_them() {
     let pair = Pair::shared().await;

@@ -1,4 +1,4 @@
-//! Dry runs (S22, D20, D21): every component is answered, and nothing changes anywhere.
+//! Dry runs: every component gets a result, and nothing changes anywhere.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,8 @@ fn crd(group: &str) -> String {
     )
 }
 
-/// D20, cases 77, 80, 82, 84: three kinds of answers, and no write without `dryRun`.
+/// A component would succeed, would fail, or is indeterminate, and no write is sent without
+/// `dryRun`.
 #[tokio::test]
 async fn every_component_gets_a_result_and_nothing_changes() {
     let pair = Pair::shared().await;
@@ -104,8 +105,8 @@ async fn every_component_gets_a_result_and_nothing_changes() {
     assert_eq!(outcome.results.len(), 11);
     let reported =
         |name: &str| outcome.target(name, "east").unwrap().error.clone().unwrap().message;
-    // L11: an object whose namespace is in the design is tried in an existing one, unless that has
-    // an object with its name.
+    // An object whose namespace is in the design is tried in an existing one, unless that has an
+    // object with its name.
     let inside = outcome.target("inside", "east").unwrap();
     assert_eq!(
         (inside.change(), &*inside.object.as_ref().unwrap().namespace),
@@ -169,8 +170,8 @@ async fn every_component_gets_a_result_and_nothing_changes() {
     );
 }
 
-/// L11: objects whose definition is in the design are checked without an API server, with the
-/// result that an API server would give. Then the real one confirms it.
+/// Objects whose CRD is in the design are checked without an API server, with the result that an
+/// API server would give. Then the real one confirms it.
 #[tokio::test]
 async fn objects_of_a_crd_of_the_design_are_checked_against_its_schema() {
     let pair = Pair::shared().await;
@@ -268,7 +269,7 @@ async fn stored(cluster: &Cluster, namespace: &str) -> BTreeMap<String, Option<S
         .collect()
 }
 
-/// D20, case 79.
+/// A dry run of an undeploy reports what would be removed and what is absent, and removes nothing.
 #[tokio::test]
 async fn undeploy_is_asked_too() {
     let pair = Pair::shared().await;
@@ -291,7 +292,6 @@ async fn undeploy_is_asked_too() {
     assert_eq!(absent.target("not-there", "east").unwrap().change(), Change::Absent);
 }
 
-/// D25 in a field diff.
 #[tokio::test]
 async fn secret_values_are_masked_in_what_would_change() {
     let pair = Pair::shared().await;

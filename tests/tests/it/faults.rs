@@ -1,8 +1,7 @@
 //! The executor's direct path, tested against faults that break deployment engines in practice.
 //!
-//! Numbers in comments are those of the fault cases (`docs/internals/cases.md`) and of the rules
-//! (`docs/internals/rules.md`). The executor is the real one behind real gRPC, and the API servers
-//! are real. A proxy between them injects the faults that a real API server cannot be made to show.
+//! The executor is the real one behind real gRPC, and the API servers are real. A proxy between
+//! them injects the faults that a real API server cannot be made to show.
 
 #![expect(clippy::unwrap_used, reason = "a panic is how a test reports")]
 

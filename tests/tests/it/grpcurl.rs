@@ -1,4 +1,4 @@
-//! Use of grpcurl without a proto file (S25).
+//! Use of grpcurl without a proto file.
 
 use std::{
     io::Write,

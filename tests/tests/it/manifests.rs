@@ -105,7 +105,7 @@ async fn base_is_taken_strictly_and_its_rights_are_enough_to_deploy_try_and_unde
     assert_eq!(client.run(down, access()).await.unwrap().verdict(), Verdict::Succeeded);
 }
 
-/// S19: helm's records of a release need more permissions than the executor's own requests.
+/// Helm's records of a release need more permissions than the executor's own requests.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rights_of_the_base_are_enough_for_helm_to_bring_a_release_to_its_end_and_grant_nothing_beyond()
@@ -151,7 +151,7 @@ async fn rights_of_the_base_are_enough_for_helm_to_bring_a_release_to_its_end_an
     assert!(gone.status.success(), "{}", said(&gone));
 }
 
-/// S1, S4: the installation sets the registry, in this ConfigMap.
+/// The installation sets the registry, in this ConfigMap.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn example_overlay_is_taken_strictly_and_its_registry_routes_for_the_planner() {

@@ -1,5 +1,4 @@
-//! The metrics for Prometheus (`--metrics-listen`), whose number must not grow with names (case
-//! 139).
+//! The metrics for Prometheus (`--metrics-listen`), whose number must not grow with names.
 
 use std::{
     collections::BTreeSet,
@@ -177,7 +176,7 @@ async fn calls_components_and_requests_are_counted_and_no_label_grows_with_names
     assert!(get(&of_executor, "/").contains("404"));
 }
 
-/// Case 329: metrics name the cluster if it is a context of the installation.
+/// Metrics name the cluster if it is a context of the installation.
 #[tokio::test]
 async fn clusters_of_the_executors_own_are_distinguished() {
     let world = Sandbox::shared().await.unwrap();
@@ -215,7 +214,7 @@ async fn clusters_of_the_executors_own_are_distinguished() {
     assert!(!text.contains("a-secret-name"), "{text}");
 }
 
-/// Case 326: with an unreachable collector, spans are lost, which is logged and counted.
+/// With an unreachable collector, spans are lost, which is logged and counted.
 #[tokio::test]
 async fn lost_spans_are_reported_and_counted() {
     let planner = Program::Planner

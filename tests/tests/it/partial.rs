@@ -1,4 +1,4 @@
-//! L8: plans for a part of a design, and components on some of the clusters.
+//! Plans for a part of a design, and components on some of the clusters.
 
 use switchyard_proto::v1::{
     Change, Evidence, Operation, Placement, PlanRequest, Prune, RunOptions, Verdict,

@@ -1,5 +1,5 @@
-//! L4 with a real API server: compares the proof about an object with the effect of applying its
-//! manifest.
+//! Compares the proof that an object is unchanged with the effect of applying its manifest on a
+//! real API server.
 //!
 //! Objects of commonly used kinds are applied, and edited up to three times by a second writer as
 //! users and controllers do. If the proof says that applying would change nothing, the same PATCH
@@ -153,7 +153,7 @@ async fn try_one(server: &Server, schemas: &Value, seed: u64, counts: &Mutex<Cou
 }
 
 /// Reports whether an apply has changed nothing, or only the design's version in the annotation,
-/// which is no reason to write (D11).
+/// which is no reason to write.
 fn is_the_same(before: &Value, after: &Value) -> bool {
     let version = |object: &Value| object["metadata"]["annotations"][DESIGN_VERSION].clone();
     let bare = |object: &Value| {
@@ -196,7 +196,7 @@ fn differences(before: &Value, after: &Value) -> Vec<String> {
     }
 }
 
-/// L4: if an object is proven unchanged, the PATCH changes nothing. `SWITCHYARD_SEED` sets another
+/// If an object is proven unchanged, the PATCH changes nothing. `SWITCHYARD_SEED` sets another
 /// seed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]

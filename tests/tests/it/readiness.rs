@@ -1,4 +1,4 @@
-//! Waiting for readiness (D16, S13), on a cluster with controllers and simulated pods.
+//! Waiting for readiness, on a cluster with controllers and simulated pods.
 
 mod custom;
 mod workloads;
@@ -73,7 +73,6 @@ fn says(outcome: &client::Outcome, component: &str, wanted: Readiness, texts: &[
     );
 }
 
-/// L4: unchanged objects are waited for too, if they are not ready yet.
 #[tokio::test]
 async fn what_is_left_as_it_is_is_waited_for_until_it_is_ready() {
     let world = World::shared().await;
@@ -101,7 +100,7 @@ async fn what_is_left_as_it_is_is_waited_for_until_it_is_ready() {
     }
 }
 
-/// D16: each kind has its own condition for ready; dependents start then; and it is observed with
+/// Each kind has its own condition for ready; dependents start then; and it is observed with
 /// watches.
 #[tokio::test]
 async fn objects_of_the_kinds_people_use_are_waited_for_by_watch() {
@@ -176,7 +175,7 @@ async fn objects_of_the_kinds_people_use_are_waited_for_by_watch() {
     );
 }
 
-/// S13, case 61: a wait that times out is reported beside the outcome, and withholds nothing.
+/// A wait that times out is reported beside the outcome, and withholds nothing.
 #[tokio::test]
 async fn wait_that_runs_out_withholds_nothing() {
     let world = World::shared().await;
@@ -205,8 +204,7 @@ async fn wait_that_runs_out_withholds_nothing() {
     assert_eq!(target(&outcome, "api").change(), Change::Created);
 }
 
-/// L10, S13: the component counts as applied, and what depends on it is withheld. Others are not
-/// affected.
+/// The component counts as applied, and what depends on it is withheld. Others are not affected.
 #[tokio::test]
 async fn component_that_has_to_be_ready_and_is_not_withholds_its_dependents() {
     let world = World::shared().await;
@@ -238,7 +236,7 @@ async fn component_that_has_to_be_ready_and_is_not_withholds_its_dependents() {
     assert!(error.message.contains("no load balancer has assigned it an address"), "{error:?}");
     assert_eq!((outcome.verdict(), outcome.summary.not_ready), (Verdict::Partial, 1));
 
-    // L9: it is reason enough to roll back.
+    // A component that is not ready is reason enough to roll back.
     request.options.get_or_insert_default().set_on_failure(OnFailure::RollBack);
     let mut changed = design.next_version();
     changed =
@@ -303,7 +301,7 @@ async fn wait_for_readiness_is_reported_while_it_lasts() {
     assert_eq!((rows[0].warnings, rows[1].warnings, outcome.summary.not_ready), (1, 0, 1));
 }
 
-/// Case 58: an object that its controller has given up is not waited for any longer.
+/// An object that its controller has given up is not waited for any longer.
 #[tokio::test]
 async fn lost_cause_ends_the_wait() {
     let world = World::shared().await;
@@ -327,7 +325,7 @@ async fn lost_cause_ends_the_wait() {
     );
 }
 
-/// Case 60, D23: a cancel ends the wait, and the write counts.
+/// A cancel ends the wait, and the write counts.
 #[tokio::test]
 async fn cancel_interrupts_the_wait_and_not_the_write() {
     let world = World::shared().await;
@@ -361,8 +359,7 @@ async fn cancel_interrupts_the_wait_and_not_the_write() {
     assert_eq!(outcome.verdict(), Verdict::Cancelled);
 }
 
-/// Case 59: watches that are closed, silent or never answered are opened again, without a busy
-/// loop.
+/// Watches that are closed, silent or never answered are opened again, without a busy loop.
 #[tokio::test]
 async fn watch_that_died_is_opened_again() {
     let world = World::shared().await;
@@ -399,14 +396,14 @@ async fn watch_that_died_is_opened_again() {
             .iter()
             .filter(|seen| seen.is_watch())
             .all(|seen| seen.traceparent.contains(trace)),
-        "S24"
+        "every watch belongs to the trace of the run"
     );
     let opened = proxy.count(Seen::is_watch);
     assert!(opened >= 6, "five that died and one that reported: {opened}");
     assert!(opened as u64 <= began.elapsed().as_secs() + 1, "at most one a second");
 }
 
-/// Case 147: without permission to watch, the object is polled.
+/// Without permission to watch, the object is polled.
 #[tokio::test]
 async fn without_the_right_to_watch_objects_are_read() {
     let world = World::shared().await;
@@ -431,7 +428,7 @@ async fn without_the_right_to_watch_objects_are_read() {
     assert_eq!(readiness(&outcome, "web"), Readiness::Ready, "{:#?}", outcome.results);
 }
 
-/// Case 56: a custom resource that its controller has not processed yet is not ready.
+/// A custom resource that its controller has not processed yet is not ready.
 #[tokio::test]
 async fn custom_resource_is_ready_when_its_controller_says_so() {
     let world = World::shared().await;
@@ -478,7 +475,7 @@ async fn custom_resource_is_ready_when_its_controller_says_so() {
     says(&outcome, "silent", Readiness::Unknown, &["no status was reported"]);
 }
 
-/// Case 273: a condition from before a change does not count for the changed object.
+/// A condition from before a change does not count for the changed object.
 #[tokio::test]
 async fn ready_counts_only_for_what_was_written() {
     let world = World::shared().await;
@@ -553,8 +550,7 @@ async fn api(cluster: &Cluster, group: &str, kind: &str, namespace: &str) -> Api
     Api::namespaced_with(cluster.client().await.unwrap(), namespace, &resource)
 }
 
-/// Case 299: a claim that is bound on first use, and an Ingress that gets no address, are not
-/// waited for.
+/// A claim that is bound on first use, and an Ingress that gets no address, are not waited for.
 #[tokio::test]
 async fn what_waits_for_others_by_design_is_ready() {
     let world = World::shared().await;

@@ -1,4 +1,4 @@
-//! No output of the engine contains a secret value (D25), whatever the API server quotes.
+//! No output of the engine contains a secret value, whatever the API server quotes.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use switchyard_proto::v1::Outcome;

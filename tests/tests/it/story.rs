@@ -1,4 +1,4 @@
-//! Logs and traces of a run for operators (cases 324, 325, 328).
+//! Logs and traces of a run for operators.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -24,8 +24,8 @@ fn named<'a>(lines: &'a [Value], message: &'a str) -> Vec<&'a Value> {
     lines.iter().filter(|line| line["message"] == message).collect()
 }
 
-/// Cases 324, 325, 328: one line at the start, one at the end, one for each target that did not
-/// succeed, and none for the rest.
+/// One line at the start, one at the end, one for each target that did not succeed, and none for
+/// the rest.
 #[tokio::test]
 async fn log_and_trace_show_what_failed_where_and_why() {
     let pair = Pair::shared().await;
@@ -134,7 +134,7 @@ async fn log_and_trace_show_what_failed_where_and_why() {
     assert!(run.events.len() < 20, "{:?}", run.events);
 }
 
-/// Case 328: a successful run has only two lines, both at level INFO.
+/// A successful run has only two lines, both at level INFO.
 #[tokio::test]
 async fn run_that_went_well_is_two_lines() {
     let pair = Pair::shared().await;
@@ -156,7 +156,7 @@ async fn run_that_went_well_is_two_lines() {
     assert_eq!(reported, [("INFO", "run started"), ("INFO", "run ended")]);
 }
 
-/// Case 328: the reason for refusing a cluster is in the log as well as in the answer.
+/// The reason for refusing a cluster is in the log as well as in the response.
 #[tokio::test]
 async fn log_says_why_a_cluster_is_refused() {
     let pair = Pair::shared().await;

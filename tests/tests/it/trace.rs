@@ -1,4 +1,4 @@
-//! One run, one trace (S24), read back from the collector.
+//! One run, one trace, read back from the collector.
 
 mod failures;
 
@@ -83,7 +83,7 @@ async fn one_trace_holds_plan_execute_each_step_each_patch_and_the_api_servers_o
                 "{}",
                 trace.tree()
             );
-            // The same request in the API server's audit log (S24: `Audit-ID`).
+            // The `Audit-ID` leads to the same request in the API server's audit log.
             let audit_id = patch.attribute("k8s.audit.id").unwrap().to_owned();
             let cluster = pair.world.control_plane().cluster(cluster).unwrap();
             cluster.audit_has(LIMIT, |event| event.audit_id == audit_id).await.unwrap();
@@ -111,7 +111,7 @@ fn server_side<'a>(trace: &'a Trace, span: &Span) -> BTreeSet<&'a str> {
         .collect()
 }
 
-/// A plan that is piped from Plan to Execute carries the trace with it (S24, S25).
+/// A plan that is piped from Plan to Execute carries the trace with it.
 #[tokio::test]
 async fn without_a_caller_that_traces_the_plan_carries_the_trace() {
     let pair = Pair::shared().await;
@@ -164,7 +164,7 @@ async fn api_servers_are_told_to_sample_what_somebody_records() {
     executor.stop().await;
 }
 
-/// Case 132: two runs whose callers do not trace have separate traces.
+/// Two runs whose callers do not trace have separate traces.
 #[tokio::test]
 async fn runs_that_know_nothing_of_each_other_have_traces_of_their_own() {
     let pair = Pair::shared().await;
@@ -231,8 +231,8 @@ async fn renewal_that_the_end_of_a_run_abandons_has_its_audit_id() {
     assert!(renewal.attribute("k8s.audit.id").is_some(), "{renewal:?}");
 }
 
-/// Case 330: all spans of a run have attributes by the semantic conventions, including those of
-/// refused, repeated and unsent requests and of an adapter that does not answer.
+/// All spans of a run have attributes by the semantic conventions, including those of refused,
+/// repeated and unsent requests and of an adapter that does not answer.
 #[tokio::test]
 async fn whole_trace_is_as_the_conventions_say() {
     let pair = Pair::shared().await;

@@ -1,4 +1,4 @@
-//! L1: two designs that share a namespace, from the designs as users write them.
+//! Two designs that share a namespace, from the designs as users write them.
 
 use switchyard_proto::v1::{Change, Evidence, Operation, PlanRequest, RunOptions, Verdict};
 use switchyard_tests::client;

@@ -1,5 +1,5 @@
-//! Undeploying designs (S20, S21, D18, D19), on a cluster whose controller manager removes
-//! namespaces and collects garbage.
+//! Undeploying designs, on a cluster whose controller manager removes namespaces and collects
+//! garbage.
 
 use std::time::Duration;
 
@@ -31,8 +31,8 @@ fn undeploy(design: &Design) -> PlanRequest {
     PlanRequest { operation: Operation::Undeploy.into(), options, ..deploy(design) }
 }
 
-/// S20, D18, cases 62, 66: dependents first, until they are proven gone; a second undeploy is
-/// harmless; deploying again works.
+/// Dependents first, until they are proven gone; a second undeploy is harmless; deploying again
+/// works.
 #[tokio::test]
 async fn what_was_deployed_goes_dependents_first_and_comes_again() {
     let world = World::shared().await;
@@ -73,8 +73,8 @@ async fn what_was_deployed_goes_dependents_first_and_comes_again() {
     assert!(up.targets().all(|target| target.change() == Change::Created), "{:#?}", up.results);
 }
 
-/// S21, case 65: the dependencies of an object that cannot be removed stay; finalizers are named
-/// and never changed; when they have been cleared, the same undeploy completes (case 73).
+/// The dependencies of an object that cannot be removed stay; finalizers are named and never
+/// changed; when they have been cleared, the same undeploy completes.
 #[tokio::test]
 async fn object_that_stays_holds_back_what_it_depends_on_and_nobody_else() {
     let world = World::shared().await;
@@ -112,7 +112,7 @@ async fn object_that_stays_holds_back_what_it_depends_on_and_nobody_else() {
     assert!(api.get_opt("db").await.unwrap().is_none());
 }
 
-/// D23: a cancel ends the wait for a lingering object, whose removal is then indeterminate.
+/// A cancel ends the wait for a lingering object, whose removal is then indeterminate.
 #[tokio::test]
 async fn cancel_interrupts_the_wait_until_an_object_is_gone() {
     let world = World::shared().await;
@@ -142,7 +142,6 @@ async fn cancel_interrupts_the_wait_until_an_object_is_gone() {
     api.patch("api", &PatchParams::default(), &finalizer(None::<[&str; 1]>)).await.unwrap();
 }
 
-/// D19, case 72: only objects with the mark of this design are removed.
 #[tokio::test]
 async fn what_does_not_carry_the_designs_ownership_label_is_left_in_place() {
     let world = World::shared().await;
@@ -167,8 +166,7 @@ async fn what_does_not_carry_the_designs_ownership_label_is_left_in_place() {
     }
 }
 
-/// D19, cases 70, 71: definitions and namespaces with objects of others are kept and named, unless
-/// `delete_foreign` is set.
+/// CRDs and namespaces with objects of others are kept and named, unless `delete_foreign` is set.
 #[tokio::test]
 async fn crd_and_namespace_with_foreign_contents_are_kept_and_named() {
     let world = World::shared().await;
@@ -214,13 +212,13 @@ async fn crd_and_namespace_with_foreign_contents_are_kept_and_named() {
     assert_eq!(gone.verdict(), Verdict::Succeeded, "{:#?}", gone.summary);
     assert!(api.get_opt("theirs").await.unwrap().is_none());
 
-    // Case 67: the kind is gone, and so are its objects.
+    // The kind is gone, and so are its objects.
     let down = world.run(undeploy(&foreign)).await;
     assert!(down.targets().all(|target| target.change() == Change::Absent), "{:#?}", down.results);
 }
 
-/// Case 207: objects that controllers create in a namespace do not count as contents, whether they
-/// are created in every namespace or for an object of the design that is gone.
+/// Objects that controllers create in a namespace do not count as contents, whether they are
+/// created in every namespace or for an object of the design that is gone.
 #[tokio::test]
 async fn namespace_goes_with_what_controllers_put_into_it() {
     let world = World::shared().await;
@@ -264,8 +262,8 @@ async fn namespace_goes_with_what_controllers_put_into_it() {
     assert!(Api::<Namespace>::all(client).get_opt(&namespace).await.unwrap().is_none());
 }
 
-/// Case 71: a namespace whose deletion hangs fails at the timeout, with the controller's message
-/// about the cause.
+/// A namespace whose deletion hangs fails at the timeout, with the controller's message about the
+/// cause.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn namespace_that_hangs_says_what_it_waits_for() {
@@ -295,7 +293,7 @@ async fn namespace_that_hangs_says_what_it_waits_for() {
     api.patch("stays", &PatchParams::default(), &Patch::Merge(&clear)).await.unwrap();
 }
 
-/// D19: namespaces that every cluster needs are never deleted, whatever their mark.
+/// Namespaces that every cluster needs are never deleted, whatever their ownership label.
 #[tokio::test]
 async fn namespaces_that_every_cluster_needs_are_never_deleted() {
     let world = World::shared().await;
@@ -308,7 +306,6 @@ async fn namespaces_that_every_cluster_needs_are_never_deleted() {
     assert_eq!(down.verdict(), Verdict::Succeeded);
 }
 
-/// D18, case 69: dependent objects are removed too.
 #[tokio::test]
 async fn what_an_object_owns_goes_with_it() {
     let world = World::shared().await;
@@ -332,8 +329,8 @@ async fn what_an_object_owns_goes_with_it() {
     eventually(async || sets.list(&Default::default()).await.unwrap().items.is_empty()).await;
 }
 
-/// D18: API servers answer a DELETE in a different way for each kind. Whichever it is, the object
-/// is gone when it counts as removed.
+/// API servers answer a DELETE in a different way for each kind. Whichever it is, the object is
+/// gone when it counts as removed.
 #[tokio::test]
 async fn objects_of_the_kinds_people_use_are_gone_when_they_count_as_removed() {
     let world = World::shared().await;
@@ -345,7 +342,7 @@ async fn objects_of_the_kinds_people_use_are_gone_when_they_count_as_removed() {
     );
     let claim = "accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}";
     let job = format!("template: {{spec: {{restartPolicy: Never, {containers}}}}}");
-    // Name, version, kind, plural, the rest of the configuration, and whether the answer to the
+    // Name, version, kind, plural, the rest of the configuration, and whether the response to the
     // DELETE proves that it is gone.
     let objects = [
         (
@@ -426,7 +423,7 @@ async fn objects_of_the_kinds_people_use_are_gone_when_they_count_as_removed() {
     }
 }
 
-/// L6: an object of an earlier version that goes with its namespace is not left over.
+/// An object of an earlier version that goes with its namespace is not left over.
 #[tokio::test]
 async fn namespace_is_watched_until_it_is_gone_with_what_earlier_versions_left_in_it() {
     let world = World::shared().await;

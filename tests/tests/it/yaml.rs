@@ -1,4 +1,4 @@
-//! Compares what the planner reads and writes with Go's parsers (cases 211–217).
+//! Compares what the planner reads and writes with Go's parsers.
 //!
 //! Kubernetes and Meshery read YAML with `sigs.k8s.io/yaml`. Thousands of documents, written,
 //! generated and mutated, are read by it and by the planner's parsers: for JSON, for block style,

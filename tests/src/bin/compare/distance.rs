@@ -1,5 +1,5 @@
-//! Time to finish by distance of the API server. The floor takes the bound of writes in flight that
-//! a sweep finds best for the distance; Switchyard has to find it.
+//! Time to finish by distance of the API server. The baseline takes the bound of writes in flight
+//! that a sweep finds best for the distance; Switchyard has to find it.
 
 use std::{fmt::Write as _, net::SocketAddr, path::Path, time::Duration};
 
@@ -22,7 +22,7 @@ use switchyard_tests::{
 const AWAY: [u64; 3] = [1, 20, 100];
 /// Number of components. The time for a single one shows what a run costs once.
 const COMPONENTS: usize = 5000;
-/// Numbers of writes in flight that the floor tries.
+/// Numbers of writes in flight that the baseline tries.
 const BOUNDS: [usize; 9] = [64, 96, 128, 192, 256, 384, 512, 768, 1000];
 
 /// Figures of one server at one distance. Times are in seconds.
@@ -30,9 +30,9 @@ const BOUNDS: [usize; 9] = [64, 96, 128, 192, 256, 384, 512, 768, 1000];
 struct Row {
     server: &'static str,
     away: u64,
-    /// Best bound of the floor.
+    /// Best bound of the baseline.
     bound: usize,
-    /// Times of the floor and of Switchyard in each round, for one component and for all.
+    /// Times of the baseline and of Switchyard in each round, for one component and for all.
     baseline: Vec<[f64; 2]>,
     switchyard: Vec<[f64; 2]>,
 }

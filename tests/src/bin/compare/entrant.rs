@@ -28,9 +28,9 @@ const SPANS: Duration = Duration::from_secs(8);
 pub(super) struct Place<'a> {
     /// Name, kubeconfig file and kubeconfig text of each cluster.
     pub(super) clusters: Vec<(String, PathBuf, String)>,
-    /// Path of the floor's program.
+    /// Path of the baseline's program.
     pub(super) baseline: &'a Path,
-    /// Number of writes that the floor has in flight on each cluster.
+    /// Number of writes that the baseline has in flight on each cluster.
     pub(super) in_flight: usize,
     /// Third-party programs.
     pub(super) tools: &'a Toolbox,
@@ -47,7 +47,7 @@ pub(super) struct Place<'a> {
 /// Resources that applying took.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Spent {
-    /// Seconds from the first request to the last answer; for programs that do not report this,
+    /// Seconds from the first request to the last response; for programs that do not report this,
     /// from start to exit.
     pub(super) seconds: f64,
     /// Processor time of the client; of Switchyard, the executor's.
@@ -168,8 +168,7 @@ impl Services {
         };
         if self.traced {
             let jaeger = place.jaeger.context("there is no Jaeger")?;
-            // Objects that exist already are not written (L4), so there are only the spans of
-            // steps.
+            // Objects that exist already are not written, so there are only the spans of steps.
             let writes = if again { 0 } else { place.clusters.len() };
             let expected = work.objects * (1 + writes);
             let spans = spans(jaeger, &trace_id, expected).await?;

@@ -56,7 +56,7 @@ use switchyard_tests::{
     work::{Shape, Work},
 };
 
-/// Number of writes that the floor has in flight, at which an API server is fastest.
+/// Number of writes that the baseline has in flight, at which an API server is fastest.
 const IN_FLIGHT: usize = 64;
 /// Most objects for settings that are slow by design.
 const FEW: usize = 200;

@@ -122,7 +122,7 @@ impl NullServers {
     }
 }
 
-/// Starts a relay that is `away` from `target`: an answer takes at least that long. Returns its
+/// Starts a relay that is `away` from `target`: a response takes at least that long. Returns its
 /// address.
 pub(super) fn relay(target: SocketAddr, away: Duration) -> anyhow::Result<SocketAddr> {
     listen(move |stream| async move {

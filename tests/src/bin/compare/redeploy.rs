@@ -1,5 +1,6 @@
-//! The second day of a design: deployed again unchanged, with a change, rehearsed, and removed. All
-//! times are compared with those of the floor, which PATCHes the same number of existing objects.
+//! The second day of a design: deployed again unchanged, with a change, as a dry run, and removed.
+//! All times are compared with those of the baseline, which PATCHes the same number of existing
+//! objects.
 
 use std::{fmt::Write as _, path::Path, time::Instant};
 
@@ -29,7 +30,7 @@ const VERBS: [&str; 4] = ["LIST", "GET", "APPLY", "DELETE"];
 /// single one would show little.
 const REPEATS: usize = 5;
 
-/// Id of the design. The floor's objects carry the usual one, and would be listed too.
+/// Id of the design. The baseline's objects carry the usual one, and would be listed too.
 const DESIGN: &str = "3c0a2d18-9a0f-4d0c-8f55-0c6f2d7d51aa";
 
 /// What is done with the design, in this order.
@@ -128,7 +129,7 @@ impl Act {
 #[derive(Debug, Clone, Copy, Default)]
 struct Done {
     seconds: f64,
-    /// Time of the floor in the same round.
+    /// Time of the baseline in the same round.
     baseline: f64,
     /// Time of a deployment without a change in the same round.
     unchanged: f64,

@@ -50,7 +50,7 @@ pub(super) struct Figures {
     rounds: usize,
     /// Times by shape of the work and number of components.
     components: BTreeMap<(&'static str, usize), Vec<f64>>,
-    /// Times by whether it was the floor, and number of clusters.
+    /// Times by whether it was the baseline, and number of clusters.
     clusters: BTreeMap<(bool, usize), Vec<f64>>,
     /// Times of deploying again without a change, and processor time of the whole machine, by
     /// number of clusters.

@@ -22,7 +22,7 @@ use switchyard_tests::{
 const CLUSTERS: [usize; 4] = [1, 10, 100, 1000];
 /// Number of components on each.
 const EACH: usize = 100;
-/// Number of writes that the floor has in flight on each.
+/// Number of writes that the baseline has in flight on each.
 const IN_FLIGHT: usize = 64;
 
 /// Measures everything and returns it as a table.

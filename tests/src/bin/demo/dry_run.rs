@@ -12,7 +12,7 @@ use super::{
 };
 use switchyard_tests::client::{Client, PlanParts};
 
-/// Executes a dry-run plan and prints the answers for each component.
+/// Executes a dry-run plan and prints the results for each component.
 pub(crate) async fn show(
     world: &World,
     client: &Client,

@@ -105,7 +105,10 @@ async fn refuse(client: Client, component: &Component) -> anyhow::Result<()> {
         "spec": {
             "failurePolicy": "Fail",
             "matchConstraints": { "resourceRules": [{
-                "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*"], "operations": ["CREATE", "UPDATE"],
+                "apiGroups": ["*"],
+                "apiVersions": ["*"],
+                "resources": ["*"],
+                "operations": ["CREATE", "UPDATE"],
             }]},
             "validations": [{
                 "expression": format!(

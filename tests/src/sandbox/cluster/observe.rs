@@ -48,7 +48,7 @@ impl Cluster {
         lock(log).read().map(read)
     }
 
-    /// Waits for an event in the audit log. The API server writes it shortly after the answer.
+    /// Waits for an event in the audit log. The API server writes it shortly after the response.
     pub async fn audit_has(
         &self,
         limit: Duration,

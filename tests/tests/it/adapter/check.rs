@@ -1,4 +1,4 @@
-//! Checks on the clusters after an adapter's answer (D26, `meshery-facts` 5.7).
+//! Checks on the clusters after an adapter's response.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ fn routes_and_front(namespace: &str) -> Design {
         .config_map("aside", namespace, &[])
 }
 
-/// D26, case 129: an OK without any effect is not a success, and dependents are withheld.
+/// An OK without any effect is not a success, and dependents are withheld.
 #[tokio::test]
 async fn ok_with_nothing_done_is_indeterminate() {
     let namespace = namespace("ok-nothing").await;
@@ -46,7 +46,7 @@ async fn ok_with_nothing_done_is_indeterminate() {
     up_and_down(&request).await;
 }
 
-/// D26: UNKNOWN without a message, after half of the clusters were written.
+/// The adapter returns UNKNOWN without a message, after half of the clusters were written.
 #[tokio::test]
 async fn failure_without_a_word_says_what_each_cluster_holds() {
     let namespace = namespace("fail-empty").await;
@@ -74,8 +74,7 @@ async fn failure_without_a_word_says_what_each_cluster_holds() {
     up_and_down(&request).await;
 }
 
-/// D26, cases 125 and 128: the deadline passes, the adapter writes anyway, and the result is
-/// neither success nor failure.
+/// The deadline passes, the adapter writes anyway, and the result is neither success nor failure.
 #[tokio::test]
 async fn what_an_adapter_writes_after_the_deadline_is_indeterminate() {
     let pair = Pair::shared().await;
@@ -96,8 +95,7 @@ async fn what_an_adapter_writes_after_the_deadline_is_indeterminate() {
     up_and_down(&request).await;
 }
 
-/// D26, case 127: an adapter that dies after its work is called once, and the check of the clusters
-/// decides.
+/// An adapter that dies after its work is called once, and the check of the clusters decides.
 #[tokio::test]
 async fn adapter_that_dies_after_the_work_is_judged_by_what_is_there() {
     let namespace = namespace("dies-after").await;
@@ -114,7 +112,8 @@ async fn adapter_that_dies_after_the_work_is_judged_by_what_is_there() {
     up_and_down(&request).await;
 }
 
-/// D26, case 127: the same for an adapter that dies before its work.
+/// An adapter that dies before its work is also called only once, and the check of the clusters
+/// decides.
 #[tokio::test]
 async fn adapter_that_dies_before_the_work_is_indeterminate_and_not_asked_again() {
     let namespace = namespace("dies-before").await;
@@ -135,7 +134,7 @@ async fn adapter_that_dies_before_the_work_is_indeterminate_and_not_asked_again(
     up_and_down(&request).await;
 }
 
-/// D26: a component that is no object of any cluster cannot be checked.
+/// A component that is no object of any cluster cannot be checked.
 #[tokio::test]
 async fn component_that_no_cluster_knows_is_acknowledged_with_a_warning() {
     let adapter = adapter(&["--ok-nothing"]).await;
@@ -153,7 +152,7 @@ async fn component_that_no_cluster_knows_is_acknowledged_with_a_warning() {
     }
 }
 
-/// D26: a removal that left the object is a failure, whatever the adapter answered.
+/// A removal that left the object is a failure, whatever the adapter answered.
 #[tokio::test]
 async fn removal_that_left_the_object_failed() {
     let namespace = namespace("kept").await;
@@ -171,7 +170,7 @@ async fn removal_that_left_the_object_failed() {
     up_and_down(&request).await;
 }
 
-/// Cases 304, 312: a refusal that the adapter swallows is not a success, but a first creation is.
+/// A refusal that the adapter swallows is not a success, but a first creation is.
 #[tokio::test]
 async fn swallowed_refusal_is_indeterminate_and_names_the_field() {
     let namespace = namespace("immutable").await;
@@ -203,7 +202,7 @@ async fn swallowed_refusal_is_indeterminate_and_names_the_field() {
     up_and_down(&request).await;
 }
 
-/// Case 304: a check that cannot be done reveals no secret.
+/// A check that cannot be done reveals no secret.
 #[tokio::test]
 async fn fields_that_differ_are_reported_without_secret_values() {
     let namespace = namespace("immutable-secret").await;
@@ -237,7 +236,7 @@ async fn fields_that_differ_are_reported_without_secret_values() {
     up_and_down(&request).await;
 }
 
-/// Case 304: an adapter skips what it cannot parse, and returns OK.
+/// An adapter skips what it cannot parse, and returns OK.
 #[tokio::test]
 async fn skipped_object_is_indeterminate_though_an_older_one_is_there() {
     let namespace = namespace("skipped").await;
@@ -258,7 +257,7 @@ async fn skipped_object_is_indeterminate_though_an_older_one_is_there() {
     up_and_down(&request).await;
 }
 
-/// Cases 304, 305: adapters of ProcessOAM create objects from the spec only.
+/// Adapters of ProcessOAM create objects from the spec only.
 #[tokio::test]
 async fn configuration_that_did_not_travel_is_indeterminate() {
     let namespace = namespace("beside-spec").await;
@@ -272,7 +271,7 @@ async fn configuration_that_did_not_travel_is_indeterminate() {
     up_and_down(&request).await;
 }
 
-/// Case 304: a different notation in the API server's storage is not a difference.
+/// A different notation in the API server's storage is not a difference.
 #[tokio::test]
 async fn object_that_the_api_server_filled_in_and_spelt_otherwise_is_as_declared() {
     let namespace = namespace("spelt").await;
@@ -383,7 +382,6 @@ async fn object_that_the_api_server_filled_in_and_spelt_otherwise_is_as_declared
     up_and_down(&request).await;
 }
 
-/// Case 307: the adapter gets the default namespace if the component has none.
 #[tokio::test]
 async fn component_without_a_namespace_gets_the_default_one() {
     let namespace = namespace("unnamed").await;
@@ -403,7 +401,7 @@ async fn component_without_a_namespace_gets_the_default_one() {
     up_and_down(&request).await;
 }
 
-/// Case 303: an object that is gone counts as removed, whatever the adapter answers.
+/// An object that is gone counts as removed, whatever the adapter answers.
 #[tokio::test]
 async fn failed_removal_of_what_is_gone_is_removed_with_the_adapters_words() {
     let namespace = namespace("fails-after").await;
@@ -423,7 +421,7 @@ async fn failed_removal_of_what_is_gone_is_removed_with_the_adapters_words() {
     up_and_down(&request).await;
 }
 
-/// Case 302: if no object exists, the adapter is not called, and so no namespace is created.
+/// If no object exists, the adapter is not called, and so no namespace is created.
 #[tokio::test]
 async fn second_undeploy_calls_nobody_and_leaves_no_namespace() {
     let world = Pair::shared().await.world;
@@ -442,7 +440,6 @@ async fn second_undeploy_calls_nobody_and_leaves_no_namespace() {
     }
 }
 
-/// Case 302: the adapter is called only for the clusters that have an object.
 #[tokio::test]
 async fn removal_is_asked_for_on_the_clusters_that_hold_the_object() {
     let pair = Pair::shared().await;
@@ -470,8 +467,7 @@ async fn removal_is_asked_for_on_the_clusters_that_hold_the_object() {
     up_and_down(&request).await;
 }
 
-/// D16, S13: objects of adapters are waited for too, and their readiness is reported beside the
-/// outcome.
+/// Objects of adapters are waited for too, and their readiness is reported beside the outcome.
 #[tokio::test]
 async fn what_an_adapter_made_is_waited_for_until_it_is_ready() {
     let namespace = namespace("adapted-ready").await;
@@ -498,7 +494,7 @@ async fn what_an_adapter_made_is_waited_for_until_it_is_ready() {
     up_and_down(&plain).await;
 }
 
-/// Case 308: the check also forgets a kind that is no longer served.
+/// The check also forgets a kind that is no longer served.
 #[tokio::test]
 async fn kind_that_has_gone_is_not_looked_for_under_its_old_path() {
     let pair = Pair::shared().await;
@@ -530,8 +526,7 @@ async fn kind_that_has_gone_is_not_looked_for_under_its_old_path() {
     assert!(!reported.contains("does not serve this path"), "{reported}");
 }
 
-/// D9, D18: an object is the same in all versions of its kind, so one that exists in another
-/// version exists.
+/// An object is the same in all versions of its kind, so one that exists in another version exists.
 #[tokio::test]
 async fn removal_that_left_an_object_of_another_version_failed() {
     let pair = Pair::shared().await;

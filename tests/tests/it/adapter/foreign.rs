@@ -1,5 +1,4 @@
-//! Objects that are not the design's own are neither written nor removed through an adapter (D19,
-//! L1, case 301).
+//! Objects that are not the design's own are neither written nor removed through an adapter.
 
 use k8s_openapi::{
     api::core::v1::{ConfigMap, Namespace},
@@ -152,7 +151,8 @@ async fn object_without_an_ownership_label_is_adopted_with_a_warning() {
     up_and_down(&request).await;
 }
 
-/// Case 42: an object written while it is being deleted goes too.
+/// An object that is written while it is being deleted is still deleted, so the adapter's success
+/// would not last.
 #[tokio::test]
 async fn object_that_is_being_deleted_keeps_the_adapter_from_being_called() {
     let world = Pair::shared().await.world;

@@ -32,8 +32,7 @@ fn writes(cluster: &Cluster, namespace: &str, verbs: &[&str]) -> Vec<(String, bo
         .collect()
 }
 
-/// S3, S7, S20, case 131: each component is removed by whoever created it, in the inverse order, on
-/// the same clusters.
+/// Each component is removed by whoever created it, in the inverse order, on the same clusters.
 #[tokio::test]
 async fn mixed_design_goes_up_on_both_clusters_and_down_again_in_the_inverse_order() {
     let pair = Pair::shared().await;
@@ -86,8 +85,7 @@ async fn mixed_design_goes_up_on_both_clusters_and_down_again_in_the_inverse_ord
     up_and_down(&request).await;
 }
 
-/// D6, D16 across the paths: one path defines kinds and the other uses them, without declared
-/// dependencies.
+/// One path defines kinds and the other path uses them, without declared dependencies.
 #[tokio::test]
 async fn kind_that_one_path_brings_is_there_for_the_other() {
     let pair = Pair::shared().await;
@@ -125,7 +123,7 @@ async fn kind_that_one_path_brings_is_there_for_the_other() {
     up_and_down(&request).await;
 }
 
-/// S20, S21, case 131: if an adapter is down, the dependencies of its component stay in place.
+/// If an adapter is down, the dependencies of its component stay in place.
 #[tokio::test]
 async fn adapter_that_is_down_at_undeploy_holds_back_what_its_component_needs() {
     let pair = Pair::shared().await;
@@ -152,8 +150,7 @@ async fn adapter_that_is_down_at_undeploy_holds_back_what_its_component_needs() 
     up_and_down(&request).await;
 }
 
-/// S22, D21: a dry run asks the clusters and never calls the adapter, whose address need not even
-/// be usable.
+/// A dry run asks the clusters and never calls the adapter, whose address need not even be usable.
 #[tokio::test]
 async fn dry_run_asks_the_clusters_and_never_the_adapter() {
     let pair = Pair::shared().await;
@@ -193,8 +190,8 @@ async fn dry_run_asks_the_clusters_and_never_the_adapter() {
     assert_eq!(adapter.entries(), [], "not so much as a connection");
 }
 
-/// Case 306: an adapter writes the whole object, whoever owns its fields, and may add what the
-/// cluster does not have.
+/// An adapter writes the whole object, whoever owns its fields, and may add what the cluster does
+/// not have.
 #[tokio::test]
 async fn dry_run_for_an_adapter_does_not_predict_what_only_a_patch_comes_to() {
     let world = Pair::shared().await.world;
@@ -248,7 +245,6 @@ async fn dry_run_for_an_adapter_does_not_predict_what_only_a_patch_comes_to() {
     );
 }
 
-/// S24: the adapter's span is a child of ours.
 #[tokio::test]
 async fn adapters_own_span_hangs_below_the_call_in_the_trace() {
     let pair = Pair::shared().await;
@@ -275,7 +271,6 @@ async fn adapters_own_span_hangs_below_the_call_in_the_trace() {
     up_and_down(&request).await;
 }
 
-/// S4: the registry decides, and the design stays the same.
 #[tokio::test]
 async fn same_design_takes_the_path_that_the_registry_gives_it() {
     let pair = Pair::shared().await;
@@ -290,7 +285,6 @@ async fn same_design_takes_the_path_that_the_registry_gives_it() {
     assert!(matches!(without.steps[0].route, Some(Direct(_))));
 }
 
-/// D15: one object, two paths.
 #[tokio::test]
 async fn one_object_on_both_paths_is_refused() {
     let pair = Pair::shared().await;

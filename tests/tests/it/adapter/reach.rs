@@ -1,5 +1,4 @@
-//! Adapters that are unusable, unreachable, silent, or gone between two calls (S15, S17, cases 120
-//! to 125).
+//! Adapters that are unusable, unreachable, silent, or gone between two calls.
 
 use std::{
     net::TcpListener,
@@ -32,8 +31,7 @@ use crate::{
     world::{LIMIT, RUNS_OUT, RUNS_OUT_MS},
 };
 
-/// S15, cases 122 and 123: many components of an unreachable adapter fail at once, and the run goes
-/// on.
+/// Many components of an unreachable adapter fail at once, and the run goes on.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn components_of_an_adapter_that_is_not_there_fail_with_its_address_and_the_run_goes_on() {
@@ -68,7 +66,7 @@ async fn components_of_an_adapter_that_is_not_there_fail_with_its_address_and_th
     up_and_down(&request).await;
 }
 
-/// S15, case 122: a host name that does not resolve is a usable address that does not answer.
+/// A host name that does not resolve is a usable address that does not answer.
 #[tokio::test]
 async fn host_that_does_not_exist_fails_its_component_alone() {
     let namespace = namespace("no-host").await;
@@ -87,7 +85,7 @@ async fn host_that_does_not_exist_fails_its_component_alone() {
     up_and_down(&request).await;
 }
 
-/// Case 124: if nothing answers a dial, its timeout ends the wait, once for all components.
+/// If nothing answers a dial, its timeout ends the wait, once for all components.
 #[tokio::test]
 async fn black_holed_address_fails_at_the_bound_of_the_dial() {
     let namespace = namespace("black-hole").await;
@@ -125,8 +123,8 @@ async fn black_holed_address_fails_at_the_bound_of_the_dial() {
     up_and_down(&request).await;
 }
 
-/// Case 125: an adapter that accepts a connection and never answers fails at the step's timeout,
-/// and may have acted.
+/// An adapter that accepts a connection and never answers fails at the step's timeout, and may have
+/// acted.
 #[tokio::test]
 async fn peer_that_accepts_and_stays_silent_ends_with_the_steps_time() {
     let namespace = namespace("silent").await;
@@ -144,7 +142,7 @@ async fn peer_that_accepts_and_stays_silent_ends_with_the_steps_time() {
     up_and_down(&request).await;
 }
 
-/// Case 125: a hanging adapter learns the deadline, and that the caller is gone.
+/// A hanging adapter learns the deadline, and that the caller is gone.
 #[tokio::test]
 async fn adapter_that_hangs_is_told_the_deadline_and_that_we_left() {
     let namespace = namespace("hangs").await;
@@ -160,8 +158,7 @@ async fn adapter_that_hangs_is_told_the_deadline_and_that_we_left() {
     up_and_down(&request).await;
 }
 
-/// Case 120: a channel to a restarted peer serves the next call; if the peer is gone, nothing was
-/// sent.
+/// A channel to a restarted peer serves the next call; if the peer is gone, nothing was sent.
 #[tokio::test]
 async fn adapter_that_restarts_between_two_calls_is_not_noticed_and_one_that_is_gone_is_unreachable()
  {
@@ -193,14 +190,14 @@ fn responding_with(bytes: &'static [u8]) -> std::net::SocketAddr {
         while let Ok((mut stream, _)) = listener.accept().await {
             stream.write_all(bytes).await.ok();
             stream.shutdown().await.ok();
-            // With unread data, the kernel would reset the connection and drop the answer.
+            // With unread data, the kernel would reset the connection and drop the response.
             tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.ok();
         }
     });
     address
 }
 
-/// Case 287: a peer with another protocol has done nothing, and is named.
+/// A peer with another protocol has done nothing, and is named.
 #[tokio::test]
 async fn peer_that_is_no_grpc_service_fails_its_component_and_is_named() {
     let namespace = namespace("no-grpc").await;
@@ -224,7 +221,7 @@ async fn peer_that_is_no_grpc_service_fails_its_component_and_is_named() {
     }
 }
 
-/// Case 309: an address is given a rest within a run; a new run dials it again.
+/// An address is given a rest within a run; a new run dials it again.
 #[tokio::test]
 async fn adapter_that_was_started_since_serves_the_next_run() {
     let namespace = namespace("started-since").await;
@@ -239,7 +236,6 @@ async fn adapter_that_was_started_since_serves_the_next_run() {
     up_and_down(&request).await;
 }
 
-/// Case 310: an unreachable adapter is in the trace and in the log.
 #[tokio::test]
 async fn adapter_that_cannot_be_reached_is_in_the_trace_and_in_the_log() {
     let pair = Pair::shared().await;
@@ -263,7 +259,6 @@ async fn adapter_that_cannot_be_reached_is_in_the_trace_and_in_the_log() {
     up_and_down(&request).await;
 }
 
-/// Case 122: IPv6 literals are valid addresses.
 #[tokio::test]
 async fn ipv6_literal_is_an_address() {
     if !Prerequisite::Ipv6.is_met() {
@@ -280,7 +275,7 @@ async fn ipv6_literal_is_an_address() {
     up_and_down(&request).await;
 }
 
-/// S17, case 122, planner: an address that cannot be dialled stops everything, and is named.
+/// In the planner, an address that cannot be dialled stops everything, and is named.
 #[tokio::test]
 async fn address_that_is_not_usable_is_refused_at_planning_and_only_a_warning_in_a_dry_run() {
     let pair = Pair::shared().await;
@@ -301,7 +296,8 @@ async fn address_that_is_not_usable_is_refused_at_planning_and_only_a_warning_in
     }
 }
 
-/// S17, executor: a plan with such an address is refused before any cluster is touched.
+/// The executor refuses a plan with an address that cannot be dialled before it touches any
+/// cluster.
 #[tokio::test]
 async fn plan_with_an_address_that_is_not_usable_touches_no_cluster() {
     let pair = Pair::shared().await;
@@ -338,8 +334,8 @@ async fn plan_with_an_address_that_is_not_usable_touches_no_cluster() {
     assert!(!events.iter().any(|event| event.uri.contains(&name)));
 }
 
-/// Case 238: callers choose the adapter's address, so the executor's own credentials go only to
-/// adapters that the installation names.
+/// Callers choose the adapter's address, so the executor's own credentials go only to adapters that
+/// the installation names.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation_does_not_name() {
@@ -407,8 +403,8 @@ async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation
     }
 }
 
-/// Case 263: an executor that shuts down during an adapter's work reports that work as
-/// indeterminate, and the rest as not started.
+/// An executor that shuts down during an adapter's work reports that work as indeterminate, and the
+/// rest as not started.
 #[tokio::test]
 async fn executor_that_goes_down_during_a_call_says_so() {
     let pair = Pair::shared().await;

@@ -1,4 +1,4 @@
-//! The requests to adapters and their concurrency (D25, D27, `meshery-facts` 5).
+//! The requests to adapters and their concurrency.
 
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::Api;
@@ -29,7 +29,7 @@ fn methods(adapter: &Adapter) -> Vec<String> {
         .collect()
 }
 
-/// Facts 5.2, 5.3: AUTO detects the adapter's protocol, and remembers it.
+/// AUTO detects the adapter's protocol, and remembers it.
 #[tokio::test]
 async fn adapter_that_knows_only_process_oam_is_asked_for_provision_once() {
     let pair = Pair::shared().await;
@@ -103,7 +103,7 @@ async fn protocol_of_the_registry_is_the_only_one() {
     up_and_down(&through(&both, AdapterProtocol::Auto)).await;
 }
 
-/// D27: two runs at once never cause two calls at once, and the requests contain what adapters can
+/// Two runs at once never cause two calls at once, and the requests contain what adapters can
 /// process.
 #[tokio::test]
 async fn calls_to_one_address_never_overlap() {
@@ -143,8 +143,8 @@ async fn calls_to_one_address_never_overlap() {
     tokio::join!(up_and_down(&requests[0]), up_and_down(&requests[1]));
 }
 
-/// Case 268: after a call without an answer in time, the adapter is given some rest. The next call
-/// is made anyway, and its result mentions the earlier one.
+/// After a call without a response in time, the adapter is given some rest. The next call is made
+/// anyway, and its result mentions the earlier one.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn call_after_one_that_timed_out_comes_later_and_says_so() {
@@ -172,7 +172,6 @@ async fn call_after_one_that_timed_out_comes_later_and_says_so() {
     }
 }
 
-/// D27: a request that is too large for the adapter is not sent.
 #[tokio::test]
 async fn request_that_is_too_large_fails_and_is_not_sent() {
     let namespace = namespace("large").await;
@@ -192,7 +191,7 @@ async fn request_that_is_too_large_fails_and_is_not_sent() {
     assert_eq!(methods(&adapter), Vec::<String>::new());
 }
 
-/// Case 130: a call to an overloaded adapter is retried, and the direct path does not wait for it.
+/// A call to an overloaded adapter is retried, and the direct path does not wait for it.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn adapter_without_room_is_asked_again() {
@@ -219,7 +218,7 @@ async fn adapter_without_room_is_asked_again() {
     up_and_down(&request).await;
 }
 
-/// D25: credentials that an adapter quotes are not passed on.
+/// Credentials that an adapter quotes are not passed on.
 #[tokio::test]
 async fn credentials_that_an_adapter_quotes_are_in_no_result_span_or_log_line() {
     let pair = Pair::logging_everything().await;
@@ -232,7 +231,7 @@ async fn credentials_that_an_adapter_quotes_are_in_no_result_span_or_log_line() 
         &[],
         &format!("{{metadata: {{namespace: {namespace}}}, stringData: {{a: {value}}}}}"),
     );
-    // Enough rights for the check before the adapter is called (case 301).
+    // Enough rights for the check before the adapter is called.
     pair.world.west().grant_in(&namespace, "operator", &["get"], "", &["secrets"]).await.unwrap();
     let west = pair.world.west().kubeconfig_with_token(Sandbox::OPERATOR_TOKEN).to_string();
     let east = pair.world.east().kubeconfig_admin().to_string();

@@ -44,7 +44,7 @@ impl Client {
         message
     }
 
-    /// Calls a method with these messages and returns all answers.
+    /// Calls a method with these messages and returns all responses.
     async fn call(
         &self,
         url: String,

@@ -1,4 +1,4 @@
-//! Random charts that depend on their past go through random lives, with helm on one cluster and
+//! Random charts that depend on their history go through random lives, with helm on one cluster and
 //! with the command on another. After each step, both clusters have to have the same objects.
 
 use std::collections::BTreeMap;

@@ -97,10 +97,8 @@ async fn models_route_by_kind_and_nearest_version_as_they_are_and_imported() {
             .contains("planted")
         );
     }
-    assert_eq!(
-        user.run("switchyard registry list tool --registry imported -o json").await.json()[2]["file"],
-        "all.json"
-    );
+    let listing = user.run("switchyard registry list tool --registry imported -o json").await;
+    assert_eq!(listing.json()[2]["file"], "all.json");
     user.run("switchyard registry import imported -o models.json")
         .await
         .ends(2, &[])

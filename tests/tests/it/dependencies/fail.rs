@@ -8,8 +8,7 @@ use switchyard_proto::v1::{Outcome, Verdict};
 use super::{install::install_by_hand, *};
 use crate::world::heavy;
 
-/// Case 105: a failed install withholds nothing; if the component fails because of it, both are
-/// reported.
+/// A failed install withholds nothing; if the component fails because of it, both are reported.
 #[tokio::test]
 async fn failure_of_what_is_needed_withholds_nothing() {
     let stand = Stand::shared().await;
@@ -47,7 +46,6 @@ async fn failure_of_what_is_needed_withholds_nothing() {
     assert_eq!(outcome.result("follower").unwrap().withheld.as_ref().unwrap().component, "widget");
 }
 
-/// S19: if helm is missing, that is the reason.
 #[tokio::test]
 async fn helm_that_is_not_there_is_the_reason() {
     // The executor refuses to start without helm, so it is removed after the start.
@@ -76,8 +74,8 @@ async fn helm_that_is_not_there_is_the_reason() {
     assert!(message.contains("not in PATH"), "{message}");
 }
 
-/// Case 103: a hook that never ends is stopped by the timeout, the component is applied, and the
-/// next attempt is not blocked by it.
+/// A hook that never ends is stopped by the timeout, the component is applied, and the next attempt
+/// is not blocked by it.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn hook_that_never_ends_is_bounded_and_does_not_block_the_next_try() {
@@ -106,7 +104,7 @@ async fn hook_that_never_ends_is_bounded_and_does_not_block_the_next_try() {
     }
 }
 
-/// Case 97: a cancel during an install leaves a failed release, not a pending one.
+/// A cancel during an install leaves a failed release, not a pending one.
 #[tokio::test]
 async fn cancelled_install_leaves_a_failed_release() {
     let stand = Stand::shared().await;
@@ -123,7 +121,7 @@ async fn cancelled_install_leaves_a_failed_release() {
     assert!(get(east, &namespace, "a").await.is_none(), "it was not applied");
 }
 
-/// Cases 97, 118: the same for an executor that shuts down during an install.
+/// An executor that shuts down during an install also leaves a failed release, not a pending one.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn executor_that_drains_leaves_a_failed_release() {
@@ -135,7 +133,7 @@ async fn executor_that_drains_leaves_a_failed_release() {
     assert_eq!(releases(stand.pair.world.east(), &namespace).await, [one(&release, 1, "failed")]);
 }
 
-/// Case 97: a pending release is reported, with instructions.
+/// A pending release is reported, with instructions.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn pending_release_is_reported_and_left_alone() {
@@ -160,7 +158,6 @@ async fn pending_release_is_reported_and_left_alone() {
     );
 }
 
-/// Case 100: objects that do not belong to helm are not taken over.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn objects_that_are_there_without_helms_ownership_metadata_are_not_taken_over() {
@@ -189,7 +186,6 @@ async fn objects_that_are_there_without_helms_ownership_metadata_are_not_taken_o
     );
 }
 
-/// Case 98: a chart whose record is too large for an object.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn record_that_is_too_large_is_reported() {

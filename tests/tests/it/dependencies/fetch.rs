@@ -8,8 +8,8 @@ use switchyard_tests::sandbox::closed_address;
 use super::*;
 use crate::world::heavy;
 
-/// Case 106: a host that is silent, slow, redirects in a circle or has no chart is reported within
-/// the time, and the component is applied.
+/// A host that is silent, slow, redirects in a circle or has no chart is reported within the time,
+/// and the component is applied.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn host_that_does_not_deliver_is_reported_within_the_time() {
@@ -22,7 +22,8 @@ async fn host_that_does_not_deliver_is_reported_within_the_time() {
         ("slow", host.respond_with("slow.tgz", Serving::Drip), "it took longer than"),
         ("loop", host.respond_with("loop.tgz", Serving::Loop), "stopped after 10 redirects"),
         ("missing", host.url("missing.tgz"), "404 Not Found"),
-        // Case 349. A name that never resolves (RFC 6761), because Go uses no proxy for loopback.
+        // A redirect from https to http must not be followed. It leads to a name that never
+        // resolves (RFC 6761), because Go uses no proxy for loopback.
         (
             "plain",
             host.respond_with("plain.tgz", Serving::To("http://charts.invalid/x.tgz".into())),
@@ -44,7 +45,7 @@ async fn host_that_does_not_deliver_is_reported_within_the_time() {
     }
 }
 
-/// Case 350: a host that is busy at first is asked again; one that stays busy is reported.
+/// A host that is busy at first is asked again; one that stays busy is reported.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn host_without_time_is_asked_again() {
@@ -68,7 +69,7 @@ async fn host_without_time_is_asked_again() {
     assert!(host.asked("never.tgz") > 3);
 }
 
-/// Case 354: the version beside an archive's URL is that of the archive.
+/// The version beside an archive's URL is that of the archive.
 #[tokio::test]
 async fn archive_of_another_version_than_the_registry_names_is_refused() {
     let stand = Stand::shared().await;
@@ -88,7 +89,7 @@ async fn archive_of_another_version_than_the_registry_names_is_refused() {
     assert_eq!(need(&outcome, "a", "east").outcome(), v1::Outcome::Succeeded, "{outcome:#?}");
 }
 
-/// Case 106: an endless answer is stopped by helm's memory limit.
+/// An endless response is stopped by helm's memory limit.
 #[tokio::test]
 async fn endless_response_is_ended_by_its_size() {
     let stand = Stand::shared().await;
@@ -103,7 +104,7 @@ async fn endless_response_is_ended_by_its_size() {
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
 }
 
-/// Case 106: an archive with the wrong digest is refused.
+/// An archive with the wrong digest is refused.
 #[tokio::test]
 async fn chart_by_digest_is_that_chart_or_none() {
     let stand = Stand::shared().await;
@@ -119,7 +120,7 @@ async fn chart_by_digest_is_that_chart_or_none() {
     assert_eq!(releases(stand.pair.world.east(), &namespace).await, []);
 }
 
-/// Case 145: malicious archives are refused before helm reads them.
+/// Malicious archives are refused before helm reads them.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn hostile_archive_is_refused() {

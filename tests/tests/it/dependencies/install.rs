@@ -7,8 +7,8 @@ use switchyard_tests::adapter::{self, Adapter};
 
 use super::*;
 
-/// S19, D17, case 101: one install per cluster for ten components of a kind that the chart defines,
-/// before the first of them. One model's chart is in a registry, the other's on a host.
+/// One install per cluster for ten components of a kind that the chart defines, before the first of
+/// them. One model's chart is in a registry, the other's on a host.
 #[tokio::test]
 async fn chart_is_installed_once_a_cluster_however_many_need_it() {
     let stand = Stand::shared().await;
@@ -64,7 +64,7 @@ async fn chart_is_installed_once_a_cluster_however_many_need_it() {
         let first = |wanted: &str| {
             events.iter().position(|event| event.is_write() && event.uri.contains(wanted))
         };
-        // Helm 4.2 creates a definition with a POST, whose path lacks the name.
+        // Helm 4.2 creates a CRD with a POST, whose path lacks the name.
         let crd = events.iter().position(|event| {
             let names_it = event
                 .object
@@ -118,7 +118,7 @@ async fn two_runs_that_need_one_chart_install_it_once() {
     assert_eq!(releases(stand.pair.world.east(), &namespace).await, [one(&name, 1, "deployed")]);
 }
 
-/// D17: a chart is upgraded only on request, and only to a newer version.
+/// A chart is upgraded only on request, and only to a newer version.
 #[tokio::test]
 async fn chart_that_is_there_is_upgraded_only_when_asked() {
     let stand = Stand::shared().await;
@@ -162,8 +162,7 @@ async fn chart_that_is_there_is_upgraded_only_when_asked() {
     assert_eq!(releases(stand.pair.world.east(), &namespace).await, wanted);
 }
 
-/// Case 104: an upgrade does not overwrite changes by others; that is reported, and the component
-/// is applied.
+/// An upgrade does not overwrite changes by others; that is reported, and the component is applied.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn upgrade_that_conflicts_with_somebody_else_is_reported() {
@@ -211,7 +210,7 @@ async fn upgrade_that_conflicts_with_somebody_else_is_reported() {
     );
 }
 
-/// Case 99: helm does not change existing definitions, which is reported.
+/// Helm does not change existing CRDs, which is reported.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn upgrade_leaves_crds_as_they_are_and_says_so() {
@@ -237,8 +236,8 @@ async fn upgrade_leaves_crds_as_they_are_and_says_so() {
     );
 }
 
-/// D17 on the adapter path: the dependencies of a component are installed on every cluster before
-/// its adapter is called.
+/// On the adapter path, the dependencies of a component are installed on every cluster before its
+/// adapter is called.
 #[tokio::test]
 async fn component_of_an_adapter_has_its_chart_on_every_cluster() {
     let stand = Stand::shared().await;
@@ -309,8 +308,8 @@ async fn nothing_is_installed_that_is_not_carried_or_not_asked_for() {
     assert_eq!(releases(stand.pair.world.east(), &namespace).await, []);
 }
 
-/// S22: the dry run shows what would be installed; components that need it are indeterminate.
-/// Nothing changes anywhere.
+/// The dry run shows what would be installed; components that need it are indeterminate. Nothing
+/// changes anywhere.
 #[tokio::test]
 async fn dry_run_asks_what_would_be_installed_and_installs_nothing() {
     let stand = Stand::shared().await;
@@ -361,7 +360,7 @@ async fn dry_run_asks_what_would_be_installed_and_installs_nothing() {
     assert_eq!(writes, Vec::<String>::new());
 }
 
-/// S24: each call of helm is a span below the step's.
+/// Each call of helm is a span below the step's.
 #[tokio::test]
 async fn what_helm_does_is_in_the_trace() {
     let stand = Stand::shared().await;
@@ -387,7 +386,7 @@ async fn what_helm_does_is_in_the_trace() {
         assert_eq!(install.attribute(key), Some(value));
     }
     assert_eq!(trace.named("helm pull").count(), 1);
-    // Case 351: the result is reported, and asking for the status is not a failure.
+    // The result is reported, and asking for the status is not a failure.
     let span = format!("chart {name} on east");
     let chart = trace.named(&span).next().unwrap();
     assert!(trace.is_below(install, chart) && trace.is_below(chart, step), "{}", trace.tree());

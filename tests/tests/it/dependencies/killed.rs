@@ -1,4 +1,4 @@
-//! Cleanup after an executor that was killed (case 348).
+//! Cleanup after an executor that was killed.
 
 use std::os::unix::fs::DirBuilderExt as _;
 
@@ -20,7 +20,7 @@ fn processes_in(folder: &std::path::Path) -> Vec<i32> {
 }
 
 /// Waits until a new executor has cleaned up: it listens as soon as its address is written, and
-/// cleans up before its first answer.
+/// cleans up before its first response.
 async fn wait_for_scratch(stand: &Stand, wanted: impl Fn(&[String]) -> bool) {
     let deadline = Instant::now() + LIMIT;
     while !wanted(&stand.scratch()) {

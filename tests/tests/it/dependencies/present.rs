@@ -1,4 +1,4 @@
-//! Charts that count as installed, and releases that may be changed (cases 341, 343, 344, 345).
+//! Charts that count as installed, and releases that may be changed.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{Patch, PatchParams};
@@ -25,7 +25,7 @@ async fn crds(cluster: &Cluster) -> Api<CustomResourceDefinition> {
     Api::all(cluster.client().await.unwrap())
 }
 
-/// Creates a definition on the cluster that differs from the charts'.
+/// Creates a CRD on the cluster that differs from the charts'.
 async fn define(cluster: &Cluster, group: &str) -> CustomResourceDefinition {
     let mut crd = chart::widget_crd(group);
     crd["spec"]["names"]["shortNames"] = json!(["mine"]);
@@ -35,8 +35,7 @@ async fn define(cluster: &Cluster, group: &str) -> CustomResourceDefinition {
     api.patch(&name, &params, &Patch::Apply(&crd)).await.unwrap()
 }
 
-/// Cases 101, 341: helm leaves definitions behind when it removes a release, and clusters have some
-/// of their own.
+/// Helm leaves CRDs behind when it removes a release, and clusters have some of their own.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn crds_are_no_proof_of_a_chart() {
@@ -61,8 +60,8 @@ async fn crds_are_no_proof_of_a_chart() {
     }
 }
 
-/// Case 341: existing definitions of a chart stay unchanged, missing ones are added, and an upgrade
-/// continues from there.
+/// Existing CRDs of a chart stay unchanged, missing ones are added, and an upgrade continues from
+/// there.
 #[tokio::test]
 async fn crds_that_are_there_stay_as_they_are() {
     let stand = Stand::shared().await;
@@ -102,7 +101,7 @@ async fn crds_that_are_there_stay_as_they_are() {
     assert!(api.get(&format!("widgets.{second}")).await.is_ok());
 }
 
-/// Case 341: definitions that belong to a release are not taken over; their owner is reported.
+/// CRDs that belong to a release are not taken over; their owner is reported.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn crd_of_another_release_or_of_none_is_reported_by_its_name() {
@@ -141,8 +140,8 @@ async fn crd_of_another_release_or_of_none_is_reported_by_its_name() {
     }
 }
 
-/// Case 343: a release of another chart with the same name is neither accepted nor replaced,
-/// whatever its state.
+/// A release of another chart with the same name is neither accepted nor replaced, whatever its
+/// state.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_of_another_chart_under_the_name_is_reported_and_left_as_it_is() {
@@ -170,8 +169,7 @@ async fn release_of_another_chart_under_the_name_is_reported_and_left_as_it_is()
     }
 }
 
-/// Case 343: a release of the same chart by somebody else is not upgraded, and not replaced if it
-/// failed.
+/// A release of the same chart by somebody else is not upgraded, and not replaced if it failed.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_of_somebody_else_is_neither_upgraded_nor_replaced() {
@@ -222,7 +220,7 @@ async fn release_of_somebody_else_is_neither_upgraded_nor_replaced() {
     assert_eq!(releases(stand.pair.world.east(), &namespace).await, wanted);
 }
 
-/// Case 343: an older registry does not downgrade a release, unless it names the version.
+/// An older registry does not downgrade a release, unless it names the version.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn older_version_is_put_in_place_of_a_newer_one_only_when_it_is_named() {
@@ -255,7 +253,7 @@ async fn older_version_is_put_in_place_of_a_newer_one_only_when_it_is_named() {
     assert_eq!(get(east, &namespace, "settings").await.unwrap().data.unwrap()["value"], "1.9.0");
 }
 
-/// Case 344: the URL contains the version, and the release is still found after an upgrade.
+/// The URL contains the version, and the release is still found after an upgrade.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_is_found_again_after_an_upgrade_and_removed() {
@@ -288,9 +286,8 @@ async fn release_is_found_again_after_an_upgrade_and_removed() {
     assert_eq!(releases(stand.pair.world.east(), &namespace).await, []);
 }
 
-/// Case 345: a chart with cluster-wide objects is installed once, in the first namespace that needs
-/// it, and stays until no namespace needs it. Components of other designs and other runs see it
-/// too.
+/// A chart with cluster-wide objects is installed once, in the first namespace that needs it, and
+/// stays until no namespace needs it. Components of other designs and other runs see it too.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_for_the_whole_cluster_is_installed_in_one_namespace() {
@@ -341,8 +338,8 @@ async fn chart_for_the_whole_cluster_is_installed_in_one_namespace() {
     assert_eq!(releases(east, &place).await, []);
 }
 
-/// D17, case 345: a chart without cluster-wide objects is installed in each namespace that needs
-/// it; one that somebody else installed for the whole cluster is not installed again.
+/// A chart without cluster-wide objects is installed in each namespace that needs it; one that
+/// somebody else installed for the whole cluster is not installed again.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_a_release_has_for_the_whole_cluster_decides_whether_one_is_enough() {
@@ -383,8 +380,8 @@ async fn what_a_release_has_for_the_whole_cluster_decides_whether_one_is_enough(
     );
 }
 
-/// Cases 345, 350: two executors that need the same chart install it once, in the same namespace
-/// and in different ones.
+/// Two executors that need the same chart install it once, in the same namespace and in different
+/// ones.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn executors_install_a_chart_once_between_them() {

@@ -30,8 +30,8 @@ pub(super) async fn watched(folder: &Folder) -> PathBuf {
     path
 }
 
-/// D25: kubeconfig and credentials are passed to helm in private files that are removed afterwards,
-/// and nothing else is passed on.
+/// Kubeconfig and credentials are passed to helm in private files that are removed afterwards, and
+/// nothing else is passed on.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {

@@ -1,4 +1,4 @@
-//! Slow charts beside others (case 346).
+//! Slow charts beside others.
 
 use switchyard_proto::v1::{Change, Outcome, execute_response::Event};
 

@@ -1,4 +1,4 @@
-//! Charts in an undeploy (D17, case 107).
+//! Charts in an undeploy.
 
 use switchyard_proto::v1::{Change, Outcome, Verdict};
 
@@ -8,7 +8,6 @@ fn removing(request: &PlanRequest) -> PlanRequest {
     with(undeploy(request), RunOptions { remove_dependencies: true, ..RunOptions::default() })
 }
 
-/// Case 107: releases stay unless their removal is requested, which is reported.
 #[tokio::test]
 async fn undeploy_leaves_charts_installed_and_says_so() {
     let stand = Stand::shared().await;
@@ -42,7 +41,6 @@ async fn undeploy_leaves_charts_installed_and_says_so() {
     }
 }
 
-/// D17: on request, a chart is removed after the last component that needs it.
 #[tokio::test]
 async fn undeploy_removes_a_chart_when_asked_after_the_last_that_needs_it() {
     let stand = Stand::shared().await;
@@ -69,7 +67,7 @@ async fn undeploy_removes_a_chart_when_asked_after_the_last_that_needs_it() {
         (gone.outcome(), gone.change(), gone.release.as_str()),
         (Outcome::Succeeded, Change::Removed, &*name)
     );
-    // Case 271 in an undeploy.
+    // The summary of an undeploy also shows what became of each chart.
     for row in &outcome.summary.rows {
         assert_eq!(row.prerequisites, outcome.result(&row.component).unwrap().prerequisites);
         assert_eq!(row.prerequisites.len(), 1);
@@ -78,8 +76,8 @@ async fn undeploy_removes_a_chart_when_asked_after_the_last_that_needs_it() {
     assert!(get(east, &namespace, "settings").await.is_none());
 }
 
-/// Case 342: definitions that belong to a release are removed with it, and with them all objects of
-/// their kinds, also those of others.
+/// CRDs that belong to a release are removed with it, and with them all objects of their kinds,
+/// also those of others.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn release_stays_while_its_crds_hold_objects_of_others() {
@@ -109,7 +107,7 @@ async fn release_stays_while_its_crds_hold_objects_of_others() {
             "{message}"
         );
     };
-    // An upgrade to a chart without the definition would have the same effect.
+    // An upgrade to a chart without the CRD would have the same effect.
     let upgrade = deploy(&design, &["east"], &[("m", &url, "1.1.0")]);
     let options = RunOptions { upgrade_dependencies: true, ..RunOptions::default() };
     kept(&stand.run(with(upgrade, options)).await);
@@ -127,7 +125,6 @@ async fn release_stays_while_its_crds_hold_objects_of_others() {
     assert_eq!(releases(east, &namespace).await, []);
 }
 
-/// D17: a component that could not be removed still needs its chart.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_stays_while_a_component_that_needs_it_is_still_there() {
@@ -135,7 +132,7 @@ async fn chart_stays_while_a_component_that_needs_it_is_still_there() {
     let namespace = namespace("charts_needed").await;
     let name = unique("needed");
     let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
-    // Without our mark, so that the undeploy refuses to delete it.
+    // Without our ownership label, so that the undeploy refuses to delete it.
     let client = stand.pair.world.east().client().await.unwrap();
     let metadata = ObjectMeta { name: Some("foreign".into()), ..ObjectMeta::default() };
     let object = ConfigMap { metadata, ..ConfigMap::default() };

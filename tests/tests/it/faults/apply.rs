@@ -1,4 +1,4 @@
-//! Group 4: behaviour of a real API server for server-side apply.
+//! Behaviour of a real API server for server-side apply.
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Outcome};
@@ -33,8 +33,7 @@ fn resource_version(object: &Value) -> &str {
     object["metadata"]["resourceVersion"].as_str().unwrap()
 }
 
-/// Cases 32 and 52, D13: a field of another manager is a conflict that names both, unless it is to
-/// be taken over.
+/// A field of another manager is a conflict that names both, unless it is to be taken over.
 #[tokio::test]
 async fn a_field_of_another_manager_is_not_taken_without_being_asked() {
     let stage = Stage::set("conflict").await;
@@ -67,8 +66,7 @@ async fn a_field_of_another_manager_is_not_taken_without_being_asked() {
     assert_eq!(stage.object("apps/v1/deployments", "web").await.unwrap()["spec"]["replicas"], 1);
 }
 
-/// Case 291: only the cluster knows that the kind has no namespaces, so two components are one
-/// object.
+/// Only the cluster knows that the kind has no namespaces, so two components are one object.
 #[tokio::test]
 async fn two_components_that_met_one_object_are_reported() {
     let stage = Stage::set("met").await;
@@ -90,8 +88,8 @@ async fn two_components_that_met_one_object_are_reported() {
     assert!(!warned("one") && warned("two"), "{:#?}", outcome.results);
 }
 
-/// Case 33, S18: deploying again never conflicts with the first deployment, and without changes
-/// nothing is written.
+/// Deploying again never conflicts with the first deployment, and without changes nothing is
+/// written.
 #[tokio::test]
 async fn deploying_again_leaves_one_entry_and_writes_only_what_changed() {
     let stage = Stage::set("again").await;
@@ -129,7 +127,7 @@ async fn deploying_again_leaves_one_entry_and_writes_only_what_changed() {
     assert_eq!(stage.east.count(|seen| seen.is_write() && seen.method != http::Method::PATCH), 0);
 }
 
-/// Case 35: a list with duplicate keys is refused with its path, and nothing is replaced instead.
+/// A list with duplicate keys is refused with its path, and nothing is replaced instead.
 #[tokio::test]
 async fn a_list_whose_keys_repeat_is_refused_with_its_path() {
     let stage = Stage::set("list-keys").await;
@@ -158,8 +156,7 @@ async fn a_list_whose_keys_repeat_is_refused_with_its_path() {
     assert_eq!(stage.east.count(Seen::is_write), 2);
 }
 
-/// Case 37: the user's fields are sent unchanged; a field that is left out the second time is
-/// removed.
+/// The user's fields are sent unchanged; a field that is left out the second time is removed.
 #[tokio::test]
 async fn objects_are_sent_as_they_are_and_what_is_dropped_goes() {
     let stage = Stage::set("as-written").await;
@@ -197,7 +194,7 @@ async fn objects_are_sent_as_they_are_and_what_is_dropped_goes() {
         stage.run(&design.clone().apply("web", &[], &with).apply("empty", &[], &empty)).await;
     assert_eq!(first.summary.counts["succeeded"], 2, "{:?}", first.summary.rows);
     let sent = stage.east.seen().into_iter().find(|seen| seen.is_apply_of("/web")).unwrap();
-    // Except for the annotation with the applied manifest (L4).
+    // Except for the annotation with the applied manifest.
     let sent = String::from_utf8(sent.body.to_vec()).unwrap();
     let (head, rest) = sent.split_once(r#""annotations":{"switchyard.dev/applied":""#).unwrap();
     let (_, tail) = rest.split_once(r#""},"#).unwrap();
@@ -215,8 +212,8 @@ async fn objects_are_sent_as_they_are_and_what_is_dropped_goes() {
     assert_eq!(live["volumes"][0]["emptyDir"], json!({}));
 }
 
-/// Case 38: a default that forbids a change is removed. The same field in the design is refused,
-/// with the API server's message.
+/// A default that forbids a change is removed. The same field in the design is refused, with the
+/// API server's message.
 #[tokio::test]
 async fn a_default_does_not_block_a_change_and_a_declared_field_does() {
     let stage = Stage::set("default-blocks").await;
@@ -242,7 +239,6 @@ async fn a_default_does_not_block_a_change_and_a_declared_field_does() {
     }
 }
 
-/// Cases 39 and 40, D9: a change to an immutable field fails, withholds, and deletes nothing.
 #[tokio::test]
 async fn a_change_to_an_immutable_field_fails_and_deletes_nothing() {
     let stage = Stage::set("immutable").await;
@@ -282,7 +278,7 @@ async fn a_change_to_an_immutable_field_fails_and_deletes_nothing() {
     assert_eq!(live["spec"]["template"]["spec"]["containers"][0]["image"], "one");
 }
 
-/// Case 41, D14: a missing namespace is named, and not created from a typo.
+/// A missing namespace is named, and not created from a typo.
 #[tokio::test]
 async fn a_missing_namespace_is_named_and_not_created() {
     let stage = Stage::set("ns-missing").await;
@@ -296,7 +292,7 @@ async fn a_missing_namespace_is_named_and_not_created() {
     assert_eq!(stage.read(stage.world.east(), &format!("/api/v1/namespaces/{typo}")).await, None);
 }
 
-/// Case 41, D14: twenty components in one new namespace create it once on each cluster.
+/// Twenty components in one new namespace create it once on each cluster.
 #[tokio::test]
 async fn a_missing_namespace_is_created_exactly_once_when_that_is_wanted() {
     let stage = Stage::set("ns-created").await;
@@ -329,8 +325,8 @@ fn namespace(name: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
 }
 
-/// Case 42: a write that is refused because its namespace is being deleted is repeated when the
-/// namespace exists again.
+/// A write that is refused because its namespace is being deleted is repeated when the namespace
+/// exists again.
 #[tokio::test]
 async fn a_namespace_that_is_being_terminated_is_waited_for() {
     let stage = Stage::set("ns-terminating").await;
@@ -368,8 +364,8 @@ async fn a_namespace_that_is_being_terminated_is_waited_for() {
     assert_applied(&outcome, "map", Change::Created);
 }
 
-/// Case 42: a namespace that stays in deletion is a failure with that reason. Dependents are
-/// withheld, and other components report the cause.
+/// A namespace that stays in deletion is a failure with that reason. Dependents are withheld, and
+/// other components report the cause.
 #[tokio::test]
 async fn a_namespace_that_stays_terminating_fails_what_needs_it() {
     let stage = Stage::set("ns-stuck").await;
@@ -392,7 +388,6 @@ async fn a_namespace_that_stays_terminating_fails_what_needs_it() {
     assert_failed(&outcome, "undeclared", "NAMESPACE_TERMINATING", &[&stuck, "being terminated"]);
 }
 
-/// Case 42: a simple lack of permission is never retried.
 #[tokio::test]
 async fn missing_rights_are_not_tried_again() {
     let stage = Stage::set("no-rights").await;
@@ -407,8 +402,7 @@ async fn missing_rights_are_not_tried_again() {
     assert_eq!(stage.east.count(Seen::is_write), 1);
 }
 
-/// Case 44: each of the four size limits is reported in a sentence, and objects below them are
-/// applied.
+/// Each of the four size limits is reported in a sentence, and objects below them are applied.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn what_is_too_large_is_reported_and_what_is_not_is_applied() {
@@ -462,8 +456,8 @@ fn annotations(object: &Value) -> Vec<&String> {
         .map_or_else(Vec::new, |annotations| annotations.keys().collect())
 }
 
-/// Case 45: a key that is dropped from a Secret is removed (the planner has turned `stringData`
-/// into `data`).
+/// A key that is dropped from a Secret is removed (the planner has turned `stringData` into
+/// `data`).
 #[tokio::test]
 async fn a_key_that_is_dropped_from_a_secret_goes() {
     let stage = Stage::set("secret-keys").await;
@@ -492,11 +486,11 @@ async fn a_key_that_is_dropped_from_a_secret_goes() {
 
     let live = stage.object("v1/secrets", "secret").await.unwrap();
     assert_eq!(live["data"], json!({"a": "YQ=="}));
-    // Case 146: server-side apply copies nothing into annotations.
+    // Server-side apply copies no secret values into annotations.
     assert_eq!(annotations(&live), ["switchyard.dev/applied"]);
 }
 
-/// D9, D16: applying an object that is being deleted is not a success, since it will be gone.
+/// Applying an object that is being deleted is not a success, since it will be gone.
 #[tokio::test]
 async fn an_object_that_is_on_its_way_out_is_no_success() {
     let stage = Stage::set("on-its-way-out").await;
@@ -515,7 +509,7 @@ async fn an_object_that_is_on_its_way_out_is_no_success() {
     assert_failed(&outcome, "kept", "BEING_DELETED", &["ConfigMap kept", "east", "being deleted"]);
 }
 
-/// Case 295: fields from client-side kubectl that the design lacks stay, which is reported.
+/// Fields from client-side kubectl that the design lacks stay, which is reported.
 #[tokio::test]
 async fn fields_that_kubectl_apply_left_behind_are_named() {
     let stage = Stage::set("left-by-kubectl").await;
@@ -536,8 +530,8 @@ async fn fields_that_kubectl_apply_left_behind_are_named() {
     assert!(warnings.iter().any(named), "{warnings:?}");
 }
 
-/// Case 295: with `force_conflicts`, the fields from client-side kubectl are taken over. Those that
-/// the design lacks are removed, and fields of other managers stay.
+/// With `force_conflicts`, the fields from client-side kubectl are taken over. Those that the
+/// design lacks are removed, and fields of other managers stay.
 #[tokio::test]
 async fn fields_that_kubectl_apply_left_behind_go_when_conflicts_are_forced() {
     let stage = Stage::set("taken-from-kubectl").await;
@@ -597,7 +591,7 @@ async fn fields_that_kubectl_apply_left_behind_go_when_conflicts_are_forced() {
     assert!(again.target("map", "east").unwrap().warnings.is_empty());
 }
 
-/// Case 315: a controller's concurrent write does not turn *unchanged* into *configured*.
+/// A controller's concurrent write does not turn *unchanged* into *configured*.
 #[tokio::test]
 async fn an_object_that_a_controller_wrote_meanwhile_is_unchanged() {
     let stage = Stage::set("written-meanwhile").await;
@@ -623,7 +617,7 @@ async fn an_object_that_a_controller_wrote_meanwhile_is_unchanged() {
     assert_applied(&stage.run(&changed).await, "web", Change::Unchanged);
 }
 
-/// Case 282: an API server answers 500 to values that it cannot decode, and would do so again.
+/// An API server answers 500 to values that it cannot decode, and would do so again.
 #[tokio::test]
 async fn values_of_which_no_object_can_be_made_are_refused_at_once() {
     let stage = Stage::set("values").await;

@@ -1,5 +1,4 @@
-//! Group 8: clusters that are missing, go away, are slow, are the wrong ones, or refuse the
-//! credentials.
+//! Clusters that are missing, go away, are slow, are the wrong ones, or refuse the credentials.
 
 use std::collections::BTreeMap;
 
@@ -47,8 +46,8 @@ fn outcomes_on(outcome: &client::Outcome, cluster: &str) -> BTreeMap<i32, usize>
     counts
 }
 
-/// Case 86, S14: a step that failed on one cluster has failed, and the result shows the clusters on
-/// which it was applied.
+/// A step that failed on one cluster has failed, and the result shows the clusters on which it was
+/// applied.
 #[tokio::test]
 async fn failed_on_one_cluster_is_failed_and_says_where() {
     let stage = Stage::set("one-denies").await;
@@ -81,11 +80,11 @@ async fn failed_on_one_cluster_is_failed_and_says_where() {
     );
     assert_eq!(outcome.outcomes()["other"], Outcome::Succeeded);
     assert_eq!(outcome.verdict(), Verdict::Partial);
-    // Case 272.
+    // `fulfilled_by` must not name the cluster on which the component failed.
     assert_eq!(outcome.summary.rows[0].fulfilled_by, ["east"]);
 }
 
-/// Case 86: one API server under two names is refused, since it would be written twice.
+/// One API server under two names is refused, since it would be written twice.
 #[tokio::test]
 async fn one_api_server_under_two_names_is_refused() {
     let stage = Stage::set("same-server").await;
@@ -100,8 +99,7 @@ async fn one_api_server_under_two_names_is_refused() {
     assert_eq!(stage.east.count(Seen::is_write), 0);
 }
 
-/// Cases 88 and 94, S17: all unusable clusters are named in one error, each with its own reason,
-/// and none is touched.
+/// All unusable clusters are named in one error, each with its own reason, and none is touched.
 #[tokio::test]
 async fn all_unusable_clusters_are_named_in_one_error_and_none_is_touched() {
     let stage = Stage::set("all-bad").await;
@@ -153,7 +151,7 @@ async fn all_unusable_clusters_are_named_in_one_error_and_none_is_touched() {
     assert_eq!(stage.read(east, &stage.path("v1/configmaps", "map")).await, None);
 }
 
-/// Case 88, S17: clusters that do not answer are waited for in parallel, and not for long.
+/// Clusters that do not answer are waited for in parallel, and not for long.
 #[tokio::test]
 async fn clusters_that_say_nothing_are_waited_for_together() {
     let stage = Stage::set("mute").await;
@@ -184,8 +182,8 @@ async fn clusters_that_say_nothing_are_waited_for_together() {
     assert_eq!(stage.east.count(Seen::is_write), 0);
 }
 
-/// Case 94: kubeconfigs that kubectl accepts are accepted: with a server name for TLS, and with
-/// wrapped authority data.
+/// Kubeconfigs that kubectl accepts are accepted: with a server name for TLS, and with wrapped
+/// authority data.
 #[tokio::test]
 async fn a_server_name_and_wrapped_authority_data_are_honoured() {
     let stage = Stage::set("tls-details").await;
@@ -215,8 +213,7 @@ async fn a_server_name_and_wrapped_authority_data_are_honoured() {
     assert_eq!(outcome.outcomes()["map"], Outcome::Succeeded);
 }
 
-/// Case 89: if a cluster goes away during a run, its remaining steps fail; the run goes on to its
-/// summary.
+/// If a cluster goes away during a run, its remaining steps fail; the run goes on to its summary.
 #[tokio::test]
 async fn a_cluster_that_goes_away_costs_its_own_part_only() {
     let stage = Stage::set("goes-away").await;
@@ -253,7 +250,6 @@ async fn a_cluster_that_goes_away_costs_its_own_part_only() {
     assert_eq!(outcome.verdict(), Verdict::Partial);
 }
 
-/// Case 90: a slow cluster does not delay the others.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_cluster_does_not_hold_up_the_others() {
     let stage = Stage::set("slow").await;
@@ -278,8 +274,8 @@ async fn a_slow_cluster_does_not_hold_up_the_others() {
     assert_eq!((of("east", &outcome), of("west", &outcome)), (100, 100));
 }
 
-/// Case 90: a dead cluster is dialled a few times and not once per component, and requests that
-/// were never sent have failed.
+/// A dead cluster is dialled a few times and not once per component, and requests that were never
+/// sent have failed.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_dead_cluster_is_dialled_a_few_times_only() {
@@ -318,8 +314,7 @@ async fn a_dead_cluster_is_dialled_a_few_times_only() {
     );
 }
 
-/// Case 90: a restarting API server is waited for, and the results of requests in flight are
-/// checked.
+/// A restarting API server is waited for, and the results of requests in flight are checked.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn an_api_server_that_restarts_costs_nothing() {
@@ -350,8 +345,8 @@ async fn an_api_server_that_restarts_costs_nothing() {
     assert_eq!(outcome.summary.counts["succeeded"], 60, "{:?}", outcome.summary.rows);
 }
 
-/// Case 90: API servers that sometimes ask clients to reconnect (`--goaway-chance`), as many do,
-/// cause no failures.
+/// API servers that sometimes ask clients to reconnect (`--goaway-chance`), as many do, cause no
+/// failures.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn an_api_server_that_sends_clients_elsewhere_costs_nothing() {
@@ -374,8 +369,7 @@ async fn an_api_server_that_sends_clients_elsewhere_costs_nothing() {
     assert_eq!(changes.into_iter().collect::<Vec<_>>(), [Change::Created]);
 }
 
-/// Case 91: credentials that expire during a run are reported as such, with one request per
-/// component.
+/// Credentials that expire during a run are reported as such, with one request per component.
 #[tokio::test]
 async fn credentials_that_expire_are_named_and_not_tried_again() {
     let stage = Stage::set("expires").await;
@@ -397,8 +391,8 @@ async fn credentials_that_expire_are_named_and_not_tried_again() {
     assert_eq!(outcomes_on(&outcome, "east"), BTreeMap::from([(Outcome::Succeeded.into(), 6)]));
 }
 
-/// The contract, Execute: without credentials in the request, a name is a context of the executor's
-/// own kubeconfig, and nothing else is guessed (case 96).
+/// Without credentials in the request, a name is a context of the executor's own kubeconfig, and
+/// nothing else is guessed.
 #[tokio::test]
 async fn names_are_contexts_of_the_executors_own_kubeconfig_and_nothing_is_guessed() {
     let folder = switchyard_tests::sandbox::Folder::new("own-kubeconfig").unwrap();
@@ -437,7 +431,7 @@ async fn names_are_contexts_of_the_executors_own_kubeconfig_and_nothing_is_guess
     assert_eq!(stage.east.dials(), 0);
 }
 
-/// S16: if a run gets only the names of its clusters, it reports what it found there.
+/// If a run gets only the names of its clusters, it reports what it found there.
 #[tokio::test]
 async fn a_run_says_which_clusters_it_found() {
     let stage = Stage::set("found").await;

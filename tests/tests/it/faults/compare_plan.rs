@@ -1,5 +1,4 @@
-//! L5: Compare reports how the clusters differ from a plan, and who changed what. It writes
-//! nothing.
+//! Compare reports how the clusters differ from a plan, and who changed what. It writes nothing.
 
 use http::Method;
 use serde_json::{Value, json};

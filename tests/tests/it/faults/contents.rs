@@ -1,5 +1,4 @@
-//! Group A: objects of others that would be lost with a namespace or a definition (D19, cases
-//! 201–204, 206).
+//! Objects of others that would be lost with a namespace or a CRD.
 
 use std::sync::Arc;
 
@@ -50,7 +49,7 @@ fn crd(stage: &Stage, group: &str, plural: &str, version: &Value) -> Value {
 
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
-/// Returns a new namespace with the design's mark, and the plan that undeploys it.
+/// Returns a new namespace with the design's ownership label, and the plan that undeploys it.
 async fn with_namespace(stage: &Stage) -> (String, Draft) {
     let name = format!("{}-own", stage.namespace);
     stage.deployed("/api/v1/namespaces", &namespace(stage, &name)).await;
@@ -118,7 +117,7 @@ fn assert_kept(stage: &Stage, outcome: &Outcome, component: &str, texts: &[&str]
     assert_eq!(deletes(stage), 0);
 }
 
-/// Case 201: objects after the first page count, even if the list has to start again (410).
+/// Objects after the first page count, even if the list has to start again (410).
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_foreign_object_behind_the_first_page_keeps_a_namespace() {
@@ -149,7 +148,7 @@ async fn a_foreign_object_behind_the_first_page_keeps_a_namespace() {
     assert_eq!(pages(), 6, "the first page, 410, both pages again");
 }
 
-/// Case 202: a kind that only another version of its group serves is checked too.
+/// A kind that only another version of its group serves is checked too.
 #[tokio::test]
 async fn a_kind_outside_its_groups_preferred_version_keeps_a_namespace() {
     let stage = Stage::set("versions").await;
@@ -180,8 +179,7 @@ fn owned_by(mut object: Value, owner: &Value) -> Value {
     object
 }
 
-/// Case 203: owned objects of a definition's kind count, because their owners are not deleted with
-/// it.
+/// Owned objects of a CRD's kind count, because their owners are not deleted with it.
 #[tokio::test]
 async fn owned_objects_keep_a_crd() {
     let stage = Stage::set("owned-kind").await;
@@ -213,7 +211,7 @@ async fn owned_objects_keep_a_crd() {
     );
 }
 
-/// Case 203: an owner outside the namespace stays, so the objects that it owns would be lost.
+/// An owner outside the namespace stays, so the objects that it owns would be lost.
 #[tokio::test]
 async fn an_object_whose_owner_lies_elsewhere_keeps_a_namespace() {
     let stage = Stage::set("owned-from-afar").await;
@@ -254,7 +252,7 @@ async fn what_lost_its_owner_is_waited_for() {
     assert_eq!(deletes(&stage), 1, "the namespace is deleted");
 }
 
-/// Case 204: a forged page is not an empty list, and a group that does not answer is not empty.
+/// A forged page is not an empty list, and a group that does not answer is not empty.
 #[tokio::test]
 async fn what_cannot_be_listed_is_not_taken_for_empty() {
     let stage = Stage::set("unlisted").await;
@@ -279,7 +277,7 @@ async fn what_cannot_be_listed_is_not_taken_for_empty() {
     }
 }
 
-/// Case 204: a definition that serves no version may have objects that cannot be listed.
+/// A CRD that serves no version may have objects that cannot be listed.
 #[tokio::test]
 async fn a_crd_that_serves_no_version_is_kept() {
     let stage = Stage::set("unserved").await;
@@ -309,7 +307,7 @@ async fn a_crd_that_serves_no_version_is_kept() {
     assert_eq!(forced.target("definition", "east").unwrap().change(), Change::Removed);
 }
 
-/// Case 206: kinds that can be listed but not deleted are views of other data, and do not count.
+/// Kinds that can be listed but not deleted are views of other data, and do not count.
 #[tokio::test]
 async fn kinds_that_nobody_can_delete_are_in_nobodys_way() {
     let stage = Stage::set("views").await;

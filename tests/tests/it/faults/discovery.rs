@@ -1,4 +1,4 @@
-//! Group 3: kinds that exist, do not exist yet, do not exist at all, or are in a broken group.
+//! Kinds that exist, do not exist yet, do not exist at all, or are in a broken group.
 
 use std::sync::Arc;
 
@@ -60,7 +60,7 @@ fn cluster_role(name: &str) -> Value {
     })
 }
 
-/// Case 20, D12: a broken aggregated API affects only the components of its group.
+/// A broken aggregated API affects only the components of its group.
 #[tokio::test]
 async fn a_dead_group_fails_its_own_components_only() {
     let stage = Stage::set("dead-group").await;
@@ -98,8 +98,8 @@ async fn a_dead_group_fails_its_own_components_only() {
     assert_eq!(stage.east.count(|seen| seen.path == "/apis"), 0, "nobody asks for all groups");
 }
 
-/// Case 266: if discovery fails for some seconds, its components take those seconds longer, as with
-/// failed writes.
+/// If discovery fails for some seconds, its components take those seconds longer, as with failed
+/// writes.
 #[tokio::test]
 async fn discovery_that_comes_back_within_seconds_costs_seconds() {
     let stage = Stage::set("shaky-discovery").await;
@@ -115,8 +115,7 @@ async fn discovery_that_comes_back_within_seconds_costs_seconds() {
     assert_applied(&outcome, "reader", Change::Created);
 }
 
-/// Case 251: a run with a short timeout does not wait longer because a run with more time has asked
-/// first.
+/// A run with a short timeout does not wait longer because a run with more time has asked first.
 #[tokio::test]
 async fn who_waits_for_anothers_question_waits_until_its_own_deadline() {
     let stage = Stage::set("silent-group").await;
@@ -142,7 +141,7 @@ async fn who_waits_for_anothers_question_waits_until_its_own_deadline() {
     assert_failed(&outcome, "ghost", "API_UNAVAILABLE", &["cluster east", "silent.example.com/v1"]);
 }
 
-/// Case 21, S17: a cluster without working discovery is unusable, which is found out quickly.
+/// A cluster without working discovery is unusable, which is found out quickly.
 #[tokio::test]
 async fn a_cluster_without_discovery_is_named_before_anything_is_written() {
     let stage = Stage::set("no-discovery").await;
@@ -155,9 +154,9 @@ async fn a_cluster_without_discovery_is_named_before_anything_is_written() {
     assert_eq!(stage.west.count(Seen::is_write) + stage.east.count(Seen::is_write), 0);
 }
 
-/// Case 23, D16: a definition and objects of its kind in one plan, with and without declared order,
-/// on a cluster with lagging replicas: discovery lists the kind late, and the path answers 404,
-/// then 429 once, then 404 every other time.
+/// A CRD and objects of its kind in one plan, with and without declared order, on a cluster with
+/// lagging replicas: discovery lists the kind late, and the path answers 404, then 429 once, then
+/// 404 every other time.
 #[tokio::test]
 async fn a_crd_and_its_objects_are_applied_in_one_run() {
     let stage = Stage::set("crd-and-cr").await;
@@ -199,8 +198,8 @@ async fn a_crd_and_its_objects_are_applied_in_one_run() {
     }
 }
 
-/// Case 24: a definition that is stored but will never be served has failed with the reason, and
-/// withholds its objects.
+/// A CRD that is stored but will never be served has failed with the reason, and withholds its
+/// objects.
 #[tokio::test]
 async fn a_crd_whose_names_are_taken_has_failed() {
     let stage = Stage::set("names-taken").await;
@@ -222,7 +221,7 @@ async fn a_crd_whose_names_are_taken_has_failed() {
     assert_eq!(withheld.root_error.as_ref().unwrap().reason, "DEFINITION_REJECTED");
 }
 
-/// Case 24: a definition that is being deleted is not waited for until the step's timeout.
+/// A CRD that is being deleted is not waited for until the step's timeout.
 #[tokio::test]
 async fn a_crd_that_is_being_deleted_has_failed() {
     let stage = Stage::set("crd-terminating").await;
@@ -244,16 +243,15 @@ async fn a_crd_that_is_being_deleted_has_failed() {
     assert_failed(&outcome, "definition", "BEING_DELETED", &["being deleted", "east"]);
 }
 
-/// Case 25: a kind that appears some time after the component that its objects depend on is found,
-/// with a bounded number of requests for its group only.
+/// A kind that appears some time after the component that its objects depend on is found, with a
+/// bounded number of requests for its group only.
 #[tokio::test]
 async fn a_kind_that_appears_during_the_run_is_found() {
     let stage = Stage::set("kind-late").await;
     let group = own_group(&stage);
     let gate = Gate::shut();
     let version = format!("/apis/{group}/v1");
-    // The kind is missed twice. The third request waits for a slow controller that creates the
-    // definition.
+    // The kind is missed twice. The third request waits for a slow controller that creates the CRD.
     stage.east.add(Rule::get(&version, Fault::Hold(gate.clone())).whole().after(2));
     let draft = Draft::on(&["east"]).apply("template", &[], &stage.config_map("template")).apply(
         "constraint",
@@ -277,7 +275,7 @@ async fn a_kind_that_appears_during_the_run_is_found() {
     assert_eq!(stage.east.count(|seen| seen.path == "/apis"), 0, "only the group is asked for");
 }
 
-/// Case 26: a typo takes seconds, is reported with the nearest kind, and delays nobody.
+/// A typo takes seconds, is reported with the nearest kind, and delays nobody.
 #[tokio::test]
 async fn a_kind_that_is_truly_unknown_fails_within_seconds_and_names_a_near_miss() {
     let stage = Stage::set("kind-unknown").await;
@@ -322,7 +320,6 @@ async fn a_kind_that_is_truly_unknown_fails_within_seconds_and_names_a_near_miss
     assert!(stage.east.count(Seen::is_discovery) <= 20);
 }
 
-/// Case 28, D10: discovery decides whether a kind has namespaces.
 #[tokio::test]
 async fn scope_comes_from_discovery_and_never_from_the_document() {
     let stage = Stage::set("scope").await;
@@ -350,8 +347,7 @@ async fn scope_comes_from_discovery_and_never_from_the_document() {
     assert!(stage.object("v1/configmaps", "homeless").await.is_some());
 }
 
-/// Case 29, D12: one PATCH per object and one request per group version, whatever the number of
-/// objects.
+/// One PATCH per object and one request per group version, whatever the number of objects.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_hundred_objects_of_five_kinds_take_five_questions_and_two_hundred_writes() {
     let stage = Stage::set_with("counted", &["--max-in-flight", "32"]).await.with_locks_apart();
@@ -399,7 +395,7 @@ async fn two_hundred_objects_of_five_kinds_take_five_questions_and_two_hundred_w
         "/apis/networking.k8s.io/v1",
         "/apis/policy/v1",
         "/apis/rbac.authorization.k8s.io/v1",
-        // The schema of each kind, once per run (L4).
+        // The schema of each kind, once per run.
         "/openapi/v3",
     ];
     assert_eq!(others.len(), expected.len(), "{others:?}");
@@ -408,8 +404,8 @@ async fn two_hundred_objects_of_five_kinds_take_five_questions_and_two_hundred_w
     assert!((8..=32).contains(&peak), "{peak}");
 }
 
-/// Case 31: a definition whose conversion webhook is gone breaks only its own kind, and the message
-/// names the cause.
+/// A CRD whose conversion webhook is gone breaks only its own kind, and the message names the
+/// cause.
 #[tokio::test]
 async fn a_broken_conversion_webhook_is_distinguished() {
     let stage = Stage::set("conversion").await;
@@ -441,7 +437,7 @@ async fn a_broken_conversion_webhook_is_distinguished() {
     assert_applied(&outcome, "map", Change::Created);
 }
 
-/// D16 and the lanes: a definition that is not served yet does not count as a write in flight.
+/// A CRD that is not served yet does not count as a write in flight.
 #[tokio::test]
 async fn a_crd_that_is_waited_for_holds_up_nobody_else() {
     let stage = Stage::set("crd-waits").await;
@@ -458,7 +454,7 @@ async fn a_crd_that_is_waited_for_holds_up_nobody_else() {
     }
 
     // Wait for results, not only for requests: a write in flight when the gate opens may be
-    // answered after the definition.
+    // answered after the CRD.
     let all_reported = |reported: &client::Outcome| {
         if reported.results.len() == 3 {
             gate.open();
@@ -470,7 +466,7 @@ async fn a_crd_that_is_waited_for_holds_up_nobody_else() {
     assert_eq!(outcome.results.last().unwrap().step_id, "definition");
 }
 
-/// D16: a definition that is not served in time has failed, with the missing condition.
+/// A CRD that is not served in time has failed, with the missing condition.
 #[tokio::test]
 async fn a_crd_that_is_not_served_in_time_has_failed() {
     let stage = Stage::set("crd-never").await;
@@ -498,8 +494,8 @@ async fn a_crd_that_is_not_served_in_time_has_failed() {
     .await;
 }
 
-/// S14: clusters of different versions. A kind that one of them does not serve fails there alone,
-/// with the reason, and withholds its dependents on both.
+/// Clusters of different versions. A kind that one of them does not serve fails there alone, with
+/// the reason, and withholds its dependents on both.
 #[tokio::test]
 async fn clusters_that_serve_different_kinds_are_distinguished() {
     let stage = Stage::set("versions").await;
@@ -581,7 +577,7 @@ fn many_groups(stage: &Stage) -> Draft {
         })
 }
 
-/// D12: one request answers discovery for all groups of a plan, and later runs need none.
+/// One request answers discovery for all groups of a plan, and later runs need none.
 #[tokio::test]
 async fn many_groups_take_one_question_and_the_next_run_none() {
     // With Leases all groups are read ahead at once. The core group then comes last, and aggregated
@@ -621,8 +617,7 @@ async fn asks_for_many_groups(stage: Stage, single_requests: usize) {
     assert_eq!(questions(), ["/api"], "the proof that the cluster is workable and nothing else");
 }
 
-/// D12: cached discovery is not trusted for ever: a kind that was removed and created again is
-/// found.
+/// Cached discovery is not trusted for ever: a kind that was removed and created again is found.
 #[tokio::test]
 async fn kind_that_went_and_came_back_is_found_by_the_next_run() {
     let stage = Stage::set("came-back").await;
@@ -646,8 +641,8 @@ async fn kind_that_went_and_came_back_is_found_by_the_next_run() {
     assert_eq!(stage.run(&draft).await.summary.counts["succeeded"], 2);
 }
 
-/// Case 20, D12: groups that the aggregated answer lacks, or all groups if that answer never comes,
-/// are requested individually.
+/// Groups that the aggregated response lacks, or all groups if that response never comes, are
+/// requested individually.
 #[tokio::test]
 async fn groups_that_are_missing_in_aggregated_discovery_are_requested_one_by_one() {
     let stage = Stage::set("stale-groups").await;
@@ -656,7 +651,7 @@ async fn groups_that_are_missing_in_aggregated_discovery_are_requested_one_by_on
         let mut groups: Value = serde_json::from_slice(response.body()).unwrap();
         assert_eq!(groups["kind"], "APIGroupDiscoveryList");
         for group in groups["items"].as_array_mut().unwrap() {
-            // The API server's answer for a group whose own server is down.
+            // The API server's response for a group whose own server is down.
             for version in group["versions"].as_array_mut().unwrap() {
                 version["freshness"] = json!("Stale");
                 version["resources"] = json!([]);
@@ -681,7 +676,6 @@ async fn groups_that_are_missing_in_aggregated_discovery_are_requested_one_by_on
     }
 }
 
-/// Case 294: if another version of the group serves the kind, the message names it.
 #[tokio::test]
 async fn a_kind_in_another_version_is_reported_with_the_version_that_is_served() {
     let stage = Stage::set("served-version").await;

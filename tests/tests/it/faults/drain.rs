@@ -1,4 +1,4 @@
-//! Group 10, with the real program: a client that does not read, and the shutdown.
+//! A client that does not read, and the shutdown, both with the real program.
 
 use switchyard_proto::v1::{
     CancelRunRequest, CancelledBy, ListRunsRequest, Outcome, execute_request::Part,
@@ -17,8 +17,8 @@ use super::{
 };
 use crate::world::{LIMIT, heavy};
 
-/// Case 117: a client that does not read blocks nothing, costs little memory, and misses nothing
-/// when it reads again.
+/// A client that does not read blocks nothing, costs little memory, and misses nothing when it
+/// reads again.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_slow_reader_holds_up_nothing_and_misses_nothing() {
@@ -67,8 +67,8 @@ fn resident(program: &mut Running) -> u64 {
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }
 
-/// Case 118: near the end of the grace period nothing new starts, requests in flight end, the
-/// stream is notified, and the program exits cleanly, whatever other connections there are.
+/// Near the end of the grace period nothing new starts, requests in flight end, the stream is
+/// notified, and the program exits cleanly, whatever other connections there are.
 #[tokio::test]
 async fn a_drain_lets_writes_end_and_tells_the_client() {
     let stage = Stage::set("drain").await;
@@ -104,7 +104,7 @@ async fn a_drain_lets_writes_end_and_tells_the_client() {
         outcome.summary.rows[4]
     );
     assert_eq!(outcome.summary.cancelled_by(), CancelledBy::Shutdown);
-    // Case 368: the next executor may run the same plan.
+    // The next executor may run the same plan.
     assert!(outcome.result("map-4").unwrap().error.as_ref().unwrap().retryable);
     assert_eq!(stage.east.count(Seen::is_write), 2);
     assert!(stage.east.about_locks().iter().any(Seen::is_write), "the run has taken a Lease");
@@ -132,8 +132,8 @@ async fn a_drain_lets_a_run_finish() {
     assert!(program.process().wait(LIMIT).await.unwrap().success());
 }
 
-/// Case 118: a hanging write and a client that never reads delay the exit at most by the grace
-/// period, and a second signal ends the program at once.
+/// A hanging write and a client that never reads delay the exit at most by the grace period, and a
+/// second signal ends the program at once.
 #[tokio::test]
 async fn a_drain_ends_with_the_grace_period_or_a_second_signal() {
     let stage = Stage::set("drain-hangs").await;
@@ -160,8 +160,8 @@ async fn a_drain_ends_with_the_grace_period_or_a_second_signal() {
     }
 }
 
-/// Case 263: a process that shuts down first completes the summary of every run. Writes in flight
-/// are indeterminate, the rest is cancelled, the summary is sent, and the locks are released. This
+/// A process that shuts down first completes the summary of every run. Writes in flight are
+/// indeterminate, the rest is cancelled, the summary is sent, and the locks are released. This
 /// happens shortly before the end of the grace period, or on a second signal.
 #[tokio::test]
 async fn a_drain_that_runs_out_of_time_gives_every_run_its_account() {
@@ -218,7 +218,6 @@ async fn a_drain_that_runs_out_of_time_gives_every_run_its_account() {
     }
 }
 
-/// Case 332: while an executor drains, clients can still list and cancel the runs in progress.
 #[tokio::test]
 async fn runs_are_listed_watched_and_cancelled_while_the_executor_drains() {
     let stage = Stage::set("drain-runs").await;

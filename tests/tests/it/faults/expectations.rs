@@ -1,4 +1,4 @@
-//! L7: a run is carried out only if the objects are still as the caller observed them.
+//! A run is carried out only if the objects are still as the caller observed them.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! D18, D19: what an undeploy costs, and what proves that an object is gone.
+//! What an undeploy costs, and what proves that an object is gone.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -163,7 +163,7 @@ async fn object_that_has_changed_since_the_list_is_checked_again() {
     assert_eq!(rest.map(|name| deployed.requests(name)), [(1, 2), (1, 1), (0, 1), (1, 1)]);
 }
 
-/// Case 64: the wait for objects with finalizers takes one watch for all of them.
+/// The wait for objects with finalizers takes one watch for all of them.
 #[tokio::test]
 async fn objects_with_finalizers_are_watched_together_until_they_are_gone() {
     let names = ["a", "b", "c", "d"];
@@ -236,7 +236,7 @@ async fn objects_are_read_first_where_they_cannot_be_listed() {
     assert_eq!((deployed.requests("a"), deployed.requests("never-there")), ((1, 1), (1, 0)));
 }
 
-/// L6: left-overs have been listed too.
+/// Left-overs have been listed already, so they need no read before their DELETE.
 #[tokio::test]
 async fn left_overs_cost_one_delete_each() {
     let deployed = Deployed::new("pruned-by-list", &["a", "b", "c", "d"]).await;

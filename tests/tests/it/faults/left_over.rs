@@ -1,4 +1,4 @@
-//! L6: objects that a design no longer has are reported, or removed on request.
+//! Objects that a design no longer has are reported, or removed on request.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -128,8 +128,8 @@ async fn what_the_plan_no_longer_has_is_removed_dependents_first_when_that_is_as
     assert_eq!(reported(&design.run(pruned(design.chain(&["a"]))).await), []);
 }
 
-/// A namespace or definition that the plan no longer has stays as long as it holds what the plan
-/// still has.
+/// A namespace or CRD that the plan no longer has stays as long as it holds what the plan still
+/// has.
 #[tokio::test]
 async fn namespace_with_components_of_the_plan_is_not_pruned() {
     let design = Design::new("pruned-space").await;

@@ -1,4 +1,4 @@
-//! D24 across executors: a Lease in each cluster prevents two concurrent runs of one design.
+//! A Lease in each cluster prevents two concurrent runs of one design, also across executors.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ async fn leases(stage: &Stage, cluster: &str, design: &str) -> Vec<Value> {
     leases
 }
 
-/// Reports whether the Lease of a design exists without a holder (L2).
+/// Reports whether the Lease of a design exists without a holder.
 async fn is_free(stage: &Stage, cluster: &str, design: &str) -> bool {
     let leases = leases(stage, cluster, design).await;
     leases.len() == 1 && leases[0]["spec"]["holderIdentity"] == ""
@@ -65,8 +65,7 @@ fn conflict_with(status: &Status) -> String {
     status.get_details_error_info().unwrap().metadata["run_id"].clone()
 }
 
-/// Case 55: another executor is refused too, and gets the run's id; after the summary the design is
-/// free.
+/// Another executor is refused too, and gets the run's id; after the summary the design is free.
 #[tokio::test]
 async fn another_executor_is_refused_while_the_design_is_worked_on() {
     let stage = Stage::set_with("two-executors", &[]).await;
@@ -91,7 +90,7 @@ async fn another_executor_is_refused_while_the_design_is_worked_on() {
         .unwrap_err();
     assert_eq!(conflict_with(&status), run);
     assert!(status.message().contains("cluster west"), "{}", status.message());
-    // Case 365: all clusters in use are named, by this executor and by the one that has the run.
+    // All clusters in use are named, by this executor and by the one that has the run.
     let both = chain(&stage, &["east", "west"], 1).design(&id);
     for client in [&other, &stage.client] {
         let refused = client
@@ -283,8 +282,7 @@ async fn cluster_that_takes_seconds_to_write_a_lease_is_locked() {
     assert_eq!(leases(&stage, "east", &id).await.len(), 1);
 }
 
-/// Case 147: without permissions for Leases, deploying still works; a missing namespace is
-/// reported.
+/// Without permissions for Leases, deploying still works; a missing namespace is reported.
 #[tokio::test]
 async fn lock_needs_its_namespace_and_not_the_right() {
     let stage = Stage::set_with("no-right", &["--lock-namespace", "not-there"]).await;
@@ -305,7 +303,7 @@ async fn lock_needs_its_namespace_and_not_the_right() {
     let draft = chain(&stage, &["east"], 1).design(&design());
     eventually("the grant to take effect", async || {
         let outcome = stage.try_run(&draft, access()).await.unwrap();
-        // Case 262: it is reported in the run, not only in the log.
+        // The missing rights are reported in the run, not only in the log.
         let warnings = &outcome.started().unwrap().warnings;
         let text = format!(
             "cluster east have no rights to Leases in namespace {} or kube-system",
@@ -317,8 +315,7 @@ async fn lock_needs_its_namespace_and_not_the_right() {
     .await;
 }
 
-/// Case 261: a lock that is held by another run, or may be, is respected even without permission to
-/// read it.
+/// A lock that is held by another run, or may be, is respected even without permission to read it.
 #[tokio::test]
 async fn lock_that_is_held_and_cannot_be_looked_at_is_not_passed_by() {
     let stage = Stage::set_with("held-unseen", &[]).await;
@@ -334,7 +331,7 @@ async fn lock_that_is_held_and_cannot_be_looked_at_is_not_passed_by() {
     stage.delete(stage.world.east(), &path).await;
 }
 
-/// Case 261: a lock is held and released even if the answer to taking it came late or not at all.
+/// A lock is held and released even if the response to taking it came late or not at all.
 #[tokio::test]
 async fn lock_whose_taking_got_no_response_is_taken_and_let_go_of() {
     let stage = Stage::set_with("taking-lost", &[]).await;
@@ -477,8 +474,8 @@ fn assert_lost(stage: &Stage, outcome: &client::Outcome, why: &str) {
     assert_eq!(stage.east.applies("/map-1"), 0, "nothing more is started");
 }
 
-/// Case 261: a run whose renewals fail while its writes succeed starts nothing more before its
-/// lock's term ends.
+/// A run whose renewals fail while its writes succeed starts nothing more before its lock's term
+/// ends.
 #[tokio::test]
 async fn run_that_cannot_renew_its_lock_starts_nothing_more() {
     let stage = Stage::set_with("no-renewal", &[]).await;
@@ -497,8 +494,7 @@ async fn run_that_cannot_renew_its_lock_starts_nothing_more() {
     assert!(is_free(&stage, "east", &design).await, "it is let go of all the same");
 }
 
-/// Case 261: a deleted Lease is not created again, since another run may have started and ended
-/// meanwhile.
+/// A deleted Lease is not created again, since another run may have started and ended meanwhile.
 #[tokio::test]
 async fn run_whose_lock_has_gone_stops_and_makes_none_anew() {
     let stage = Stage::set_with("lock-gone", &[]).await;
@@ -516,7 +512,7 @@ async fn run_whose_lock_has_gone_stops_and_makes_none_anew() {
     assert!(leases(&stage, "east", &design).await.is_empty());
 }
 
-/// Case 261: a renewal whose answer is lost affects neither the run nor the next one.
+/// A renewal whose response is lost affects neither the run nor the next one.
 #[tokio::test]
 async fn renewal_whose_response_is_lost_is_made_up_for() {
     let stage = Stage::set_with("renewal-lost", &[]).await;
@@ -541,8 +537,8 @@ async fn renewal_whose_response_is_lost_is_made_up_for() {
     );
 }
 
-/// Case 261: a process that was paused for longer than its lock's term writes nothing when it
-/// resumes, whatever is left to do.
+/// A process that was paused for longer than its lock's term writes nothing when it resumes,
+/// whatever is left to do.
 #[tokio::test]
 async fn process_that_was_paused_beyond_its_locks_term_writes_nothing() {
     let stage = Stage::set_with("paused", &[]).await;
@@ -550,7 +546,7 @@ async fn process_that_was_paused_beyond_its_locks_term_writes_nothing() {
     let locked = Locked::begin(&stage, &client).await;
 
     program.process().signal(rustix::process::Signal::STOP);
-    // The answer is waiting for the process, so the next component could start as soon as it
+    // The response is waiting for the process, so the next component could start as soon as it
     // resumes.
     locked.gate.open();
     // The term is shortened too, and still ends after the process has ceased to rely on it.
@@ -578,7 +574,7 @@ async fn process_that_was_paused_beyond_its_locks_term_writes_nothing() {
     assert_eq!(stage.east.applies("/map-1"), 0);
 }
 
-/// D20: a dry run changes nothing, so it takes no locks.
+/// A dry run changes nothing, so it takes no locks.
 #[tokio::test]
 async fn dry_run_takes_no_lock() {
     let stage = Stage::set_with("dry-lock", &[]).await;

@@ -1,4 +1,4 @@
-//! Ownership of objects (L1, case 208): one field manager per design, checked by the API server.
+//! Ownership of objects: one field manager per design, checked by the API server.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -25,7 +25,8 @@ impl Two {
         Self { stage, a, b }
     }
 
-    /// Returns a plan with one component called `it`: this object with the marks of the design.
+    /// Returns a plan with one component called `it`: this object with the ownership metadata of
+    /// the design.
     fn plan(&self, design: &str, object: &Value) -> Draft {
         let mut object = object.clone();
         object["metadata"]["labels"]["design.meshery.io/id"] = json!(design);
@@ -67,7 +68,7 @@ fn assert_shared(outcome: &switchyard_tests::client::Outcome, with: &str) {
     assert_eq!(outcome.target("it", "east").unwrap().shared_with, with);
 }
 
-/// Case 208: the second design is refused and changes nothing; the first one is not affected.
+/// The second design is refused and changes nothing; the first one is not affected.
 #[tokio::test]
 async fn an_object_of_another_design_is_refused_and_left_as_it_is() {
     let two = Two::designs("owned").await;
@@ -92,7 +93,7 @@ async fn an_object_of_another_design_is_refused_and_left_as_it_is() {
     assert_applied(&stage.run(&first.undeploy()).await, "it", Change::Removed);
 }
 
-/// L1: the mark decides, whoever wrote it: an adapter writes with its own field manager.
+/// The ownership label decides, whoever wrote it: an adapter writes with its own field manager.
 #[tokio::test]
 async fn an_object_that_an_adapter_made_for_another_design_is_not_forced() {
     let two = Two::designs("of-adapter").await;
@@ -105,8 +106,8 @@ async fn an_object_that_an_adapter_made_for_another_design_is_not_forced() {
     assert_eq!(two.map_is_of().await, (a.clone(), "first".to_owned()));
 }
 
-/// L1: taking over is reported and complete; fields of managers other than designs are only taken
-/// on request.
+/// Taking over is reported and complete; fields of managers other than designs are only taken on
+/// request.
 #[tokio::test]
 async fn an_object_is_taken_over_only_when_that_is_asked_for() {
     let two = Two::designs("taken").await;
@@ -138,7 +139,7 @@ async fn an_object_is_taken_over_only_when_that_is_asked_for() {
     assert_failed(&stage.run(&first.undeploy()).await, "it", "NOT_OURS", &[b.as_str()]);
 }
 
-/// L1: many designs contain the namespace they are in, or a definition that they need.
+/// Many designs contain the namespace they are in, or a CRD that they need.
 #[tokio::test]
 async fn namespaces_and_crds_that_are_as_asked_are_shared() {
     let two = Two::designs("shared").await;
@@ -176,7 +177,7 @@ async fn namespaces_and_crds_that_are_as_asked_are_shared() {
     }
 }
 
-/// L1: with EXISTING_SHARE the same applies to all kinds.
+/// With EXISTING_SHARE, objects of all kinds are shared, not only namespaces and CRDs.
 #[tokio::test]
 async fn objects_of_other_designs_can_be_shared() {
     let two = Two::designs("share-all").await;
@@ -190,8 +191,7 @@ async fn objects_of_other_designs_can_be_shared() {
     assert_eq!(two.map_is_of().await, (a.clone(), "same".to_owned()));
 }
 
-/// L1: existing objects without an owner are adopted, which is reported once; or refused, on
-/// request.
+/// Existing objects without an owner are adopted, which is reported once; or refused, on request.
 #[tokio::test]
 async fn an_unowned_object_is_adopted_with_a_warning_or_refused() {
     let two = Two::designs("unmarked").await;

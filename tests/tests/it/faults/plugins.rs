@@ -1,5 +1,5 @@
 //! Exec plugins of the executor's own kubeconfig: limited, cached, never quoted, and never blocking
-//! others (cases 231, 241).
+//! others.
 
 use std::path::Path;
 
@@ -66,8 +66,7 @@ async fn run(client: &Client, draft: &Draft) -> Result<switchyard_tests::client:
     within(async { client.execute(draft.seal(), vec![]).await?.finish().await }).await
 }
 
-/// Case 231, D25: environment, arguments and output of a failing plugin are neither reported nor
-/// logged.
+/// Environment, arguments and output of a failing plugin are neither reported nor logged.
 #[tokio::test]
 async fn plugin_that_fails_is_not_quoted() {
     let stage = Stage::set("plugin-fails").await;
@@ -92,8 +91,8 @@ async fn plugin_that_fails_is_not_quoted() {
     assert_eq!(stage.east.dials(), 0);
 }
 
-/// Case 241: while plugins hang, others are served; and only one plugin runs per context, whatever
-/// the number of requests.
+/// While plugins hang, others are served; and only one plugin runs per context, whatever the number
+/// of requests.
 #[tokio::test]
 async fn plugin_that_hangs_is_in_nobodys_way() {
     let stage = Stage::set("plugin-hangs").await;
@@ -128,8 +127,7 @@ async fn plugin_that_hangs_is_in_nobodys_way() {
     drop(waiting);
 }
 
-/// Case 241: a plugin's credential is used until it expires, and replaced when an API server
-/// rejects it.
+/// A plugin's credential is used until it expires, and replaced when an API server rejects it.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn credential_of_a_plugin_is_kept_until_it_expires_or_is_rejected() {

@@ -1,5 +1,4 @@
-//! `--deny-private-addresses`: callers cannot reach servers that only the executor can reach (case
-//! 254).
+//! `--deny-private-addresses`: callers cannot reach servers that only the executor can reach.
 
 use std::net::TcpListener;
 

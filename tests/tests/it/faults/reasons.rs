@@ -50,7 +50,7 @@ async fn gateway_that_gives_up_each_time_is_a_timeout() {
     assert!(failure.reason == "TIMEOUT" && failure.retryable, "{failure:?}");
 }
 
-/// If the connection is closed before each answer, the result of the write is indeterminate.
+/// If the connection is closed before each response, the result of the write is indeterminate.
 #[tokio::test]
 async fn connection_that_breaks_each_time_loses_the_response() {
     let stage = Stage::set("each-answer-lost").await;

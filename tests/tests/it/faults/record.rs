@@ -1,4 +1,4 @@
-//! L2: the Lease of a design stays between runs and records what the design has on the cluster.
+//! The Lease of a design stays between runs and records what the design has on the cluster.
 
 use http::Method;
 use serde_json::{Value, json};

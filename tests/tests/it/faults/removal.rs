@@ -1,4 +1,4 @@
-//! Group 6: what counts as removed, and what does not (S20, S21, D18, D23).
+//! What counts as removed, and what does not.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -41,7 +41,7 @@ async fn reading_each_object(test: &str) -> Stage {
     Stage::set_with(test, &["--run-lock", "process"]).await
 }
 
-/// Case 74: an unreachable object is not gone, and its dependencies stay on every cluster.
+/// An unreachable object is not gone, and its dependencies stay on every cluster.
 #[tokio::test]
 async fn cluster_that_is_lost_is_not_taken_for_gone() {
     let stage = reading_each_object("lost-cluster").await;
@@ -112,7 +112,7 @@ async fn refusal_in_a_dry_run_stands_after_a_lost_response() {
     assert!(!message.contains("may have"), "{message}");
 }
 
-/// Case 74: a page forged by something between is not the API server's answer.
+/// A page forged by something between is not the API server's response.
 #[tokio::test]
 async fn not_found_of_somebody_else_is_no_proof() {
     let stage = reading_each_object("made-up").await;
@@ -135,7 +135,7 @@ async fn not_found_of_somebody_else_is_no_proof() {
     assert!(stage.object("v1/configmaps", "page").await.is_some());
 }
 
-/// Case 264, D8: a refusal proves nothing about an earlier DELETE whose answer was lost.
+/// A refusal proves nothing about an earlier DELETE whose response was lost.
 #[tokio::test]
 async fn refusal_after_a_lost_delete_is_decided_by_a_read_or_by_nobody() {
     let stage = reading_each_object("lost-delete").await;
@@ -172,8 +172,7 @@ async fn refusal_after_a_lost_delete_is_decided_by_a_read_or_by_nobody() {
     );
 }
 
-/// Case 64: an accepted DELETE is not a removal. The object's dependencies are deleted only when it
-/// is gone.
+/// An accepted DELETE is not a removal. The object's dependencies are deleted only when it is gone.
 #[tokio::test]
 async fn deletion_that_was_accepted_is_waited_for() {
     let stage = Stage::set("accepted").await;
@@ -211,7 +210,7 @@ async fn deletion_that_was_accepted_is_waited_for() {
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:?}", outcome.results);
     assert_eq!((deletes("cr"), deletes("operator")), (1, 1));
-    // Case 69: dependent objects are removed too, and no others.
+    // Dependent objects are removed too, and no others.
     let seen = stage.east.seen();
     for delete in seen.iter().filter(|seen| seen.method == Method::DELETE) {
         let options: Value = serde_json::from_slice(&delete.body).unwrap();
@@ -225,8 +224,8 @@ async fn deletion_that_was_accepted_is_waited_for() {
     );
 }
 
-/// Case 67, D18: a kind that working discovery does not list has no objects; if discovery failed,
-/// the result is indeterminate.
+/// A kind that working discovery does not list has no objects; if discovery failed, the result is
+/// indeterminate.
 #[tokio::test]
 async fn kind_that_is_gone_differs_from_one_that_is_unknown() {
     let stage = Stage::set("kind-gone").await;
@@ -258,8 +257,7 @@ async fn kind_that_is_gone_differs_from_one_that_is_unknown() {
     );
 }
 
-/// Case 76, D23: after a cancel, objects with a sent DELETE are removed, and the rest is not
-/// attempted.
+/// After a cancel, objects with a sent DELETE are removed, and the rest is not attempted.
 #[tokio::test]
 async fn cancel_in_the_middle_leaves_the_rest_in_place() {
     let stage = Stage::set("cancelled-undeploy").await;
@@ -303,8 +301,7 @@ async fn cancel_in_the_middle_leaves_the_rest_in_place() {
     assert_eq!(outcome.verdict(), Verdict::Cancelled);
 }
 
-/// S14 in an undeploy: a step that failed on one cluster has failed, and its dependencies stay on
-/// both.
+/// In an undeploy, a step that failed on one cluster has failed, and its dependencies stay on both.
 #[tokio::test]
 async fn what_stays_on_one_cluster_holds_back_on_every_cluster() {
     let stage = Stage::set("stays-on-one").await;
@@ -321,8 +318,8 @@ async fn what_stays_on_one_cluster_holds_back_on_every_cluster() {
     }
 }
 
-/// Creates, without the executor, a definition whose versions are served or not, and one marked
-/// object of its kind.
+/// Creates, without the executor, a CRD whose versions are served or not, and one object of its
+/// kind with the ownership label.
 async fn custom_object(stage: &Stage, versions: &[(&str, bool)]) -> (String, Value) {
     let group = format!("{}.example.com", stage.namespace);
     let east = stage.world.east();
@@ -367,8 +364,7 @@ fn crd(group: &str, versions: &[(&str, bool)]) -> Value {
     })
 }
 
-/// Case 205: an HTML page in place of a group does not mean that the group and its objects are
-/// gone.
+/// An HTML page in place of a group does not mean that the group and its objects are gone.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_page_in_place_of_a_group_is_no_proof_that_its_objects_are_gone() {
@@ -410,8 +406,7 @@ async fn a_page_in_place_of_a_group_is_no_proof_that_its_objects_are_gone() {
     assert!(stage.read(stage.world.east(), &path).await.is_some());
 }
 
-/// Case 205: objects are not gone when a version is no longer served; they are the same in another
-/// one.
+/// Objects are not gone when a version is no longer served; they are the same in another one.
 #[tokio::test]
 async fn an_object_is_removed_in_the_version_that_is_served() {
     let stage = Stage::set("other-version").await;
@@ -435,8 +430,8 @@ async fn an_object_is_removed_in_the_version_that_is_served() {
     assert!(stage.read(east, &path("v2")).await.is_none());
 }
 
-/// Case 209: an object that is created again during its removal is a new one and stays, whatever
-/// its mark.
+/// An object that is created again during its removal is a new one and stays, whatever its
+/// ownership label.
 #[tokio::test]
 async fn what_is_made_anew_meanwhile_is_left_in_place() {
     let stage = reading_each_object("anew").await;
@@ -455,7 +450,7 @@ async fn what_is_made_anew_meanwhile_is_left_in_place() {
             .await
     };
     stage.east.forget();
-    // One is created again between the read and the DELETE; the other after a DELETE whose answer
+    // One is created again between the read and the DELETE; the other after a DELETE whose response
     // was lost.
     let before = Gate::shut();
     let after = Gate::shut();
@@ -495,8 +490,8 @@ async fn what_is_made_anew_meanwhile_is_left_in_place() {
     assert_eq!(stage.east.count(|seen| seen.method == Method::DELETE), 2);
 }
 
-/// Case 232, D25: messages of refused removals are masked as in a deploy, and so is the value on
-/// the cluster, which is from an earlier version of the design.
+/// Messages of refused removals are masked as in a deploy, and so is the value on the cluster,
+/// which is from an earlier version of the design.
 #[tokio::test]
 async fn secret_values_in_what_denies_a_removal_are_masked() {
     let stage = Stage::set("denied-removal").await;

@@ -75,7 +75,7 @@ fn writes(stage: &Stage, name: &str) -> usize {
 async fn runs_by_audit(stage: &Stage, plans: usize) -> [HashMap<String, usize>; 2] {
     let reported = async |cluster: &Cluster| {
         let mut runs = HashMap::new();
-        // The API server writes it shortly after the answer.
+        // The API server writes it shortly after the response.
         eventually("the audit log", async || {
             runs.clear();
             for event in cluster.audit().unwrap() {
@@ -383,8 +383,8 @@ async fn runs_are_listed_in_pages_and_shown_one_by_one() {
     refused(&unknown, Reason::RunUnknown);
 }
 
-/// Case 362: a client that starts reading at the end of a run gets its outcome, and one that starts
-/// beyond it is refused.
+/// A client that starts reading at the end of a run gets its outcome, and one that starts beyond it
+/// is refused.
 #[tokio::test]
 async fn reading_from_the_end_of_a_run_ends_with_its_summary() {
     let stage = Stage::set("at-the-end").await;

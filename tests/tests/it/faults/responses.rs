@@ -1,4 +1,4 @@
-//! Group 4: answers that are late, lost, odd, or ask to retry later.
+//! Responses that are late, lost, odd, or ask to retry later.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,8 +21,8 @@ fn webhook_away() -> Canned {
     Canned::refusal(500, "InternalError", message, Value::Null)
 }
 
-/// Case 50, D8: the result of a write whose answer is lost in any way is found out, and the object
-/// is stored once.
+/// The result of a write whose response is lost in any way is found out, and the object is stored
+/// once.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_write_whose_response_is_lost_is_sent_again_and_proven() {
@@ -57,8 +57,8 @@ async fn a_write_whose_response_is_lost_is_sent_again_and_proven() {
     }
 }
 
-/// Case 50, D8: if the result cannot be found out, the step is indeterminate, and withholds its
-/// dependents like a failure.
+/// If the result cannot be found out, the step is indeterminate, and withholds its dependents like
+/// a failure.
 #[tokio::test]
 async fn a_write_that_gets_no_response_is_indeterminate_and_withholds() {
     let stage = Stage::set("unanswered").await;
@@ -98,7 +98,7 @@ async fn dry_run_that_gets_no_response_has_changed_nothing() {
     );
 }
 
-/// Case 50: a lost answer is followed up even if earlier attempts were refused for overload.
+/// A lost response is followed up even if earlier attempts were refused for overload.
 #[tokio::test]
 async fn a_lost_response_is_looked_into_also_after_other_troubles() {
     let stage = Stage::set("lost-after-troubles").await;
@@ -111,7 +111,7 @@ async fn a_lost_response_is_looked_into_also_after_other_troubles() {
     assert_applied(&outcome, "unlucky", Change::Created);
 }
 
-/// Cases 50 and 91, D8: credentials that expire after a lost answer prove nothing about it.
+/// Credentials that expire after a lost response prove nothing about it.
 #[tokio::test]
 async fn a_lost_response_that_cannot_be_looked_into_for_lack_of_credentials_is_indeterminate() {
     let stage = Stage::set("lost-and-expired").await;
@@ -131,8 +131,8 @@ async fn a_lost_response_that_cannot_be_looked_into_for_lack_of_credentials_is_i
     assert_eq!((stage.east.applies("/lost"), stage.east.applies("/refused")), (2, 1));
 }
 
-/// Case 264, D8: a refusal proves nothing about an earlier attempt whose answer was lost. A read
-/// decides, or the result is indeterminate.
+/// A refusal proves nothing about an earlier attempt whose response was lost. A read decides, or
+/// the result is indeterminate.
 #[tokio::test]
 async fn a_refusal_after_a_lost_response_is_decided_by_a_read_or_by_nobody() {
     let stage = Stage::set("lost-then-refused").await;
@@ -171,8 +171,8 @@ async fn a_refusal_after_a_lost_response_is_decided_by_a_read_or_by_nobody() {
     }
 }
 
-/// Case 51: an API server that accepts a request and never answers, or never completes the answer,
-/// only uses up the step's timeout.
+/// An API server that accepts a request and never answers, or never completes the response, only
+/// uses up the step's timeout.
 #[tokio::test]
 async fn a_request_that_never_returns_ends_at_the_steps_time() {
     let stage = Stage::set("silent").await;
@@ -209,8 +209,7 @@ async fn a_request_that_never_returns_ends_at_the_steps_time() {
     }
 }
 
-/// Case 46: PATCH is repeatable, so a write that was reported as timed out is confirmed by a second
-/// one.
+/// PATCH is repeatable, so a write that was reported as timed out is confirmed by a second one.
 #[tokio::test]
 async fn a_commit_reported_as_a_timeout_is_proven_by_the_same_patch() {
     let stage = Stage::set("etcd-timeout").await;
@@ -239,7 +238,7 @@ async fn a_commit_reported_as_a_timeout_is_proven_by_the_same_patch() {
     );
 }
 
-/// Case 47: `Retry-After` is respected.
+/// `Retry-After` is respected.
 #[tokio::test]
 async fn a_throttled_write_waits_as_long_as_it_was_asked_to() {
     let stage = Stage::set("throttled").await;
@@ -271,7 +270,6 @@ async fn a_throttled_write_waits_as_long_as_it_was_asked_to() {
     }
 }
 
-/// Case 21: a delay of an hour is not waited for.
 #[tokio::test]
 async fn a_server_that_asks_for_an_hour_is_not_waited_for() {
     let stage = Stage::set("an-hour").await;
@@ -284,7 +282,7 @@ async fn a_server_that_asks_for_an_hour_is_not_waited_for() {
     assert_eq!(stage.east.applies("/busy"), 1);
 }
 
-/// Case 47: endless throttling is a failure with that reason, within the step's timeout.
+/// Endless throttling is a failure with that reason, within the step's timeout.
 #[tokio::test]
 async fn throttling_without_end_fails_within_the_steps_time() {
     let stage = Stage::set("throttled-forever").await;
@@ -301,7 +299,7 @@ async fn throttling_without_end_fails_within_the_steps_time() {
     assert!(failure(&outcome, "busy", "east").retryable);
 }
 
-/// Case 47: if a server handles only five writes at a time, all 100 succeed and the bound shrinks.
+/// If a server handles only five writes at a time, all 100 succeed and the bound shrinks.
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_in_flight_shrink_until_the_cluster_copes() {
     let stage = Stage::set("crowd").await;
@@ -321,7 +319,6 @@ async fn writes_in_flight_shrink_until_the_cluster_copes() {
     assert!(seen.len() < 400, "{} requests for 100 writes", seen.len());
 }
 
-/// Case 48: a webhook that is not up yet is waited for.
 #[tokio::test]
 async fn a_webhook_that_is_not_up_yet_is_waited_for() {
     let stage = Stage::set("webhook-late").await;
@@ -334,7 +331,6 @@ async fn a_webhook_that_is_not_up_yet_is_waited_for() {
     assert_eq!(stage.east.applies("/hooked"), 5);
 }
 
-/// Case 48: a webhook that never comes up is named.
 #[tokio::test]
 async fn a_webhook_that_never_comes_up_is_named() {
     let stage = Stage::set("webhook-away").await;
@@ -355,7 +351,7 @@ async fn a_webhook_that_never_comes_up_is_named() {
     );
 }
 
-/// Case 48: a webhook's refusal is final, whatever its code; case 114: its text is truncated.
+/// A webhook's refusal is final, whatever its code, and its text is truncated.
 #[tokio::test]
 async fn a_webhooks_no_is_passed_on_after_one_request() {
     let stage = Stage::set("webhook-denies").await;
@@ -383,7 +379,7 @@ async fn a_webhooks_no_is_passed_on_after_one_request() {
     assert_eq!(stage.east.count(|seen| seen.is_write()), 3);
 }
 
-/// Case 49: an API without server-side apply is recognised, and no object is replaced silently.
+/// An API without server-side apply is recognised, and no object is replaced silently.
 #[tokio::test]
 async fn an_api_without_server_side_apply_fails_after_one_request() {
     let stage = Stage::set("no-apply").await;
@@ -399,8 +395,8 @@ async fn an_api_without_server_side_apply_fails_after_one_request() {
     assert_eq!(stage.east.count(|seen| seen.is_write()), 1);
 }
 
-/// Case 40, D9: refusals that other engines take for success are failures, and an answer without
-/// the object proves nothing.
+/// Refusals that other engines take for success are failures, and a response without the object
+/// proves nothing.
 #[tokio::test]
 async fn success_is_proven_and_never_inferred() {
     let stage = Stage::set("proven").await;
@@ -467,7 +463,7 @@ async fn success_is_proven_and_never_inferred() {
     assert_eq!(stage.object("v1/configmaps", "promised").await, None);
 }
 
-/// Case 54: the server's warnings reach the caller, with their component and cluster.
+/// The server's warnings reach the caller, with their component and cluster.
 #[tokio::test]
 async fn warnings_of_the_server_are_passed_on() {
     let stage = Stage::set("warnings").await;
@@ -488,7 +484,6 @@ async fn warnings_of_the_server_are_passed_on() {
     assert_eq!(outcome.target("warned", "west").unwrap().warnings, [""; 0]);
 }
 
-/// Case 54: an unknown field fails with its path.
 #[tokio::test]
 async fn an_unknown_field_fails_with_its_path() {
     let stage = Stage::set("unknown-field").await;
@@ -501,7 +496,6 @@ async fn an_unknown_field_fails_with_its_path() {
     assert_failed(&outcome, "odd", "INVALID", &["unknown field dada"]);
 }
 
-/// Case 51, the client stack: a server that supports only HTTP/1.1 gets HTTP/1.1.
 #[tokio::test]
 async fn a_server_without_http2_is_spoken_to_in_http1() {
     let stage = Stage::set("http1").await;
@@ -520,8 +514,8 @@ async fn a_server_without_http2_is_spoken_to_in_http1() {
     assert_applied(&outcome, "lost", Change::Created);
 }
 
-/// Cases 83 and 85, D20: if a webhook cannot be called in a dry run, its answer is unknown. Every
-/// other refusal is reported as one, with the server's whole message.
+/// If a webhook cannot be called in a dry run, its response is unknown. Every other refusal is
+/// reported as one, with the server's whole message.
 #[tokio::test]
 async fn dry_run_distinguishes_who_could_not_be_asked_from_who_said_no() {
     let stage = Stage::set("dry-refusals").await;

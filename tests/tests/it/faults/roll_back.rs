@@ -1,4 +1,4 @@
-//! L9: a run that stops once a component has failed, and that reverts what it has changed.
+//! Runs that stop once a component has failed, and that revert what they have changed.
 
 use http::Method;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Group 10: runs whose client disconnects, that are cancelled, read again, or in conflict.
+//! Runs whose client disconnects, that are cancelled, read again, or in conflict.
 
 use std::time::Duration;
 
@@ -19,8 +19,7 @@ use super::{
     streams::{chain, refused, run_id, wait_for_results, watch},
 };
 
-/// Case 110, D23: if a client disconnects, nothing more is started; requests in flight end and are
-/// recorded.
+/// If a client disconnects, nothing more is started; requests in flight end and are recorded.
 #[tokio::test]
 async fn a_client_that_vanishes_stops_the_run_and_no_write() {
     let stage = Stage::set("vanishes").await;
@@ -53,7 +52,7 @@ async fn a_client_that_vanishes_stops_the_run_and_no_write() {
     assert!(stage.object("v1/configmaps", "map-2").await.is_some());
 }
 
-/// Case 110, D23: with `on_disconnect: CONTINUE` the run goes on to its end, and can be read there.
+/// With `on_disconnect: CONTINUE` the run goes on to its end, and can be read there.
 #[tokio::test]
 async fn a_run_that_is_to_go_on_without_its_client_does() {
     let stage = Stage::set("goes-on").await;
@@ -74,7 +73,7 @@ async fn a_run_that_is_to_go_on_without_its_client_does() {
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
 }
 
-/// Case 110: disconnected clients leave neither runs nor connections behind.
+/// Disconnected clients leave neither runs nor connections behind.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn clients_that_vanish_leave_nothing_behind() {
@@ -101,7 +100,7 @@ async fn clients_that_vanish_leave_nothing_behind() {
     .await;
 }
 
-/// D23, case 116: after a cancel nothing more is started, and a second cancel changes nothing.
+/// After a cancel nothing more is started, and a second cancel changes nothing.
 #[tokio::test]
 async fn a_cancel_stops_what_was_not_begun() {
     let stage = Stage::set("cancel").await;
@@ -130,12 +129,12 @@ async fn a_cancel_stops_what_was_not_begun() {
     );
     let error = outcome.result("map-3").unwrap().error.as_ref().unwrap();
     assert_eq!(error.reason, "CANCELLED");
-    // Case 368: there is no hint to retry a run that a person has cancelled.
+    // There is no hint to retry a run that a person has cancelled.
     assert!(!error.retryable);
     assert_eq!(outcome.summary.cancelled_by(), CancelledBy::Caller);
 }
 
-/// The contract: ListRuns, WatchRun from any event on, CancelRun, and unknown runs.
+/// Covers ListRuns, WatchRun from any event on, CancelRun, and unknown runs.
 #[tokio::test]
 async fn runs_can_be_listed_read_again_and_cancelled_by_id() {
     let stage = Stage::set("runs").await;
@@ -191,8 +190,8 @@ async fn runs_can_be_listed_read_again_and_cancelled_by_id() {
     refused(&executor.cancel_run(cancelled).await.unwrap_err(), Reason::RunUnknown);
 }
 
-/// Case 55, D24: a second run of one design on one cluster is refused with the id of the first; all
-/// others are accepted.
+/// A second run of one design on one cluster is refused with the id of the first; all others are
+/// accepted.
 #[tokio::test]
 async fn a_second_run_of_one_design_on_one_cluster_is_refused() {
     let stage = Stage::set("conflicting").await;
@@ -224,8 +223,7 @@ async fn a_second_run_of_one_design_on_one_cluster_is_refused() {
     assert_eq!(stage.run(&again).await.verdict(), Verdict::Succeeded);
 }
 
-/// The contract, Errors: the number of concurrent runs is limited, and a refused caller learns when
-/// to retry.
+/// The number of concurrent runs is limited, and a refused caller learns when to retry.
 #[tokio::test]
 async fn more_runs_than_permitted_are_refused() {
     let stage = Stage::set_with("too-many", &["--max-runs", "1"]).await;

@@ -1,4 +1,4 @@
-//! Group 13: attacks by kubeconfig, leaks of secrets, and minimal permissions.
+//! Attacks by kubeconfig, leaks of secrets, and minimal permissions.
 
 use std::sync::{
     Arc,
@@ -47,9 +47,8 @@ impl Trap {
     }
 }
 
-/// Cases 92, 95, 96, 141, 142: a kubeconfig in a request that is broken, or is more than data, is
-/// refused by name. No other cluster is used instead, nothing is run, no file is read, and no
-/// connection is made.
+/// A kubeconfig in a request that is broken, or is more than data, is refused by name. No other
+/// cluster is used instead, nothing is run, no file is read, and no connection is made.
 #[tokio::test]
 async fn a_kubeconfig_that_is_broken_or_more_than_data_is_refused_and_nothing_else_used() {
     let stage = Stage::set("kubeconfigs").await;
@@ -109,7 +108,7 @@ async fn a_kubeconfig_that_is_broken_or_more_than_data_is_refused_and_nothing_el
         (kubeconfig("", &format!(", proxy-url: 'http://127.0.0.1:{}'", proxy.port)), "`proxy-url`"),
         (kubeconfig(", as: admin", ""), "`as`"),
         (kubeconfig(", as-groups: [system:masters]", ""), "`as-groups`"),
-        // Case 144: an alias bomb is not a valid kubeconfig either.
+        // An alias bomb is not a valid kubeconfig either.
         (bomb(), "does not parse"),
     ];
 
@@ -125,7 +124,7 @@ async fn a_kubeconfig_that_is_broken_or_more_than_data_is_refused_and_nothing_el
     assert_eq!((in_cluster.visitors(), proxy.visitors(), target.visitors()), (0, 0, 0));
     assert!(!marker.exists());
 
-    // Case 95: a valid one leads straight to its cluster, whatever proxies the environment names.
+    // A valid kubeconfig leads straight to its cluster, whatever proxies the environment names.
     let access = stage.access_for(&draft);
     let outcome = client.execute(draft.seal(), access).await.unwrap().finish().await.unwrap();
     assert_applied(&outcome, "map", Change::Created);
@@ -154,8 +153,8 @@ fn reported(outcome: &client::Outcome) -> String {
     failures.chain(withheld).chain(rows).collect()
 }
 
-/// Case 140, D25: if an API server quotes a Secret, its message is passed on without the values,
-/// plain or encoded, whole or truncated, but with path and reason; other texts stay readable.
+/// If an API server quotes a Secret, its message is passed on without the values, plain or encoded,
+/// whole or truncated, but with path and reason; other texts stay readable.
 #[tokio::test]
 async fn secret_values_in_refusals_are_masked_and_the_rest_is_readable() {
     let stage = Stage::set("quoted").await;
@@ -238,7 +237,6 @@ async fn secret_values_in_refusals_are_masked_and_the_rest_is_readable() {
     }
 }
 
-/// Case 140: the same with quotes of a real API server.
 #[tokio::test]
 async fn a_real_api_server_that_quotes_a_secret_is_masked_too() {
     let stage = Stage::set("really-quoted").await;
@@ -276,7 +274,7 @@ async fn a_real_api_server_that_quotes_a_secret_is_masked_too() {
     assert_failed(&outcome, "key", "INVALID", &["data[bad key]"]);
 }
 
-/// Case 147: get, patch and create on the applied kinds are enough; a missing permission is
+/// The verbs get, patch and create on the applied kinds are enough; a missing permission is
 /// reported with verb, resource, namespace and account, after one request.
 #[tokio::test]
 async fn rights_on_what_is_applied_are_enough_and_missing_ones_are_named() {
@@ -349,7 +347,7 @@ async fn rights_on_what_is_applied_are_enough_and_missing_ones_are_named() {
     assert_eq!(watched, 0);
 }
 
-/// S18, D25: the API server gets the caller's token, and only reads come before the first write.
+/// The API server gets the caller's token, and only reads come before the first write.
 #[tokio::test]
 async fn the_callers_own_token_is_what_the_api_server_sees() {
     let stage = Stage::set("token").await;
@@ -377,8 +375,8 @@ async fn the_callers_own_token_is_what_the_api_server_sees() {
     assert_eq!(proxy.count(|seen| seen.is_write() && seen.authorization == bearer), 1);
 }
 
-/// Case 81: a binding with its role in the design, by an account that may not bind a missing role.
-/// The result of a dry run is indeterminate; the real run creates both.
+/// A binding with its role in the design, by an account that may not bind a missing role. The
+/// result of a dry run is indeterminate; the real run creates both.
 #[tokio::test]
 async fn binding_waits_for_the_role_beside_it() {
     let stage = Stage::set("binding").await;

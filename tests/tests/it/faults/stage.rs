@@ -72,7 +72,7 @@ impl Stage {
         self.access().into_iter().filter(|access| draft.clusters().contains(&access.name)).collect()
     }
 
-    /// Runs a plan to its end and checks the rules for every outcome of a run (case 115).
+    /// Runs a plan to its end and checks the rules for every outcome of a run.
     pub(super) async fn run(&self, draft: &Draft) -> Outcome {
         let outcome = self.try_run(draft, self.access_for(draft)).await.unwrap();
         check(&outcome, draft.steps());
@@ -109,8 +109,8 @@ impl Stage {
         format!("{}-design", self.namespace)
     }
 
-    /// Returns an object with the marks that the planner gives to the objects of a component, here
-    /// one of the test's own design.
+    /// Returns an object with the ownership metadata that the planner gives to the objects of a
+    /// component, here one of the test's own design.
     pub(super) fn with_ownership_metadata(&self, mut object: Value, component: &str) -> Value {
         object["metadata"]["labels"]["design.meshery.io/id"] = json!(self.design_id());
         object["metadata"]["annotations"]["component.meshery.io/id"] = json!(component);
@@ -207,8 +207,8 @@ async fn send(
     response.unwrap_or_else(|error| panic!("{method} {path} on {} failed: {error}", cluster.name()))
 }
 
-/// Checks the rules for every outcome of a run (S16, S23, case 115). The client checks that
-/// sequence numbers have no gaps.
+/// Checks the rules for every outcome of a run. The client checks that sequence numbers have no
+/// gaps.
 pub(super) fn check(outcome: &Outcome, steps: usize) {
     assert!(
         matches!(outcome.events.first().unwrap().event, Some(Event::RunStarted(_))),

@@ -1,4 +1,4 @@
-//! Group 10: the Execute stream, its client, and its run.
+//! The Execute stream, its client, and its run.
 
 use futures::StreamExt as _;
 use serde_json::json;
@@ -82,8 +82,8 @@ pub(super) fn refused(status: &Status, reason: Reason) {
     assert!(status.message().len() <= 1024);
 }
 
-/// Cases 108 and 115: headers arrive before the client sends anything; each event arrives when it
-/// happens, even if no other follows.
+/// Headers arrive before the client sends anything; each event arrives when it happens, even if no
+/// other follows.
 #[tokio::test]
 async fn headers_and_events_come_at_once() {
     let stage = Stage::set("at-once").await;
@@ -134,7 +134,7 @@ async fn waits_are_reported_while_nothing_else_happens() {
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
 }
 
-/// Case 111, D22: an incomplete plan starts nothing, wherever it was cut.
+/// An incomplete plan starts nothing, wherever it was cut.
 #[tokio::test]
 async fn a_plan_that_is_cut_short_starts_nothing() {
     let stage = Stage::set("cut-short").await;
@@ -198,7 +198,7 @@ async fn access_that_arrives_last_is_the_one_that_counts() {
     assert!(stage.object("v1/configmaps", "map-0").await.is_none());
 }
 
-/// Case 111: if the client closes its side after the trailer, the run is not cancelled.
+/// If the client closes its side after the trailer, the run is not cancelled.
 #[tokio::test]
 async fn a_half_closed_stream_goes_on_after_the_trailer() {
     let stage = Stage::set("half-closed").await;
@@ -216,8 +216,7 @@ async fn a_half_closed_stream_goes_on_after_the_trailer() {
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
 }
 
-/// Case 113: the caller's deadline stops the run, and the status reports it after the complete
-/// summary.
+/// The caller's deadline stops the run, and the status reports it after the complete summary.
 #[tokio::test]
 async fn the_callers_deadline_stops_the_run() {
     // After the deadline the run has only a second to end, which a busy API server can take for one
@@ -249,8 +248,8 @@ async fn the_callers_deadline_stops_the_run() {
     assert_eq!(stage.east.count(Seen::is_write), 2, "nothing starts after the deadline");
 }
 
-/// Case 113: a hanging write does not delay the answer beyond the caller's deadline; the run is
-/// recorded anyway.
+/// A hanging write does not delay the response beyond the caller's deadline; the run is recorded
+/// anyway.
 #[tokio::test]
 async fn a_write_that_hangs_does_not_hold_the_caller_beyond_the_deadline() {
     let stage = Stage::set("deadline-hangs").await;
@@ -277,8 +276,8 @@ async fn a_write_that_hangs_does_not_hold_the_caller_beyond_the_deadline() {
     assert_eq!(outcome.summary.counts["cancelled"], 3);
 }
 
-/// Case 267: for a run that continues without its client, the caller's deadline ends only the
-/// stream, not the run.
+/// For a run that continues without its client, the caller's deadline ends only the stream, not the
+/// run.
 #[tokio::test]
 async fn deadline_ends_only_the_reading_of_a_run_that_goes_on_without_its_client() {
     let stage = Stage::set("deadline-goes-on").await;
@@ -317,8 +316,8 @@ async fn with_timeout(stage: &Stage, draft: &Draft) -> tonic::Streaming<v1::Exec
     stage.client.executor().execute(request).await.unwrap().into_inner()
 }
 
-/// Case 114: ten megabytes pass through the stream; a message above the limit is refused and the
-/// connection stays.
+/// Ten megabytes pass through the stream; a message above the limit is refused and the connection
+/// stays.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn large_plans_go_through_and_a_message_too_large_is_refused() {
@@ -342,8 +341,7 @@ async fn large_plans_go_through_and_a_message_too_large_is_refused() {
     assert_eq!(outcome.summary.counts["succeeded"], 100, "{:?}", outcome.summary.counts);
 }
 
-/// The contract: a summary that is too large for one message comes in several, and only the last is
-/// complete.
+/// A summary that is too large for one message comes in several, and only the last is complete.
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_large_summary_comes_in_several_messages() {
@@ -385,7 +383,7 @@ async fn a_large_summary_comes_in_several_messages() {
         outcome.summary.rows[0]
     );
 
-    // A single answer has no room for all of it, which it reports.
+    // A single response has no room for the whole summary, and says so.
     let request = v1::GetRunRequest { run_id: outcome.summary.run_id.clone() };
     let summary =
         stage.client.executor().get_run(request).await.unwrap().into_inner().summary.unwrap();
@@ -398,8 +396,7 @@ async fn a_large_summary_comes_in_several_messages() {
     assert_eq!(summary.rows[..], outcome.summary.rows[..summary.rows.len()]);
 }
 
-/// Case 116 and the contract: any violation of the protocol before the trailer is refused, and
-/// nothing is started.
+/// Any violation of the protocol before the trailer is refused, and nothing is started.
 #[tokio::test]
 async fn what_breaks_the_protocol_is_refused() {
     let stage = Stage::set("protocol").await;
@@ -466,8 +463,8 @@ async fn what_breaks_the_protocol_is_refused() {
     assert_eq!(stage.east.dials(), 0);
 }
 
-/// Cases 116 and 269: one stream carries one plan. After the trailer, any part but a cancel ends
-/// the stream with an error, and the run goes on, whatever `on_disconnect` is.
+/// One stream carries one plan. After the trailer, any part but a cancel ends the stream with an
+/// error, and the run goes on, whatever `on_disconnect` is.
 #[tokio::test]
 async fn a_second_plan_on_one_stream_is_refused_and_the_run_goes_on() {
     let stage = Stage::set("second-plan").await;
@@ -515,7 +512,6 @@ async fn a_second_plan_on_one_stream_is_refused_and_the_run_goes_on() {
     assert_eq!(runs.len(), 8);
 }
 
-/// Case 334: compressed requests are accepted.
 #[tokio::test]
 async fn a_compressed_plan_is_carried_out() {
     let stage = Stage::set("gzip").await;

@@ -1,4 +1,4 @@
-//! L3, L4: objects that a list proves to be unchanged are not written.
+//! Objects that a list proves to be unchanged are not written.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ fn is_list(seen: &Seen) -> bool {
     seen.method == Method::GET && seen.query.contains("labelSelector=design%2Emeshery%2Eio%2Fid%3D")
 }
 
-/// The objects of one design, with the planner's marks.
+/// The objects of one design, with the planner's ownership metadata.
 struct Deployed {
     stage: Stage,
     objects: Vec<Value>,
@@ -150,7 +150,7 @@ async fn next_page_is_requested_while_one_still_arrives() {
     assert_eq!(east.count(|seen| is_list(seen) && seen.query.contains("continue=ahead")), 1);
 }
 
-/// D11: the version is that of the design's version which last changed the object.
+/// The version on an object is that of the design when it last changed the object.
 #[tokio::test]
 async fn another_version_of_the_design_is_no_reason_to_write() {
     let mut deployed = Deployed::first("next-version", maps(3)).await;
@@ -215,7 +215,7 @@ async fn everything_is_written_when_that_is_asked_for() {
     let outcome =
         deployed.run(deployed.draft().options(|options| options.write_always = true)).await;
     let east = &deployed.stage.east;
-    // Listed only to find left-over objects (L6).
+    // Listed only to find left-over objects.
     assert_eq!((east.count(is_list), east.count(is_patch)), (1, 3));
     assert_applied(&outcome, "component-0", Change::Unchanged);
     assert_eq!(outcome.target("component-0", "east").unwrap().evidence(), Evidence::Written);
@@ -258,7 +258,7 @@ async fn lists_that_fail_cost_writes_and_no_failure() {
     assert_eq!(deployed.again().await.2, 0);
 }
 
-/// Condition 7: controllers of a component that was just changed may have changed its dependents.
+/// Controllers of a component that was just changed may have changed its dependents.
 #[tokio::test]
 async fn what_depends_on_something_that_was_changed_is_written() {
     let mut deployed = Deployed::set("depends", maps(4)).await;
@@ -293,7 +293,7 @@ async fn what_depends_on_something_that_was_changed_is_written() {
     assert_eq!(deployed.stage.east.count(is_patch), 0);
 }
 
-/// L1: objects from a list by label have the mark, and need not be read to check it.
+/// Objects from a list by label have the ownership label, and need not be read to check it.
 #[tokio::test]
 async fn objects_that_are_listed_are_not_read_for_their_ownership_label() {
     let mut deployed = Deployed::first("marked", maps(3)).await;
@@ -532,8 +532,8 @@ async fn values_that_are_stored_in_another_form_cost_no_write() {
         .for_each(|ix| assert_applied(&outcome, &format!("component-{ix}"), Change::Unchanged));
 }
 
-/// A definition and its objects, twice: the second time nothing is written, and the definition is
-/// found to be served.
+/// A CRD and its objects, twice: the second time nothing is written, and the CRD is found to be
+/// served.
 #[tokio::test]
 async fn crd_of_the_design_and_its_objects_are_left_as_they_are() {
     let group = new_group();
@@ -563,7 +563,7 @@ async fn crd_of_the_design_and_its_objects_are_left_as_they_are() {
     assert_eq!(east.count(|seen| seen.path.contains("/customresourcedefinitions/")), 0);
 }
 
-/// L4: the annotation belongs to the executor alone.
+/// The annotation belongs to the executor alone.
 #[tokio::test]
 async fn annotation_that_a_plan_brings_along_does_not_get_through() {
     let mut deployed = Deployed::set("forged", maps(1)).await;

@@ -1,4 +1,4 @@
-//! Case 253: large numbers of watches.
+//! Large numbers of watches, which must not share a connection with the writes.
 
 use serde_json::{Value, json};
 use switchyard_tests::{

@@ -14,7 +14,7 @@ pub(super) struct Names {
     pub(super) limited: String,
 }
 
-/// Returns the definitions, which must exist before their objects.
+/// Returns the CRDs, which must exist before their objects.
 pub(super) fn crds(names: &Names) -> Vec<Value> {
     let schema = json!({
         "openAPIV3Schema": {

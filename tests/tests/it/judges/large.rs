@@ -104,7 +104,7 @@ async fn read(cluster: &Cluster, paths: &[String]) -> BTreeMap<String, Value> {
 const SETTLED: Duration = Duration::from_secs(60);
 
 /// Removes the fields that may differ between two clusters and two clients: addresses, uids, times,
-/// managers and marks.
+/// managers and ownership metadata.
 fn comparable(value: &mut Value) {
     const OF_THE_CLUSTER: [&str; 12] = [
         "uid",
@@ -134,7 +134,7 @@ fn comparable(value: &mut Value) {
                     && !OWNERSHIP_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
             });
             members.values_mut().for_each(comparable);
-            // A map that had only marks is missing in the other object.
+            // A map that had only ownership metadata is missing in the other object.
             members.retain(|key, value| {
                 !(matches!(key.as_str(), "labels" | "annotations") && *value == json!({}))
             });
@@ -208,7 +208,7 @@ async fn every_kind_comes_out_as_kubectl_makes_it_stays_when_deployed_again_and_
     up.options.get_or_insert_default().report_altered = true;
     let created = run(up.clone()).await;
     assert_all(&created, all.len(), Change::Created);
-    // Whatever notation the API server stores a value in (L5).
+    // No value counts as altered, whatever notation the API server stores it in.
     let altered: Vec<_> = created.targets().filter(|target| !target.altered.is_empty()).collect();
     assert!(altered.is_empty(), "{altered:#?}");
 

@@ -1,6 +1,5 @@
-//! A second implementation of the rules for order and failure (S7, S11, S12, S14, S20, S21, D8):
-//! the expected result of each component for given faults on each cluster. It shares no code with
-//! the product.
+//! A second implementation of the rules for order and failure: the expected result of each
+//! component for given faults on each cluster. It shares no code with the product.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! Admission control of an installation: policies that deny (case 289), and service accounts and
-//! priority classes that appear with a delay (cases 281, 288).
+//! Admission control of an installation: policies that deny, and service accounts and priority
+//! classes that appear with a delay.
 
 use std::sync::Arc;
 
@@ -112,7 +112,7 @@ async fn deny_key(cluster: &Cluster, namespace: &str, key: &str) {
         .await;
 }
 
-/// Case 289: the refusal names the policy, and is final.
+/// The refusal names the policy, and is final.
 #[tokio::test]
 async fn policy_that_denies_is_named_with_its_binding_and_holds_back_dependents_alone() {
     let pair = Pair::shared().await;
@@ -193,7 +193,6 @@ async fn squash_colour(cluster: &Cluster, namespace: &str) {
     eventually("the policy to be in force", is_in_force).await;
 }
 
-/// Case 219: changes by admission are reported.
 #[tokio::test]
 #[ignore = "Kubernetes 1.34 does not serve MutatingAdmissionPolicy v1; .ci/release runs it"]
 async fn fields_that_a_policy_rewrites_are_reported() {
@@ -244,7 +243,7 @@ async fn without_default_accounts() -> Arc<ControlPlane> {
     PLANE.get(ControlPlane::builder().service_accounts().audit()).await
 }
 
-/// Case 288: in a new namespace, the account `default` appears shortly after the first pod.
+/// In a new namespace, the account `default` appears shortly after the first pod.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn pod_waits_for_the_account_that_a_controller_is_about_to_make() {
@@ -280,8 +279,8 @@ async fn pod_waits_for_the_account_that_a_controller_is_about_to_make() {
     );
 }
 
-/// Case 281: the objects that a pod names are in the design, without a declared dependency; the
-/// order of the writes does not matter.
+/// The objects that a pod names are in the design, without a declared dependency; the order of the
+/// writes does not matter.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn pod_waits_for_the_account_and_the_priority_that_its_design_brings() {

@@ -82,7 +82,7 @@ fn draw(dice: &mut Dice, namespace: &str, clusters_differ: bool) -> Drawn {
         needed.retain(|&need| {
             (0..CLUSTERS.len()).any(|cluster| is_on[cluster] && components[need].is_on[cluster])
         });
-        // Always satisfied (D4).
+        // A dependency on a drawing is always satisfied.
         let drawing = dice.percent(10).then_some("picture");
         let (version, kind, collection) = KINDS[dice.below(KINDS.len())];
         let is_invalid = kind == "ConfigMap" && dice.percent(12);
@@ -358,7 +358,7 @@ impl<'a> Trial<'a> {
         assert_eq!(verdict, wanted, "seed {}: {:#?}", self.seed, outcome.summary);
     }
 
-    /// Checks that each step starts after the end of those it needs (S7, S20).
+    /// Checks that each step starts after the end of those it needs.
     fn assert_order(&self, outcome: &client::Outcome, needs: &[Vec<usize>]) {
         let mut started = BTreeMap::new();
         let mut ended = BTreeMap::new();
@@ -410,7 +410,7 @@ impl<'a> Trial<'a> {
         }
     }
 
-    /// Gives some objects the mark of another design, and returns them.
+    /// Gives some objects the ownership label of another design, and returns them.
     async fn make_strangers(&self, dice: &mut Dice) -> Vec<(usize, usize)> {
         let mut strangers = Vec::new();
         for (index, component) in self.drawn.components.iter().enumerate() {
@@ -467,8 +467,8 @@ async fn try_one(clusters: &ControlPlane, seed: u64) {
     trial.down(&strangers, |_| (Vec::new(), Fate::Done)).await;
 }
 
-/// S7, S11, S12, S14, S16, S20, S21, D4, D8, D19. A failure names its seed; `SWITCHYARD_SEED` runs
-/// only that one.
+/// Random designs with random faults are deployed and undeployed, and their order and results are
+/// checked against the model. A failure names its seed; `SWITCHYARD_SEED` runs only that one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn designs_and_faults_at_random_come_out_as_the_rules_say() {

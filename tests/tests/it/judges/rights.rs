@@ -1,5 +1,5 @@
-//! The executor's permissions by the roles in `k8s/` (case 327), and deploys by accounts that have
-//! rights in one namespace only.
+//! The executor's permissions by the roles in `k8s/`, and deploys by accounts that have rights in
+//! one namespace only.
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{Operation, Outcome, PlanRequest, Verdict};
@@ -125,7 +125,7 @@ fn ordinary(namespace: &str) -> Design {
         )
 }
 
-/// Case 327: the base grants the rights that designs need, and no way to those of others.
+/// The base grants the rights that designs need, and no way to those of others.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rights_of_the_base_deploy_ordinary_things_and_give_no_token_shell_or_proxy() {
@@ -157,7 +157,7 @@ async fn rights_of_the_base_deploy_ordinary_things_and_give_no_token_shell_or_pr
     assert!(failure.message.contains("pods/exec"), "{}", failure.message);
 }
 
-/// Case 327: the overlay for one namespace, including the Lease in that namespace.
+/// The overlay for one namespace, including the Lease in that namespace.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rights_of_the_overlay_for_one_namespace_end_with_it() {

@@ -1,4 +1,4 @@
-//! Case 313: all requests name the caller in `User-Agent`.
+//! All requests name the caller in `User-Agent`.
 
 use std::{collections::BTreeSet, convert::Infallible};
 

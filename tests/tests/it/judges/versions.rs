@@ -1,4 +1,4 @@
-//! The oldest and the newest supported API server, and one without aggregated discovery (case 314).
+//! The oldest and the newest supported API server, and one without aggregated discovery.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::{
     world::{LIMIT, heavy},
 };
 
-/// Returns a namespace, a definition, an object that needs both, and a workload.
+/// Returns a namespace, a CRD, an object that needs both, and a workload.
 fn design(group: &str, namespace: &str) -> Design {
     let crd = format!(
         "{{spec: {{group: {group}, scope: Namespaced, names: {{plural: gadgets, singular: gadget, \

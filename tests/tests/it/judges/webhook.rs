@@ -1,4 +1,4 @@
-//! Case 286: a webhook for all objects whose backend is down.
+//! A webhook for all objects whose backend is down.
 
 use serde_json::json;
 use switchyard_proto::v1::{Change, Operation, PlanRequest, Verdict};
@@ -32,9 +32,8 @@ fn webhook(name: &str) -> String {
     )
 }
 
-/// Case 286: such a webhook is part of a design, as with gatekeepers. Refusals are reported with
-/// the API server's message, and the design can still be undeployed. can be taken down all the
-/// same.
+/// Such a webhook is part of a design, as with gatekeepers. Refusals are reported with the API
+/// server's message, and the design can still be undeployed.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn webhook_for_everything_whose_backend_is_down_does_not_keep_its_design_from_being_taken_down()

@@ -1,5 +1,5 @@
-//! L9 with objects of the kinds that people use: a run that is rolled back leaves each as it was,
-//! with all that others have written.
+//! Rollbacks of objects of the kinds that people use: a run that is rolled back leaves each as it
+//! was, with all that others have written.
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{OnFailure, Outcome, Prune, Verdict};

@@ -21,7 +21,7 @@ fn new_group() -> String {
     format!("g{}.example", &uuid::Uuid::new_v4().simple().to_string()[..8])
 }
 
-/// Deploys the definition of a kind. `more` replaces fields of its version.
+/// Deploys the CRD of a kind. `more` replaces fields of its version.
 async fn define(world: &World, group: &str, kind: &str, more: Value) {
     let plural = format!("{}s", kind.to_lowercase());
     let mut version = json!({

@@ -1,5 +1,5 @@
-//! The calls about runs give the same answers without a store, with SQLite and with PostgreSQL, and
-//! from any executor.
+//! The calls about runs give the same responses without a store, with SQLite and with PostgreSQL,
+//! and from any executor.
 
 use std::time::Duration;
 

@@ -152,7 +152,7 @@ async fn successor_rolls_back_the_cluster_that_it_reaches() {
     let draft = version("2").apply("last", &["b"], &app.config_map("last", "2"));
     stage.proxies[1].add(Rule::patch("/configmaps/last", Fault::Ignore));
     let (id, _execution) = stage.start_until(&draft, "last", &Gate::shut()).await;
-    // If the owner dies before it has recorded and sent its write to west, nothing is in doubt
+    // If the owner dies before it has recorded and sent its write to west, nothing is indeterminate
     // there.
     stage.proxies[1].wait_for(1, |seen| seen.is_apply_of("/configmaps/last")).await.unwrap();
     stored(&stage, &id, "b").await;
