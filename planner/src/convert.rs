@@ -320,7 +320,7 @@ impl Intake {
         }
     }
 
-    /// Returns a warning for each option that is set but has no effect (case 353).
+    /// Returns a warning for each option that is set but has no effect.
     fn without_effect(&self, partial: bool) -> impl Iterator<Item = v1::Warning> {
         let v1::RunOptions { upgrade_dependencies, remove_dependencies, .. } = self.options;
         let deploys_without = self.operation == Operation::Deploy && !self.include_dependencies;

@@ -1,9 +1,9 @@
 //! Reads a document as a [`Design`]. Each format generation has its own reader. All problems are
 //! collected, with positions.
 //!
-//! References `$(#ref.…)` are looked up first, by their position in the whole document (D5).
-//! Everything that a design carries under `model.registrant.metadata`, which includes whole
-//! kubeconfigs, is dropped here and goes no further (D25).
+//! References `$(#ref.…)` are looked up first, by their position in the whole document. Everything
+//! that a design carries under `model.registrant.metadata`, which includes whole kubeconfigs, is
+//! dropped here and goes no further.
 
 mod current;
 mod fields;

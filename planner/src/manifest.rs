@@ -1,7 +1,7 @@
-//! Builds the Kubernetes object of a component (D10, D11), or its declaration for an adapter.
+//! Builds the Kubernetes object of a component, or its declaration for an adapter.
 //!
 //! Everything in the design is kept as it was written: numbers, `null`, empty maps and the order of
-//! keys. Only fields that the API server sets are removed, and the marks are added.
+//! keys. Only fields that the API server sets are removed, and the ownership metadata is added.
 
 pub(crate) mod annotations;
 mod clean;
@@ -64,8 +64,8 @@ pub fn object<'a>(
 }
 
 /// Returns the declaration for an adapter: the component in the format of the current generation,
-/// with marks, as JSON. Legacy components are converted as Meshery does it, and their traits that
-/// do not describe a drawing are added.
+/// with ownership metadata, as JSON. Legacy components are converted as Meshery does it, and their
+/// traits that do not describe a drawing are added.
 ///
 /// As on the direct path, `displayName` is the name of the object and the namespace is always
 /// written: existing adapters have no default, and some of them panic without one.

@@ -1,6 +1,6 @@
-//! Makes a [`Plan`] from a design and a registry, and collects every problem (S10).
+//! Makes a [`Plan`] from a design and a registry, and collects every problem.
 //!
-//! Pure: no I/O, no clock, no randomness. The same request always gives the same plan (D7).
+//! Pure: no I/O, no clock, no randomness. The same request always gives the same plan.
 
 mod draft;
 mod hooks;
@@ -83,11 +83,11 @@ pub struct Plan {
     pub design_version: String,
     /// The selected clusters.
     pub clusters: Vec<String>,
-    /// Drawings (S5).
+    /// The drawings, which are listed and never sent anywhere.
     pub set_aside: Vec<SetAside>,
     /// The warnings in document order.
     pub warnings: Vec<Warning>,
-    /// Whether components were left out (L8).
+    /// Whether components were left out, in which case the run prunes nothing.
     pub partial: bool,
     /// The steps, each after the ones it depends on.
     pub steps: Vec<Step>,
@@ -244,7 +244,7 @@ pub struct Object {
 }
 
 /// A Kubernetes object or an adapter's declaration as JSON. It may contain secrets, so `Debug`
-/// prints only its length (D25).
+/// prints only its length.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Payload(pub String);
 
@@ -267,7 +267,7 @@ pub enum Refusal {
         /// All invalid addresses.
         addresses: Vec<BadAddress>,
     },
-    /// The design has no problems, but registrants of its models have invalid addresses (S17).
+    /// The design has no problems, but registrants of its models have invalid addresses.
     #[error("{} registrant address(es) are invalid", .0.len())]
     Addresses(Vec<BadAddress>),
     /// Planning exceeded its memory budget, or was stopped.
@@ -558,8 +558,8 @@ fn planned(
     })
 }
 
-/// Returns the marks of a design. A design needs an id that is a valid label value, because its
-/// objects are found by it.
+/// Returns the ownership metadata of a design. A design needs an id that is a valid label value,
+/// because its objects are found by it.
 fn marks(id: &str, name: &str, version: &str, warnings: &mut Warnings) -> Marks {
     let inner = |b: u8| b.is_ascii_alphanumeric();
     let is_label = !id.is_empty()

@@ -1,7 +1,7 @@
 //! Problems of a design, each with its component, its field and, for text, its line and column.
 //!
 //! Messages quote names, kinds and `dependsOn` entries, because a person needs them to find the
-//! mistake. They never quote values from `configuration` (D25).
+//! mistake. They never quote values from `configuration`.
 
 mod found;
 
@@ -26,7 +26,7 @@ pub enum Kind {
     WrongType,
     /// `$(#ref.…)` does not point to a string, or `$(#use …)` is used.
     UnresolvedReference,
-    /// A component has no name (D10).
+    /// A component has no name.
     NameMissing,
     /// A component has no kind.
     KindMissing,
@@ -36,22 +36,21 @@ pub enum Kind {
     ApiVersionInvalid,
     /// A component is a `List` of objects.
     ListKind,
-    /// Two components share an id (D5).
+    /// Two components share an id.
     DuplicateId,
-    /// Two components describe the same Kubernetes object (D15).
+    /// Two components describe the same Kubernetes object.
     DuplicateObject,
-    /// `dependsOn` is not a list of names (S10).
+    /// `dependsOn` is not a list of names.
     InvalidDependency,
-    /// `dependsOn` names a component that the design does not contain (S10).
+    /// `dependsOn` names a component that the design does not contain.
     UnknownDependency,
-    /// `dependsOn` contains a name that several components share (S10).
+    /// `dependsOn` contains a name that several components share.
     AmbiguousDependency,
-    /// Declared dependencies form a cycle (S10).
+    /// Declared dependencies form a cycle.
     DependencyCycle,
-    /// The component's model has no registrant (S6).
+    /// The component's model has no registrant.
     NoRegistrant,
-    /// The request selects a component that does not exist, or one of several with the same name
-    /// (L8).
+    /// The request selects a component that does not exist, or one of several with the same name.
     SelectionInvalid,
 }
 

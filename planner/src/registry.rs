@@ -1,9 +1,9 @@
-//! Finds the registrant of a model (S1, S4).
+//! Finds the registrant of a model.
 //!
 //! A registry belongs to the installation, never to the design. It comes from a file or folder
 //! ([`mod@file`]), in the JSON form of `switchyard.v1.Registry` ([`form`]) or as Meshery's own
 //! documents ([`meshery`]), and from the request, whose entries take precedence. Of a registrant's
-//! connection data only host and port are kept, because kubeconfigs have been found there (D25).
+//! connection data only host and port are kept, because kubeconfigs have been found there.
 
 pub mod address;
 mod entries;
@@ -38,8 +38,8 @@ pub(crate) const KUBERNETES: &str = "kubernetes";
 pub struct Registrant {
     /// The name.
     pub name: String,
-    /// The kind, such as `kubernetes`, `artifacthub`, `github`, `meshery`. Plays no part in routing
-    /// (S2).
+    /// The kind, such as `kubernetes`, `artifacthub`, `github`, `meshery`. Plays no part in
+    /// routing.
     pub kind: String,
     /// The address of its adapter.
     pub address: Address,
@@ -352,7 +352,7 @@ impl<'r> Layers<'r> {
         self.request.into_iter().chain([self.own])
     }
 
-    /// Looks up a model. Models that are not listed have the default registrant (D3).
+    /// Looks up a model. Models that are not listed have the default registrant.
     pub fn find(self, name: &str, version: &str) -> Found<'r> {
         self.choose(Wanted { model: name, version, ..Wanted::default() }).0
     }

@@ -1,4 +1,4 @@
-//! Chooses how a component is carried out: directly or through an adapter (S1, S2, S3, S6).
+//! Chooses how a component is carried out: directly or through an adapter.
 
 use crate::problem::quoted;
 use crate::registry::{Address, NearMisses, Protocol, Registrant};
@@ -17,7 +17,7 @@ pub enum Route {
         /// The RPC that the adapter is called with.
         protocol: Protocol,
     },
-    /// An adapter whose address is invalid. Only a dry run has such a route (D21).
+    /// An adapter whose address is invalid. Only a dry run has such a route.
     Unusable {
         /// The host as given, without credentials; may be empty.
         host: String,
@@ -28,7 +28,7 @@ pub enum Route {
     },
 }
 
-/// A registrant whose address is invalid (S17).
+/// A registrant whose address is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Unusable {
     /// The registrant's name.
@@ -40,7 +40,7 @@ pub struct Unusable {
 }
 
 impl Route {
-    /// Returns the route to a registrant. The registrant's kind plays no part (S2).
+    /// Returns the route to a registrant. The registrant's kind plays no part.
     pub fn to(registrant: &Registrant) -> Self {
         let Registrant { name, address, protocol, .. } = registrant;
         match address {
@@ -65,7 +65,7 @@ impl Route {
     }
 }
 
-/// Returns the message for a model without a registrant, with what to do (S6).
+/// Returns the message for a model without a registrant, with what to do.
 pub fn no_registrant(near: &mut NearMisses<'_>, model: &str, version: &str) -> String {
     const OR_DEFAULT: &str = "or start the planner with `--default-registrant kubernetes`";
     if model.is_empty() {

@@ -1,6 +1,6 @@
 //! The gRPC service `switchyard.v1.PlannerService`. Only this module uses [`tonic::Status`].
 //!
-//! A request has a [`Budget`] of memory from its arrival to the last part of its answer. It waits
+//! A request has a [`Budget`] of memory from its arrival to the last part of its response. It waits
 //! for a permit of one of the `lanes` and is planned on a blocking thread. Planning stops when it
 //! takes too long, or when the caller has gone.
 

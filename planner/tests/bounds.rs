@@ -1,6 +1,5 @@
 //! Sends malicious requests to the real program. Whatever a request of n bytes contains, it must
-//! take at most 64 MB + 30 n of memory and 5 s, and other callers must be served meanwhile (group D
-//! of the observed faults; case 144).
+//! take at most 64 MB + 30 n of memory and 5 s, and other callers must be served meanwhile.
 //!
 //! Each case has its own process, to measure its peak memory. The address space is limited, so that
 //! a missing limit kills the process and not the machine.

@@ -1,5 +1,4 @@
-//! Malicious documents are refused in bounded time and memory, with the limit in the message (case
-//! 144).
+//! Malicious documents are refused in bounded time and memory, with the limit in the message.
 //!
 //! A single test, so that nothing else runs in the process while peak memory is measured.
 #![allow(clippy::unwrap_used, reason = "a panic in a test is its report")]

@@ -1,5 +1,4 @@
-//! D25: secret values appear in no log line and no status, and in plans only where the design has
-//! them.
+//! Secret values appear in no log line and no status, and in plans only where the design has them.
 #![allow(clippy::unwrap_used, reason = "a panic in a test is its report")]
 
 mod common;

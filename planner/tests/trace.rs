@@ -1,4 +1,4 @@
-//! S24, the planner's part: an incoming trace is continued in the plan.
+//! An incoming trace is continued in the plan.
 #![allow(clippy::unwrap_used, reason = "a panic in a test is its report")]
 
 mod common;

@@ -1,5 +1,4 @@
-//! The digest that serves as a plan's id. It proves that a plan arrived complete and unaltered (D7,
-//! D22).
+//! The digest that serves as a plan's id. It proves that a plan arrived complete and unaltered.
 //!
 //! It is computed over protobuf encodings. These are deterministic, because the messages of a plan
 //! have no maps and no unknown fields, and prost writes fields in the order of their numbers. An

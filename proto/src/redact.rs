@@ -1,5 +1,4 @@
-//! `Debug` without contents for messages that carry kubeconfigs, designs, manifests or credentials
-//! (D25).
+//! `Debug` without contents for messages that carry kubeconfigs, designs, manifests or credentials.
 
 use std::fmt;
 

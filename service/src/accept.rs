@@ -8,7 +8,7 @@ use tokio::{
 };
 
 /// Pause after a failed accept. File descriptors or memory become available again when connections
-/// end; retrying at once would only use processor time (case 321).
+/// end; retrying at once would only use processor time.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Minimum time between two warnings about it.
 const REPORT_EVERY: Duration = Duration::from_secs(60);

@@ -4,7 +4,7 @@
 //! A bearer token is checked by TokenReview, a client certificate by the TLS handshake, and a
 //! permission by SubjectAccessReview. With [`Server::auth`](crate::serve::Server::auth), a handler
 //! finds the caller as `Arc<Identity>` in the request's extensions, and a [`Credential`] that it
-//! cannot read. If the cluster gives no answer, calls are refused.
+//! cannot read. If the cluster does not respond, calls are refused.
 
 mod cache;
 mod certificate;
@@ -119,7 +119,7 @@ pub enum Error {
         /// Every permission that is missing.
         missing: Vec<Permission>,
     },
-    /// The auth cluster gave no answer. The text says why, and has no secrets.
+    /// The auth cluster gave no response. The text says why, and has no secrets.
     #[error("callers cannot be checked at the moment: {0}")]
     Unavailable(String),
 }
@@ -157,7 +157,7 @@ impl From<Error> for Status {
     }
 }
 
-/// Access to the auth cluster, with a cache of its answers. Clones share both.
+/// Access to the auth cluster, with a cache of its responses. Clones share both.
 #[derive(Clone)]
 pub struct Auth {
     cluster: AuthCluster,
@@ -219,7 +219,7 @@ impl Auth {
     ///
     /// # Errors
     ///
-    /// [`Error::Unavailable`] if the auth cluster gives no answer.
+    /// [`Error::Unavailable`] if the auth cluster does not respond.
     pub async fn missing(
         &self,
         caller: &Identity,
@@ -247,7 +247,7 @@ impl Auth {
     ///
     /// # Errors
     ///
-    /// If permissions are missing, or the auth cluster gives no answer.
+    /// If permissions are missing, or the auth cluster does not respond.
     pub async fn require(&self, caller: &Identity, wanted: &[Permission]) -> Result<(), Error> {
         let error = match self.missing(caller, wanted).await {
             Ok(missing) if missing.is_empty() => return Ok(()),

@@ -1,4 +1,4 @@
-//! Serves connections and enforces their limits: time for the handshake, idle time, age (case 322).
+//! Serves connections and enforces their limits: time for the handshake, idle time, age.
 //!
 //! A connection that is idle or too old receives GOAWAY (RFC 9113, section 6.8): it takes no new
 //! calls, and open calls continue for as long as they need.
@@ -42,10 +42,10 @@ use crate::{
 
 /// Time limit for the TLS handshake and the HTTP/2 preface together.
 const BEGINNING: Duration = Duration::from_secs(10);
-/// Interval between pings on a quiet connection. Together with the limit for the answer below, a
+/// Interval between pings on a quiet connection. Together with the limit for the response below, a
 /// lost peer is detected within 45 s. Clients do not limit the pings of a server.
 const PING_EVERY: Duration = Duration::from_secs(25);
-/// Time limit for the answer to a ping.
+/// Time limit for the response to a ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of open calls per connection: enough for many runs and their watchers.
 const STREAMS: u32 = 256;

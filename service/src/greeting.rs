@@ -9,9 +9,11 @@ use tokio::io::{
 };
 
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// Response to an HTTP/1.1 client (case 334).
-const WRONG_PROTOCOL: &[u8] = b"HTTP/1.1 426 Upgrade Required\r\nupgrade: h2c\r\nconnection: upgrade, close\r\n\
-    content-type: text/plain; charset=utf-8\r\ncontent-length: 58\r\n\r\nthis is a gRPC service: it speaks HTTP/2 with gRPC only.\r\n";
+/// Response to an HTTP/1.1 client.
+const WRONG_PROTOCOL: &[u8] = b"HTTP/1.1 426 Upgrade Required\r\n\
+    upgrade: h2c\r\nconnection: upgrade, close\r\n\
+    content-type: text/plain; charset=utf-8\r\ncontent-length: 58\r\n\r\n\
+    this is a gRPC service: it speaks HTTP/2 with gRPC only.\r\n";
 
 /// Maximum number of bytes that are read of an HTTP/1.1 request.
 const REST: u64 = 64 * 1024;

@@ -191,7 +191,7 @@ pub(crate) fn late() -> Status {
     refusal(Reason::DeadlineExceeded, "the caller's deadline has passed").into_status()
 }
 
-/// Refuses a call to an unknown method. tonic's own status for this has no message (case 334).
+/// Refuses a call to an unknown method. tonic's own status for this has no message.
 fn no_such_method(path: &str) -> Status {
     let path = status::capped(path, 128);
     let text =

@@ -22,7 +22,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 pub type Request = http::Request<Incoming>;
 pub type Response = http::Response<Full<Bytes>>;
 
-/// Serves requests for as long as it is polled. `answer` also gets the address of the client.
+/// Serves requests for as long as it is polled. `respond` also gets the address of the client.
 pub async fn serve<F>(
     listener: TcpListener,
     respond: impl Fn(Request, SocketAddr) -> F + Clone + Send + 'static,

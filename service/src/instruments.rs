@@ -44,7 +44,10 @@ pub struct Metric {
 }
 
 macro_rules! metrics {
-    ($list:ident: $($constant:ident = $kind:ident $name:literal $unit:literal [$labels:literal] $description:literal;)*) => {
+    ($list:ident: $(
+        $constant:ident = $kind:ident $name:literal $unit:literal [$labels:literal]
+        $description:literal;
+    )*) => {
         $(
             #[doc = $description]
             pub const $constant: Metric =
@@ -76,7 +79,8 @@ metrics! { OF_BOTH:
         "Expiry time of the certificate in --tls-cert, in seconds since 1970";
     CPU_TIME = Counter "process.cpu.time" "s" [""] "Processor time used by the process";
     MEMORY = Gauge "process.memory.usage" "By" [""] "Resident memory of the process";
-    OPEN_FILES = Gauge "process.unix.file_descriptor.count" "" [""] "Number of open file descriptors of the process";
+    OPEN_FILES = Gauge "process.unix.file_descriptor.count" "" [""]
+        "Number of open file descriptors of the process";
     UPTIME = Gauge "process.uptime" "s" [""] "Time since the process was started";
 }
 
@@ -85,7 +89,8 @@ metrics! { OF_THE_EXECUTOR:
     RUNS = Histogram "switchyard.run.duration" "s" [
         "verdict operation dry_run"
     ] "Duration of runs, by verdict";
-    RUNS_REFUSED = Counter "switchyard.runs.refused" "" ["reason"] "Plans that were refused, by reason";
+    RUNS_REFUSED = Counter "switchyard.runs.refused" "" ["reason"]
+        "Plans that were refused, by reason";
     STEPS = Counter "switchyard.steps" "" ["outcome path"]
         "Components with a result, by outcome; one that is rolled back counts again";
     ATTEMPTS_REPEATED = Counter "switchyard.attempts.repeated" "" ["reason"]
@@ -107,11 +112,13 @@ metrics! { OF_THE_STORE:
     RUNS_TAKEN_OVER = Counter "switchyard.runs.taken_over" "" ["result"]
         "Runs that were taken over from another executor, by result: continued or ended";
     ROLLOUTS = Counter "switchyard.rollouts" "" ["state"] "Rollouts that have entered a state";
-    ROLLOUT_CLUSTERS = Counter "switchyard.rollout.clusters" "" ["state"] "Clusters of rollouts that have entered a state";
+    ROLLOUT_CLUSTERS = Counter "switchyard.rollout.clusters" "" ["state"]
+        "Clusters of rollouts that have entered a state";
     ROLLOUT_CHECKS = Counter "switchyard.rollout.checks" "" ["state"]
         "Evaluations of checks, by the state of their result: passed, failed, no_data, unavailable \
          or refused";
-    ROLLOUT_TASKS = Gauge "switchyard.rollout.tasks" "" [""] "Clusters of rollouts that the executor works on";
+    ROLLOUT_TASKS = Gauge "switchyard.rollout.tasks" "" [""]
+        "Clusters of rollouts that the executor works on";
     WEBHOOK_EVENTS = Counter "switchyard.webhook.events" "" ["result"]
         "Attempts to send an event to a webhook, by result: accepted, failed or given_up";
 }

@@ -2,7 +2,7 @@
 //!
 //! Instruments are created from the global meter when they are first used, which is after the
 //! setup. The values of labels come from closed sets such as methods, codes and outcomes; they are
-//! never names, ids or texts (case 139).
+//! never names, ids or texts, which would let the number of series grow without bounds.
 
 mod process;
 
@@ -125,7 +125,7 @@ static REFUSED: LazyLock<Counter<u64>> =
     LazyLock::new(|| instruments::CONNECTIONS_REFUSED.counter());
 static REVIEWS: LazyLock<Counter<u64>> = LazyLock::new(|| instruments::REVIEWS.counter());
 
-/// Counts reviews of the auth cluster. A denial is an answer.
+/// Counts reviews of the auth cluster. A denial counts as a response.
 pub(crate) fn reviewed(count: u64, has_response: bool) {
     REVIEWS
         .add(count, &[KeyValue::new("result", if has_response { "answered" } else { "failed" })]);

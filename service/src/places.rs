@@ -1,4 +1,4 @@
-//! Limits the number of connections, in total and per peer (case 322).
+//! Limits the number of connections, in total and per peer.
 
 use std::{
     collections::HashMap,

@@ -1,5 +1,4 @@
-//! Counts received bytes in the budget of all requests until a handler takes them out (cases 247,
-//! 323).
+//! Counts received bytes in the budget of all requests until a handler takes them out.
 //!
 //! The transport buffers incomplete messages without any limit on their total size. So this module
 //! counts them, frame by frame, for every call, until the handler reports that it has taken the

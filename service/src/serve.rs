@@ -3,7 +3,7 @@
 //! The drain has three steps:
 //!
 //! 1. On the first signal the server becomes not ready and refuses new work. The port stays open,
-//!    so that probes and callers get an answer instead of a connection error.
+//!    so that probes and callers get a response instead of a connection error.
 //! 2. Shortly before the grace period is over comes the last call: calls and tasks that are still
 //!    running report their state.
 //! 3. When no call and no task is left, or the time is over, the server ends everything that is
@@ -144,7 +144,7 @@ impl Server {
         self
     }
 
-    /// Registers the path of a method that is also served during a drain (case 332).
+    /// Registers the path of a method that is also served during a drain.
     pub fn to_the_end(mut self, path: &'static str) -> Self {
         self.to_the_end.push(path);
         self

@@ -72,8 +72,7 @@ impl Shutdown {
                         tokio::select! {
                             _ = terminate.recv() => break "SIGTERM",
                             _ = interrupt.recv() => break "SIGINT",
-                            // Without a handler, SIGHUP ends the process without a drain (case
-                            // 331).
+                            // Without a handler, SIGHUP ends the process without a drain.
                             Some(()) = hangup.recv() => tracing::info!(
                                 signal = "SIGHUP",
                                 "ignored: certificates and the registry are reloaded whenever they \

@@ -24,7 +24,7 @@ const SENT: HeaderValue = HeaderValue::from_static(
 /// Response headers that a page may read. A status without a body is sent in headers.
 const READ: HeaderValue =
     HeaderValue::from_static("grpc-status,grpc-message,grpc-status-details-bin");
-/// Time for which a browser may cache the answer to a preflight request, in seconds.
+/// Time for which a browser may cache the response to a preflight request, in seconds.
 const REMEMBERED: HeaderValue = HeaderValue::from_static("600");
 /// Response to a page of another origin.
 const REFUSED: &str = "this origin is not permitted; add it to --grpc-web-origins.\n";

@@ -19,7 +19,7 @@ async fn the_first_signal_drains_the_second_aborts_and_a_hangup_does_neither() {
     let shutdown = Shutdown::from_signals().unwrap();
     let limit = Duration::from_secs(120);
 
-    // Case 331: without a handler, SIGHUP would end this process.
+    // Without a handler, SIGHUP would end this process.
     send("-HUP");
     let early = tokio::time::timeout(Duration::from_millis(50), shutdown.draining()).await;
     assert!(early.is_err(), "SIGHUP must not start a drain");

@@ -127,8 +127,7 @@ pub(super) fn component<'t>(
     })
 }
 
-/// Drops the registrant's metadata, in which whole kubeconfigs with private keys have been found
-/// (D25).
+/// Drops the registrant's metadata, in which whole kubeconfigs with private keys have been found.
 fn forget_registrant(map: &mut Map<'_>, model: &str) {
     let model = map.get_mut(model).map(|node| &mut node.value);
     if let Some(Value::Map(model)) = model {

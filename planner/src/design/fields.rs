@@ -362,8 +362,7 @@ impl<'t> ComponentReader<'_, 't> {
         self.report(Kind::WrongType, path, node.at, message);
     }
 
-    /// Reads `dependsOn`, which is missing, `null` or a list of names. Anything else is refused
-    /// (S10).
+    /// Reads `dependsOn`, which is missing, `null` or a list of names. Anything else is refused.
     pub(super) fn depends_on(
         &mut self,
         node: Option<&Node<'t>>,

@@ -6,8 +6,8 @@ use std::collections::{HashMap, HashSet};
 use super::Component;
 use crate::document::{Node, Value};
 
-/// Identity of an object (D15). It does not include the API version, nor the namespace of kinds
-/// known to be cluster-scoped.
+/// Identity of an object. It does not include the API version, nor the namespace of kinds known to
+/// be cluster-scoped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Identity<'a> {
     /// The API group; empty for the core group.

@@ -2,7 +2,7 @@
 //! string at that path.
 //!
 //! Paths refer to positions in the whole document as it was written, so every reference is looked
-//! up before anything is read, moved or set aside (D5). In legacy files a path may start at the
+//! up before anything is read, moved or set aside. In legacy files a path may start at the
 //! services. A key with dots is written in brackets: `$(#ref.services.[a.b].name)`.
 //!
 //! The bytes that references add to a document count against the same limit as those that YAML
@@ -201,7 +201,7 @@ fn path(text: &str) -> Option<Result<&str, Unresolved<'_>>> {
 
 /// Returns the length in bytes of the path at the start of `text`. The path ends at the first
 /// character that is not allowed in one. The text after it is not part of the reference, and may be
-/// a password (D25).
+/// a password.
 fn path_length(text: &str) -> usize {
     let is_plain = |c: char| c.is_alphanumeric() || ['_', '-', '/'].contains(&c);
     let mut at = 0;
@@ -259,8 +259,8 @@ impl<'n, 't> ReferencedDocument<'n, 't> {
     fn walk(&mut self, start: &'n Node<'t>, keys: &[&str]) -> Option<&'n Node<'t>> {
         let mut node = start;
         for (depth, key) in keys.iter().enumerate() {
-            // Registrant metadata must not be readable (D25), unless it belongs to the user's own
-            // settings.
+            // Registrant metadata can hold kubeconfigs, so it must not be readable, unless it
+            // belongs to the user's own settings.
             let settings =
                 keys[..depth].iter().any(|key| matches!(*key, "configuration" | "settings"));
             if *key == "metadata"

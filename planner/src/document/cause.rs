@@ -4,12 +4,12 @@ use crate::problem::{Kind, Problem};
 use crate::text::At;
 
 /// Reports whether a character looks like a space, or like nothing, but is ordinary text to YAML.
-/// Web pages and word processors put them into copied text.
+/// Web pages and word processors put such characters into copied text.
 pub(crate) fn is_false_space(c: char) -> bool {
     matches!(c, '\u{a0}' | '\u{2000}'..='\u{200b}' | '\u{202f}' | '\u{205f}' | '\u{3000}')
 }
 
-/// Returns what to say of such a character.
+/// Returns the error message for a character that [`is_false_space`] recognises.
 pub(crate) fn false_space(c: char) -> String {
     let what =
         if matches!(c, '\u{a0}' | '\u{202f}') { "a no-break space" } else { "a special space" };
@@ -19,8 +19,10 @@ pub(crate) fn false_space(c: char) -> String {
     )
 }
 
-/// Corrects the message and position of a syntax error whose cause is on its line, or on the last
-/// line with content before it.
+/// Improves a syntax error that has one of two common causes. If a special space stands in the
+/// indentation or after a key's colon, the error is moved there and names the character. If the
+/// text looks like a Helm template, the error advises to render the chart. Only the line of the
+/// error and the last line with content before it are searched.
 pub(super) fn explain(source: &str, problem: &mut Problem) {
     let Some((before, after)) = source.split_at_checked(problem.at.offset()) else { return };
     if problem.kind != Kind::Syntax {
@@ -35,7 +37,8 @@ pub(super) fn explain(source: &str, problem: &mut Problem) {
         is_indent
             || line.strip_suffix(':').is_some_and(|key| !key.contains(": ") && !key.contains('#'))
     };
-    // A few, because each looks at its whole line.
+    // Only the first 20 special spaces are checked: each check scans its line, so checking all of
+    // them could take quadratic time.
     let mut spaces = lines.char_indices().filter(|(_, c)| is_false_space(*c)).take(20);
     if let Some((at, space)) = spaces.find(|(at, _)| separates(*at)) {
         problem.at = At::new(start + at);

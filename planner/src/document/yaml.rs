@@ -185,7 +185,7 @@ impl<'t> YamlReader<'t, '_> {
                     let node = self.alias(anchor, at)?;
                     match (key, node.value) {
                         // Keeps the position of the anchor, so that the original spelling is found
-                        // there (case 214).
+                        // there if the field expects text.
                         (false, value @ (Value::Number(_) | Value::Bool(_))) => {
                             self.finished(Node::new(node.at, value), 0)?;
                         }

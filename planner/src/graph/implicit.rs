@@ -1,4 +1,4 @@
-//! Undeclared order: a component comes after the one that defines its kind or its namespace (D6).
+//! Undeclared order: a component comes after the one that defines its kind or its namespace.
 //!
 //! Such an edge is dropped if it contradicts the declared order, alone or together with other
 //! undeclared edges. One linear pass (Tarjan) finds the edges that lie on no cycle of the combined

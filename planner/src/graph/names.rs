@@ -1,4 +1,4 @@
-//! Resolves names to components (S9, D4).
+//! Resolves names to components.
 
 use std::collections::HashMap;
 

@@ -7,7 +7,7 @@ use crate::problem::quoted;
 const APPLY: &str = "switchyard.dev/apply";
 const IGNORE_FIELDS: &str = "switchyard.dev/ignore-fields";
 const ON_IMMUTABLE: &str = "switchyard.dev/on-immutable";
-/// Fields that identify an object or hold the design's marks.
+/// Fields that identify an object or hold its ownership metadata.
 const NOT_IGNORABLE: [&str; 8] = [
     "/apiVersion",
     "/kind",

@@ -1,7 +1,7 @@
-//! Removes fields from a configuration that do not belong in an object (D10), and finds likely
-//! mistakes in it.
+//! Removes fields from a configuration that do not belong in an object, and finds likely mistakes
+//! in it.
 //!
-//! Messages contain names of fields and keys, never values (D25).
+//! Messages contain names of fields and keys, never values.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -14,8 +14,8 @@ use super::{exported, values};
 use crate::document::{At, Entry, Map, Node, Path, Value};
 use crate::problem::quoted;
 
-/// Annotations that record what kubectl or the executor applied (L4, L6). They would not be true of
-/// a design.
+/// Annotations that record what kubectl or the executor applied. They would not be true of a
+/// design.
 const OF_APPLIERS: [&str; 4] = [
     "kubectl.kubernetes.io/last-applied-configuration",
     "switchyard.dev/applied",

@@ -1,4 +1,4 @@
-//! The marks on every object, by which it is found and recognised later (D11).
+//! The ownership metadata on every object, by which the object is found and recognised later.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,7 @@ pub(super) const DESIGN_VERSION: &str = "design.meshery.io/version";
 /// Annotation with the component's id.
 pub(super) const COMPONENT_ID: &str = "component.meshery.io/id";
 
-/// The marks of a design.
+/// The ownership metadata of a design.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Marks {
     /// The design's id.
@@ -21,7 +21,7 @@ pub struct Marks {
 }
 
 impl Marks {
-    /// Adds the marks to an object's metadata, replacing existing values.
+    /// Adds the ownership label and annotations to an object's metadata, replacing existing values.
     pub fn put<'a>(&'a self, metadata: &mut Map<'a>, component: Cow<'a, str>) {
         let text = |text| Node::string(At::START, text);
         metadata.map_mut("labels").set(DESIGN_ID, text(Cow::Borrowed(self.design.as_str())));

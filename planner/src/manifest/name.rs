@@ -1,4 +1,4 @@
-//! Chooses the name of an object (D10).
+//! Chooses the name of an object.
 
 use std::fmt;
 

@@ -3,7 +3,7 @@
 //!
 //! Checks only Kubernetes' own kinds, and only for values that API servers of every version reject.
 //! Anything that may be valid is left to the cluster. Messages contain names of fields, never
-//! values (D25).
+//! values.
 
 use crate::document::{At, Map, Node, Path, Value};
 

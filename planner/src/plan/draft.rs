@@ -28,8 +28,8 @@ use crate::route::{self, Route, Unusable};
 #[derive(Clone)]
 pub(super) struct Draft<'t, 'r> {
     pub(super) component: Component<'t>,
-    /// Whether it has a `displayName`, which others can depend on (S9), and not only the name of
-    /// its object.
+    /// Whether it has a `displayName`, which others can depend on, and not only the name of its
+    /// object.
     pub(super) displayed: bool,
     /// The name of its object.
     pub(super) name: Cow<'t, str>,
@@ -38,9 +38,9 @@ pub(super) struct Draft<'t, 'r> {
     pub(super) route: Route,
     pub(super) registrant: Option<&'r Registrant>,
     pub(super) chart: Option<&'r Chart>,
-    /// The clusters that it runs on, if not on all of them (L8).
+    /// The clusters that it runs on, if not on all of them.
     pub(super) clusters: Option<Arc<[String]>>,
-    /// Ids of the components that it depends on and that are left out of the plan (L8).
+    /// Ids of the components that it depends on and that are left out of the plan.
     pub(super) left_out: Vec<String>,
 }
 
@@ -304,8 +304,8 @@ impl<'t, 'r> Drafts<'t, 'r> {
         }
     }
 
-    /// Finds components that describe the same object (D15). Copies become one step, others are
-    /// refused. Returns the indexes of the removed copies.
+    /// Finds components that describe the same object. Copies become one step, others are refused.
+    /// Returns the indexes of the removed copies.
     fn same_objects(&mut self, problems: &mut Problems, warnings: &mut Warnings) -> HashSet<usize> {
         let mut seen: HashMap<Identity<'_>, &Draft<'_, '_>> =
             HashMap::with_capacity(self.semantic.len());
@@ -358,7 +358,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
             .collect()
     }
 
-    /// Warns of invalid addresses, which do not prevent a dry run (D21).
+    /// Warns of invalid addresses, which do not prevent a dry run.
     pub(super) fn warn_of_addresses(&self, warnings: &mut Warnings) {
         for draft in &self.semantic {
             let Route::Unusable { why, .. } = &draft.route else { continue };

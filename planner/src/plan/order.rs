@@ -1,5 +1,4 @@
-//! Determines the order of components: declared dependencies (S9, S10, D4) and undeclared order
-//! (D6).
+//! Determines the order of components: declared dependencies and undeclared order.
 
 use std::collections::{HashMap, HashSet};
 
@@ -226,7 +225,8 @@ impl Declarations<'_, '_, '_> {
 /// Returns undeclared edges from the components that define a kind or a namespace to those that use
 /// it.
 fn candidates(semantic: &[Draft<'_, '_>], declared: &Graph) -> Vec<Candidate> {
-    // If several define the same one (two definitions of one group and kind), the first counts.
+    // If several components define the same thing, such as two CRDs of one group and kind, the
+    // first counts.
     let mut kinds: HashMap<(&str, &str), u32> = HashMap::new();
     let mut namespaces: HashMap<&str, u32> = HashMap::new();
     let mut apis: HashMap<String, u32> = HashMap::new();

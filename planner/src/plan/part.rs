@@ -1,4 +1,4 @@
-//! Selects a part of a design, and the clusters of each component (L8).
+//! Selects a part of a design, and the clusters of each component.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -143,7 +143,7 @@ impl<'a> Table<'a> {
     }
 
     /// Returns the components that a list names, each with its index in the list. Drawings are
-    /// skipped (D4).
+    /// skipped.
     fn numbers(
         &mut self,
         entries: &[String],

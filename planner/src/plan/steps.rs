@@ -21,8 +21,7 @@ pub(super) struct StepOptions<'a> {
 /// Memory of a text in a list, apart from its bytes.
 const TEXT: usize = size_of::<String>() + 16;
 
-/// Builds the steps. For an undeploy every edge is reversed, because dependents are removed first
-/// (S20).
+/// Builds the steps. For an undeploy every edge is reversed, because dependents are removed first.
 pub(super) fn build<'t>(
     drafts: Drafts<'t, '_>,
     edges: Edges,

@@ -93,8 +93,10 @@ fn reached_limit(folder: &Path, entries: &[StoredModel]) -> io::Result<Option<St
     })
 }
 
-/// The name is a stored format. Its start is for people, and its digest keeps apart what that start
-/// does not.
+/// Returns the name of the file for one version of a model. Existing files are found by this name,
+/// so its format must not change. The name begins with the model and the version, cut short and
+/// with special characters replaced, so that people can recognise the file. A digest of both
+/// follows, because different models or versions can have the same beginning.
 fn file_name(model: &str, version: &str) -> String {
     let plain = |text: &str| {
         text.chars()

@@ -1,4 +1,4 @@
-//! The address of a registrant's adapter, if it has one (S2, D1).
+//! The address of a registrant's adapter, if it has one.
 
 use std::fmt;
 use std::net::Ipv6Addr;
@@ -15,7 +15,7 @@ pub enum Address {
         /// The port.
         port: u16,
     },
-    /// There is a port, but the address is invalid (S17).
+    /// There is a port, but the address is invalid.
     Unusable {
         /// The address as given, without credentials.
         given: String,
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_as_d1_says() {
+    fn an_address_needs_a_valid_host_and_port() {
         let number = |text: &str| Port::Number(text.into());
         let text = |text: &str| Port::Text(text.into());
         let table = [

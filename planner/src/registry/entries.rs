@@ -16,7 +16,7 @@ pub struct Model {
     pub(super) registrant: Option<usize>,
     /// The chart that it needs.
     pub chart: Option<Chart>,
-    /// Whether it contains only drawings (D3).
+    /// Whether it contains only drawings.
     pub is_annotation: bool,
     /// Sorted. Empty for all.
     pub(crate) kinds: Box<[ModelKind]>,
@@ -333,7 +333,8 @@ mod tests {
                 &registrants,
             ).unwrap();
             let who = model.registrant.unwrap();
-            let is_listed = |listed_kind: &String| listed_kind.is_empty() || *listed_kind == version;
+            let is_listed =
+                |listed_kind: &String| listed_kind.is_empty() || *listed_kind == version;
 
             prop_assert!(
                 who == 0 || model_warning == Some(ModelWarning::OtherKinds) || listed.iter().any(
@@ -349,7 +350,9 @@ mod tests {
                     Order::of(other_version)
                 );
                 prop_assert!(
-                    is_listed(&model.version) || version.is_empty() || distance(&model.version) <= distance(its)
+                    is_listed(&model.version)
+                        || version.is_empty()
+                        || distance(&model.version) <= distance(its)
                 );
             }
         }

@@ -2,7 +2,7 @@
 //! lists of them as returned by its REST API.
 //!
 //! Of a registrant's `metadata` only host and port are read. The rest, which includes whole
-//! kubeconfigs, is never kept (D25).
+//! kubeconfigs, is never kept.
 
 mod merge;
 

@@ -69,8 +69,8 @@ impl Service<Request<Body>> for Door {
                     Ok(server.unary(Capabilities { planner, max_message_bytes }, request).await)
                 });
             }
-            // The same answer as the generated server gives; the guard around all services adds the
-            // details.
+            // The same response as the generated server gives; the guard around all services adds
+            // the details.
             _ => return Box::pin(std::future::ready(Ok(Status::unimplemented("").into_http()))),
         }
         Box::pin(async move {

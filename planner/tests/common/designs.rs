@@ -1,4 +1,4 @@
-//! Helpers for tests with whole designs: registries, and answers as rows of a table.
+//! Helpers for tests with whole designs: registries, and responses as rows of a table.
 
 use std::{
     collections::BTreeMap,
@@ -103,8 +103,8 @@ pub(crate) fn table(table: &str) -> BTreeMap<&str, (&str, String)> {
     .collect()
 }
 
-/// Compares the planner's answers to the designs of a folder with a table.
-/// `SWITCHYARD_CORPUS_WRITE=<file>` writes the current answers to a file in the same format.
+/// Compares the planner's responses to the designs of a folder with a table.
+/// `SWITCHYARD_CORPUS_WRITE=<file>` writes the current responses to a file in the same format.
 pub(crate) fn assert_responses(folder: &Path, expected: &str) {
     let table = table(expected);
     let mut wrong = String::new();

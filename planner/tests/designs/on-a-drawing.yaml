@@ -1,4 +1,4 @@
-# A dependency on a drawing is satisfied and creates no edge (D4).
+# A dependency on a drawing is satisfied and creates no edge.
 id: 5b1e9f5c-0000-4000-8000-000000000001
 name: shop
 schemaVersion: designs.meshery.io/v1beta1

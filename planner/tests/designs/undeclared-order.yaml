@@ -1,4 +1,4 @@
-# Undeclared order: a namespace and a definition come before the components that need them (D6).
+# Undeclared order: a namespace and a CRD come before the components that need them.
 id: 5b1e9f5c-0000-4000-8000-000000000001
 name: shop
 schemaVersion: designs.meshery.io/v1beta1

@@ -1,4 +1,4 @@
-# A model that is not in the planner's built-in registry (S6).
+# A model that is not in the planner's built-in registry.
 id: 5b1e9f5c-0000-4000-8000-000000000001
 name: shop
 schemaVersion: designs.meshery.io/v1beta1

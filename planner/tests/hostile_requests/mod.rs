@@ -75,7 +75,7 @@ pub(crate) fn cases() -> Vec<Case> {
     all
 }
 
-/// 242: references and aliases that expand to large copies.
+/// References and aliases that expand to large copies.
 fn expansion() -> Vec<Case> {
     let big = || "x".repeat(1_000_000);
     let with = move |more: String| {
@@ -121,7 +121,7 @@ fn expansion() -> Vec<Case> {
     ]
 }
 
-/// 243: undeclared order, and cycles.
+/// Undeclared order, and cycles.
 fn order() -> Vec<Case> {
     let crd = |number: usize| {
         let spec = "{\"group\":\"ex.io\",\"names\":{\"kind\":\"Widget\"}}";
@@ -185,7 +185,7 @@ fn order() -> Vec<Case> {
     ]
 }
 
-/// 244: responses that are larger than the request.
+/// Responses that are larger than the request.
 fn large_responses() -> Vec<Case> {
     let clusters = |clusters: usize, pods: usize| {
         let clusters = (0..clusters).map(|number| format!("c{number}")).collect();
@@ -270,7 +270,7 @@ fn large_responses() -> Vec<Case> {
     ]
 }
 
-/// 245: work that grows faster than the size of the request.
+/// Work that grows faster than the size of the request.
 fn quadratic() -> Vec<Case> {
     let models = |models: Vec<v1::Model>, text: String| {
         let registrant = v1::Registrant { name: "r".into(), ..v1::Registrant::default() };

@@ -1,4 +1,4 @@
-//! Compares the answers to all designs of the corpus, plans or lists of problems, with
+//! Compares the responses to all designs of the corpus, plans or lists of problems, with
 //! `corpus.tsv`.
 //!
 //! The corpus is not part of the repository (`SWITCHYARD_CORPUS`), so these tests are ignored by
@@ -103,9 +103,9 @@ fn no_plan_and_no_problem_holds_what_registrants_carry() {
     assert!(with_kubeconfigs >= 8, "found only {with_kubeconfigs} designs with kubeconfigs");
 }
 
-/// S4, S1: one design of the corpus, unchanged, planned against two installations. Both have the
-/// corpus's own registry documents; in one of them the registrant of a model advertises a host and
-/// a port, and that model's components alone take the other path.
+/// Plans one design of the corpus, unchanged, against two installations. Both have the corpus's own
+/// registry documents; in one of them the registrant of a model advertises a host and a port, and
+/// that model's components alone take the other path.
 #[test]
 #[ignore = "needs the public corpus, in the folder that SWITCHYARD_CORPUS names"]
 fn the_installations_registry_decides_and_the_design_stays() {

@@ -1,4 +1,4 @@
-//! Compares the planner's answers to the designs in `tests/designs` with a table. Together, these
+//! Compares the planner's responses to the designs in `tests/designs` with a table. Together, these
 //! designs have every peculiarity of published designs; the first line of each describes its own.
 //! The table was filled in by hand, from the rules.
 
@@ -19,7 +19,6 @@ fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/designs")
 }
 
-/// S6 among others.
 #[test]
 fn every_oddity_gives_what_the_table_says() {
     designs::assert_responses(&folder(), TABLE);
@@ -41,8 +40,8 @@ fn nothing_that_a_registrant_carries_comes_out() {
     }
 }
 
-/// S4, S1: plans each design, unchanged, with two registries. In one of them the registrant of
-/// `kubernetes` has an address, in the other one it does not.
+/// Plans each design, unchanged, with two registries. In one of them the registrant of `kubernetes`
+/// has an address, in the other one it does not.
 #[test]
 fn the_registry_decides_and_the_design_stays() {
     let at = Address::At { host: "mesh.example".into(), port: 10_000 };

@@ -139,7 +139,10 @@ proptest! {
         ).count();
         let mut wanted = 0;
         for (number, (sort, namespace, _)) in shape.0.iter().enumerate() {
-            if *sort == Sort::Config && shape.0[*namespace].0 == Sort::Namespace && number != *namespace {
+            if *sort == Sort::Config
+                && shape.0[*namespace].0 == Sort::Namespace
+                && number != *namespace
+            {
                 let edge = (format!("id-c{namespace}"), format!("id-c{number}"));
                 wanted += usize::from(!declared.contains(&edge));
             }

@@ -1,5 +1,5 @@
-//! Conversion of components to objects and declarations: D10, D11, D15, D25, S1–S6, D1–D3, D21, and
-//! the generations of the format.
+//! Conversion of components to objects and declarations: names, ownership metadata, duplicates,
+//! secrets, routing, and the generations of the format.
 
 use crate::common;
 use crate::common::*;
@@ -15,7 +15,7 @@ fn with(own: &Registry, text: &str) -> Result<Plan, Refusal> {
 }
 
 #[test]
-fn an_object_is_built_as_d10_and_d11_say() {
+fn an_object_has_its_configuration_and_the_ownership_metadata() {
     let configuration = json!({
         "metadata": {
             "namespace": "shop",
@@ -83,7 +83,7 @@ fn what_the_server_owns_is_dropped_with_a_warning() {
 }
 
 #[test]
-fn names_are_chosen_as_d10_says() {
+fn a_valid_display_name_takes_precedence_over_the_configured_name() {
     let named = |display: &str, configured_name: Value| {
         let mut component =
             configured(component("x"), json!({"metadata": {"name": configured_name}}));
@@ -111,8 +111,8 @@ fn names_are_chosen_as_d10_says() {
 fn a_component_without_a_name_of_its_own_is_called_like_its_object() {
     let unnamed = configured(component(""), json!({"metadata": {"name": "web"}}));
     assert_eq!(edges(&plan(&design([unnamed.clone()]))), ["web"]);
-    // Others cannot depend on that name: dependencies refer to the `displayName` (S9), which
-    // another component may have.
+    // Others cannot depend on that name: dependencies refer to the `displayName`, which another
+    // component may have.
     assert_eq!(
         refused_for(&design([unnamed.clone(), dependent("api", &["web"])])),
         ["UNKNOWN_DEPENDENCY components[1].metadata.dependsOn[0]"]
@@ -407,7 +407,7 @@ fn an_adapter_gets_the_component_with_ownership_metadata() {
     assert_eq!(declaration["configuration"]["metadata"]["namespace"], "istio-system");
 }
 
-/// Case 345.
+/// Two installs of one chart would race for its cluster-scoped objects.
 #[test]
 fn components_that_disagree_on_a_charts_namespace_are_warned_of() {
     let chart = |namespace: &str| Chart {
@@ -455,7 +455,7 @@ fn components_that_disagree_on_a_charts_namespace_are_warned_of() {
     );
     assert_eq!(warnings(chart("z"), true), []);
     assert_eq!(warnings(chart(""), false), []);
-    // Case 354: a chart without a URL is ignored.
+    // A chart without a URL is ignored.
     let nowhere = Chart { url: String::new(), ..chart("z") };
     let found = warnings(nowhere.clone(), true);
     assert_eq!(found.len(), 4);
@@ -467,7 +467,7 @@ fn components_that_disagree_on_a_charts_namespace_are_warned_of() {
     assert!(plan.steps.iter().all(|step| step.chart.is_none()));
 }
 
-/// Cases 307, 312: names and namespaces are the same for adapters as on the direct path (D10).
+/// Names and namespaces are the same for adapters as on the direct path.
 #[test]
 fn an_adapter_gets_the_objects_name_and_the_effective_namespace() {
     let own = registry(&[("istio", Some(("adapter", 1)))]);
@@ -487,8 +487,7 @@ fn an_adapter_gets_the_objects_name_and_the_effective_namespace() {
     assert_eq!(declaration["configuration"]["metadata"].get("namespace"), None);
 }
 
-/// Case 305: ProcessOAM does not transmit all fields, and the planner warns about those that would
-/// be lost.
+/// ProcessOAM does not transmit all fields, and the planner warns about those that would be lost.
 #[test]
 fn configuration_that_an_adapter_loses_is_warned_of() {
     let own = registry(&[("istio", Some(("adapter", 1)))]);
@@ -775,7 +774,7 @@ fn copies_become_one_step_and_differences_are_refused() {
     );
 }
 
-/// Case 292 for adapters, which receive more of a component than its configuration.
+/// Adapters receive more of a component than its configuration, so more of it is compared.
 #[test]
 fn copies_for_an_adapter_become_one_step_too() {
     let own = registry(&[("istio", Some(("adapter", 1)))]);
@@ -951,7 +950,7 @@ fn values_that_no_api_server_takes_are_named() {
     );
 }
 
-/// Case 282: the planner warns about values that every API server refuses, with their position.
+/// The planner warns about values that every API server refuses, with their position.
 #[test]
 fn ports_and_quantities_that_none_can_have_are_named_with_their_place() {
     let text = "\

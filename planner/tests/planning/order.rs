@@ -1,4 +1,4 @@
-//! Names, edges and invalid declarations: S9, S10, D4, D6, S20.
+//! Names, edges and invalid declarations.
 
 use crate::common::*;
 use serde_json::json;

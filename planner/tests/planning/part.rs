@@ -1,4 +1,4 @@
-//! Plans for a part of a design (L8).
+//! Plans for a part of a design.
 
 use std::sync::Arc;
 

@@ -86,8 +86,7 @@ fn slips_of_the_finger_are_refused_by_name() {
             vec!["chart.url"],
         ),
         (json!({"hello": "world"}), vec!["registry.json", "is not a registry"]),
-        // Case 298: an entry is not taken for one of Meshery's because of a key that both formats
-        // have.
+        // An entry is not taken for one of Meshery's because of a key that both formats have.
         (
             json!({"registrants": [{"name": "a", "metadata": {}}]}),
             vec!["registrants[0].metadata", "no such field"],

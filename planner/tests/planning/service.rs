@@ -47,7 +47,6 @@ async fn a_plan_is_a_header_steps_and_a_trailer() {
     server.stop().await;
 }
 
-/// Case 353.
 #[tokio::test]
 async fn options_that_do_nothing_are_warned_of() {
     let mut server = Server::start(&[]).await;
@@ -72,7 +71,6 @@ async fn options_that_do_nothing_are_warned_of() {
     let undeploy = v1::PlanRequest { operation: v1::Operation::Undeploy.into(), ..request.clone() };
     let (header, _) = server.planned(undeploy).await;
     assert_eq!(header.warnings, []);
-    // L9, L10.
     let on_failure = v1::OnFailure::RollBack.into();
     let options = v1::RunOptions { on_failure, require_ready: true, ..Default::default() };
     let request = v1::PlanRequest { options: Some(options), ..request };
@@ -164,7 +162,6 @@ async fn many_problems_reach_a_client_with_default_limits() {
     server.stop().await;
 }
 
-/// Case 363.
 #[tokio::test]
 async fn every_problem_comes_as_a_part_if_that_is_asked_for() {
     let mut server = Server::start(&[]).await;
@@ -525,7 +522,6 @@ async fn the_planner_says_that_it_is_healthy() {
     server.stop().await;
 }
 
-/// Case 334.
 #[tokio::test]
 async fn a_compressed_request_is_planned() {
     let mut server = Server::start(&[]).await;

@@ -69,12 +69,12 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
         Arc::new(Self { lifetime, renewals, unknown, state: Mutex::new(state) })
     }
 
-    /// Reports whether the last answer was a denial, and is as young as a grant would have to be.
+    /// Reports whether the last response was a denial, and is as young as a grant would have to be.
     pub(super) fn was_denied(&self, key: &ReviewCacheKey) -> bool {
         self.state().denials.younger_than(self.lifetime, key).is_some()
     }
 
-    /// Returns the cached answer, that of the review in progress for the same key, or that of
+    /// Returns the cached response, that of the review in progress for the same key, or that of
     /// `review`.
     pub(super) async fn get(
         self: &Arc<Self>,
@@ -111,8 +111,8 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
         renewal: bool,
         review: BoxFuture<'static, ReviewResult<T>>,
     ) -> ReviewResult<T> {
-        // The age of an answer counts from the question: a right can be revoked while the answer is
-        // on its way.
+        // The age of a response counts from the request: a right can be revoked while the response
+        // is on its way.
         let asked = Instant::now();
         let queue = if renewal { &self.renewals } else { &self.unknown };
         let response = timeout(TIME_LIMIT, async {

@@ -130,7 +130,7 @@ impl Credential {
     ///
     /// # Errors
     ///
-    /// If it has expired or been revoked, or the auth cluster gives no answer.
+    /// If it has expired or been revoked, or the auth cluster does not respond.
     pub async fn check(&self, caller: &Identity) -> Result<(), Status> {
         self.authenticate().await.map(drop).map_err(|refusal| {
             log_denial(Some(caller), refusal.name(), &refusal.message());

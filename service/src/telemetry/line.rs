@@ -1,4 +1,4 @@
-//! Adds the ids of trace and span to log lines (case 328).
+//! Adds the ids of trace and span to log lines.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Logs and counts spans that are lost (case 326).
+//! Logs and counts spans that are lost.
 //!
 //! When the SDK's queue is full, it drops spans, logs that only once, and does not publish their
 //! number. So the same limit is checked here before a span reaches the queue.

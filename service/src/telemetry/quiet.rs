@@ -1,8 +1,7 @@
 //! Log filter: applies `--log`, and limits the exporter to one warning of each kind per minute.
 //!
 //! While a collector is down, the exporter logs every lost batch, which can be one every few
-//! seconds. Other events are not limited, and one kind of warning does not suppress another (case
-//! 326).
+//! seconds. Other events are not limited, and one kind of warning does not suppress another.
 
 use std::{
     collections::HashMap,
@@ -111,7 +110,7 @@ mod tests {
         assert!(quiet.may_warn("lost", start + Duration::from_secs(60)));
     }
 
-    /// Case 326: lost spans are reported whatever else the SDK logs.
+    /// Lost spans are reported whatever else the SDK logs.
     #[test]
     fn one_kind_of_complaint_does_not_silence_another() {
         let quiet = Quiet::new(EnvFilter::new("info"));

@@ -1,4 +1,4 @@
-//! Detects invalid values of standard variables, which the SDK would silently ignore (case 326).
+//! Detects invalid values of standard variables, which the SDK would silently ignore.
 
 /// Variables whose values are whole numbers.
 const NUMBERS: [&str; 11] = [

@@ -89,7 +89,7 @@ struct Reviews {
     mode: Mutex<Mode>,
     /// The `spec` of each request.
     asked: watch::Sender<Vec<Value>>,
-    /// While set, tokens with `slow` in them get no answer.
+    /// While set, tokens with `slow` in them get no response.
     holding: watch::Sender<bool>,
 }
 
@@ -128,7 +128,8 @@ impl Reviews {
             }
             _ if token.is_empty() => {
                 json!({
-                    "allowed": mode == Mode::Working && spec["resourceAttributes"]["name"] == "east",
+                    "allowed": mode == Mode::Working
+                        && spec["resourceAttributes"]["name"] == "east",
                 })
             }
             (Mode::Working | Mode::Renewed, Some(name)) => json!({

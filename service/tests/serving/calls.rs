@@ -192,7 +192,6 @@ async fn a_port_open_to_others_is_not_served_without_permission() {
     assert!(tokio::time::timeout(support::LIMIT, served).await.unwrap().unwrap().is_ok());
 }
 
-/// Case 334.
 #[tokio::test]
 async fn a_method_that_is_not_there_gets_a_sentence_in_response() {
     let running = start(&[]).await;

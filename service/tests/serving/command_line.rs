@@ -117,7 +117,6 @@ async fn a_port_file_that_cannot_be_written_is_named() {
     ));
 }
 
-/// Case 333.
 #[test]
 fn metrics_open_to_others_need_permission() {
     for open in ["0.0.0.0:9100", "192.0.2.1:9100", "[::]:9100"] {
@@ -135,7 +134,6 @@ fn metrics_open_to_others_need_permission() {
     assert!(parse(&["--metrics-listen", "127.0.0.1:9100"]).is_ok());
 }
 
-/// Case 333.
 #[test]
 fn what_is_refused_is_said_in_one_sentence_with_flag_and_value() {
     for line in [

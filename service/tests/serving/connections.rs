@@ -1,4 +1,4 @@
-//! Lifetime of connections (case 322).
+//! Lifetime of connections.
 
 use std::{
     io::{Read, Write},

@@ -128,7 +128,7 @@ async fn the_grace_period_bounds_streams_that_do_not_end() {
     assert_eq!(running.end().await, Drained::Cut);
 }
 
-/// Case 263: work that would be cut off is notified first, and has some time left.
+/// Work that would be cut off is notified first, and has some time left.
 #[tokio::test]
 async fn a_last_call_comes_before_the_end_for_whoever_is_left() {
     let running = start(&["--grace-period", "8s"]).await;

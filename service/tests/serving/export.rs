@@ -155,7 +155,6 @@ async fn a_telemetry_setting_that_cannot_be_met_is_said_and_does_not_stop_the_pr
     );
     assert!(!log.contains("hunter2"), "{log}");
 
-    // Case 300.
     let environment = vec![("OTEL_EXPORTER_OTLP_ENDPOINT", "localhost:4317".to_owned())];
     let output = in_a_process("export::child_on_one_thread", environment).await;
     let log = String::from_utf8_lossy(&output.stderr);
@@ -166,7 +165,6 @@ async fn a_telemetry_setting_that_cannot_be_met_is_said_and_does_not_stop_the_pr
     );
 }
 
-/// Case 326.
 #[tokio::test(flavor = "multi_thread")]
 async fn settings_that_would_be_ignored_are_reported() {
     let collector = Collector::default();

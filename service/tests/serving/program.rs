@@ -253,7 +253,6 @@ async fn log_lines_are_json_where_there_is_no_terminal() {
     assert!(lines.iter().all(|line| line.starts_with('{') && line.ends_with('}')), "{log}");
 }
 
-/// Case 333.
 #[tokio::test]
 async fn wrong_flags_are_one_line() {
     for (name, value, flag) in [
@@ -268,7 +267,7 @@ async fn wrong_flags_are_one_line() {
     }
 }
 
-/// Case 331: a full pipe blocks its writer.
+/// A full pipe blocks its writer.
 #[tokio::test]
 async fn log_that_nobody_reads_holds_up_nobody() {
     let mut environment = environment("serve");

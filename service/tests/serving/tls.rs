@@ -213,7 +213,7 @@ async fn files_that_cannot_be_used_are_named() {
     assert!(error.to_string().contains("key.pem contains an invalid private key"), "{error}");
 }
 
-/// Case 333: every client would reject it, so the program refuses to start.
+/// Every client would reject it, so the program refuses to start.
 #[tokio::test]
 async fn certificate_that_has_expired_is_refused() {
     let authority = Authority::new();
