@@ -474,15 +474,17 @@ fn in_browser(name: &str, page: &str, script: &str) -> Option<Value> {
         .0;
     let probe = format!(
         r#"<script nonce="{nonce}">addEventListener("load", () => {{
-            const shown = (selector) => [...document.querySelectorAll(selector)].filter((element) => element.checkVisibility());
+            const shown = (selector) =>
+                [...document.querySelectorAll(selector)].filter((element) => element.checkVisibility());
             const type = (text) => {{
                 document.getElementById("filter").value = text;
                 document.getElementById("filter").dispatchEvent(new Event("input"));
             }};
             let result;
             try {{ result = (() => {{ {script} }})(); }} catch (error) {{ result = String(error); }}
-            document.documentElement.textContent = "RESULT" + JSON.stringify(result).replace(/[<>&]/g,
-                (character) => "\\u00" + character.charCodeAt(0).toString(16)) + "RESULT";
+            document.documentElement.textContent = "RESULT" +
+                JSON.stringify(result).replace(/[<>&]/g,
+                    (character) => "\\u00" + character.charCodeAt(0).toString(16)) + "RESULT";
         }});</script>"#
     );
     let folder = tempfile::tempdir().expect("a folder");
@@ -555,7 +557,8 @@ fn page_with(text: &str) -> String {
 fn markup_in_names_creates_no_element_and_runs_no_script() {
     let hostile = r#""'onfocus="ran=1"></title></svg></script></style><script>ran=1</script><img/src="x"/onerror="ran=1">&lt;<!--"#;
     let script = r#"return {
-        elements: [...document.querySelectorAll("*")].map((element) => [element.tagName, ...element.getAttributeNames()].join()),
+        elements: [...document.querySelectorAll("*")]
+            .map((element) => [element.tagName, ...element.getAttributeNames()].join()),
         ran: "ran" in window,
         title: document.querySelector("h1").textContent,
     }"#;
@@ -587,13 +590,16 @@ fn the_policy_allows_only_the_script_of_the_page() {
 #[test]
 fn the_filter_and_the_graph_select_components_in_every_section() {
     let script = r##"
-        const count = () => ["#components .item", "#failures .item", "#timeline .item", "#changes .item", ".node:not(.dim)"]
-            .map((selector) => shown(selector).length);
+        const count = () => [
+            "#components .item", "#failures .item", "#timeline .item", "#changes .item",
+            ".node:not(.dim)",
+        ].map((selector) => shown(selector).length);
         const seen = { all: count() };
         type("CACHE deployment"); seen.words = count();
         type("withheld checkout"); seen.withheld = count();
         type("no such thing"); seen.nothing = count();
-        document.querySelector(".node.bad").dispatchEvent(new Event("click")); seen.selected = count();
+        document.querySelector(".node.bad").dispatchEvent(new Event("click"));
+        seen.selected = count();
         document.getElementById("clear").click(); seen.cleared = count();
         return seen;"##;
     let Some(seen) = in_browser("shop", &shop_page(), script) else { return };
@@ -640,10 +646,12 @@ fn a_thousand_components_on_five_clusters_fit_and_can_be_found() {
             bars: document.querySelectorAll("#timeline .item").length,
             drawn: shown(".node").flatMap((node) => node.dataset.c.split(" ")).length,
             boxes: shown(".node").length,
-            fits: document.body.scrollHeight < 6000 && document.documentElement.scrollWidth <= innerWidth,
+            fits: document.body.scrollHeight < 6000
+                && document.documentElement.scrollWidth <= innerWidth,
         };
         type("map-777");
-        seen.found = ["#components .item", "#timeline .item", ".node:not(.dim)"].map((selector) => shown(selector).length);
+        seen.found = ["#components .item", "#timeline .item", ".node:not(.dim)"]
+            .map((selector) => shown(selector).length);
         return seen;"##;
     let Some(seen) = in_browser("thousand", &run.page(), script) else { return };
     assert_eq!(

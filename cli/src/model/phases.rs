@@ -1,5 +1,5 @@
-//! The past of a rollout's clusters, as its events show it: when each was worked on, and what its
-//! checks have shown.
+//! The history of a rollout's clusters, as its events show it: when each was worked on, and what
+//! its checks have shown.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -10,7 +10,7 @@ use switchyard_service::rollout::purpose_name;
 
 use super::{names::since_1970, run::Run};
 
-/// The past of each cluster, by its name.
+/// The history of each cluster, by its name.
 #[derive(Default)]
 pub(crate) struct ClusterHistories(HashMap<String, ClusterHistory>);
 

@@ -41,9 +41,9 @@ impl Badge {
 }
 
 impl From<v1::GetRolloutResponse> for View {
-    fn from(
-        v1::GetRolloutResponse { rollout, stages, clusters, last_sequence, unattended, .. }: v1::GetRolloutResponse,
-    ) -> Self {
+    fn from(response: v1::GetRolloutResponse) -> Self {
+        let v1::GetRolloutResponse { rollout, stages, clusters, last_sequence, unattended, .. } =
+            response;
         let positions = clusters.iter().map(|cluster| cluster.name.clone()).zip(0..).collect();
         Self {
             info: rollout.unwrap_or_default(),

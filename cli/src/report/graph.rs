@@ -255,7 +255,8 @@ mod tests {
                 |(from, to, _)| from < to && *to < count
             ) {
                 let step = &mut steps[to];
-                if is_declared { &mut step.depends_on } else { &mut step.runs_after }.push(from.to_string());
+                let order = if is_declared { &mut step.depends_on } else { &mut step.runs_after };
+                order.push(from.to_string());
             }
             let graph = of(&Run::read(&steps, &[])).unwrap();
             let corners: BTreeSet<_> = graph.nodes.iter().map(|node| (node.x, node.y)).collect();

@@ -67,7 +67,7 @@ struct Axes {
     highest: f64,
 }
 
-/// `clusters` has the name and the past of each. Returns `None` if the check has no result yet.
+/// `clusters` has the name and the history of each. Returns `None` if the check has no result yet.
 pub(super) fn of(check: &PlannedCheck, clusters: &[(&str, &ClusterHistory)]) -> Option<Plot> {
     let mut by_cluster: Vec<_> =
         clusters.iter().map(|(name, history)| (*name, points(check, history))).collect();
