@@ -108,16 +108,16 @@ pub(crate) struct AttemptRequest {
     /// Number of the attempt, from 1.
     pub(crate) attempt: u32,
     /// Start of the first attempt, if an attempt since then may have been carried out although its
-    /// answer was lost.
+    /// response was lost.
     pub(crate) lost_since: Option<Instant>,
-    /// Deadline for an answer.
+    /// Deadline for a response.
     pub(crate) response_deadline: Instant,
     /// Deadline of the step on this target.
     pub(crate) deadline: Instant,
     /// Steps that had to end before this one and did not succeed on this target.
     pub(crate) without: Vec<(StepIx, PredecessorState)>,
     pub(crate) progress: ProgressReporter,
-    /// Interrupts waits, never writes (D23).
+    /// Interrupts waits, never writes.
     pub(crate) stop: CancellationToken,
 }
 
@@ -189,7 +189,7 @@ pub(crate) struct AttemptResult {
     /// Time until the one write was answered, if known.
     pub(crate) took: Option<Duration>,
     pub(crate) warnings: Vec<String>,
-    /// State found on each cluster, if an adapter did the work (D26).
+    /// State found on each cluster, if an adapter did the work.
     pub(crate) checked: Vec<ClusterCheckResult>,
     /// Observed state, in a dry run or a comparison.
     pub(crate) observed: Option<Box<Observed>>,
@@ -215,7 +215,8 @@ pub(crate) struct ClusterCheckResult {
 /// State of an object that a dry run or a comparison is based on.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Observed {
-    /// Token for the state (L7); empty if there is none.
+    /// Token for the state, with which a later run can check that the object has not changed. Empty
+    /// if there is none.
     pub(crate) token: String,
     /// How the object compares with the plan; unspecified in a dry run.
     pub(crate) standing: v1::Standing,
@@ -269,7 +270,7 @@ impl AttemptResult {
                 .map_or(true, |done| done.change != v1::Change::Unchanged || done.recorded_use)
     }
 
-    /// Reports whether the object was waited for and is not ready on some cluster (L10).
+    /// Reports whether the object was waited for and is not ready on some cluster.
     pub(crate) fn is_not_ready(&self) -> bool {
         let own = self.result.as_ref().ok().and_then(|done| done.readiness.as_ref());
         let all = own
@@ -295,11 +296,11 @@ pub(crate) struct UnitSuccess {
     pub(crate) diff: Vec<FieldDiff>,
     /// Number of further fields that would change.
     pub(crate) diff_left_out: u32,
-    /// Fields whose stored value differs from the value sent, if that was checked (L5).
+    /// Fields whose stored value differs from the value sent, if that was checked.
     pub(crate) altered: Vec<FieldDiff>,
-    /// Result of the wait for readiness, if the plan asks for one (D16).
+    /// Result of the wait for readiness, if the plan asks for one.
     pub(crate) readiness: Option<Ready>,
-    /// Design that the object belongs to, if the object was left as it is (L1).
+    /// Design that the object belongs to, if the object was left as it is.
     pub(crate) shared_with: Option<Box<str>>,
     /// Whether the object is unchanged but for the record of who uses it.
     pub(crate) recorded_use: bool,
@@ -354,7 +355,7 @@ impl From<ObjectId> for v1::ObjectRef {
     }
 }
 
-/// Object of the design that the plan has no step for (L6).
+/// Object of the design that the plan has no step for.
 #[derive(Clone, Debug)]
 pub(crate) struct LeftOver {
     pub(crate) cluster: ClusterIx,
@@ -399,7 +400,7 @@ pub(crate) struct Ready {
 }
 
 impl Ready {
-    /// Returns the result for a definition that is served. Every run waits for that.
+    /// Returns the result for a CRD that is served. Every run waits for that.
     fn served() -> Self {
         Self { readiness: v1::Readiness::Ready, note: None, log: None }
     }
@@ -507,7 +508,7 @@ pub(crate) trait Actions: Send + Sync + 'static {
         order: AttemptRequest,
     ) -> impl Future<Output = AttemptResult> + Send + 'static;
 
-    /// Reverts what the run has changed on the order's target (L9). The change is unspecified if
+    /// Reverts what the run has changed on the order's target. The change is unspecified if
     /// there was nothing to revert, as always where nothing is written.
     fn roll_back(
         self: Arc<Self>,

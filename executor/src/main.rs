@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use switchyard_service::program::{self, Program};
 
-/// Each component takes about a hundred small allocations, which live until its answer arrives and
-/// move between threads. jemalloc needs a fifteenth less CPU time for them than the C library's
+/// Each component takes about a hundred small allocations, which live until its response arrives
+/// and move between threads. jemalloc needs a fifteenth less CPU time for them than the C library's
 /// allocator, and no more memory. It is built for one page size, so it is used on x86-64, which has
 /// only one, and in static programs, for which `.cargo/config.toml` sets it.
 #[cfg(all(target_os = "linux", any(target_arch = "x86_64", target_env = "musl")))]

@@ -2,7 +2,7 @@
 //!
 //! A replacement for `FuturesUnordered`, which reschedules its task each time that all futures were
 //! polled or one of them wakes another. A tokio worker that schedules a task wakes another worker
-//! to share the load, so a task with few futures would move to another thread for every answer,
+//! to share the load, so a task with few futures would move to another thread for every response,
 //! which delays the requests that it was about to send.
 
 use std::{
@@ -320,7 +320,11 @@ mod tests {
         /// poll or repeatedly.
         #[test]
         fn nobody_is_forgotten(waits in prop::collection::vec(0_usize..6, 0..120)) {
-            let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_time().build().unwrap();
+            let runtime = tokio::runtime::Builder::new_multi_thread()
+                .worker_threads(2)
+                .enable_time()
+                .build()
+                .unwrap();
             let ends = runtime.block_on(async {
                 let mut together = Together::new();
                 for (index, &wait) in waits.iter().enumerate() {

@@ -3,9 +3,9 @@
 //! There is one type per shape, which takes a missing field for empty, as API servers leave out
 //! empty fields. A shape has a second type only if it is read without copying ([`borrowed`]), or if
 //! an empty field would be dangerous, because something is removed by it or taken for gone
-//! ([`IdentityMetadata`], [`Definition`](crd::Definition), [`Confirmation`]).
+//! ([`IdentityMetadata`], [`StoredCrd`](crd::StoredCrd), [`Confirmation`]).
 //!
-//! Manifests of a plan are no answers of an API server. The modules that need parts of them read
+//! Manifests of a plan are no responses of an API server. The modules that need parts of them read
 //! these themselves.
 
 pub(crate) mod borrowed;
@@ -91,7 +91,7 @@ pub(crate) struct Object {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Conditions {
-    /// Null right after a definition was created.
+    /// Null right after a CRD was created.
     #[serde(deserialize_with = "null_as_default")]
     pub(crate) conditions: Vec<Condition>,
 }

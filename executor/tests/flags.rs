@@ -1,4 +1,4 @@
-//! The executor checks its flags at startup (case 333).
+//! The executor checks its flags at startup.
 
 #![expect(clippy::unwrap_used, reason = "in a test a panic is the report")]
 

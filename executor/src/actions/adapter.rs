@@ -1,10 +1,9 @@
-//! The adapter path: checks the clusters, calls the adapter, and checks the clusters again (S15,
-//! S20, D26).
+//! The adapter path: checks the clusters, calls the adapter, and checks the clusters again.
 //!
 //! The first check keeps the adapter away from objects that are not the design's, and from clusters
 //! where there is nothing to remove. The second one shows the result of the call. Both read one
-//! object on each cluster, and write only the record of who shares it. The adapter's answer and the
-//! second check together make the verdict. The table for that is in `judge`, which is pure.
+//! object on each cluster, and write only the record of who shares it. The adapter's response and
+//! the second check together make the verdict. The table for that is in `judge`, which is pure.
 
 mod before;
 mod judge;
@@ -219,7 +218,7 @@ impl ByAdapter<'_> {
     }
 
     /// Returns the reason why the adapter must not be called any more: the run was stopped, or
-    /// another run may hold one of the clusters by now (case 261).
+    /// another run may hold one of the clusters by now.
     fn hindrance(&self, work: &plan::AdapterWork, stop: &CancellationToken) -> Option<String> {
         if stop.is_cancelled() {
             return Some("the run was stopped".into());
@@ -231,7 +230,7 @@ impl ByAdapter<'_> {
     }
 
     /// Returns the component as it is sent to the adapter: without a namespace if its kind is
-    /// cluster-scoped, as on the direct path (D10). The check before the call has already
+    /// cluster-scoped, as on the direct path. The check before the call has already
     /// discovered the kind.
     async fn declaration<'a>(
         &self,
@@ -254,8 +253,8 @@ impl ByAdapter<'_> {
         declaration
     }
 
-    /// Waits until a definition is served, because objects of its kind cannot be written earlier
-    /// (D16). The check after the call finds out whether it is.
+    /// Waits until a CRD is served, because objects of its kind cannot be written earlier.
+    /// The check after the call finds out whether it is.
     async fn await_crd(
         &self,
         work: &plan::AdapterWork,
@@ -275,8 +274,7 @@ impl ByAdapter<'_> {
         join_all(waits).await;
     }
 
-    /// Waits until the object is ready on a cluster where it was found, as the direct path does
-    /// (D16).
+    /// Waits until the object is ready on a cluster where it was found, as the direct path does.
     async fn until_ready(&self, checked: &mut ClusterCheckResult, order: &AttemptRequest) {
         let cluster = self.cx.cluster(checked.cluster);
         let planned = self.cx.plan.steps[order.step].object_on(checked.cluster);

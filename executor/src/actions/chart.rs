@@ -1,9 +1,9 @@
-//! Helm charts that components need, installed once per namespace and cluster (S19, D17).
+//! Helm charts that components need, installed once per namespace and cluster.
 //!
 //! A chart never decides the outcome of a component: a failed installation is reported, and the
-//! component is applied anyway. A release that Switchyard installed carries the chart's mark. By
-//! that mark it is found again without fetching the chart, and releases that somebody else
-//! installed are never changed or removed.
+//! component is applied anyway. A release that Switchyard installed has a label that identifies the
+//! chart. By that label it is found again without fetching the chart, and releases that somebody
+//! else installed are never changed or removed.
 
 mod fetch;
 mod foreign;
@@ -120,7 +120,7 @@ struct ChartTask<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ChartWorkMode {
     Look,
-    /// Only one run at a time may do this (case 345).
+    /// Only one run at a time may do this: two would race for the chart's cluster-scoped objects.
     Change,
 }
 
@@ -375,7 +375,8 @@ impl ChartInstaller {
         }
     }
 
-    /// Waits in line and then does the work. The time limit only begins then (case 346).
+    /// Waits in line and then does the work. The time limit only begins then, so that charts which
+    /// never finish do not use up the time of the charts behind them.
     async fn in_turn(
         &self,
         key: &ChartKey,

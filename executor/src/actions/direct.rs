@@ -54,8 +54,8 @@ pub(crate) struct DirectActions {
 }
 
 impl DirectActions {
-    /// `past` is what the Lease on each cluster records of the design, and lists count against
-    /// `budget`. A run that `has_expectations` goes on with [`Direct::hold_to`].
+    /// `design_history` is what the Lease on each cluster records of the design, and lists count
+    /// against `budget`. A run that `has_expectations` goes on with [`DirectActions::hold_to`].
     pub(crate) fn new(
         cx: Context,
         design_history: Clusters<DesignHistory>,

@@ -63,7 +63,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The lists of a run.
 pub(super) struct Inventory {
-    /// Past of the design on each cluster. Empty if the executor keeps no Leases.
+    /// History of the design on each cluster. Empty if the executor keeps no Leases.
     design_history: Clusters<DesignHistory>,
     by_cluster: Clusters<OnceCell<ClusterListings>>,
     /// Set once the Secrets that no list has shown are read.

@@ -286,7 +286,7 @@ impl Formers {
         }
         let was_written =
             before.written.get().is_some_and(|written| written.change != v1::Change::Unchanged);
-        // An earlier owner may have gone on to delete the definition of the kind.
+        // An earlier owner may have gone on to delete the CRD of the kind.
         if may_be_reverted && before.object.is_none() && object.kind_by.is_some() {
             let site = direct.cx.cluster(cluster);
             let subject = direct.cx.subject(object, site);

@@ -27,7 +27,12 @@ pub(crate) const PLAN_TIMEOUT: &str = "10m";
 pub(crate) const RETENTION: &str = "30d";
 pub(crate) const LOCK_NAMESPACE: &str = "kube-system";
 pub(crate) const RUN_LOCK: RunLock = RunLock::Lease;
-pub(crate) const IN_EVERY_NAMESPACE: &str = "configmaps/kube-root-ca.crt,configmaps/istio-ca-root-cert,serviceaccounts/default,configmaps/openshift-service-ca.crt,serviceaccounts/builder,serviceaccounts/deployer,rolebindings.rbac.authorization.k8s.io/system:deployers,rolebindings.rbac.authorization.k8s.io/system:image-builders,rolebindings.rbac.authorization.k8s.io/system:image-pullers";
+pub(crate) const IN_EVERY_NAMESPACE: &str = "\
+    configmaps/kube-root-ca.crt,configmaps/istio-ca-root-cert,serviceaccounts/default,\
+    configmaps/openshift-service-ca.crt,serviceaccounts/builder,serviceaccounts/deployer,\
+    rolebindings.rbac.authorization.k8s.io/system:deployers,\
+    rolebindings.rbac.authorization.k8s.io/system:image-builders,\
+    rolebindings.rbac.authorization.k8s.io/system:image-pullers";
 
 /// Scope of the lock that prevents concurrent runs of a design on one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

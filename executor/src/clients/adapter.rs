@@ -1,9 +1,9 @@
-//! Client for adapters: one channel per address, one call at a time (D27, `meshes` contract).
+//! Client for adapters: one channel per address, one call at a time (`meshes` contract).
 //!
 //! This module knows nothing of plans and runs. Two adapters in the field crash on two concurrent
 //! calls, go on writing after their caller has left, answer OK for work not done, and fail without
-//! a message. So calls to one address wait in line, and the answer is only half of the verdict. The
-//! other half is a check of the clusters, in `actions::adapter`.
+//! a message. So calls to one address wait in line, and the response is only half of the verdict.
+//! The other half is a check of the clusters, in `actions::adapter`.
 
 mod dial;
 mod greeting;
@@ -38,7 +38,7 @@ pub(crate) use switchyard_service::address_pattern as allow;
 use self::{allow::AddressPattern, dial::Line};
 use crate::{clients::addresses::Reach, mask::Unmasked};
 
-/// Time limit for connecting. An address whose packets are dropped never answers at all (case 124).
+/// Time limit for connecting. An address whose packets are dropped never answers at all.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause after a call that timed out, since adapters go on writing after their caller has left. It
 /// takes at most 1/`REST_SHARE` of the next call's time.
@@ -47,7 +47,7 @@ const REST_SHARE: u32 = 3;
 /// Number of adapters above which unused ones are forgotten. Requests name adapters, so their
 /// number is unbounded.
 const KNOWN: usize = 1024;
-/// Largest request that adapters accept, in bytes: gRPC's default (D27).
+/// Largest request that adapters accept, in bytes: gRPC's default.
 const MAX_REQUEST: usize = 4 * 1024 * 1024;
 /// User name for the adapter's log.
 const USERNAME: &str = "switchyard";
@@ -64,7 +64,7 @@ pub(crate) struct AdapterCall<'a> {
     /// One per cluster. There is at least one, and none is empty.
     pub(crate) kubeconfigs: &'a [String],
     /// Run and step of the call. An adapter that is called again for the same step of the same run
-    /// can recognize it (case 127).
+    /// can recognize it.
     pub(crate) run_id: &'a str,
     pub(crate) step_id: &'a str,
     pub(crate) deadline: Instant,
@@ -185,7 +185,7 @@ pub(crate) struct Adapter {
 pub(crate) struct AdapterGuard<'a> {
     adapter: &'a Adapter,
     turn: tokio::sync::OwnedMutexGuard<Unfinished>,
-    /// Warning for the caller beside the answer.
+    /// Warning for the caller beside the response.
     pub(crate) note: Option<String>,
 }
 
@@ -268,7 +268,7 @@ impl Adapter {
         Ok(AdapterGuard { adapter: self, turn, note })
     }
 
-    /// Gives an adapter time to finish a call that timed out (case 268). Returns a warning about
+    /// Gives an adapter time to finish a call that timed out. Returns a warning about
     /// that call.
     async fn rest(
         &self,
@@ -422,8 +422,7 @@ impl Adapter {
         }
         let left = call.deadline.saturating_duration_since(Instant::now());
         request.set_timeout(left);
-        // The timeout of the request binds the peer; this one binds us, whatever the peer does
-        // (case 125).
+        // The timeout of the request binds the peer; this one binds us, whatever the peer does.
         let response = tokio::time::timeout(left, send(request)).instrument(span.clone()).await;
         let response = response.unwrap_or_else(|_| {
             Err(Status::deadline_exceeded("no answer within the time of the step"))
@@ -432,7 +431,7 @@ impl Adapter {
         let code =
             response.as_ref().map_or_else(|status| response::code(status, late), |_| Code::Ok);
         span.record(common::RPC_GRPC_STATUS_CODE, code as i32);
-        // Finding out that the adapter does not implement Provision is not an error (facts 5.2).
+        // Finding out that the adapter does not implement Provision is not an error.
         let is_expected = code == Code::Unimplemented
             && method == "Provision"
             && call.protocol != AdapterProtocol::Provision;
@@ -452,7 +451,7 @@ impl AdapterGuard<'_> {
         let mut result = adapter.attempt(&mut line, call).await;
         if known && matches!(result, Err(Error::Unreachable { .. })) {
             // The adapter has closed the connection since the last call, and may be back. Nothing
-            // was sent, so try once more (case 120).
+            // was sent, so try once more.
             line.close();
             result = adapter.attempt(&mut line, call).await;
         }

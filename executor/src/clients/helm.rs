@@ -5,7 +5,7 @@
 //! Of the executor's environment helm only gets the trusted certificate authorities, and for a
 //! fetch the proxies. Its time, memory and output are limited. At its time limit helm is asked to
 //! end before it is killed, so that it can mark a release as failed: one that stays pending would
-//! block every later install (case 97). Helm ends with the executor. What it leaves behind then is
+//! block every later install. Helm ends with the executor. What it leaves behind then is
 //! removed when the next executor starts.
 
 pub(crate) mod archive;
@@ -69,10 +69,10 @@ const BESIDE_WAITS: Duration = Duration::from_secs(3);
 /// read from there.
 const TRUST: [&str; 2] = ["SSL_CERT_FILE", "SSL_CERT_DIR"];
 /// Environment variables that helm inherits as well when it fetches a chart. For a cluster, the
-/// kubeconfig decides about proxies (case 95).
+/// kubeconfig decides about proxies.
 const PROXIES: [&str; 4] = ["HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy"];
 /// Proxy for `http://` that does not exist. Charts come from `https://`, and a redirect to
-/// `http://` is not followed (case 349). Go uses no proxy for loopback addresses and for the hosts
+/// `http://` is not followed. Go uses no proxy for loopback addresses and for the hosts
 /// in the installation's `NO_PROXY`, so redirects to those are followed.
 const NO_PLAIN_HTTP: (&str, &str) = ("HTTP_PROXY", "http://127.0.0.1:1");
 
@@ -269,7 +269,7 @@ impl Helm {
     /// Waits until nothing else in this process works on a chart on a cluster, in any namespace,
     /// and keeps others out until the returned guard is dropped. Returns none at the deadline. Helm
     /// itself only locks single releases, and two releases of one chart would race for its
-    /// cluster-scoped objects (case 345).
+    /// cluster-scoped objects.
     pub(crate) async fn alone(
         &self,
         site: ClusterChartKey,
@@ -534,7 +534,7 @@ mod tests {
         assert_eq!(refused("exit 3").await, "it ended without an error message");
         let old = refused("echo 'Error: unknown flag: --server-side' >&2; exit 1").await;
         assert!(old.contains("is not helm 3.16 or newer"), "{old}");
-        // A message of the chart itself (case 350).
+        // A message of the chart itself.
         let failing = "echo 'Error: INSTALLATION FAILED: execution error: unknown flag: \
                        --server-side' >&2; exit 1";
         assert_eq!(refused(failing).await, "execution error: unknown flag: --server-side");

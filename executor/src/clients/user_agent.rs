@@ -1,5 +1,5 @@
 //! The `User-Agent` of the executor's requests (RFC 9110 section 10.1.5). API servers use it in
-//! audit logs and for flow control (case 313).
+//! audit logs and for flow control.
 
 use http::HeaderValue;
 

@@ -1,5 +1,5 @@
 //! Receives a plan message by message, and accepts it only if it is complete, unaltered and
-//! consistent (D22).
+//! consistent.
 //!
 //! Memory is reserved before a message is kept: its encoded size, and what the run will need for it
 //! ([`bounds`]).
@@ -63,7 +63,7 @@ pub(crate) enum Error {
          request the plan with `encoded`"
     )]
     Digest { stated: String, found: String },
-    /// Fields or values that were added to the contract after this executor was built (L0).
+    /// Fields or values that were added to the contract after this executor was built.
     #[error("the plan uses fields or values that this executor does not know: {}", .0.join("; "))]
     TooNew(Vec<String>),
     #[error("the plan is too large: {0}")]
@@ -71,7 +71,7 @@ pub(crate) enum Error {
     /// Other requests leave no memory for the plan.
     #[error("the executor has no memory left for the plan at the moment: {0}")]
     NoRoom(String),
-    /// An invalid adapter address (S17).
+    /// An invalid adapter address.
     #[error("the adapter address {address} of component {component} is invalid")]
     Address { component: String, address: String },
     /// The caller cancelled before the plan was complete.
@@ -86,7 +86,7 @@ pub(crate) struct Accepted {
     pub(crate) access: Clusters<AccessSource>,
     /// Request id and labels of the run; empty if the caller sent none.
     pub(crate) start: v1::Start,
-    /// States in which objects must still be (L7).
+    /// States in which objects must still be.
     pub(crate) expected: ExpectedTokens,
     /// The plan's header, for GetRun.
     pub(crate) header: v1::PlanHeader,
@@ -304,7 +304,7 @@ impl Intake {
     }
 
     /// Takes a part that was sent as bytes. The digest is computed from the received bytes, so it
-    /// does not matter which version of the contract the clients in between know (L0).
+    /// does not matter which version of the contract the clients in between know.
     fn encoded(
         &mut self,
         v1::EncodedPart { kind, bytes }: &v1::EncodedPart,
@@ -726,7 +726,7 @@ fn adapter(
     let declared = bounds::declaration(&route.declaration)
         .or_else(|_| invalid(format!("{field}.declaration"), "the declaration is not JSON"))?;
     let address = crate::clients::adapter::address(&route.host, route.port);
-    // An invalid address stops a real run only; a dry run calls no adapter (D21).
+    // An invalid address stops a real run only; a dry run calls no adapter.
     let usable = !route.host.is_empty()
         && !route.host.contains(|c: char| c.is_whitespace() || "/@?#\\%".contains(c));
     let port = u16::try_from(route.port).ok().filter(|port| *port > 0);
@@ -752,7 +752,7 @@ fn adapter(
 }
 
 /// Returns the Kubernetes object that a declaration describes, if it does. The planner decides
-/// which one that is (D10).
+/// which one that is.
 fn object(
     mut declared: serde_json::Value,
     identity: Option<v1::ObjectIdentity>,

@@ -1,5 +1,4 @@
-//! Connects to the clusters of a plan, and checks that they can be used before anything is written
-//! (S17).
+//! Connects to the clusters of a plan, and checks that they can be used before anything is written.
 //!
 //! The checks begin as soon as the clusters are known, while the rest of the plan is still
 //! arriving. They only read. With authentication they wait for the whole plan, because its last

@@ -1,5 +1,5 @@
 //! The runs of this executor: admits new ones, lists those in progress, and keeps the events of
-//! finished ones (WatchRun, D24).
+//! finished ones for WatchRun.
 
 mod page;
 
@@ -36,7 +36,7 @@ pub(crate) use self::page::RunPageRequest;
 const KEPT_RUNS: usize = 100;
 /// How long they are kept.
 const KEPT_FOR: Duration = Duration::from_secs(60 * 60);
-/// Maximum size of the events of all finished runs that are kept, in bytes (case 248).
+/// Maximum size of the events of all finished runs that are kept, in bytes.
 const KEPT_BYTES: usize = 64 * 1024 * 1024;
 /// Longest reason for a cancel, in bytes. Everything that is not attempted repeats it.
 pub(super) const MAX_REASON: usize = 256;

@@ -1,5 +1,5 @@
 //! Metrics of runs, for Prometheus (`switchyard_service::metrics`). Labels take values from closed
-//! sets only (case 139).
+//! sets only, so that the number of series is bounded.
 
 use std::{sync::LazyLock, time::Duration};
 
@@ -194,8 +194,8 @@ pub(crate) fn attempt_repeated(reason: &'static str) {
     INSTRUMENTS.repeated.add(1, &[KeyValue::new("reason", reason)]);
 }
 
-/// A request to an API server, from sending it until its answer arrives or nobody waits for it any
-/// more.
+/// A request to an API server, from sending it until its response arrives or nobody waits for it
+/// any more.
 pub(crate) struct RequestTimer {
     /// Method and cluster, see [`crate::kubernetes::client::access::Way::known_as`].
     labels: [KeyValue; 2],

@@ -1,5 +1,5 @@
-//! The answer to a PATCH, borrowed where it is only compared. One is read for each write, so copies
-//! would show.
+//! The response to a PATCH, borrowed where it is only compared. One is read for each write, so
+//! copies would show.
 
 use std::{borrow::Cow, ops::Deref};
 

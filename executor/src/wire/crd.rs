@@ -4,7 +4,7 @@ use serde::Deserialize;
 
 use super::{Conditions, Metadata, null_as_default};
 
-/// A definition whose objects are listed before it is removed with all of them. If anything is
+/// A CRD whose objects are listed before it is removed with all of them. If anything is
 /// missing that names them, it cannot be read, so that they are not taken for none.
 #[derive(Deserialize)]
 pub(crate) struct StoredCrd {
@@ -13,7 +13,7 @@ pub(crate) struct StoredCrd {
     pub(crate) status: Conditions,
 }
 
-/// The kind that a definition defines.
+/// The kind that a CRD defines.
 #[derive(Deserialize)]
 pub(crate) struct Spec {
     pub(crate) group: String,
@@ -39,7 +39,7 @@ pub(crate) struct CrdVersionEntry {
     pub(crate) storage: bool,
 }
 
-/// A definition that was just written, and may be incomplete. It is read again until its kind is
+/// A CRD that was just written, and may be incomplete. It is read again until its kind is
 /// served.
 #[derive(Default, Deserialize)]
 #[serde(default)]

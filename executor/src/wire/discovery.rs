@@ -13,7 +13,7 @@ pub(crate) const STALE: &str = "Stale";
 /// Value of `scope` for namespaced kinds.
 pub(crate) const NAMESPACED: &str = "Namespaced";
 
-/// Answer of `/version`.
+/// Response of `/version`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ServerVersion {
@@ -33,7 +33,7 @@ pub(crate) struct Document {
     pub(crate) url: String,
 }
 
-/// The kind of an answer whose form is not known yet.
+/// The kind of a response whose form is not known yet.
 #[derive(Deserialize)]
 pub(crate) struct Form {
     pub(crate) kind: String,

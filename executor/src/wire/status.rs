@@ -1,4 +1,4 @@
-//! The `ApiStatus` in which an API server reports the result of a request
+//! The `Status` in which an API server reports the result of a request
 //! (<https://kubernetes.io/docs/reference/generated/kubernetes-api/v1.33/#status-v1-meta>).
 
 use serde::Deserialize;
@@ -15,7 +15,7 @@ pub(crate) struct ApiStatus {
     pub(crate) details: Option<Details>,
 }
 
-/// The object that a `ApiStatus` is about, and what is wrong with it.
+/// The object that a `Status` is about, and what is wrong with it.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Details {
@@ -26,7 +26,7 @@ pub(crate) struct Details {
     pub(crate) retry_after_seconds: u64,
 }
 
-/// One cause in a `ApiStatus`.
+/// One cause in a `Status`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct StatusCause {
@@ -35,7 +35,7 @@ pub(crate) struct StatusCause {
     pub(crate) message: Unmasked,
 }
 
-/// The `ApiStatus` that answers a DELETE. It proves that an object is gone, so no field may be
+/// The `Status` that answers a DELETE. It proves that an object is gone, so no field may be
 /// missing.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -54,7 +54,7 @@ pub(crate) struct Confirmed {
 }
 
 impl ApiStatus {
-    /// Parses an answer. A body that is not a `ApiStatus` becomes the message.
+    /// Parses a response. A body that is not a `Status` becomes the message.
     pub(crate) fn read(body: &[u8]) -> Self {
         serde_json::from_slice(body).unwrap_or_else(|_| Self {
             message: String::from_utf8_lossy(body).into_owned().into(),
@@ -62,7 +62,7 @@ impl ApiStatus {
         })
     }
 
-    /// Returns the object that the API server names in an answer.
+    /// Returns the object that the API server names in a response.
     /// `None` if something else answered, or if no object is named.
     pub(crate) fn subject_of(body: &[u8]) -> Option<Details> {
         let status: Self =
@@ -70,7 +70,7 @@ impl ApiStatus {
         status.details.filter(|details| !details.name.is_empty())
     }
 
-    /// Returns the object that the API server reports as not found. `None` for any other answer.
+    /// Returns the object that the API server reports as not found. `None` for any other response.
     pub(crate) fn not_found(body: &[u8]) -> Option<Details> {
         let status: Self =
             serde_json::from_slice(body).ok().filter(|status: &Self| status.kind == "Status")?;

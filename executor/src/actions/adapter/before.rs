@@ -1,5 +1,5 @@
-//! The check before a call: whether the adapter may touch the existing object (D19, L1), and
-//! whether there is anything to do (D18).
+//! The check before a call: whether the adapter may touch the existing object, and
+//! whether there is anything to do.
 
 use std::sync::OnceLock;
 
@@ -34,10 +34,10 @@ use crate::{
     wire::Metadata,
 };
 
-/// Previous owner of an object that becomes the design's (L1).
+/// Previous owner of an object that becomes the design's.
 #[derive(Clone)]
 pub(super) enum PreviousOwner {
-    /// It carried no design's mark.
+    /// It had no ownership label.
     Unowned,
     /// It belonged to the design with this id.
     From(String),
@@ -53,7 +53,7 @@ pub(super) enum StateBeforeCall {
         resource_version: String,
         taken: Option<PreviousOwner>,
     },
-    /// It belongs to the design with this id and is left as it is, which is not a failure (L1).
+    /// It belongs to the design with this id and is left as it is, which is not a failure.
     Shared(String),
     /// It is not deleted. If that is a failure, the adapter must not be called.
     Kept(Box<KeepDecision>, Option<Verdict>),
@@ -179,7 +179,7 @@ impl ByAdapter<'_> {
             Err(Unseen::NotServed) => return StateBeforeCall::NoObject,
             Err(Unseen::Unreadable(verdict)) => return StateBeforeCall::Barred(verdict),
         };
-        // Whatever is written to an object that is being deleted is lost with it (case 42).
+        // Whatever is written to an object that is being deleted is lost with it.
         if metadata.deletion_timestamp.is_some() {
             return StateBeforeCall::Barred(classify::being_deleted(&subject));
         }
@@ -260,8 +260,8 @@ impl ByAdapter<'_> {
             Err(Unseen::Unreadable(verdict)) => StateBeforeCall::Barred(verdict),
             Err(Unseen::NotServed) => {
                 match cluster.absence(subject.api_version, subject.kind, deadline).await {
-                    // If the design contains the definition of the kind and the kind is not served,
-                    // there is no object (D18). Any other kind may be known to the adapter alone.
+                    // If the design contains the CRD of the kind and the kind is not served,
+                    // there is no object. Any other kind may be known to the adapter alone.
                     Ok(Absence::Proven) if object.kind_by.is_some() => StateBeforeCall::Absent,
                     Ok(Absence::Proven) => StateBeforeCall::NoObject,
                     Ok(Absence::Elsewhere(api_version, resource)) => {
@@ -330,7 +330,7 @@ async fn owned_by(
     ))
 }
 
-/// Reports whether a field belongs to the design's mark, which always differs between two designs.
+/// Reports whether a field is the ownership label, which always differs between two designs.
 fn is_ownership_label(path: &str) -> bool {
     path.contains(DESIGN_LABEL)
 }

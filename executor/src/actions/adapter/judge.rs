@@ -1,4 +1,4 @@
-//! Derives the verdict on an adapter's work from its answer and the state of the clusters (D26).
+//! Derives the verdict on an adapter's work from its response and the state of the clusters.
 //! Pure.
 
 use switchyard_proto::v1;
@@ -101,7 +101,7 @@ fn removed(address: &str, response: &Result<Unmasked, Error>, looks: &[StateAfte
             );
             Judged::refused(Reason::AdapterFailed, text)
         }
-        // The object is gone, whatever the adapter answered (D18).
+        // The object is gone, whatever the adapter answered.
         Err(error) if looks.iter().all(StateAfterCall::is_absent) => {
             removed().with_warning(with_state(error, looks))
         }

@@ -1,4 +1,4 @@
-//! The check after a call: the state of each cluster (D26).
+//! The check after a call: the state of each cluster.
 
 use futures::future::join_all;
 use serde::Deserialize;
@@ -156,7 +156,7 @@ impl StateAfterCall {
         }
     }
 
-    /// Returns a warning if an existing object has become the design's (L1).
+    /// Returns a warning if an existing object has become the design's.
     pub(super) async fn taken(
         &self,
         on: &Cluster,
@@ -240,11 +240,11 @@ impl ByAdapter<'_> {
                 Ok(Some(ReadResult::There(object))) if !is_another(&object.metadata, before) => {
                     object
                 }
-                // It is gone; another one may be in its place (D18).
+                // It is gone; another one may be in its place.
                 Ok(Some(ReadResult::There(_) | ReadResult::NotThere)) => {
                     return ObjectPresence::Absent;
                 }
-                // The kind was removed with its definition, and the object with it.
+                // The kind was removed with its CRD, and the object with it.
                 Ok(None) if matches!(before, StateBeforeCall::There { .. }) => {
                     return ObjectPresence::Absent;
                 }

@@ -120,7 +120,7 @@ pub(in crate::actions) async fn refuse_of_copy(task: &ObjectTask<'_>) -> Result<
     Err(Verdict::Refused(Failure::new(Reason::OwnedByDesign, capped(&text))))
 }
 
-/// Returns the first fields that an apply would change, apart from the design's marks.
+/// Returns the first fields that an apply would change, apart from the ownership metadata.
 async fn differing(task: &ObjectTask<'_>) -> Result<Vec<String>, Verdict> {
     let tried =
         Box::pin(adjust::dry_run(task, &task.patch(true).await, OwnershipDiff::Aside, None))

@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Memory limit for a fetch, in bytes. Helm buffers the whole download, so this also ends an
-/// endless one (case 106).
+/// endless one.
 const MEMORY: u64 = 512 * 1024 * 1024;
 
 /// Pauses before the retries if the host is busy.
@@ -26,7 +26,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from
 /// Number of these retries. After that the fetch fails.
 const RETRIES: u32 = 4;
 
-/// Reports whether the host answered that it is busy, so that a retry may succeed (case 350).
+/// Reports whether the host answered that it is busy, so that a retry may succeed.
 fn is_busy(error: &helm::Error) -> bool {
     let helm::Error::Refused(message) = error else { return false };
     let known = [
@@ -97,7 +97,7 @@ pub(super) async fn fetch(
     };
     // What an archive contains comes from its host too, so it is masked as well.
     let chart = checked.map_err(|error| refused(secrets.render(&error.to_string().into())))?;
-    // Helm ignores `--version` for an archive (case 354).
+    // Helm ignores `--version` for an archive.
     let of = |text| version(text).ok_or(text);
     let wanted = key.version.as_str();
     let has = chart.about.version.as_str();

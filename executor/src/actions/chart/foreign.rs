@@ -1,5 +1,5 @@
-//! Protects objects of others that would be deleted with the definitions and namespaces that helm
-//! removes (D19, case 342).
+//! Protects objects of others that would be deleted with the CRDs and namespaces that helm
+//! removes.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::{
 };
 
 impl ChartInstaller {
-    /// Refuses to remove a release while its definitions and namespaces hold objects of others.
+    /// Refuses to remove a release while its CRDs and namespaces hold objects of others.
     pub(super) async fn may_be_removed(
         &self,
         task: &ChartTask<'_>,
@@ -35,7 +35,7 @@ impl ChartInstaller {
         .await
     }
 
-    /// Refuses an upgrade while a definition or namespace that the new version or values leave out
+    /// Refuses an upgrade while a CRD or namespace that the new version or values leave out
     /// holds objects of others: helm would remove it.
     pub(super) async fn may_be_upgraded(
         &self,
@@ -63,7 +63,7 @@ impl ChartInstaller {
         self.hold_nothing_of_others(task, release, goes, &what).await
     }
 
-    /// Returns an error if the definitions and namespaces among `objects`, which helm would remove,
+    /// Returns an error if the CRDs and namespaces among `objects`, which helm would remove,
     /// hold objects of others.
     async fn hold_nothing_of_others<'a>(
         &self,

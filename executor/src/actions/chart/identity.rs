@@ -1,4 +1,5 @@
-//! Identity of a chart, read from its URL without the version (case 344).
+//! Identity of a chart, read from its URL without the version, so that a release is still
+//! recognized after an upgrade.
 //!
 //! A release is found again by its chart's repository and name. Both are read from the URL, so they
 //! are known before the chart is fetched, and stay the same for the next version:
@@ -38,7 +39,7 @@ impl ChartIdentity {
         Self { repository: format!("{scheme}://{host}/{repository}"), name: name.to_owned() }
     }
 
-    /// Returns the label that marks a release of this chart.
+    /// Returns the label that identifies a release of this chart.
     pub(super) fn label(&self) -> String {
         let text = format!("{}/{}", self.repository, self.name);
         format!("{LABEL}={}", Uuid::new_v5(&Uuid::NAMESPACE_URL, text.as_bytes()))
@@ -64,8 +65,7 @@ fn begins_as_version(text: &str) -> bool {
 }
 
 /// Reports whether the URL names a file. Helm names the archive after the last part of the decoded
-/// path. If that part were empty or `..`, helm would write the archive outside of its folder (case
-/// 348).
+/// path. If that part were empty or `..`, helm would write the archive outside of its folder.
 pub(super) fn names_a_file(url: &str) -> bool {
     let (_, rest) = url.split_once("://").unwrap_or_default();
     let place = rest.split(['?', '#']).next().unwrap_or_default();

@@ -1,7 +1,7 @@
 //! Installs or upgrades a chart before its components are applied, or leaves it as it is.
 //!
-//! A chart counts as installed if there is a release of it (case 341). The kinds that it defines
-//! prove nothing: helm leaves definitions behind when a release is removed, and some clusters come
+//! A chart counts as installed if there is a release of it. The kinds that it defines
+//! prove nothing: helm leaves CRDs behind when a release is removed, and some clusters come
 //! with their own.
 
 use std::cmp::Ordering;
@@ -24,7 +24,7 @@ impl ChartInstaller {
         let task = &ChartTask { values: values.as_ref(), ..*task };
         let namespace = &task.key.namespace;
         if !self.plan.options.upgrade_dependencies {
-            // Its mark identifies the release without fetching the chart.
+            // The chart's label identifies the release without fetching the chart.
             let ours = self.releases(task, ReleaseFilter::OfChart).await?;
             let there = ours.into_iter().find(|release| {
                 release.namespace == *namespace
@@ -66,7 +66,7 @@ impl ChartInstaller {
         self.put(task, &chart, Put::Install).await
     }
 
-    /// Handles a release that already has the chart's name (case 343).
+    /// Handles a release that already has the chart's name.
     async fn over(
         &self,
         task: &ChartTask<'_>,

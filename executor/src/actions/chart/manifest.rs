@@ -44,7 +44,7 @@ impl ChartInstaller {
     }
 
     /// Reports whether a release of the chart serves the whole cluster: it has cluster-scoped
-    /// objects, with which a second release would conflict (case 345).
+    /// objects, with which a second release would conflict.
     pub(super) async fn is_for_the_cluster(
         &self,
         task: &ChartTask<'_>,

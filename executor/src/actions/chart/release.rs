@@ -127,9 +127,8 @@ impl ChartInstaller {
             Put::Downgrade => ("upgrade", "downgraded", Change::Configured),
         };
         let installs = change == Change::Created;
-        // With server-side apply helm 4.3.1 also changes existing definitions that are in the
-        // chart's crds, or fails on them. Without it they stay as they are, whoever installed them
-        // (case 341).
+        // With server-side apply helm 4.3.1 also changes existing CRDs that are in the
+        // chart's crds, or fails on them. Without it they stay as they are, whoever installed them.
         let server_side = !(installs && chart.about.has_crds);
         let with_values =
             task.values.map(|_| format!(",{}=registry", values::LABEL)).unwrap_or_default();
@@ -183,7 +182,7 @@ impl ChartInstaller {
                     Put::Upgrade | Put::Downgrade => format!("it {was} {done} to {of}"),
                     Put::Values => format!("{of} {was} upgraded to other values"),
                 };
-                // Helm installs definitions and never touches them again (case 99).
+                // Helm installs CRDs and never touches them again.
                 if !installs && chart.about.has_crds {
                     note.push_str(", without the definitions in its crds, which stay as they are");
                 }
@@ -206,7 +205,7 @@ impl ChartInstaller {
         };
         let mut failed = Failed { release: release.into(), ..failure.into() };
         // In a dry run the kinds that a chart installs do not exist, so objects of these kinds
-        // cannot be checked (D20).
+        // cannot be checked.
         if manner.work == ChartWorkMode::Look
             && matches!(&error, helm::Error::Refused(why) if why.contains("no matches for kind"))
         {

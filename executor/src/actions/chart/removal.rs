@@ -1,4 +1,4 @@
-//! Removes a chart after the last component that needs it is gone (D17).
+//! Removes a chart after the last component that needs it is gone.
 
 use switchyard_proto::v1::Change;
 
@@ -59,7 +59,7 @@ impl ChartInstaller {
 
     /// Returns the releases in the namespaces that the design's components want the chart in. There
     /// is one, unless the components use several namespaces, or somebody installed the chart under
-    /// another name and with our mark.
+    /// another name and with the label that Switchyard gives its releases.
     fn of_this_design(
         &self,
         task: &ChartTask<'_>,

@@ -1,4 +1,4 @@
-//! Lets one run at a time work on a chart on a cluster, in any namespace (case 345).
+//! Lets one run at a time work on a chart on a cluster, in any namespace.
 //!
 //! Helm itself only locks single releases, and two releases of one chart would race for its
 //! cluster-scoped objects. Runs of this process wait for each other. Runs of other executors are

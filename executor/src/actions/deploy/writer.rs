@@ -164,7 +164,8 @@ async fn with_empty_maps(
     if let Ok(AppliedObject { change: Change::Configured, body, .. }) = &outcome.result
         && patch.manifest.windows(2).any(|pair| pair == b"{}")
         && let Ok(declared) = serde_json::from_slice(&patch.manifest)
-        && serde_json::from_slice(body).is_ok_and(|applied| filled::lacks_empty_map(&declared, &applied))
+        && serde_json::from_slice(body)
+            .is_ok_and(|applied| filled::lacks_empty_map(&declared, &applied))
         // The first apply has succeeded. If this one fails, the next deployment adds the map.
         && let Ok(again) = Box::pin(read_and_send(task, patch)).await.result
     {

@@ -91,7 +91,7 @@ impl LeftOverSearches {
         }
     }
 
-    /// Records what an attempt shows about the past of the design.
+    /// Records what an attempt shows about the history of the design.
     pub(in crate::actions) fn note(&self, cx: &Context, at: ClusterIx, attempt: &AttemptResult) {
         let done = attempt.result.as_ref().ok();
         let Some(object) = done

@@ -1,4 +1,4 @@
-//! Limits for the plans being received: their number, memory and time (cases 247, 323).
+//! Limits for the plans being received: their number, memory and time.
 
 use std::{
     sync::{

@@ -84,7 +84,7 @@ pub(crate) struct Executor {
     incoming: Arc<Incoming>,
     /// The tasks that serve streams.
     streams: TaskTracker,
-    /// The answer to GetCapabilities, except for `has_helm` and `contexts`, which may change.
+    /// The response to GetCapabilities, except for `has_helm` and `contexts`, which may change.
     capabilities: v1::ExecutorServiceGetCapabilitiesResponse,
 }
 
@@ -128,8 +128,7 @@ impl Executor {
         compares: bool,
     ) -> Result<Response<ResponseStream<Kept<v1::ExecuteResponse>>>, Status> {
         let caller = caller(&self.engine, &request)?;
-        // Answered before the first message is read: a client may wait for headers before it sends
-        // (case 108).
+        // Answered before the first message is read: a client may wait for headers before it sends.
         let (responses, batches) = mpsc::channel(MAX_QUEUED_BATCHES);
         let deadline = deadline(request.metadata());
         let unparented = request.extensions().get::<Unparented>().cloned();
@@ -315,7 +314,7 @@ fn one_by_one(
 }
 
 /// Returns the caller's deadline. The guard applies it to the handler only, which returns at once
-/// here (case 113).
+/// here.
 fn deadline(metadata: &tonic::metadata::MetadataMap) -> Option<Instant> {
     Instant::now().checked_add(rpc::timeout(metadata.as_ref())?)
 }

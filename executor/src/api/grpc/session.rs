@@ -30,7 +30,7 @@ use crate::engine::{
     preflight::Preflight,
 };
 
-/// Sender of the answers, in batches. Closed when the client has disconnected.
+/// Sender of the responses, in batches. Closed when the client has disconnected.
 pub(crate) type ResponseSender = mpsc::Sender<Result<Vec<Kept<ExecuteResponse>>, Status>>;
 
 /// One Execute stream.
@@ -52,7 +52,7 @@ pub(crate) struct ExecuteSession {
 
 impl ExecuteSession {
     /// Serves the stream to its end. `unparented` is the call's span if the caller sent no trace
-    /// context. The plan's is used then (S24), so that a plan piped from Plan to Execute is one
+    /// context. The plan's is used then, so that a plan piped from Plan to Execute is one
     /// trace.
     pub(crate) async fn serve(mut self, mut preflight: Preflight, unparented: Option<Unparented>) {
         let gone = self.responses.clone();

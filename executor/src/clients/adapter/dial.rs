@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{clients::user_agent, mask::Unmasked};
 
-/// Time for which the same run does not dial an unreachable address again (case 123).
+/// Time for which the same run does not dial an unreachable address again.
 const REST: Duration = Duration::from_secs(5);
 
 /// Connection to an adapter, or the reason why there is none.

@@ -1,4 +1,4 @@
-//! Detects whether the server at an adapter's address speaks HTTP/2 at all (case 287).
+//! Detects whether the server at an adapter's address speaks HTTP/2 at all.
 //!
 //! A server's first frame is SETTINGS (RFC 9113 section 3.4). A server that begins otherwise has
 //! understood nothing of the request, so it cannot have acted on it. hyper's error would only

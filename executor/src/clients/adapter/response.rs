@@ -62,7 +62,7 @@ pub(super) fn code(status: &Status, late: bool) -> Code {
 
 impl AdapterCall<'_> {
     /// Returns an adapter's message without the credentials and secret values that the adapter was
-    /// given (D25).
+    /// given.
     pub(super) fn render(&self, text: &Unmasked) -> String {
         let of_kubeconfigs =
             self.kubeconfigs.iter().map(|kubeconfig| Secrets::of_kubeconfig(kubeconfig));
@@ -70,8 +70,8 @@ impl AdapterCall<'_> {
     }
 }
 
-/// Returns the HTTP status of an answer without a gRPC status. tonic derives a gRPC status from it,
-/// and names it in the message.
+/// Returns the HTTP status of a response without a gRPC status. tonic derives a gRPC status from
+/// it, and names it in the message.
 fn http_status(status: &Status) -> Option<u16> {
     status
         .message()

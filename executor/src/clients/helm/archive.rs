@@ -1,4 +1,4 @@
-//! Checks a chart's archive before helm reads it (case 145).
+//! Checks a chart's archive before helm reads it, since the archive may be hostile.
 //!
 //! The total unpacked size is limited. That limits every file too, and makes a limit on the
 //! compression ratio unnecessary. No entry may lead out of the chart's own folder. Nothing is ever
@@ -36,7 +36,7 @@ pub(crate) struct ChartMetadata {
     pub(crate) version: String,
     #[serde(default, rename = "type")]
     kind: String,
-    /// Whether it has definitions where helm looks for them.
+    /// Whether it has CRDs where helm looks for them.
     #[serde(skip)]
     pub(crate) has_crds: bool,
 }
@@ -145,8 +145,8 @@ fn read(unpacked: impl Read) -> Result<ChartMetadata, Error> {
     if fits { Ok(about) } else { Err(Error::Name(about.name)) }
 }
 
-/// Reports whether helm reads a file as a definition: it is in the folder `crds` of the chart or of
-/// a subchart (case 347).
+/// Reports whether helm reads a file as a CRD: it is in the folder `crds` of the chart or of
+/// a subchart.
 fn holds_crds(path: &Path) -> bool {
     if !path.extension().is_some_and(|end| {
         ["yaml", "yml", "json"].iter().any(|known| end.eq_ignore_ascii_case(known))

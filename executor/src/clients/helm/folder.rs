@@ -1,4 +1,4 @@
-//! Private folders, and the removal of those that a killed executor left behind (case 348).
+//! Private folders, and the removal of those that a killed executor left behind.
 //!
 //! Each folder is locked with `flock` while it is in use. The kernel releases the lock however the
 //! process ends, so a folder that can be locked is abandoned. This also works for containers that

@@ -1,5 +1,4 @@
-//! Limits how many charts are worked on at a time: each chart on a cluster takes one place (case
-//! 346).
+//! Limits how many charts are worked on at a time: each chart on a cluster takes one place.
 //!
 //! The limit over all runs bounds the memory. The limits for one caller or run, and for one cluster
 //! in a run, keep charts that hang from taking all places. Charts wait for a place in line, and

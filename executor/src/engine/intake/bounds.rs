@@ -29,7 +29,7 @@ const MAX_ACCESS: usize = 1024 * 1024;
 const MAX_EARLY_ACCESS: usize = MAX_CLUSTERS;
 const MAX_EARLY_ACCESS_BYTES: usize = 16 * 1024 * 1024;
 /// Size from which a declaration is not parsed, in bytes. Adapters take no messages of this size,
-/// so it is not sent (D27).
+/// so it is not sent.
 const MAX_DECLARATION: usize = 4 * 1024 * 1024;
 
 /// Memory that a run needs for a step besides its texts, for a unit, and for an edge, in bytes.

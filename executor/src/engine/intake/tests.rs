@@ -240,7 +240,7 @@ fn altered_bytes_are_found_out() {
     assert_invalid(feed(parts), "encoded.kind");
 }
 
-/// Case 270: positions never wrap.
+/// Positions never wrap: the position of an adapter could otherwise collide with a cluster's.
 #[test]
 fn more_adapters_than_can_be_numbered_are_refused() {
     let through =
@@ -255,7 +255,7 @@ fn more_adapters_than_can_be_numbered_are_refused() {
     assert!(matches!(refused, Err(Error::TooLarge(_))), "{refused:?}");
 }
 
-/// Case 247: all memory held is counted, and given back when the stream or the run ends.
+/// All memory held is counted, and given back when the stream or the run ends.
 #[test]
 fn all_that_is_kept_is_counted() {
     let budget = Budget::new(1 << 30);
@@ -289,7 +289,7 @@ fn all_that_is_kept_is_counted() {
     assert!(accepted.share.held() > 100);
 }
 
-/// Case 247: 100 kubeconfigs before a header took 852 MiB.
+/// Without a limit, 100 kubeconfigs before a header would take 852 MiB.
 #[test]
 fn access_is_bounded_before_the_header_and_named_by_it_afterwards() {
     let early = (0..100).map(|number| with_kubeconfig(&number.to_string(), 1_000_000)).collect();
@@ -395,7 +395,6 @@ fn steps_run_on_clusters_of_the_plan() {
     assert_invalid(on(&[]), "steps[0].direct.clusters");
 }
 
-/// L7.
 #[test]
 fn expectations_are_about_objects_of_the_plan() {
     let expect = |expected: &[(&str, &str)]| {
@@ -436,7 +435,7 @@ fn through(host: &str, port: u32, declaration: &str) -> v1::PlanStep {
     }
 }
 
-/// S17: only a real run needs an address that can be dialled.
+/// Only a real run needs an address that can be dialled.
 #[test]
 fn adapter_address_must_be_usable_unless_nobody_is_called() {
     let run = |host: &str, port: u32, dry_run: bool| {
@@ -455,7 +454,6 @@ fn adapter_address_must_be_usable_unless_nobody_is_called() {
     }
 }
 
-/// D10.
 #[test]
 fn object_of_an_adapters_component_is_the_one_that_is_declared() {
     let declared = |name: &str, kind: &str, version: &str| {

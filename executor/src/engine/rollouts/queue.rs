@@ -205,8 +205,8 @@ async fn attempt(
             }
             _ => {}
         }
-        // A second soak might not see the harm that the first has seen, so the outcome waits for a
-        // store that is down.
+        // A second soak might not see the regression that the first has seen, so the outcome waits
+        // for a store that is down.
         let mut logged = String::new();
         while let Err(error) = work.commit(&report).await {
             if matches!(error, store::Error::Unreadable(_)) {

@@ -191,7 +191,7 @@ impl<'a> Soaking<'a> {
         is_stored
     }
 
-    /// Returns whether there is a doubt, and the store has taken it.
+    /// Returns whether the soak has a reason to wait, and the store has taken that reason.
     async fn report_wait_reason(&mut self) -> bool {
         let Some(why) = self.soak.wait_reason() else { return false };
         self.report(TaskOutcome::Waits(self.watched.mask(why))).await

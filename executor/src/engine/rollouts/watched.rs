@@ -204,7 +204,7 @@ impl<'a> SoakContext<'a> {
 /// Returns what a cluster records of a plan that has been deployed.
 fn recorded(plan: &Plan) -> RecordedDeployment {
     let only_cluster = 0.into();
-    // A Job has completed before the soak, so it is no harm if somebody cleans it up.
+    // A Job has completed before the soak, so it is no regression if somebody cleans it up.
     let may_be_gone = |object: RecordedObject| RecordedObject {
         expires: object.expires || object.kind == "Job",
         ..object

@@ -18,7 +18,7 @@ use crate::{
 const READER_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Time that writes in flight at the caller's deadline may take before the stream ends without
-/// their results (case 113). The run continues to its end, and WatchRun can read it.
+/// their results. The run continues to its end, and WatchRun can read it.
 const AFTER_DEADLINE: Duration = Duration::from_secs(1);
 
 /// Streams the run's events to their end, and listens for a cancel from the client.
@@ -52,7 +52,7 @@ pub(super) async fn follow(
                     }
                 };
             }
-            // Only the stream ends with an error; the run is not affected (cases 116, 269).
+            // Only the stream ends with an error; the run is not affected.
             breach = &mut incoming => {
                 caller.detach();
                 return Err(breach);
@@ -158,6 +158,6 @@ async fn listen(
             }
         }
     }
-    // A disconnect is noticed where the answers are sent.
+    // A disconnect is noticed where the responses are sent.
     std::future::pending().await
 }

@@ -45,7 +45,8 @@ pub(super) fn become_helm() -> Option<ExitCode> {
     }
     let parent = arguments.next().and_then(|text| text.to_str()?.parse().ok());
     let program = arguments.next().unwrap_or_default();
-    // SIGTERM and not SIGKILL, so that helm can mark the release as failed (case 97).
+    // SIGTERM and not SIGKILL, so that helm can mark the release as failed. A release that stays
+    // pending would block every later install.
     if let Err(error) = set_parent_process_death_signal(Some(Signal::TERM)) {
         eprintln!("Error: cannot make helm end with the executor: {error}");
         return Some(ExitCode::FAILURE);
