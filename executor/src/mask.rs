@@ -1,5 +1,4 @@
-//! Masks secret values in texts from outside, before they reach a
-//! caller, the log or a span (D25, cases 138, 140 and 231 to 237).
+//! Masks secret values in texts from outside, before they reach a caller, the log or a span.
 //!
 //! API servers, adapters, helm, and whatever answers in their place quote their input. Their texts
 //! arrive as [`Unmasked`], which cannot be printed. [`Secrets::render`] makes them printable: it
@@ -94,9 +93,9 @@ pub(crate) struct Secrets {
     foreign: Option<Arc<Secrets>>,
 }
 
-/// Secret values of a whole run: those of the Secrets in its design, which any component may repeat
-/// (case 140), and those that these Secrets have had so far. They are read on first use, since only
-/// refusals, warnings and diffs need them.
+/// Secret values of a whole run: the values of the Secrets in its design, which any component may
+/// repeat, and the values that these Secrets have had so far. They are read on first use, since
+/// only refusals, warnings and diffs need them.
 #[derive(Default)]
 pub(crate) struct OfDesign {
     manifests: Vec<Bytes>,

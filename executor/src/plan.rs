@@ -38,9 +38,9 @@ pub(crate) struct Plan {
     pub(crate) id: String,
     pub(crate) operation: v1::Operation,
     pub(crate) dry_run: bool,
-    /// Whether the run only compares the plan with the clusters (L5). Then it is a dry run too.
+    /// Whether the run only compares the plan with the clusters. Then it is a dry run too.
     pub(crate) compares: bool,
-    /// Whether components of the design were left out (L8).
+    /// Whether components of the design were left out.
     pub(crate) partial: bool,
     pub(crate) design: v1::DesignRef,
     /// Name of the instance; empty if the request named none.
@@ -69,11 +69,11 @@ pub(crate) struct Plan {
 pub(crate) enum RunMode {
     /// Steps that depend on an unsuccessful one are withheld.
     Execute,
-    /// Nothing is withheld (D20).
+    /// Nothing is withheld, so that steps after a failing one are checked too.
     DryRun,
 }
 
-/// Tokens for the state in which objects must be when a run starts, by step and cluster (L7).
+/// Tokens for the state in which objects must be when a run starts, by step and cluster.
 pub(crate) type ExpectedTokens = BTreeMap<(StepIx, ClusterIx), String>;
 
 /// Options of a run.
@@ -131,7 +131,8 @@ pub(crate) struct AdapterWork {
     /// Clusters that the adapter acts on.
     pub(crate) clusters: Vec<ClusterIx>,
     pub(crate) address: AdapterIx,
-    /// The Kubernetes object that the component describes, if any. It can be read and rehearsed.
+    /// The Kubernetes object that the component describes, if any. The executor can read it, and
+    /// send it in a dry run.
     pub(crate) object: Option<DirectObject>,
 }
 
@@ -373,14 +374,14 @@ impl Plan {
         self.operation != v1::Operation::Undeploy && step.chart.is_some()
     }
 
-    /// Reports whether the run stops once a component has failed (L9). Undeploys cannot be rolled
+    /// Reports whether the run stops once a component has failed. Undeploys cannot be rolled
     /// back, so that option has no effect on them.
     pub(crate) fn stops_on_failure(&self) -> bool {
         self.mode() == RunMode::Execute
             && (self.options.on_failure == v1::OnFailure::Stop || self.rolls_back())
     }
 
-    /// Reports whether the run reverts what it has changed once a component has failed (L9).
+    /// Reports whether the run reverts what it has changed once a component has failed.
     pub(crate) fn rolls_back(&self) -> bool {
         self.deploys()
             && self.mode() == RunMode::Execute

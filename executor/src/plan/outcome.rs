@@ -7,7 +7,7 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum UnitOutcome {
     Succeeded,
-    /// Applied, but not ready in time although the plan requires that (L10).
+    /// Applied, but not ready in time although the plan requires that.
     NotReady,
     /// Never attempted, because the run was stopped.
     Cancelled,

@@ -13,7 +13,7 @@ pub(crate) struct Step {
     pub(crate) id: String,
     pub(crate) component: v1::Component,
     pub(crate) depends_on: Vec<StepIx>,
-    /// Ids of the components that it depends on and that the plan leaves out (L8).
+    /// Ids of the components that it depends on and that the plan leaves out.
     pub(crate) left_out: Vec<String>,
     /// Does not repeat the steps in `depends_on`.
     pub(crate) runs_after: Vec<StepIx>,

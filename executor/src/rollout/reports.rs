@@ -95,7 +95,7 @@ impl Machine {
     ) {
         match outcome {
             TaskOutcome::Running { waits_for } => {
-                // A run has its own timeouts, so its waiting does not use up the patience of the
+                // A run has its own timeouts, so its waiting does not use up the timeout of the
                 // task.
                 let cluster = self.cluster_mut(ix);
                 cluster.stop_waiting();
@@ -125,8 +125,8 @@ impl Machine {
             TaskOutcome::NothingToRevert => self.gone_back(ix, ClusterChangeState::Untouched),
             TaskOutcome::Superseded(why) => self.superseded(ix, &why),
             TaskOutcome::UnknownOwnRun(why) => {
-                // Taken for harm, a repeated CI job with an old store would roll back the canary of
-                // a rollout that has succeeded.
+                // If this counted as a regression, a repeated CI job with an old store would roll
+                // back the canary of a rollout that has succeeded.
                 let shown = &mut self.cluster_mut(ix).shown;
                 shown.unknown |= !shown.failed;
                 self.superseded(ix, &why);

@@ -76,7 +76,7 @@ pub(crate) struct SoakPod {
     pub(crate) owner_error: Option<String>,
 }
 
-/// Time for which a cluster's health may be in doubt.
+/// Time for which a cluster's health may be indeterminate.
 #[derive(Clone, Copy)]
 pub(crate) struct HealthTimeout {
     pub(crate) timeout: Duration,
@@ -100,7 +100,7 @@ pub(crate) struct Soak {
     /// Pause between looks.
     pub(crate) interval: Duration,
     pub(crate) checks: Checks,
-    /// Whether a pod has shown harm, and no object has said why.
+    /// Whether a pod has shown a regression, and no object has said why.
     pub(crate) lacks_details: bool,
     length: Duration,
     health_timeout: HealthTimeout,
@@ -137,8 +137,8 @@ enum SoakWaitReason {
     NotKnown,
     /// A check fails, and may still turn out to have seen a spike.
     FailingCheck,
-    /// An object is not healthy, and its pods cannot be read to find out why. That is harm if it
-    /// lasts.
+    /// An object is not healthy, and its pods cannot be read to find out why. That is a regression
+    /// if it lasts.
     Unexplained,
 }
 
@@ -257,8 +257,8 @@ impl Soak {
     ) -> Result<(), SoakFailure> {
         let HealthTimeout { timeout, extension } = self.health_timeout;
         let (since, mut deadline) = match self.state {
-            // A failing check ends by itself, in harm or with good values, and that can take longer
-            // than the timeout.
+            // A failing check ends by itself, in a regression or with good values, and that can
+            // take longer than the timeout.
             SoakState::Indeterminate { since, deadline, .. }
                 if wait_reason != SoakWaitReason::FailingCheck =>
             {
@@ -427,8 +427,8 @@ impl Soak {
                 }
             }
             Health::Unknown | Health::Unspecified => not_known(cause),
-            // No pod has shown harm, so new ones are being started: by an autoscaler, after a
-            // drain, or on a new node.
+            // No pod has shown a regression, so new pods are being started: by an autoscaler, after
+            // a drain, or on a new node.
             Health::Unhealthy
                 if *readiness == Readiness::Progressing
                     && (is_newer || self.parents.contains(uid)) =>

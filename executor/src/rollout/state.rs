@@ -220,8 +220,8 @@ impl RolloutClusterEntry {
         self.has_failed_only_to_go_back = false;
     }
 
-    /// Reports whether the version has done harm on the cluster. Neither a dry run nor a rollback
-    /// can show that.
+    /// Reports whether the version has caused a regression on the cluster. Neither a dry run nor a
+    /// rollback can show that.
     pub(super) fn shows_regression(&self) -> bool {
         self.shown.failed
             && !self.shown.unknown

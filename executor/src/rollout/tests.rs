@@ -34,7 +34,7 @@ struct Truth {
     is_ready: bool,
     /// Whether the version has ceased to run after the cluster had passed.
     is_broken: bool,
-    /// Whether a task has found that the version does harm there, or that somebody has undone it.
+    /// Whether a task has found a regression there, or that somebody has undone the version.
     has_shown_regression: bool,
     watched: u64,
     is_tested: bool,

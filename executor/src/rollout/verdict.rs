@@ -9,8 +9,8 @@ pub(super) struct StageStop {
     pub(super) stage: usize,
     /// A sentence that names the clusters.
     pub(super) why: String,
-    /// Whether the harm that the version has done would stop the stage by itself. Nothing else
-    /// starts a rollback.
+    /// Whether the clusters with a regression are enough to stop the stage. No other failure starts
+    /// a rollback.
     pub(super) is_regression: bool,
 }
 
@@ -58,8 +58,8 @@ impl Machine {
         }
     }
 
-    /// Returns why a stage before the current one no longer counts as passed. Harm comes first,
-    /// since it may start a rollback.
+    /// Returns why a stage before the current one no longer counts as passed. A regression comes
+    /// first, since it may start a rollback.
     pub(super) fn stop_of_earlier_stage(&self) -> Option<StageStop> {
         let stops = (0..self.current())
             .filter_map(|stage| self.stop_of(stage, RolloutClusterEntry::counts_as_failed));

@@ -4,7 +4,7 @@
 //! decisions itself, and never waits for readers of the journal.
 //!
 //! If a component has failed and the plan asks for it, the same loop then reverts what the run has
-//! changed, by further schedules (L9).
+//! changed, by further schedules.
 //!
 //! A run that another executor began is first replayed to the schedule from its record, and then
 //! goes on like any other.
@@ -315,7 +315,7 @@ struct Driver<F> {
     updates: mpsc::UnboundedSender<Update>,
     schedule: Schedule,
     limits: Targets<Limit>,
-    /// Work in flight, all in the run's task: answers that arrive together lead to requests that
+    /// Work in flight, all in the run's task: responses that arrive together lead to requests that
     /// are sent together, which is cheaper for both sides, and nothing moves between threads.
     at_work: Together<AtWork>,
     timers: BinaryHeap<Reverse<Timer>>,
@@ -349,7 +349,7 @@ impl<F: Actions> Driver<F> {
     ) -> Self {
         let plan = account.plan.clone();
         let earlier = account.earlier.clone();
-        // One call at a time per adapter (D27).
+        // One call at a time per adapter.
         let limits = Targets {
             clusters: limits,
             adapters: plan.adapters.iter().map(|_| Limit::Fixed(1)).collect(),
@@ -567,8 +567,8 @@ impl<F: Actions> Driver<F> {
             }
         };
         let unit = self.units.entry((step, target)).or_insert_with(|| RunningUnit::new(now));
-        // No attempt of a dry run takes effect, so a lost response casts no doubt on the result of
-        // the next one.
+        // No attempt of a dry run takes effect, so a lost response does not make the result of the
+        // next attempt indeterminate.
         let may_have_written = unit.lost && !self.plan.dry_run;
         let lost_since = may_have_written.then_some(unit.started);
         unit.wait.attempt(attempt);

@@ -2,9 +2,9 @@
 //! can be any number.
 //!
 //! All events are kept during the run, so a reader that is slow or reconnects never delays it, and
-//! costs memory in proportion to the plan (cases 115, 117). Events are stored encoded, as they are
+//! costs memory in proportion to the plan. Events are stored encoded, as they are
 //! sent, and counted in the memory budget of all requests. An event is never refused for lack of
-//! memory; new plans find less room instead (case 248).
+//! memory; new plans find less room instead.
 //!
 //! The journal of a stored run shows readers only what the store has committed ([`commit`]).
 
@@ -213,8 +213,8 @@ impl Journal {
     }
 
     /// Returns a reader for the events after sequence number `after`, or `None` if the journal has
-    /// fewer events. At the end of a closed journal, the reader returns the last event once more
-    /// (case 362).
+    /// fewer events. At the end of a closed journal, the reader returns the last event once more,
+    /// so that a client that watches from there still gets the summary.
     pub(crate) fn read(self: &Arc<Self>, after: u64) -> Option<JournalReader> {
         let next = usize::try_from(after).ok()?;
         (after <= self.last_sequence()).then(|| JournalReader { next, ..self.read_all() })
@@ -325,7 +325,7 @@ mod tests {
         assert_eq!(early.await.unwrap(), (1..=201).collect::<Vec<_>>());
         assert_eq!(at_the_end.await.unwrap(), (2..=201).collect::<Vec<_>>());
         assert_eq!(read_all(journal.read(199).unwrap()).await, [200, 201]);
-        // Case 362.
+        // A reader that begins at the end gets the last event once more.
         assert_eq!(read_all(journal.read(201).unwrap()).await, [201]);
         assert!(journal.read(202).is_none());
     }
@@ -355,7 +355,6 @@ mod tests {
         assert_eq!(read_all(journal.read_all()).await.len(), 10);
     }
 
-    /// Case 248.
     #[test]
     fn events_are_counted_in_the_budget_and_given_back_with_the_journal() {
         let budget = Budget::new(1000);

@@ -1,14 +1,14 @@
-//! Adaptive bound of writes in flight on a cluster. It grows while the server answers more because
-//! of it, and shrinks when the server reports overload or answers ever more slowly.
+//! Adaptive bound of writes in flight on a cluster. It grows while that raises the server's rate of
+//! responses, and shrinks when the server reports overload or responds ever more slowly.
 //!
 //! A near server is fastest with [`START`] writes in flight. A distant one needs more, because most
 //! of them are on the way: the rate times the time on the way, as in TCP congestion control (slow
-//! start, BBR). So the bound grows fast at first, as long as answers show no queue, and later only
-//! as far as the rate grows with it.
+//! start, BBR). So the bound grows fast at first, as long as responses show no queue, and later
+//! only as far as the rate grows with it.
 //!
 //! The bound belongs to the API server, not to the run. Runs that write to one server at the same
 //! time share it evenly, so that none crowds out the others and none holds a share that it does not
-//! use (case 252).
+//! use.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard},
@@ -23,21 +23,21 @@ use crate::in_use::InUse;
 const START: usize = 64;
 /// Maximum of an adaptive bound: 10,000 writes per second on a server that is 100 ms away.
 const MAX: usize = 1000;
-/// Maximum for all servers together. The executor processes some 10,000 answers per second, so more
-/// would only wait in it, at about 16 KB each. Up to 64 servers can have [`START`] each.
+/// Maximum for all servers together. The executor processes some 10,000 responses per second, so
+/// more would only wait in it, at about 16 KB each. Up to 64 servers can have [`START`] each.
 const TOGETHER: usize = 4096;
 /// Part of [`TOGETHER`] that a server always has.
 const LEAST: usize = 4;
-/// Number of further writes that an answer without a queue permits at the start. The bound triples
+/// Number of further writes that a response without a queue permits at the start. The bound triples
 /// in each round trip.
 const RISE: usize = 2;
 /// Part of what is above [`START`] that a round adds or takes away after the start.
 const PACE: usize = 8;
-/// Factor between the mean answer time and the best one that indicates an ever-growing queue.
+/// Factor between the mean response time and the best one that indicates an ever-growing queue.
 /// Requests in flight always queue in the server to some extent, so a smaller factor means nothing.
 const TOO_LONG: u32 = 3;
 
-/// An answer, as far as it matters for the bound.
+/// A response, as far as it matters for the bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ResponseSample {
     /// The server reported overload for a request sent at `asked`.
@@ -118,7 +118,7 @@ impl Limit {
         }
     }
 
-    /// Adjusts the bound to an answer.
+    /// Adjusts the bound to a response.
     pub(crate) fn record_response(&self, response: ResponseSample) {
         if let Self::Shared(share) = self {
             let is_capped = share.most.is_some_and(|most| most < share.fair());
@@ -169,16 +169,17 @@ struct Adaptive {
     bound: usize,
     /// Whether the bound still grows fast: no round has had a queue or an overload yet.
     rises: bool,
-    /// Shortest answer time.
+    /// Shortest response time.
     least: Option<Duration>,
     /// Time of the last cut.
     cut: Option<Instant>,
-    /// Number and total time of the answers in the current round. A round has as many answers as
-    /// the bound.
+    /// Number and total time of the responses in the current round. A round has as many responses
+    /// as the bound.
     round: (u32, Duration),
-    /// Mean answer time of the best round. Forgotten slowly, because objects and neighbours change.
+    /// Mean response time of the best round. Forgotten slowly, because objects and neighbours
+    /// change.
     best: Option<Duration>,
-    /// Mean answer time of the last rounds in which the bound was [`START`].
+    /// Mean response time of the last rounds in which the bound was [`START`].
     at_start: Option<Duration>,
 }
 
@@ -209,7 +210,7 @@ impl Adaptive {
                 let least = self.least.map_or(took, |least| least.min(took));
                 self.least = Some(least);
                 if full {
-                    // The first answers are to requests that were sent while the bound was START.
+                    // The first responses are to requests that were sent while the bound was START.
                     let size = if self.at_start.is_some() { self.bound } else { START };
                     if self.rises && took <= least + least / 4 {
                         self.bound = (self.bound + RISE).min(MAX);
@@ -233,7 +234,7 @@ impl Adaptive {
         self.best = Some(best);
         let at_start = match self.at_start {
             Some(known) if size == START => (known * 3 + mean) / 4,
-            // With fewer in flight, answers would not take longer.
+            // With fewer in flight, responses would not take longer.
             Some(known) if size > START => known.min(mean + mean / 4),
             Some(known) => known,
             None => mean,
@@ -365,11 +366,11 @@ mod tests {
     }
 
     impl Simulated {
-        /// Sends it this many writes. Returns the time until the last answer, and the mean bound.
+        /// Sends it this many writes. Returns the time until the last response, and the mean bound.
         fn serve(self, writes: usize, mut adaptive: Adaptive, is_fixed: bool) -> (Duration, usize) {
             let began = Instant::now();
             let mut random = 1_u32;
-            // Answers by time, with the time of their requests.
+            // Responses by time, with the time of their requests.
             let mut responses = BinaryHeap::new();
             let mut free: BinaryHeap<_> = (0..self.at_once).map(|_| Reverse(began)).collect();
             let mut now = began;
@@ -429,8 +430,7 @@ mod tests {
         }
     }
 
-    /// Case 265: refusals of requests that were in flight together are one burst, however many they
-    /// are.
+    /// Refusals of requests that were in flight together are one burst, however many they are.
     #[test]
     fn one_burst_of_complaints_cuts_the_bound_once() {
         let mut adaptive = Adaptive::new();
@@ -460,7 +460,7 @@ mod tests {
         let before = adaptive.bound;
         let shrunk = after(&mut adaptive, 5 * MAX, SLOW);
         assert!(shrunk < before * 3 / 4, "{before} to {shrunk}");
-        // After a while the slower answers count as normal.
+        // After a while the slower responses count as normal.
         assert_eq!(after(&mut adaptive, 100_000, SLOW), MAX);
     }
 
@@ -468,7 +468,7 @@ mod tests {
     fn server_whose_responses_take_ten_times_as_long_gets_fewer_than_at_the_start() {
         let mut adaptive = Adaptive { rises: false, ..Adaptive::new() };
         after(&mut adaptive, START, QUICK);
-        // It takes a while until the slower answers count as normal.
+        // It takes a while until the slower responses count as normal.
         (0..8).for_each(|_| {
             let round = adaptive.bound;
             after(&mut adaptive, round, SLOW);
@@ -484,7 +484,7 @@ mod tests {
         };
         let known = Some(Duration::from_millis(20));
         let with = |bound| Adaptive { bound, rises: false, at_start: known, ..Adaptive::new() };
-        // With fewer in flight, answers are faster.
+        // With fewer in flight, responses are faster.
         let mut fewer = with(START / 2);
         after(&mut fewer, START / 2, served(4));
         assert_eq!(fewer.at_start, known);
@@ -505,7 +505,7 @@ mod tests {
             ),
             START
         );
-        // Nor does a single quick answer make a full round look slow.
+        // Nor does a single quick response make a full round look slow.
         assert_eq!(after(&mut adaptive, START, SLOW), START + 1);
     }
 
@@ -531,7 +531,6 @@ mod tests {
         assert_eq!(first.bound(), START);
     }
 
-    /// Case 250.
     #[test]
     fn what_is_asked_for_stays_within_the_fair_share() {
         let limits = ServerLimits::default();
@@ -564,7 +563,6 @@ mod tests {
         assert_eq!(one.bound(), START);
     }
 
-    /// Case 252.
     #[test]
     fn runs_that_send_nothing_hold_no_share() {
         let limits = ServerLimits::default();

@@ -135,7 +135,7 @@ fn prerequisite(plan: &Plan, step: StepIx, need: &PrerequisiteOutcome) -> v1::Pr
 }
 
 /// Returns an addition to the reason of a component that did not succeed, if its chart was not
-/// installed either (case 105).
+/// installed either.
 fn missing(need: &v1::PrerequisiteResult) -> Option<String> {
     let error = need.error.as_ref()?;
     Some(format!("; its chart was not installed on cluster {}: {}", need.cluster, error.message))
@@ -189,7 +189,7 @@ impl From<Change> for v1::Change {
 impl From<UnitOutcome> for v1::Outcome {
     fn from(outcome: UnitOutcome) -> Self {
         match outcome {
-            // What counts is that it was applied (S13, L10).
+            // What counts is that it was applied. Readiness is reported beside the outcome.
             UnitOutcome::Succeeded | UnitOutcome::NotReady => Self::Succeeded,
             UnitOutcome::Failed => Self::Failed,
             UnitOutcome::Indeterminate => Self::Indeterminate,

@@ -6,20 +6,20 @@
 //!
 //! A step has one *unit* per target. A target's *lane* is its bound of writes in flight, with the
 //! units that wait for a place. Declared dependencies apply between steps, because a step that
-//! fails on one cluster has failed (S7, S14). So does the use of an object by a workload, but that
+//! fails on one cluster has failed. So does the use of an object by a workload, but the workload
 //! waits only until the object is written, not until it is ready. Other undeclared order applies
-//! between units, so that clusters do not wait for one another (D6). Among the units that may
-//! start, the one with the longest chain behind it goes first, because that chain determines the
-//! length of the run.
+//! between units, so that clusters do not wait for one another. Among the units that may start, the
+//! one with the longest chain behind it goes first, because that chain determines the length of the
+//! run.
 //!
 //! A unit that needs something first, such as a chart, is *prepared* before it is ready.
 //! Preparation begins once nothing else holds the unit back, and counts neither towards the lane's
-//! bound nor towards the step's time. Its result does not matter to the schedule (S13).
+//! bound nor towards the step's time. The unit is attempted even if its preparation has failed.
 //!
-//! A rehearsal withholds nothing: it also tries the steps that come after a failing one, and
-//! reports what the failure would have held back (D20).
+//! A dry run withholds nothing: it also tries the steps that come after a failing one, and reports
+//! what the failure would have held back.
 //!
-//! A schedule can stop at the first step that holds others back (L9). To roll a run back, a second
+//! A schedule can stop at the first step that holds others back. To roll a run back, a second
 //! schedule goes through the same nodes in the inverse order, on each cluster by itself: a unit
 //! starts once everything that comes after it has been dealt with, and stays as it is if something
 //! that depends on it or uses it could not be reverted.
@@ -69,7 +69,7 @@ pub(crate) enum ScheduleEvent {
 #[derive(Clone, Debug)]
 pub(crate) enum AttemptOutcome {
     Succeeded,
-    /// Applied, but not ready in time although the plan requires that (L10).
+    /// Applied, but not ready in time although the plan requires that.
     NotReady,
     Failed,
     /// It is unknown whether the attempt succeeded.
@@ -79,7 +79,7 @@ pub(crate) enum AttemptOutcome {
         /// Delay that the server asked for. Without it, the pause grows with the attempts.
         after: Option<Duration>,
         retry_policy: RetryPolicy,
-        /// Whether this attempt may have taken effect although its answer was lost.
+        /// Whether this attempt may have taken effect although its response was lost.
         lost: bool,
     },
 }
@@ -89,8 +89,8 @@ pub(crate) enum AttemptOutcome {
 pub(crate) enum Command {
     /// Prepare the unit. Sent once per unit, before its first attempt.
     Prepare { step: StepIx, target: Target },
-    /// Start an attempt. Its answer is due by `response_deadline`, which leaves time, if there is
-    /// any, to check the result of a write whose answer was lost. `deadline` is the end of the
+    /// Start an attempt. Its response is due by `response_deadline`, which leaves time, if there is
+    /// any, to check the result of a write whose response was lost. `deadline` is the end of the
     /// step's time on this target.
     Start {
         step: StepIx,
@@ -106,25 +106,25 @@ pub(crate) enum Command {
     Keep { step: StepIx, target: Target, by: StepIx },
     /// The unit has ended: report it.
     Conclude { step: StepIx, target: Target, outcome: UnitOutcome },
-    /// The step has ended: report it. Sent once per step. `would_be_withheld` is set in rehearsals:
+    /// The step has ended: report it. Sent once per step. In a dry run, `would_be_withheld` says
     /// what would have held the step back.
     Settle { step: StepIx, ending: StepOutcome, would_be_withheld: Option<Hold> },
-    /// The run stops because this step did not succeed: preparations and waits are cut short (L9).
+    /// The run stops because this step did not succeed: preparations and waits are cut short.
     /// Sent at most once, before the steps are settled that are cancelled for this reason.
     Stop { failed: StepIx },
     /// Every step has been settled. Sent once, last.
     Finish,
 }
 
-/// Outcome of a step (D8).
+/// Outcome of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StepOutcome {
     Succeeded,
-    /// Applied, but it holds back its dependents, because it is not ready (L10).
+    /// Applied, but it holds back its dependents, because it is not ready.
     NotReady,
     Failed,
     Indeterminate,
-    /// Not attempted (S11).
+    /// Not attempted, because a step that it needs did not succeed.
     Withheld(Hold),
     Cancelled,
 }
@@ -212,10 +212,10 @@ struct RetryStreak {
 struct ScheduledStep {
     units: std::ops::Range<u32>,
     /// Number of dependencies that have not succeeded yet, and of used steps that are not written
-    /// yet. Zero in a rehearsal.
+    /// yet. Zero in a dry run.
     waits: u32,
     /// Dependencies in the plan's order, and how many of them have not been settled. Used in
-    /// rehearsals only: what would have held the step back is known once all are settled.
+    /// dry runs only: what would have held the step back is known once all are settled.
     depends_on: Box<[StepIx]>,
     unsettled: u32,
     would_be_withheld: Option<Hold>,
@@ -562,8 +562,8 @@ impl Schedule {
                     .min(first + timeout - shortest_attempt(timeout));
                 let until = match after {
                     Some(asked) => Some(now + asked),
-                    // If the next pause would exceed the patience, it is shortened,
-                    // so that the last attempt comes when patience ends.
+                    // If the next pause would exceed the time for retries, it is shortened, so that
+                    // the last attempt comes when that time ends.
                     None => (now < latest)
                         .then(|| (now + backoff(state.step, state.attempts)).min(latest)),
                 };
@@ -632,8 +632,8 @@ impl Schedule {
         commands.push(Command::Settle { step: ix, ending, would_be_withheld: None });
     }
 
-    /// Settles a rehearsed step and reports what would have held it back. Then settles the
-    /// dependents that have ended and only waited for this.
+    /// Settles a step of a dry run and reports what would have held it back. Then settles the
+    /// dependents that have ended and only waited for this step to be settled.
     fn settle_dry_run(&mut self, ix: StepIx, ending: StepOutcome, commands: &mut Vec<Command>) {
         let mut settling = vec![(ix, ending)];
         while let Some((ix, ending)) = settling.pop() {
@@ -653,8 +653,8 @@ impl Schedule {
         }
     }
 
-    /// Returns the dependency, and the failure at the root, that would have held back a rehearsed
-    /// step.
+    /// Returns the dependency, and the failure at the root, that would have held back a step if
+    /// this were not a dry run.
     fn would_be_withheld(&self, ix: StepIx) -> Option<Hold> {
         self.steps[ix].depends_on.iter().find_map(|&by| {
             let ScheduledStep { would_be_withheld, worst, .. } = &self.steps[by];
@@ -814,7 +814,8 @@ impl Schedule {
 }
 
 impl ScheduledUnit {
-    /// Counts an attempt that ended in a way with this patience, and returns the current row.
+    /// Counts an attempt that is to be repeated under this retry policy, and returns the current
+    /// streak.
     fn count(&mut self, retry_policy: RetryPolicy) -> RetryStreak {
         let since = self.last_started.expect("a unit that ran has started");
         let row = match self.row {
@@ -826,8 +827,8 @@ impl ScheduledUnit {
         *self.row.insert(row)
     }
 
-    /// Returns the outcome of a unit that is not retried. An attempt whose answer was lost may have
-    /// taken effect (D8).
+    /// Returns the outcome of a unit that is not retried. An attempt whose response was lost may
+    /// have taken effect.
     fn given_up(&self) -> UnitOutcome {
         if self.lost { UnitOutcome::Indeterminate } else { UnitOutcome::Failed }
     }

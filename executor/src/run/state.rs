@@ -23,7 +23,7 @@ pub(crate) enum ClusterEffect {
     Unknown,
 }
 
-/// What the states depend on, beside the marks.
+/// What the states depend on, beside the [`WorkResult`]s.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RunFacts {
     pub(crate) undeploys: bool,
@@ -32,7 +32,7 @@ pub(crate) struct RunFacts {
 }
 
 impl WorkResult {
-    /// Returns the mark of a result.
+    /// Returns what remains of a piece of work that has ended in this way.
     pub(crate) fn of(outcome: Outcome, change: Change, error: Option<&v1::Failure>) -> Self {
         let effect = match (outcome, change, error.map(|failure| Failure::recorded(failure).reason))
         {
@@ -51,7 +51,8 @@ impl WorkResult {
         Self { is_reached: error.is_none(), effect }
     }
 
-    /// Returns the mark after a rollback. `result` is `None` if that found nothing to revert.
+    /// Returns what remains after a rollback. `result` is `None` if the rollback found nothing to
+    /// revert.
     pub(crate) fn reverted(self, result: Option<&v1::TargetResult>) -> Self {
         let effect = match (result.map(|result| (result.outcome(), result.change())), self.effect) {
             // The write was refused, so whatever the rollback has met is not the run's.
@@ -67,7 +68,7 @@ impl WorkResult {
         Self { is_reached: false, effect }
     }
 
-    /// Returns the mark of both pieces together.
+    /// Combines the results of two pieces of work.
     pub(crate) fn and(self, other: Self) -> Self {
         Self {
             is_reached: self.is_reached && other.is_reached,
@@ -76,8 +77,8 @@ impl WorkResult {
     }
 }
 
-/// Returns the state of a cluster from all of its marks together; `None` if the run had nothing to
-/// do there.
+/// Returns the state of a cluster from the combined result of all work on it. `work_result` is
+/// `None` if the run had nothing to do there.
 pub(crate) fn of_cluster(work_result: Option<WorkResult>, run: RunFacts) -> State {
     let goal = if run.undeploys { State::Undeployed } else { State::Deployed };
     match work_result

@@ -27,7 +27,7 @@ pub(super) struct CutShort {
 
 impl CutShort {
     /// Waits until the run is abandoned, and returns an indeterminate result: the attempt may still
-    /// take effect (D8).
+    /// take effect.
     pub(super) async fn attempt(&self) -> AttemptResult {
         self.abandoned.cancelled().await;
         let reason = match self.target {

@@ -30,7 +30,7 @@ pub(super) fn checks() -> Interval {
 /// Current activity of a unit.
 #[derive(Clone, Debug)]
 pub(super) enum UnitActivity {
-    /// Waits for the answer to an attempt.
+    /// Waits for the response to an attempt.
     Asked,
     /// Waits for the effect of a write.
     Written,

@@ -1,4 +1,4 @@
-//! Reverts what a run has changed (L9), in three passes.
+//! Reverts what a run has changed, in three passes.
 //!
 //! Restoring is a deployment: a workload must not start again before its former settings are back.
 //! But a workload that cannot be restored has to keep its present settings. So the first pass finds

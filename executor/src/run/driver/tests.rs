@@ -332,7 +332,7 @@ async fn failure_withholds_its_dependents_on_every_cluster_and_nobody_else() {
     assert_eq!(seen.summary.verdict(), RunVerdict::Partial);
     assert_eq!(seen.summary.rows.len(), 5);
     assert_eq!(seen.summary.counts["withheld"], 2);
-    // Case 272: a row names where its component was fulfilled, and nothing else.
+    // A row names where its component was fulfilled, and nothing else.
     let fulfilled: Vec<_> =
         seen.summary.rows.iter().map(|row| row.fulfilled_by.join(",")).collect();
     assert_eq!(fulfilled, ["east", "east,west", "", "", "east,west"]);
@@ -390,8 +390,8 @@ async fn what_a_component_needs_delays_it_alone_and_withholds_nothing() {
         seen.results["a"].prerequisites.iter().map(v1::PrerequisiteResult::outcome).collect();
     assert_eq!(needs, [Outcome::Failed, Outcome::Failed]);
     assert!(seen.results["b"].prerequisites.is_empty());
-    // Case 271: a failed chart of a component that succeeded is in the summary, and does not change
-    // the verdict.
+    // A failed chart of a component that succeeded is in the summary, and does not change the
+    // verdict.
     assert_eq!(seen.summary.rows[0].prerequisites, seen.results["a"].prerequisites);
     assert!(seen.summary.rows[1].prerequisites.is_empty());
     assert_eq!(seen.summary.verdict(), RunVerdict::Succeeded);
@@ -524,7 +524,7 @@ async fn what_a_component_needs_is_reported_while_it_is_seen_to() {
     assert_eq!(seen.progress.len(), 2 * (100 / 5 - 1), "{:?}", seen.progress.len());
 }
 
-/// L9: what was changed goes back, dependents first, on every cluster. A component stays on the
+/// What was changed goes back, dependents first, on every cluster. A component stays on the
 /// cluster where its dependent cannot be reverted.
 #[tokio::test(start_paused = true)]
 async fn failed_run_is_rolled_back_dependents_first() {
@@ -565,7 +565,7 @@ async fn failed_run_is_rolled_back_dependents_first() {
     assert_eq!(seen.summary.cancelled_by(), v1::CancelledBy::Failure);
 }
 
-/// L9: a cancel alone is no failure, and one that comes during the rollback does not interrupt it.
+/// A cancel alone is no failure, and one that comes during the rollback does not interrupt it.
 #[tokio::test(start_paused = true)]
 async fn cancel_neither_causes_nor_interrupts_a_rollback() {
     let rolls_back = |text: &str| {

@@ -1,11 +1,10 @@
-//! Cuts events to a size that clients accept (case 249).
+//! Cuts events to a size that clients accept.
 
 use prost::Message;
 use switchyard_proto::v1::{self, execute_response::Event};
 use switchyard_service::status::capped;
 
-/// Maximum size of an event, in bytes: well below the 4 MiB that gRPC clients accept by default
-/// (case 249).
+/// Maximum size of an event, in bytes: well below the 4 MiB that gRPC clients accept by default.
 pub(crate) const MAX_EVENT: usize = 2 * 1024 * 1024;
 /// Longest copy of a text that another event has in full, in bytes.
 const MAX_REPEATED: usize = 256;
@@ -148,7 +147,6 @@ mod tests {
         }
     }
 
-    /// Case 249.
     #[test]
     fn every_event_fits_whatever_it_is_about() {
         let targets = |number| {

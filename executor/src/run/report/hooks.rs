@@ -28,7 +28,7 @@ use crate::{
 /// The hooks of a run.
 #[derive(Default)]
 pub(crate) struct HookSummary {
-    /// Outcome and mark of each recorded hook that has ended.
+    /// Outcome and [`WorkResult`] of each recorded hook that has ended.
     ended: Vec<(ClusterIx, v1::Outcome, WorkResult)>,
     /// The recorded hook that runs on each cluster.
     running: BTreeMap<ClusterIx, v1::TargetResult>,

@@ -82,8 +82,9 @@ impl LeftOverSummary {
         }
     }
 
-    /// Reports those that an earlier owner was about to delete, and that no search has found since.
-    /// They are gone if a search was complete, and else in `doubt`.
+    /// Reports the left-overs that an earlier owner was about to delete, and that no search has
+    /// found since. They are gone if a search was complete. Otherwise their outcome is
+    /// indeterminate, with `indeterminate_failure` as the cause.
     pub(super) fn pruned_earlier(
         &mut self,
         pruning: &[v1::LeftOver],
@@ -168,7 +169,7 @@ impl LeftOverSummary {
     }
 }
 
-/// Reports whether the design has taken its marks off an object that stays.
+/// Reports whether the design has taken its ownership metadata off an object that stays.
 pub(super) fn is_ownership_removed(kept: &v1::KeptObject) -> bool {
     [v1::KeepReason::Protected, v1::KeepReason::Disowned]
         .into_iter()

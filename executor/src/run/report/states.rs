@@ -20,7 +20,7 @@ use crate::{
 /// Maximum size of the states of the clusters in a summary, in bytes.
 const MAX_STATES: usize = 512 * 1024;
 
-/// The marks of a run.
+/// Collects the [`WorkResult`]s of a run, from which the state of each cluster follows.
 pub(super) struct ClusterStateCollector {
     /// Those of steps that may still be reverted, in the order of each step's clusters.
     revertible: HashMap<StepIx, Vec<WorkResult>>,
@@ -64,7 +64,7 @@ impl ClusterStateCollector {
         let has_succeeded = |result: &&v1::TargetResult| result.outcome() == v1::Outcome::Succeeded;
         let work_result = |&at: &ClusterIx| {
             // What an adapter did on a cluster is known from the check there. If that cannot tell,
-            // the adapter's answer counts.
+            // the adapter's response counts.
             let there = find(Some(at));
             let was_passed_over =
                 |result: &&v1::TargetResult| result.outcome() == v1::Outcome::Cancelled;
@@ -139,7 +139,7 @@ impl ClusterStateCollector {
         }
     }
 
-    /// Returns all marks of each cluster together, with these further ones.
+    /// Returns the combined work results of each cluster, including the given further ones.
     pub(super) fn work_results(
         &self,
         plan: &Plan,

@@ -91,7 +91,7 @@ impl Problem {
         span.into_iter().for_each(|span| errors::mark(span, &self.message));
     }
 
-    /// Logs a warning (case 324). `what` describes the event.
+    /// Logs a warning. `what` describes the event.
     pub(super) fn log(
         &self,
         run_id: &str,
@@ -270,7 +270,7 @@ impl Spans {
     }
 
     /// Records an empty span for a step that was not attempted, with a link to the step because of
-    /// which it was withheld (case 325). These are no events of the run's span, since a span can
+    /// which it was withheld. These are no events of the run's span, since a span can
     /// have only 128.
     pub(super) fn not_attempted(
         &mut self,

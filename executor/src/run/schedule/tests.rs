@@ -195,7 +195,7 @@ fn undeclared_order_never_withholds() {
     assert_eq!(started(&schedule.handle(end(0, EAST, AttemptOutcome::Failed), now)), [(1, 0)]);
 }
 
-/// Case 252: a unit that is retried does not run out of time behind more urgent ones.
+/// A unit that is retried does not run out of time behind more urgent ones.
 #[test]
 fn who_was_throttled_is_tried_before_what_is_new() {
     // a; b; c; d; e -> b; f -> e. With room for one, a waits beside e, which has a longer chain
@@ -262,8 +262,8 @@ fn failure_on_one_cluster_withholds_on_every_cluster_and_the_step_goes_on_elsewh
     );
 }
 
-/// D20: steps after a failing one are tried too, and are settled
-/// once everything is known that would have held them back.
+/// Steps after a failing one are tried too, and are settled once everything is known that would
+/// have held them back.
 #[test]
 fn dry_run_tries_everything_and_says_what_would_be_withheld() {
     // a on both clusters; b -> a on one of them; c -> b.
@@ -288,7 +288,6 @@ fn dry_run_tries_everything_and_says_what_would_be_withheld() {
     assert_eq!(last.last(), Some(&Command::Finish));
 }
 
-/// L10.
 #[test]
 fn what_is_not_ready_holds_back_its_dependents_and_counts_as_applied() {
     let now = Instant::now();
@@ -309,7 +308,6 @@ fn what_is_not_ready_holds_back_its_dependents_and_counts_as_applied() {
     assert_eq!(schedule.failed(), Some(StepIx(0)));
 }
 
-/// L9.
 #[test]
 fn run_that_stops_on_failure_starts_nothing_more_and_records_what_is_in_flight() {
     // a on both clusters; b -> a; c on both clusters; d, prepared, after a.
@@ -336,7 +334,7 @@ fn run_that_stops_on_failure_starts_nothing_more_and_records_what_is_in_flight()
     assert_eq!(last.last(), Some(&Command::Finish));
 }
 
-/// L9: what depends on a step is reverted first, and keeps it in place if it cannot be reverted.
+/// What depends on a step is reverted first, and keeps it in place if it cannot be reverted.
 #[test]
 fn inverse_schedule_begins_with_the_dependents() {
     // a; b -> a; c -> b; d, after a.
@@ -540,7 +538,7 @@ fn trouble_of_one_kind_does_not_use_up_the_tries_of_another() {
     let mut schedule = super::tests::schedule(&[node(&[EAST], &[], &[])], 1);
     let _ = schedule.handle(ScheduleEvent::Begin, now);
     let late = now + TIMEOUT - Duration::from_millis(50);
-    // The step's timeout applies whatever the patience.
+    // The step's timeout applies whatever the retry policy.
     assert_eq!(
         settled(&schedule.handle(end(0, EAST, throttled()), late)),
         [(0, StepOutcome::Failed)]
@@ -719,7 +717,7 @@ impl World {
         steps.filter(move |dependency| self.nodes[dependency.0 as usize].targets.contains(&target))
     }
 
-    /// Steps that would have to succeed first if this were no rehearsal.
+    /// Steps that would have to succeed first if this were not a dry run.
     fn dry_run_dependencies(&self, step: StepIx) -> &[StepIx] {
         match self.mode {
             RunMode::Execute => &[],
@@ -794,8 +792,8 @@ proptest! {
 
     /// Dependencies succeed first, then preparations end; the limit holds; each step has one
     /// ending; the run always finishes, once and last; it can be cancelled in any state. A
-    /// rehearsal withholds nothing and reports for each step what would have held it back (D20). A
-    /// run that stops on failure does so at the first step that holds others back (L9). The inverse
+    /// dry run withholds nothing and reports for each step what would have held it back. A
+    /// run that stops on failure does so at the first step that holds others back. The inverse
     /// order obeys the same laws, on each cluster by itself.
     #[test]
     fn laws_hold_in_every_run(world in world()) {
@@ -892,7 +890,8 @@ proptest! {
                             !is_cancelled || is_refused
                         ) && first_failed.is_none() {
                             first_failed = Some(step);
-                            must_stop = world.stops && world.mode == RunMode::Execute && !is_cancelled;
+                            must_stop =
+                                world.stops && world.mode == RunMode::Execute && !is_cancelled;
                         }
                     }
                     Command::Stop { failed } => {
@@ -949,7 +948,9 @@ proptest! {
                             StepOutcome::Cancelled => prop_assert!(
                                 cancelled || matches!(event, ScheduleEvent::Cancel)
                             ),
-                            StepOutcome::NotReady | StepOutcome::Failed | StepOutcome::Indeterminate => {}
+                            StepOutcome::NotReady
+                            | StepOutcome::Failed
+                            | StepOutcome::Indeterminate => {}
                         }
                     }
                     Command::Finish => finished = true,

@@ -206,7 +206,7 @@ enum Owner {
     Concludes,
 }
 
-/// Lets an owner take the run to its end, and returns `past` with all that it did.
+/// Lets an owner take the run to its end, and returns `earlier_acts` with all that it did.
 async fn own(case: &Case, owner: Owner, earlier_acts: &[Act]) -> Vec<Act> {
     let plan = case.plan();
     let journal = Journal::new(Budget::new(0).share(0));
@@ -344,7 +344,7 @@ fn checked(acts: &[Act]) -> v1::RunSummary {
     summary
 }
 
-/// Checks a run that was continued after `past` against the `undisturbed` one.
+/// Checks a run that was continued after `earlier_acts` against the `undisturbed` one.
 fn check_continued(case: &Case, undisturbed: &[Act], earlier_acts: &[Act], acts: &[Act]) {
     let plan = case.plan();
     let wanted = checked(undisturbed);
@@ -473,7 +473,11 @@ proptest! {
         case in cases(),
         second in any::<prop::sample::Index>(),
     ) {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .start_paused(true)
+            .build()
+            .unwrap();
         runtime.block_on(check_every_cut(&case, second));
     }
 }

@@ -120,7 +120,7 @@ impl RunReport {
         }
     }
 
-    /// Reports whether every step has ended, and no result is in doubt.
+    /// Reports whether every step has ended, and no result is indeterminate.
     pub(crate) fn has_all_results(&self) -> bool {
         self.ended.iter().all(Option::is_some) && !self.has_indeterminate_unit
     }

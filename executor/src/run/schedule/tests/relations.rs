@@ -127,18 +127,23 @@ proptest! {
                                 )
                             );
                         }
-                        let here = |step: StepIx| nodes[usize::from(step)].targets.contains(&target);
+                        let here =
+                            |step: StepIx| nodes[usize::from(step)].targets.contains(&target);
                         for &earlier in node.after_write.iter().filter(
                             |earlier| !is_inverse && here(**earlier)
                         ) {
                             prop_assert!(
-                                written.contains(&(earlier, target)) || ended.contains(&(earlier, target))
+                                written.contains(&(earlier, target))
+                                    || ended.contains(&(earlier, target))
                             );
                         }
                         for (ix, other) in nodes.iter().enumerate().filter(
                             |(ix, _)| here((*ix).into())
                         ) {
-                            if is_free(step.into()) && other.phase.is_some() && other.phase < node.phase {
+                            if is_free(step.into())
+                                && other.phase.is_some()
+                                && other.phase < node.phase
+                            {
                                 prop_assert!(
                                     ended.contains(&(ix.into(), target)),
                                     "{:?} began before {}",
