@@ -163,7 +163,7 @@ pub(crate) enum Exit {
     PassTo(SharingDesign),
     /// All of the design's fields are removed.
     RemoveFields,
-    /// Its values stay, and the design's marks and field manager are removed.
+    /// Its values stay, and the design's ownership metadata and field manager are removed.
     Disown,
 }
 

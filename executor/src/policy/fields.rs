@@ -109,7 +109,8 @@ impl Policy {
     }
 }
 
-/// Reads a JSON pointer. The whole object, its identity and its marks cannot be left to others.
+/// Reads a JSON pointer. The whole object, its identity and its ownership metadata cannot be left
+/// to others.
 fn pointer(text: &str) -> Option<Pointer> {
     let tokens =
         text.strip_prefix('/')?.split('/').map(|token| token.replace("~1", "/").replace("~0", "~"));

@@ -29,7 +29,7 @@ pub(crate) enum HookTrigger {
     Test = 5,
 }
 
-/// Why the hooks of the occasion run, or do not. The numbers are stored in checkpoints.
+/// Why the hooks of the trigger run, or do not. The numbers are stored in checkpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub(crate) enum HookCause {
     Asked = 0,
@@ -69,9 +69,9 @@ pub(crate) struct HookDecisionFacts<'a> {
 
 /// Returns the decision. With [`HookCause::NothingChanges`], it holds only if no object changes
 /// either.
-pub(crate) fn decide(
-    HookDecisionFacts { operation, hooks, is_rollback, record, is_there, is_install, digest }: HookDecisionFacts<'_>,
-) -> HookDecision {
+pub(crate) fn decide(facts: HookDecisionFacts<'_>) -> HookDecision {
+    let HookDecisionFacts { operation, hooks, is_rollback, record, is_there, is_install, digest } =
+        facts;
     let is_installed = match (record.map(|record| record.installed), is_install) {
         // Another run may have installed it since the chart was rendered, and install hooks must
         // not run on a working application.

@@ -1,8 +1,9 @@
-//! Determines which design owns an object, from the object's mark and the design's ID (D11, D19,
-//! L1). Nothing else decides this.
+//! Determines which design owns an object, from the object's ownership label and the design's ID.
+//! Nothing else decides this.
 //!
 //! Each design has its own field manager. If two designs apply the same object, the API server
-//! reports a conflict, at least over the mark. The check is atomic and needs no extra request.
+//! reports a conflict, at least over the ownership label. The check is atomic and needs no extra
+//! request.
 
 pub(crate) mod helm;
 pub(crate) mod managers;
@@ -26,7 +27,7 @@ use crate::{
 const MANAGER: &str = "switchyard/";
 /// Longest field manager that an API server takes, in bytes.
 const LONGEST_MANAGER: usize = 128;
-/// Annotations that mark an object (D11) or record what its design applied (L4, L6).
+/// Annotations that name an object's owner or record what its design applied.
 pub(crate) const OWNERSHIP_ANNOTATIONS: [&str; 5] =
     [DESIGN_VERSION, COMPONENT_ID, APPLIED, DEPENDS_ON, TRACKING];
 /// Annotation with the id of an object's component.
@@ -109,15 +110,15 @@ pub(crate) fn manager_in(message: &str) -> Option<&str> {
 /// Owner of an object, from the point of view of one design.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Owner<'a> {
-    /// The object carries the mark of this design.
+    /// The object carries the ownership label of this design.
     Ours,
-    /// The object carries the mark of another design, with this ID.
+    /// The object carries the ownership label of another design, with this ID.
     Design(&'a str),
-    /// The object carries no design's mark.
+    /// The object carries no design's ownership label.
     Nobody,
 }
 
-/// Returns the owner of the object. An empty mark counts as none.
+/// Returns the owner of the object. An empty ownership label counts as none.
 pub(crate) fn owner<'a>(metadata: &'a Metadata, design_id: &str) -> Owner<'a> {
     match metadata.labels.get(DESIGN_LABEL).map(String::as_str) {
         None | Some("") => Owner::Nobody,
@@ -145,8 +146,8 @@ pub(crate) struct FieldConflict<'a> {
     pub(crate) designs: Vec<&'a str>,
     /// Whether a manager that is no design owns a conflicting field.
     pub(crate) others: bool,
-    /// Whether the mark is among the conflicting fields, so that the object is, or may be, of
-    /// another design.
+    /// Whether the ownership label is among the conflicting fields, so that the object is, or may
+    /// be, of another design.
     pub(crate) over_ownership_label: bool,
 }
 
@@ -159,7 +160,8 @@ impl<'a> FieldConflict<'a> {
             any = true;
             if is_ownership_metadata(&cause.field) {
                 conflict.over_ownership_label |= cause.field.ends_with(DESIGN_LABEL);
-                // Marks are not counted in `others`: the value of the mark identifies the owner.
+                // Ownership metadata is not counted in `others`: the value of the label identifies
+                // the owner.
                 conflict.designs.extend(design_of(&cause.message));
                 continue;
             }
@@ -191,7 +193,8 @@ pub(crate) fn is_ownership_metadata(field: &str) -> bool {
         || OWNERSHIP_ANNOTATIONS.iter().any(|annotation| of(".metadata.annotations.", annotation))
 }
 
-/// Removes the marks from an object. They differ between designs even if everything else is equal.
+/// Removes the ownership metadata from an object. It differs between designs even if everything
+/// else is equal.
 pub(crate) fn without_ownership_metadata(mut object: Value) -> Value {
     let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) else {
         return object;
@@ -261,7 +264,7 @@ mod tests {
         let wanted =
             FieldConflict { designs: vec!["c"], others: true, over_ownership_label: false };
         assert_eq!(FieldConflict::of(&causes), Some(wanted));
-        // An adapter put the mark there.
+        // An adapter put the ownership label there.
         let causes =
             [cause(".metadata.labels.design.meshery.io/id", r#"conflict with "adapter" using v1"#)];
         let wanted = FieldConflict { designs: vec![], others: false, over_ownership_label: true };

@@ -1,4 +1,4 @@
-//! Proof that applying a manifest would change nothing, from the listed object alone (L4). Pure.
+//! Proof that applying a manifest would change nothing, from the listed object alone. Pure.
 //!
 //! A manifest with such a proof is not written. The proof rests on data that the API server
 //! maintains. The annotation [`APPLIED`] identifies the manifest that our last apply sent, and the
@@ -6,7 +6,7 @@
 //! walk checks that the entry still is that set, and that the object holds all of its values, with
 //! every list in the manifest's order. Merging then yields the existing object: nothing is removed,
 //! nothing conflicts, and an API server writes nothing. This assumes that mutating admission gives
-//! the same answer twice.
+//! the same result twice.
 //!
 //! A value may be stored in another form than it is sent (`stored`). That form counts as the value
 //! unless another manager owns the field too, because an API server looks for conflicts before it
@@ -29,17 +29,17 @@ pub use self::stamp::{Stamp, Stamped};
 pub use super::managed_fields::member::Item;
 use super::managed_fields::{Fields, entries};
 
-/// Label with the id of the design that an object belongs to (D11).
+/// Label with the id of the design that an object belongs to.
 pub const DESIGN_LABEL: &str = "design.meshery.io/id";
-/// Annotation that identifies what our last apply sent (L4).
+/// Annotation that identifies what our last apply sent.
 pub const APPLIED: &str = "switchyard.dev/applied";
 /// Annotation with the ids of the components that the object's component depends on, separated by
-/// commas (L6).
+/// commas.
 pub const DEPENDS_ON: &str = "switchyard.dev/depends-on";
 /// Annotation that names the object which was applied, and the instance which applied it.
 pub(crate) const TRACKING: &str = "switchyard.dev/tracking-id";
 /// Annotation with the version of the design that last changed
-/// the object (D11). A new version alone is no reason to write.
+/// the object. A new version alone is no reason to write.
 pub const DESIGN_VERSION: &str = "design.meshery.io/version";
 
 /// Expected state of an object.
@@ -89,7 +89,7 @@ pub enum Unproven {
 /// Proves that applying the manifest would not change `object`, which comes from a LIST or GET.
 ///
 /// The caller must make sure that no other item has the same name, that nothing which the object
-/// depends on has changed since the LIST, and that a definition is served.
+/// depends on has changed since the LIST, and that a CRD is served.
 ///
 /// # Errors
 ///

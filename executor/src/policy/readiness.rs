@@ -106,7 +106,7 @@ impl<'a> ReadinessJudge<'a> {
             && (self.is_custom || self.rule.is_some() || keeps_pods_running || has_backend)
     }
 
-    /// Reports whether the kind's definition could change a result.
+    /// Reports whether the kind's CRD could change a result.
     pub(crate) fn wants_hints(&self) -> bool {
         self.is_custom && !self.rule.is_some_and(Rule::is_complete)
     }

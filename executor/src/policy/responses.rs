@@ -1,4 +1,5 @@
-//! Classification of answers, and of requests without one, and the closed list of failure reasons.
+//! Classification of responses, and of requests without one, and the closed list of failure
+//! reasons.
 
 pub(crate) mod classify;
 pub(crate) mod failure;

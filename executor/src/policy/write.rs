@@ -113,11 +113,11 @@ mod tests {
         .unwrap()
     }
 
+    type Case = (ApplyConflictFacts<'static>, Existing, &'static str, Resolution<'static>);
+
     /// Returns every conflict, under every option, for a Namespace and a ConfigMap, with its
     /// resolution.
-    fn all()
-    -> impl Iterator<Item = (ApplyConflictFacts<'static>, Existing, &'static str, Resolution<'static>)>
-    {
+    fn all() -> impl Iterator<Item = Case> {
         (0..32 * EXISTING.len()).map(|case: usize| {
             let bit = |n: usize| case >> n & 1 == 1;
             let conflict = ApplyConflictFacts {

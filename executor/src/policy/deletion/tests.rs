@@ -137,7 +137,8 @@ fn each_keep_condition_keeps_the_object_for_its_own_reason() {
         assert!(
             matches!(
                 &decision,
-                DeletionDecision::Keep(kept) | DeletionDecision::Leave(_, kept) if kept.reason == reason,
+                DeletionDecision::Keep(kept) | DeletionDecision::Leave(_, kept)
+                    if kept.reason == reason,
             ),
             "{condition:?}: {decision:?}"
         );
@@ -174,7 +175,9 @@ proptest! {
         let may_leave = conditions.iter().all(
             |concern| matches!(
                 concern,
-                KeepCondition::Shared | KeepCondition::SecondDefaultNamespace | KeepCondition::Needed(_),
+                KeepCondition::Shared
+                    | KeepCondition::SecondDefaultNamespace
+                    | KeepCondition::Needed(_),
             )
         );
         prop_assert!(

@@ -1,4 +1,4 @@
-//! The changes to an object, field by field, with secret values masked (S22, D25). Pure.
+//! The changes to an object, field by field, with secret values masked. Pure.
 
 use serde_json::Value;
 use switchyard_service::status::capped;
@@ -335,7 +335,6 @@ mod tests {
         assert_eq!(diff(Some(&object), &object, Secrets::default), (Vec::new(), 0));
     }
 
-    /// Case 364.
     #[test]
     fn what_is_cut_or_left_out_is_said() {
         let object = |value: &str| {

@@ -41,7 +41,7 @@ const NOT_COMPARED: [&str; 10] = [
 ];
 
 /// Annotations that others maintain, or that record where an object came from rather than what it
-/// is (L4).
+/// is.
 const BOOKKEEPING: [&str; 7] = [
     crate::policy::proof::TRACKING,
     crate::policy::proof::APPLIED,

@@ -1,8 +1,8 @@
-//! Tokens for the state of an object that a dry run or a comparison is based on (L7). Pure.
+//! Tokens for the state of an object that a dry run or a comparison is based on. Pure.
 //!
 //! A token covers what decides the effect of applying a manifest: which object it is, whose it is,
 //! which fields we own, and the declared fields that differ. It does not cover what a controller
-//! writes elsewhere, such as the status, so it stays the same as long as the answer would.
+//! writes elsewhere, such as the status, so it stays the same as long as that effect would.
 
 use serde_json::Value;
 use sha2::{Digest, Sha256};

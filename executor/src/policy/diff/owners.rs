@@ -1,4 +1,4 @@
-//! Finds the field manager that last wrote a field, from the object's managed fields (L5). Pure.
+//! Finds the field manager that last wrote a field, from the object's managed fields. Pure.
 
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
-//! Validation of an object against the schema that a definition of the design gives its kind (L11).
+//! Validation of an object against the schema that a CRD of the design gives its kind.
 //! Pure.
 //!
-//! A definition has a structural schema, which is JSON Schema with Kubernetes extensions
+//! A CRD has a structural schema, which is JSON Schema with Kubernetes extensions
 //! (<https://kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions/#specifying-a-structural-schema>).
 //! It is converted to plain JSON Schema, and nulls and defaults are treated as an API server does,
 //! so that a library can validate the object. Not checked are formats, patterns with flags, rules
@@ -38,21 +38,21 @@ const COPIED: [&str; 14] = [
 pub(crate) struct Schema {
     validator: Validator,
     namespaced: bool,
-    /// The schema as written in the definition.
+    /// The schema as written in the CRD.
     structural: Value,
 }
 
-/// Reason why a definition has no usable schema.
+/// Reason why a CRD has no usable schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unusable {
-    /// The definition does not serve the version.
+    /// The CRD does not serve the version.
     NotServed,
     /// The schema cannot be read.
     Unreadable,
 }
 
 impl Schema {
-    /// Reads the schema of a version from a definition in JSON.
+    /// Reads the schema of a version from a CRD in JSON.
     pub(crate) fn of(crd: &[u8], version: &str) -> Result<Self, Unusable> {
         let crd: Value = serde_json::from_slice(crd).map_err(|_| Unusable::Unreadable)?;
         let versions = crd["spec"]["versions"].as_array().ok_or(Unusable::Unreadable)?;
@@ -278,7 +278,7 @@ fn field(pointer: &str) -> String {
 mod tests {
     use super::*;
 
-    /// The definition used to record `classify/refusals.jsonl`.
+    /// The CRD used to record `classify/refusals.jsonl`.
     fn crd() -> Vec<u8> {
         let spec = json!({
             "type": "object",

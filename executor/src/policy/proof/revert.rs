@@ -1,4 +1,4 @@
-//! Reverts an object to what it was before a run, as far as the run has changed it (L9). Pure.
+//! Reverts an object to what it was before a run, as far as the run has changed it. Pure.
 //!
 //! The object as it was, seen through our managed-fields entry of that time, is the manifest that
 //! was applied then. Applying it restores our values and removes what has come since. Two kinds of

@@ -116,7 +116,7 @@ impl Stamp {
         Some(Self { manifest: manifest.clone(), digest, at, around, depends_on: String::new() })
     }
 
-    /// Adds the annotation with the components that this one depends on (L6), if there are any.
+    /// Adds the annotation with the components that this one depends on, if there are any.
     #[must_use]
     pub fn after(mut self, components: &[&str]) -> Self {
         if !components.is_empty() {
@@ -244,7 +244,7 @@ mod tests {
         assert!(out.ends_with(br#"},"name":"a"},"n":1.10}"#), "{out:?}");
     }
 
-    /// L4: a design that brings the annotation along does not get it through, however it is
+    /// A design that brings the annotation along does not get it through, however it is
     /// written.
     #[test]
     fn annotation_of_a_design_does_not_get_through() {
@@ -265,7 +265,6 @@ mod tests {
         assert_eq!(stamped(r#"{"metadata":{"annotations":null}}"#), stamped(r#"{"metadata":{}}"#));
     }
 
-    /// L6.
     #[test]
     fn what_it_depends_on_is_written_down_and_counts() {
         let manifest = Bytes::from(

@@ -223,7 +223,7 @@ fn pod(object: &Value) -> ReadinessState {
             ReadinessState::Ready
         }
         phase => {
-            // A pod may recover from a failed image pull or a crash (case 58), so these are
+            // A pod may recover from a failed image pull or a crash, so these are
             // reported but not final.
             let phase = if phase.is_empty() { "Pending" } else { phase };
             let cause = PodProblem::of(
@@ -342,7 +342,7 @@ mod tests {
         assert_eq!(deployment(status(3, 3, 3)), ReadinessState::Ready);
     }
 
-    /// Case 58: the wait ends when the controller reports that it has given up.
+    /// The wait ends when the controller reports that it has given up.
     #[test]
     fn rollout_that_its_controller_gave_up_is_stalled() {
         let given_up = json!({
@@ -490,7 +490,7 @@ mod tests {
         assert_eq!(["Complete", "Failed", "Suspended"].map(deleted), wanted);
     }
 
-    /// Case 58: a state from which the pod may recover is reported but not final.
+    /// A state from which the pod may recover is reported but not final.
     #[test]
     fn pod_that_cannot_pull_its_image_is_still_on_its_way() {
         let judge = |status: Value| judge(&object("v1", "Pod", json!({}), status));
@@ -540,7 +540,7 @@ mod tests {
         );
     }
 
-    /// Case 299: an Ingress works without an address, which its controller need not assign.
+    /// An Ingress works without an address, which its controller need not assign.
     #[test]
     fn ingress_without_an_address_is_ready() {
         let status = json!({"loadBalancer": {}});

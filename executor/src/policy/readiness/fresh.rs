@@ -20,7 +20,7 @@ const RECOVERY: Duration = Duration::from_secs(60);
 /// What is known of the write whose result is awaited.
 #[derive(Default)]
 pub(crate) struct AwaitedWrite {
-    /// The object as returned by the write, if there was an answer. It has the status from before.
+    /// The object as returned by the write, if there was a response. It has the status from before.
     pub(crate) object: Option<Value>,
     /// The object as a list showed it before the run wrote anything.
     pub(crate) listed: Option<Value>,

@@ -8,7 +8,7 @@ use super::{
     words::{Meaning, Words},
 };
 
-/// What a definition tells about the status of its objects.
+/// What a CRD tells about the status of its objects.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Hints {
     /// The schema leaves no room for a status.

@@ -149,7 +149,8 @@ impl<'a> WorkloadPods<'a> {
                 .replica_set
                 .is_none_or(|name| owners(pod).iter().any(|owner| owner["name"] == name)),
             "DaemonSet" => {
-                let wanted = &workload["metadata"]["annotations"]["deprecated.daemonset.template.generation"];
+                let annotations = &workload["metadata"]["annotations"];
+                let wanted = &annotations["deprecated.daemonset.template.generation"];
                 wanted.is_null() || labels["pod-template-generation"] == *wanted
             }
             _ => true,

@@ -138,7 +138,7 @@
   failed: status.phase == 'FailedValidation'
   current: status.phase == 'Enabled'
 
-# Kinds that are only configuration. Their definitions may declare a status, which is written late, on request or never.
+# Kinds that are only configuration. Their CRDs may declare a status, which is written late, on request or never.
 
 - {apiVersion: apiextensions.crossplane.io/v1, kind: Composition, current: "true"}
 - {apiVersion: apiextensions.crossplane.io/v1, kind: EnvironmentConfig, current: "true"}

@@ -1,10 +1,10 @@
-//! Classification of answers: refused, retry, or unknown. No other module classifies answers.
+//! Classification of responses: refused, retry, or unknown. No other module classifies responses.
 //!
-//! Success is proven, never inferred (D9): only a 2xx response with the object that was sent
-//! counts, and `apply` checks that. The answers that come here did not prove success. A request is
-//! retried only if the same request may succeed, and only for as long as its class of trouble
-//! deserves. All requests that the engine sends are repeatable (server-side apply; a POST is only
-//! ever a dry run).
+//! Success is proven, never inferred: only a 2xx response with the object that was sent counts, and
+//! `apply` checks that. The responses that come here did not prove success. A request is retried
+//! only if the same request may succeed, and only for as long as its class of trouble deserves. All
+//! requests that the engine sends are repeatable (server-side apply; a POST is only ever a dry
+//! run).
 
 mod adapter;
 mod discovery;
@@ -65,7 +65,7 @@ impl Verdict {
     }
 }
 
-/// The object that a request is about. Used in messages, and to choose the patience.
+/// The object that a request is about. Used in messages, and to choose the retry policy.
 #[derive(Clone, Debug)]
 pub(crate) struct Subject<'a> {
     pub(crate) cluster: &'a str,
@@ -115,20 +115,19 @@ const fn retry_policy(seconds: u64, tries: u32) -> RetryPolicy {
 /// Overload and start-up are temporary, whether they affect a write, discovery or a conversion.
 /// Half a minute is what a person would wait before investigating.
 const OVERLOAD: RetryPolicy = retry_policy(30, 100);
-/// A kind that the design does not define may come from a controller (case 25), or be misspelled
-/// (case 26).
+/// A kind that the design does not define may come from a controller, or be misspelled.
 const UNKNOWN_KIND: RetryPolicy = retry_policy(4, 100);
 /// An API server that restarts is back within seconds.
 const UNREACHABLE: RetryPolicy = retry_policy(15, 100);
-/// A lost answer is worth five more requests: each shows whether the first was applied. A
-/// connection that breaks loses the answers to everything in flight on it, so a few breaks in a row
-/// say nothing about this request.
+/// A lost response is worth five more requests: each shows whether the first was applied. A
+/// connection that breaks loses the responses to everything in flight on it, so a few breaks in a
+/// row say nothing about this request.
 const LOST: RetryPolicy = retry_policy(300, 6);
-/// Not worth retrying, but no proof either that an earlier attempt, whose answer was lost, was
+/// Not worth retrying, but no proof either that an earlier attempt, whose response was lost, was
 /// refused.
 const NEVER: RetryPolicy = retry_policy(0, 1);
 /// An object that this one refers to may be applied at the same time, such as a role and its
-/// binding (case 81).
+/// binding.
 const MISSING_REFERENCE: RetryPolicy = retry_policy(10, 100);
 /// Work that a controller of the cluster does within seconds.
 const CONTROLLER: RetryPolicy = retry_policy(10, 100);
@@ -148,8 +147,8 @@ pub(crate) fn unproven(subject: &Subject<'_>, status: StatusCode) -> Verdict {
     Verdict::Again { failure, after: None, retry_policy: retry_policy(30, 2), lost: true }
 }
 
-/// Returns the verdict on a refusal that follows an attempt whose answer was lost and whose result
-/// cannot be checked. The refusal says nothing about that attempt.
+/// Returns the verdict on a refusal that follows an attempt whose response was lost and whose
+/// result cannot be checked. The refusal says nothing about that attempt.
 pub(crate) fn indeterminate(refused: Failure) -> Verdict {
     let message = format!(
         "an earlier attempt may have succeeded, but its answer was lost; then {}",
@@ -172,7 +171,7 @@ pub(crate) fn unexpected_response(subject: &Subject<'_>, what: &str) -> Verdict 
     Verdict::Refused(Failure::new(Reason::UnexpectedAnswer, text))
 }
 
-/// Returns the verdict on a definition or namespace whose contents
+/// Returns the verdict on a CRD or namespace whose contents
 /// cannot be checked. It is not deleted, to put nothing at risk.
 pub(crate) fn contents_unknown(subject: &Subject<'_>, why: &str) -> Verdict {
     let text = format!(
@@ -270,7 +269,7 @@ pub(crate) fn owned_by_design(
     })
 }
 
-/// Returns the verdict on an existing object without a design's mark, if such objects are to be
+/// Returns the verdict on an existing object without an ownership label, if such objects are to be
 /// left alone.
 pub(crate) fn unowned(subject: &Subject<'_>) -> Verdict {
     let text = format!(
@@ -281,8 +280,7 @@ pub(crate) fn unowned(subject: &Subject<'_>) -> Verdict {
     Verdict::Refused(Failure::new(Reason::NotOurs, text))
 }
 
-/// Returns the verdict on an object that was applied while it is being deleted: it will be gone
-/// (case 42).
+/// Returns the verdict on an object that was applied while it is being deleted: it will be gone.
 pub(crate) fn being_deleted(subject: &Subject<'_>) -> Verdict {
     let Subject { cluster, kind, name, .. } = subject;
     let failure = Failure::new(
@@ -451,7 +449,7 @@ mod tests {
         );
     }
 
-    /// Case 266: temporary trouble gets the same patience before a write as in the answer to it.
+    /// Temporary trouble gets the same retry policy before a write as in the response to it.
     #[test]
     fn discovery_and_conversion_deserve_the_retry_policy_of_an_overloaded_write() {
         let retry_policy = |verdict| match verdict {

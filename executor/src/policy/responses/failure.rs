@@ -3,7 +3,7 @@
 /// Maximum length of a message, in bytes.
 const MAX_TEXT: usize = 4096;
 /// Maximum number of causes of one failure, and the total size
-/// in bytes after which no further cause is added (case 248).
+/// in bytes after which no further cause is added. The journal keeps every failure in memory.
 const MAX_CAUSES: usize = 20;
 const MAX_CAUSES_TEXT: usize = 4096;
 
@@ -205,7 +205,6 @@ mod tests {
         assert_eq!(overloads, [Reason::ApiUnavailable, Reason::Throttled, Reason::Timeout]);
     }
 
-    /// Case 248.
     #[test]
     fn first_causes_are_listed_and_the_others_counted() {
         let cause = |size: usize| FailureCause {

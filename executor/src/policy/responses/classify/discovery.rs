@@ -47,7 +47,7 @@ pub(crate) fn no_version(subject: &Subject<'_>) -> Verdict {
     Verdict::Refused(Failure::new(Reason::ManifestInvalid, text))
 }
 
-/// Returns the verdict on a group that cannot be discovered (case 20).
+/// Returns the verdict on a group that cannot be discovered.
 pub(crate) fn discovery_failed(subject: &Subject<'_>, why: &str) -> Verdict {
     let Subject { cluster, api_version, .. } = subject;
     let failure = Failure::new(

@@ -23,7 +23,7 @@ pub(crate) fn helm_failed(
 }
 
 /// Describes the object in the way, if helm reports that an object of the chart exists and does not
-/// belong to the release (cases 100 and 341).
+/// belong to the release.
 pub(crate) fn object_in_the_way(error: &helm::Error) -> Option<Unmasked> {
     let helm::Error::Refused(message) = error else { return None };
     message.find(in_the_way)

@@ -1,11 +1,12 @@
-//! Verdicts on requests without an answer.
+//! Verdicts on requests without a response.
 
 use std::time::Duration;
 
 use super::{LOST, Subject, UNKNOWN_DURATION, UNREACHABLE, Verdict, name};
 use crate::policy::responses::failure::{Failure, Reason};
 
-/// Cause of a missing answer, taken from the types of the errors. Their texts are for people only.
+/// Cause of a missing response, taken from the types of the errors. Their texts are for people
+/// only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Obstacle {
     /// Nothing listens at the address.
@@ -48,7 +49,7 @@ impl Obstacle {
     }
 }
 
-/// A request without an answer.
+/// A request without a response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NoResponse {
     /// Nothing was sent, because the run cannot prove that it still holds its lock on the cluster.
@@ -60,7 +61,7 @@ pub(crate) enum NoResponse {
     /// The connection broke after the request may have been sent.
     #[error("the connection broke: {1}")]
     Lost(Obstacle, String),
-    /// No complete answer within this time.
+    /// No complete response within this time.
     #[error("no answer within {0:.1?}")]
     Silent(Duration),
 }
@@ -74,7 +75,7 @@ pub(crate) enum RequestEffect {
     Nothing,
 }
 
-/// Returns the verdict on a request without an answer (cases 50, 51).
+/// Returns the verdict on a request without a response.
 pub(crate) fn classify_no_response(
     subject: &Subject<'_>,
     effect: RequestEffect,
@@ -114,7 +115,7 @@ pub(crate) fn classify_no_response(
 }
 
 /// Returns the message for a cluster that is not written to because its lock may have gone to
-/// another run (case 261).
+/// another run.
 pub(crate) fn lock_lost(cluster: &str) -> String {
     format!(
         "nothing was written to cluster {cluster}: the run can no longer prove that it holds its \
@@ -122,7 +123,7 @@ pub(crate) fn lock_lost(cluster: &str) -> String {
     )
 }
 
-/// Returns the verdict on a read without an answer. A read cannot have changed anything.
+/// Returns the verdict on a read without a response. A read cannot have changed anything.
 pub(crate) fn unread(subject: &Subject<'_>, why: &NoResponse) -> Verdict {
     let (reason, retry_policy) = match why {
         NoResponse::Fenced | NoResponse::NotSent(..) => (Reason::Unreachable, UNREACHABLE),

@@ -86,7 +86,7 @@ pub(crate) fn in_light_of(
 }
 
 /// Adjusts the verdict of a dry run. If something fails only because
-/// nothing was created before it, the result is unknown (D20).
+/// nothing was created before it, the result is unknown.
 pub(crate) fn in_light_of_dry_run(
     provided: Provided<'_>,
     verdict: Verdict,
@@ -94,7 +94,7 @@ pub(crate) fn in_light_of_dry_run(
 ) -> Verdict {
     let failure = verdict.failure().clone();
     let Some(Missed { by, what }) = missed(&provided, &verdict, subject) else {
-        // A webhook with side effects reports that it does not support dry runs (case 83).
+        // A webhook with side effects reports that it does not support dry runs.
         let undecided = failure.message.contains("does not support dry run");
         return if undecided { undetermined(&failure, &failure.message) } else { verdict };
     };

@@ -1,4 +1,4 @@
-//! Verdicts on answers of an API server other than the object that was sent.
+//! Verdicts on responses of an API server other than the object that was sent.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::{
     wire::{ApiStatus, Details},
 };
 
-/// An answer other than the object that was sent.
+/// A response other than the object that was sent.
 #[derive(Clone, Debug)]
 pub(crate) struct ErrorResponse<'a> {
     pub(crate) status: StatusCode,
@@ -25,7 +25,7 @@ pub(crate) struct ErrorResponse<'a> {
     pub(crate) body: &'a [u8],
 }
 
-/// Returns the verdict on an answer other than the object that was sent.
+/// Returns the verdict on a response other than the object that was sent.
 pub(crate) fn classify_response(
     subject: &Subject<'_>,
     response: &ErrorResponse<'_>,
@@ -105,11 +105,11 @@ impl Class {
         details: &Details,
         subject: &Subject<'_>,
     ) -> Self {
-        // A webhook chooses the status code of its refusal (case 48).
+        // A webhook chooses the status code of its refusal.
         if message.contains("admission webhook") && message.contains("denied the request") {
             return Self::refused(Reason::WebhookDenied);
         }
-        // So does a policy (case 289). Its message names policy and binding.
+        // So does a policy. Its message names policy and binding.
         if (message.contains("AdmissionPolicy '") || message.contains("with binding '"))
             && message.contains("denied request")
         {
@@ -258,13 +258,13 @@ impl Class {
 }
 
 /// Reports whether an object could not be converted because its managed fields name a version that
-/// its definition no longer has (case 283).
+/// its CRD no longer has.
 fn names_a_version_that_is_gone(contains: impl Fn(&str) -> bool) -> bool {
     contains("request to convert CR") && contains("invalid group/version")
 }
 
 /// Reports whether a refusal is about a service account, priority class or runtime class that a
-/// controller or the design itself may create a moment later (case 288).
+/// controller or the design itself may create a moment later.
 fn is_about_what_comes_later(message: &Unmasked) -> bool {
     message.contains("error looking up service account") && message.contains("not found")
         || message.contains("no PriorityClass with name")
@@ -275,9 +275,9 @@ fn is_about_what_comes_later(message: &Unmasked) -> bool {
 /// way.
 fn is_the_objects_fault(message: &Unmasked) -> bool {
     [
-        // Unknown fields, duplicates, and values of the wrong type (case 54).
+        // Unknown fields, duplicates, and values of the wrong type.
         "failed to create typed ",
-        // Malformed values, such as invalid quantities or base64 (case 282).
+        // Malformed values, such as invalid quantities or base64.
         "unable to convert unstructured object to ",
         "strconv.Parse",
         // An object of another kind than the path is for.
@@ -295,7 +295,7 @@ fn is_about_another_uid(message: &Unmasked) -> bool {
         .any(|phrase| message.contains(phrase))
 }
 
-/// Reports whether a refusal is about an immutable field (cases 39, 40).
+/// Reports whether a refusal is about an immutable field.
 fn is_immutable(message: &Unmasked) -> bool {
     [
         "is immutable",
@@ -320,7 +320,7 @@ mod tests {
     #[test]
     fn no_response_but_the_object_is_success() {
         // There is no variant for success here. This test makes sure that refusals which other
-        // engines ignore stay refusals (case 40).
+        // engines ignore stay refusals.
         let immutable = status(
             "Invalid",
             "Service web is invalid: spec.clusterIPs[0]: primary clusterIP can not be unset",
@@ -352,7 +352,7 @@ mod tests {
         );
     }
 
-    /// Case 285: only a conflict over fields is a conflict with a field manager.
+    /// Only a conflict over fields is a conflict with a field manager.
     #[test]
     fn conflicts_are_distinguished() {
         let quota = "Operation cannot be fulfilled on resourcequotas: the object has been modified";
@@ -360,7 +360,9 @@ mod tests {
             judge(409, &status("Conflict", quota, r#"{"kind":"resourcequotas","name":"q"}"#));
         assert_again(&quota, Reason::Conflict, false);
         assert!(matches!(&quota, Verdict::Again { failure, .. }
-            if failure.retryable && failure.message.contains("resourcequotas") && !failure.message.contains("manager")));
+            if failure.retryable
+                && failure.message.contains("resourcequotas")
+                && !failure.message.contains("manager")));
         let anew = "Precondition failed: UID in precondition: a, UID in object meta: b";
         assert_refused(&judge(409, &status("Conflict", anew, "{}")), Reason::Stale);
     }
@@ -400,7 +402,7 @@ mod tests {
         );
     }
 
-    /// Case 289, with the message of Kubernetes 1.37. The policy chooses the status code.
+    /// The message is that of Kubernetes 1.37. The policy chooses the status code.
     #[test]
     fn policy_that_denies_is_final_whatever_code_it_chose() {
         let denied = "configmaps \\\"a\\\" is forbidden: ValidatingAdmissionPolicy 'p' with \
@@ -410,7 +412,6 @@ mod tests {
         }
     }
 
-    /// Case 288.
     #[test]
     fn what_controllers_make_in_a_moment_is_waited_for() {
         let account = "pods \\\"a\\\" is forbidden: error looking up service account \
@@ -458,7 +459,7 @@ mod tests {
             if failure.message.contains("3600 s") && failure.message.contains("uid 0a1b")));
     }
 
-    /// Case 283: retrying does not help, only clearing the managed fields does.
+    /// Retrying does not help, only clearing the managed fields does.
     #[test]
     fn managed_fields_of_a_version_that_is_gone_are_final_and_say_what_helps() {
         let text = "request to convert CR to an invalid group/version: a.example/v1beta1";
