@@ -65,7 +65,7 @@ const CONNECTIONS: usize = 96;
 const FLOW_SCHEMA: &str = "x-kubernetes-pf-flowschema-uid";
 const PRIORITY_LEVEL: &str = "x-kubernetes-pf-prioritylevel-uid";
 
-/// Connection to a cluster whose API server has answered and accepted the credentials.
+/// Connection to a cluster whose API server has responded and accepted the credentials.
 pub(crate) struct Connection {
     /// Its name in the plan.
     pub(crate) name: String,
@@ -225,7 +225,7 @@ impl Connection {
             .map_err(|error| Error::Credentials(access::unusable(&error)))
     }
 
-    /// Connects to the cluster and checks that its API server answers and accepts the credentials.
+    /// Connects to the cluster and checks that its API server responds and accepts the credentials.
     /// Sends only reads. `discovery` caches the kinds of the cluster.
     pub(crate) async fn connect(
         name: &str,
@@ -252,7 +252,7 @@ impl Connection {
         Ok(cluster)
     }
 
-    /// Checks that the API server answers and accepts the credentials.
+    /// Checks that the API server responds and accepts the credentials.
     pub(crate) async fn check(&mut self, deadline: Instant) -> Result<(), Error> {
         let mut responses = self.prove(deadline).await;
         if matches!(&responses.0, Err(Error::NoResponse(why)) if is_worth_retrying(why)) {
@@ -692,7 +692,7 @@ fn place(url: &http::Uri) -> (String, u16) {
 }
 
 /// Returns the attribute of a cluster in metrics. Only contexts of the executor's own kubeconfig
-/// are named: they are a closed set, and names in requests are not (case 139).
+/// are named: they are a closed set, and names in requests are not.
 fn label(known_as: Option<&str>) -> KeyValue {
     // An `Arc`, because every request clones it.
     let name: Arc<str> = known_as.unwrap_or("(of a request)").into();
@@ -757,12 +757,16 @@ mod tests {
         assert_eq!(warnings(&headers), ["unknown field \"spec.x\"".into(), "deprecated".into()]);
     }
 
-    /// Case 261: writes are refused at once, and reads are still sent.
+    /// Writes are refused at once, and reads are still sent.
     #[tokio::test]
     async fn nothing_that_writes_is_sent_once_the_fence_is_shut() {
         // Nothing listens on this port, so a request that is sent fails as not sent.
-        let kubeconfig = r#"{"clusters": [{"name": "c", "cluster": {"server": "http://127.0.0.1:1"}}], "contexts": [
-            {"name": "c", "context": {"cluster": "c", "user": "c"}}], "users": [{"name": "c"}], "current-context": "c"}"#;
+        let kubeconfig = r#"{
+            "clusters": [{"name": "c", "cluster": {"server": "http://127.0.0.1:1"}}],
+            "contexts": [{"name": "c", "context": {"cluster": "c", "user": "c"}}],
+            "users": [{"name": "c"}],
+            "current-context": "c"
+        }"#;
         let cluster_config = access::Access::default()
             .cluster_config("c", &access::AccessSource::Kubeconfig(kubeconfig.into()))
             .await

@@ -1,7 +1,7 @@
-//! Locks that keep two runs of one design off one cluster, across executors (D24): a Lease in each
+//! Locks that keep two runs of one design off one cluster, across executors: a Lease in each
 //! cluster, acquired before the first write, renewed during the run, and released before the
-//! summary. The Lease also records the design's past on the cluster. That record is read when the
-//! Lease is acquired, and what the run adds to it is written before the run begins (L2).
+//! summary. The Lease also records the design's history on the cluster. That record is read when
+//! the Lease is acquired, and what the run adds to it is written before the run begins.
 //!
 //! A run that cannot prove that it holds a Lease starts nothing more. The proof is an answered
 //! renewal. It is valid for less than the Lease's term, counted from when the renewal was sent.
@@ -156,7 +156,7 @@ pub(crate) struct ForCluster {
     pub(crate) hooks: Option<String>,
 }
 
-/// Past of a design on a cluster, as far as it is known.
+/// History of a design on a cluster, as far as it is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum DesignHistory {
     /// It has no Lease there: it was never there, or the Lease was lost, or format version 1
@@ -171,7 +171,7 @@ pub(crate) enum DesignHistory {
 /// The Leases of one run.
 pub(crate) struct Locks {
     held: Arc<Vec<Held>>,
-    /// Past of the design, by cluster.
+    /// History of the design, by cluster.
     pub(crate) design_history: Vec<DesignHistory>,
     /// What is recorded of its deployments, by cluster; `None` where the run cannot add to that.
     pub(crate) records: Vec<Option<ClusterDeploymentRecord>>,
@@ -206,7 +206,7 @@ impl Locking {
     /// Locks all clusters for the run, or none. Where the credentials have no rights to Leases
     /// nothing is locked: the log and the run's warnings report it, and the runs of this executor
     /// are still kept apart. A removal also goes on without a Lease if a webhook that does not
-    /// answer keeps the Lease from being written: the webhook may be part of the design (case 286).
+    /// respond keeps the Lease from being written: the webhook may be part of the design.
     pub(crate) async fn lock(
         &self,
         what: ForRun,
@@ -300,7 +300,7 @@ impl Locking {
         Err(self.refusal(&deployment, errors))
     }
 
-    /// Returns the design's past on each cluster without locking anything, for runs that write
+    /// Returns the design's history on each cluster without locking anything, for runs that write
     /// nothing. `kinds` are those of the plan.
     pub(crate) async fn design_history(
         &self,
@@ -575,7 +575,7 @@ impl Taking {
 
 impl Locks {
     /// No Leases: for a run that writes nothing, or that other executors need not be kept off.
-    /// `design_history` is the design's past on each cluster, if it was read.
+    /// `design_history` is the design's history on each cluster, if it was read.
     pub(crate) fn none(tasks: TaskTracker, design_history: Vec<DesignHistory>) -> Self {
         let held = Arc::default();
         let warnings = Vec::new();
@@ -635,10 +635,10 @@ impl Locks {
         {
             let held = self.held.clone();
             held[position].fence.shut();
-            self.tasks.spawn(
-                async move { held[position].release(ReleaseReason::NotBegun, lease::deadline()).await }
-                    .in_current_span(),
-            );
+            let release = async move {
+                held[position].release(ReleaseReason::NotBegun, lease::deadline()).await
+            };
+            self.tasks.spawn(release.in_current_span());
         }
     }
 
@@ -759,7 +759,7 @@ fn design_history_of(
     }
 }
 
-/// Returns a warning if the previous run never recorded its end (L2).
+/// Returns a warning if the previous run never recorded its end.
 fn without_end(cluster: &str, before: &LastRun) -> Option<String> {
     if before.has_ended() {
         return None;

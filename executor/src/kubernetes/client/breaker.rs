@@ -1,5 +1,5 @@
-//! Circuit breaker for connections: stops dialling a cluster that does not answer, so that its
-//! steps fail fast and the server is not overloaded (case 90).
+//! Circuit breaker for connections: stops dialling a cluster that does not respond, so that its
+//! steps fail fast and the server is not overloaded.
 
 use std::{
     sync::Mutex,

@@ -1,9 +1,9 @@
 //! API discovery: the kinds that a cluster serves and their paths. Reads only the group versions
-//! that a plan needs, each once (D12, cases 20, 29).
+//! that a plan needs, each once.
 //!
 //! If a plan needs many group versions, one request reads all of them (aggregated discovery,
-//! Kubernetes 1.26). It is not the first request, because the answer has megabytes in a cluster
-//! with hundreds of definitions. Results are cached for later runs for a while, and read again if
+//! Kubernetes 1.26). It is not the first request, because the response has megabytes in a cluster
+//! with hundreds of CRDs. Results are cached for later runs for a while, and read again if
 //! they turn out to be wrong.
 
 pub(crate) mod aggregated;
@@ -74,10 +74,10 @@ type Cell = Arc<OnceCell<Arc<CachedGroupVersion>>>;
 
 /// Number of requests for single group versions before all are read at once.
 const SINGLE_REQUESTS: usize = 4;
-/// Timeout for reading all group versions at once. After that, they are read one by one (case 20).
+/// Timeout for reading all group versions at once. After that, they are read one by one.
 const ALL_AT_ONCE: Duration = Duration::from_secs(5);
 /// Timeout for reading one group version, even if the caller has more time: others wait for the
-/// answer too.
+/// response too.
 const ONE: Duration = Duration::from_secs(10);
 /// Time for which the discovery of a cluster is cached for later runs.
 const KEPT_FOR: Duration = Duration::from_secs(300);
@@ -120,8 +120,8 @@ impl DiscoveryCache {
 }
 
 impl Connection {
-    /// Finds `kind` of `api_version`. If the cached answer lacks the kind and is older than
-    /// `since`, reads it again: the kind may be new (case 25).
+    /// Finds `kind` of `api_version`. If the cached response lacks the kind and is older than
+    /// `since`, reads it again: the kind may be new.
     pub(crate) async fn find(
         &self,
         api_version: &str,
@@ -147,7 +147,7 @@ impl Connection {
     }
 
     /// Checks whether any version of its group serves a kind that [`find`](Self::find) did not
-    /// find. Only the API server's own lists are proof that there is none (D18, case 205).
+    /// find. Only the API server's own lists are proof that there is none.
     ///
     /// # Errors
     ///
@@ -221,7 +221,7 @@ impl Discovery {
             }
         };
         // All steps share one request, and a failure is not cached. The future is boxed because
-        // most calls need no request. Each caller waits only until its own deadline (case 251).
+        // most calls need no request. Each caller waits only until its own deadline.
         if let Some(known) = cell.get() {
             return Ok(known.clone());
         }

@@ -1,5 +1,5 @@
 //! Deadline until which a run may write to a cluster: as long as it can prove that it holds its
-//! lock there (D24).
+//! lock there.
 //!
 //! The lock is a Lease, which others may take over once its term is over. The term lasts at least
 //! from the moment when the last successful renewal was *sent*. After that no write is sent, even

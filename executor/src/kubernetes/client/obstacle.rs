@@ -1,6 +1,6 @@
-//! Determines why a request got no answer, from the types in an error's chain of sources. The texts
-//! of errors are not used: they differ between systems and versions, and may quote what a peer
-//! sent.
+//! Determines why a request got no response, from the types in an error's chain of sources. The
+//! texts of errors are not used: they differ between systems and versions, and may quote what a
+//! peer sent.
 
 use std::{error::Error, io, time::Duration};
 

@@ -62,7 +62,7 @@ pub(crate) enum PluginUser {
 }
 
 /// Reason why a plugin returned no credential. The text never contains its environment, arguments
-/// or output (case 231).
+/// or output.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Error {
     #[error(
@@ -423,7 +423,8 @@ mod tests {
 
     fn credential(status: &str) -> String {
         format!(
-            r#"{{"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": {{{status}}}}}"#
+            r#"{{"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential",
+                "status": {{{status}}}}}"#
         )
     }
 
@@ -570,7 +571,8 @@ mod tests {
 
     #[test]
     fn certificates_and_times_with_an_offset_are_read() {
-        let status = r#""clientCertificateData": "CERT", "clientKeyData": "KEY", "expirationTimestamp": "2999-01-01T00:00:00+02:00""#;
+        let status = r#""clientCertificateData": "CERT", "clientKeyData": "KEY",
+            "expirationTimestamp": "2999-01-01T00:00:00+02:00""#;
         let parsed = PluginCredential::of(credential(status).as_bytes(), None).unwrap();
         let mut user = AuthInfo::default();
         parsed.fill(&mut user);

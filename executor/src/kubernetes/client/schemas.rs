@@ -1,5 +1,5 @@
-//! Hashes of the schema of each group version, from the API server's index of OpenAPI documents
-//! (L4). A hash changes whenever a definition of its group version does.
+//! Hashes of the schema of each group version, from the API server's index of OpenAPI documents. A
+//! hash changes whenever a CRD of its group version does.
 
 use std::collections::BTreeMap;
 
@@ -48,8 +48,10 @@ mod tests {
     #[test]
     fn hashes_are_read_by_group_version() {
         let index = br#"{"paths": {
-            "api/v1": {"serverRelativeURL": "/openapi/v3/api/v1?hash=AB"}, "apis/apps/v1": {"serverRelativeURL": "/x?hash=CD"},
-            "apis/apps": {"serverRelativeURL": "/x"}, "version": {"serverRelativeURL": "/openapi/v3/version?hash=EF"}}}"#;
+            "api/v1": {"serverRelativeURL": "/openapi/v3/api/v1?hash=AB"},
+            "apis/apps/v1": {"serverRelativeURL": "/x?hash=CD"},
+            "apis/apps": {"serverRelativeURL": "/x"},
+            "version": {"serverRelativeURL": "/openapi/v3/version?hash=EF"}}}"#;
         let wanted = [("v1", "AB"), ("apps/v1", "CD")]
             .map(|(version, hash)| (version.to_owned(), hash.to_owned()));
         assert_eq!(read(index), Some(wanted.into()));

@@ -1,7 +1,7 @@
 //! Spreads requests over several HTTP/2 connections to one API server, which are opened as they are
 //! needed.
 //!
-//! An API server answers 100 or 250 requests at a time on one connection; further ones wait. A
+//! An API server serves 100 or 250 requests at a time on one connection; further ones wait. A
 //! distant server needs more in flight than that.
 
 use std::{
@@ -13,12 +13,12 @@ use std::{
 
 use tower::Service;
 
-/// Number of unanswered requests on a connection before another one is used. A near server never
+/// Number of pending requests on a connection before another one is used. A near server never
 /// has as many.
 pub(super) const STREAMS: usize = 100;
 
-/// A service that sends each request on the first connection with fewer than `most` unanswered
-/// ones.
+/// A service that sends each request on the first connection with fewer than `most` pending
+/// requests.
 pub(super) struct Spread<S>(Arc<SpreadConnections<S>>);
 
 struct SpreadConnections<S> {
@@ -29,7 +29,7 @@ struct SpreadConnections<S> {
 
 struct Http2Connection<S> {
     service: S,
-    /// Shared with each unanswered request.
+    /// Shared with each pending request.
     pending: Arc<()>,
 }
 
@@ -86,7 +86,7 @@ impl<R, S: Service<R, Future: Unpin> + Clone> Service<R> for Spread<S> {
     }
 }
 
-/// An answer that is awaited.
+/// A response that is awaited.
 pub(super) struct ResponseFuture<F> {
     response: F,
     _pending: Arc<()>,
@@ -109,7 +109,7 @@ mod tests {
 
     use super::*;
 
-    /// Connection that answers with its number when asked to.
+    /// Connection that responds with its number when asked to.
     #[derive(Clone)]
     struct Numbered(usize);
 

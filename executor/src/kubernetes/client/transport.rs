@@ -171,7 +171,7 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for OneTask {
     }
 }
 
-/// Connector with a circuit breaker (case 90): does not dial while the breaker is open, and reports
+/// Connector with a circuit breaker: does not dial while the breaker is open, and reports
 /// each result to it.
 #[derive(Clone)]
 struct Dial {

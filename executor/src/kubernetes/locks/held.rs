@@ -53,7 +53,7 @@ enum RenewalError {
 }
 
 impl Held {
-    /// Returns the Lease if it was acquired, or may have been although the answer was lost.
+    /// Returns the Lease if it was acquired, or may have been although the response was lost.
     pub(super) fn of(
         Acquired { cluster, claim, until, taken, .. }: &Acquired,
         is_second: bool,
@@ -108,7 +108,7 @@ impl Held {
             .await;
             let Some(left) = self.fence.left(fence::now()) else { return self.stale(&trouble) };
             // A busy API server takes its time. What remains is enough for another attempt, if the
-            // answer was lost.
+            // response was lost.
             match self.renew(left * 2 / 3).await {
                 Ok(()) => trouble.clear(),
                 Err(RenewalError::NotNow(why)) => {

@@ -1,5 +1,4 @@
-//! Server-side apply of one object to one cluster: one PATCH, whose response proves the result
-//! (S18, D12).
+//! Server-side apply of one object to one cluster: one PATCH, whose response proves the result.
 
 mod around;
 
@@ -35,16 +34,15 @@ pub(crate) struct Patch<'a> {
     pub(crate) resource: &'a Resource,
     /// The object as JSON, sent unchanged. The namespace is in the path.
     pub(crate) manifest: Bytes,
-    /// Resource version before the request, if known. If it stays the same, nothing was written
-    /// (L4).
+    /// Resource version before the request, if known. If it stays the same, nothing was written.
     pub(crate) known_version: Option<&'a str>,
-    /// Field manager of the design (S18, L1).
+    /// Field manager of the design.
     pub(crate) manager: &'a str,
-    /// Takes over fields that another manager owns (D13).
+    /// Takes over fields that another manager owns.
     pub(crate) force: bool,
     /// Number of the attempt, from 1.
     pub(crate) attempt: u32,
-    /// Start of the first attempt, if the answer to an earlier attempt was lost and it may have
+    /// Start of the first attempt, if the response to an earlier attempt was lost and it may have
     /// been carried out.
     pub(crate) lost_since: Option<Instant>,
 }
@@ -81,11 +79,11 @@ pub(crate) struct DryRunApplied {
     pub(crate) before: Option<Value>,
     /// The object after the change.
     pub(crate) after: Option<Value>,
-    /// Whether the object exists and carries no design's mark.
+    /// Whether the object exists and carries no design's ownership label.
     pub(crate) adopts: bool,
 }
 
-/// Whether the design's marks count as a difference.
+/// Whether the design's ownership metadata counts as a difference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OwnershipDiff {
     Count,
@@ -109,7 +107,7 @@ pub(crate) async fn apply(
         Ok(reply) => reply,
         Err(verdict) => return PatchOutcome { result: Err(verdict), warnings: Vec::new() },
     };
-    // A write by an earlier attempt whose answer was lost counts as a write by this step.
+    // A write by an earlier attempt whose response was lost counts as a write by this step.
     let took = what.lost_since.unwrap_or(sent).elapsed();
     let response_info =
         ResponseSummary { created: reply.status == StatusCode::CREATED, date: reply.date(), took };
@@ -176,7 +174,7 @@ pub(crate) async fn edit(
     cluster.send(request, &target, deadline).await.is_ok_and(|reply| reply.status == StatusCode::OK)
 }
 
-/// Applies the object in a dry run (S22): the API server processes the request but does not store
+/// Applies the object in a dry run: the API server processes the request but does not store
 /// the result. `before` is the object as it is, if that is known; otherwise it is read if it
 /// exists.
 pub(crate) async fn dry_run(
@@ -376,7 +374,7 @@ fn proof(
         let ours = entries.iter().find(|entry| entry.is_applied_by(what.manager));
         let entry_time = ours.map(|entry| &*entry.time);
         // Writes by others in the same second or later, such as of the status, also change the
-        // resource version (case 315).
+        // resource version.
         let mut of_others =
             entries.iter().filter(|entry| !ours.is_some_and(|ours| std::ptr::eq(*entry, ours)));
         unsure = what.lost_since.is_none()
@@ -415,7 +413,7 @@ fn proof(
 }
 
 /// Reports whether the fields in the design had the same values before the last write. If so,
-/// somebody else made that write, such as a controller (case 315).
+/// somebody else made that write, such as a controller.
 async fn was_the_same(
     cluster: &Cluster,
     what: &Patch<'_>,
@@ -567,7 +565,6 @@ mod tests {
         assert!(may_be_of_this_request(Some("2026-11-29T10:00:05Z"), &response_info));
     }
 
-    /// Case 315.
     #[test]
     fn what_others_wrote_is_no_change_of_what_is_declared() {
         let declared = json!({

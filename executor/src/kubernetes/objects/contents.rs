@@ -1,8 +1,8 @@
-//! Finds the objects outside the design that would be deleted together with a definition or a
-//! namespace (D19, cases 70, 71, 201–207).
+//! Finds the objects outside the design that would be deleted together with a CRD or a
+//! namespace.
 //!
 //! If they cannot be determined, the result is an error, and the caller must not delete the
-//! definition or namespace.
+//! CRD or namespace.
 
 mod default_objects;
 mod weigh;
@@ -176,9 +176,9 @@ pub(crate) async fn of_namespace(
         .await
 }
 
-/// Returns the objects of the kinds of these definitions, in all namespaces, that do not belong to
+/// Returns the objects of the kinds of these CRDs, in all namespaces, that do not belong to
 /// the caller. Objects with an owner count too, since the owner may belong to anybody. `names` are
-/// the names of the definitions, such as `widgets.example.com`; missing definitions are ignored.
+/// the names of the CRDs, such as `widgets.example.com`; missing CRDs are ignored.
 ///
 /// # Errors
 ///

@@ -1,8 +1,8 @@
-//! Waits until a CustomResourceDefinition is served (D16), since its objects cannot be written
+//! Waits until a CustomResourceDefinition is served, since its objects cannot be written
 //! before.
 //!
 //! The condition `Established` is not enough: the API server sets it before its discovery lists the
-//! kind, and other replicas lag (case 23). So discovery is checked too.
+//! kind, and other replicas lag. So discovery is checked too.
 
 use http::{Request, StatusCode};
 use kube::client::Body;
@@ -24,19 +24,19 @@ use crate::{
     },
 };
 
-/// Pauses between reads. Most definitions are served within 100 ms.
+/// Pauses between reads. Most CRDs are served within 100 ms.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
-/// Size in bytes from which discovery is polled before a definition is read. Reading half a
-/// megabyte costs an API server 100 ms of CPU time, which it needs to establish the definition.
+/// Size in bytes from which discovery is polled before a CRD is read. Reading half a
+/// megabyte costs an API server 100 ms of CPU time, which it needs to establish the CRD.
 const LARGE: usize = 32 * 1024;
-/// Pause between these polls, and their time limit: only a read shows that a definition is
+/// Pause between these polls, and their time limit: only a read shows that a CRD is
 /// rejected.
 const DISCOVERY_PAUSE: Duration = Duration::from_millis(40);
 const DISCOVERY_LIMIT: Duration = Duration::from_secs(10);
 
 impl Definition {
     /// Returns the reasons that the API server gives, such as a `caBundle` that has not been filled
-    /// in yet (case 284).
+    /// in yet.
     fn why_not_established(&self, render: impl Fn(&Unmasked) -> String) -> String {
         let reasons = self.condition("Established", "False").into_iter();
         let reasons = reasons.chain(self.condition("NonStructuralSchema", "True"));
@@ -60,7 +60,7 @@ impl Definition {
     }
 }
 
-/// Waits until the cluster serves the kind of the definition `name`, which was written from
+/// Waits until the cluster serves the kind of the CRD `name`, which was written from
 /// `manifest`, or reports that it never will. If `stop` is cancelled, the result is unknown.
 pub(crate) async fn served(
     cluster: &Cluster,
@@ -83,12 +83,12 @@ pub(crate) async fn served(
     }
 }
 
-/// Reports whether the cluster serves the kind of a definition that a list has shown.
+/// Reports whether the cluster serves the kind of a CRD that a list has shown.
 pub(crate) async fn is_served(cluster: &Cluster, listed: &Definition, deadline: Instant) -> bool {
     matches!(look(cluster, listed, deadline).await, Ok(None))
 }
 
-/// Waits until discovery has the kind of a definition, but leaves at least half of the time for
+/// Waits until discovery has the kind of a CRD, but leaves at least half of the time for
 /// reading it.
 async fn until_discovered(cluster: &Cluster, manifest: &[u8], deadline: Instant) {
     let Ok(Definition { spec, .. }) = serde_json::from_slice(manifest) else { return };
@@ -120,7 +120,7 @@ async fn until_served(
         ..RequestTarget::default()
     };
     let began = Instant::now();
-    // The cached discovery of the group may be from before the write. The name of a definition is
+    // The cached discovery of the group may be from before the write. The name of a CRD is
     // `plural.group`.
     if let Some((_, group)) = name.split_once('.') {
         cluster.forget_group(group);
@@ -170,7 +170,7 @@ async fn until_served(
     }
 }
 
-/// Returns the reason why the definition is not served yet; `None` if it is served.
+/// Returns the reason why the CRD is not served yet; `None` if it is served.
 async fn look(
     cluster: &Cluster,
     crd: &Definition,
@@ -196,7 +196,7 @@ async fn look(
     let NewSpec { group, names, versions } = &crd.spec;
     for version in versions.iter().filter(|version| version.served) {
         let api_version = format!("{group}/{}", version.name);
-        // Discovery cached before now may be older than the definition.
+        // Discovery cached before now may be older than the CRD.
         let now = Instant::now();
         if cluster.find(&api_version, &names.kind, now, deadline).await.is_err() {
             return Ok(Some(format!(
@@ -215,7 +215,8 @@ mod tests {
 
     #[test]
     fn why_a_crd_is_not_established_is_reported_in_the_api_servers_words() {
-        let text = r#"{"status":{"conditions":[{"type":"Established","status":"False","reason":"InvalidCABundle",
+        let text = r#"{"status":{"conditions":[{"type":"Established","status":"False",
+            "reason":"InvalidCABundle",
             "message":"The conversion webhook's caBundle is invalid"}]}}"#;
         let crd: Definition = serde_json::from_str(text).unwrap();
         let wanted =
@@ -227,7 +228,8 @@ mod tests {
 
     #[test]
     fn crd_of_the_first_moment_is_readable() {
-        let text = r#"{"metadata":{},"spec":{"group":"a","names":{"kind":"B"},"versions":null},"status":{"conditions":null}}"#;
+        let text = r#"{"metadata":{},"spec":{"group":"a","names":{"kind":"B"},"versions":null},
+            "status":{"conditions":null}}"#;
         let crd: Definition = serde_json::from_str(text).unwrap();
         assert!(crd.condition("Established", "True").is_none());
         assert!(crd.spec.versions.is_empty());

@@ -1,5 +1,5 @@
 //! Watches for the end of objects whose deletion takes time, because of finalizers or a grace
-//! period (D18). There is one watch per kind and namespace, shared by all waits of the run.
+//! period. There is one watch per kind and namespace, shared by all waits of the run.
 //!
 //! The watch has no label selector: with one, an object that only loses the label is reported as
 //! deleted. It starts at the resource version at which the first object was marked for deletion, so
@@ -120,7 +120,7 @@ impl ObservedDeletions {
             return Some(DeletionWait { ended, may_be_missed: false });
         }
         self.waits.insert(uid.to_owned(), sender);
-        // Answers to concurrent requests may arrive in another order than the API server carried
+        // Responses to concurrent requests may arrive in another order than the API server carried
         // them out.
         Some(DeletionWait { ended, may_be_missed: version < self.since })
     }

@@ -1,4 +1,4 @@
-//! Lists the objects of a design in a cluster: one LIST per kind, by the design's label (L3).
+//! Lists the objects of a design in a cluster: one LIST per kind, by the design's label.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,6 @@
-//! A lock on a cluster, as a Lease with one holder at a time (D24). It keeps two runs of one design
+//! A lock on a cluster, as a Lease with one holder at a time. It keeps two runs of one design
 //! off the same cluster, even if they belong to different executors. The Lease of a design stays
-//! between runs, without a holder, and records what the design has in the cluster (L2).
+//! between runs, without a holder, and records what the design has in the cluster.
 //!
 //! The Lease is acquired with a patch that first tests its holder, so the API server itself refuses
 //! a second one. A renewal tests the Lease's UID, so that it does not renew one that was deleted
@@ -55,7 +55,7 @@ pub(crate) const RENEWAL: Duration = Duration::from_secs(10);
 /// Pause before a failed renewal is retried.
 pub(crate) const RENEWAL_AGAIN: Duration = Duration::from_secs(2);
 /// Time limit for reading, changing or releasing a Lease. A cluster that has just been checked
-/// answers sooner.
+/// responds sooner.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for locking a cluster. That takes several requests in turn, and the run is refused if
 /// they are late.
@@ -78,7 +78,7 @@ pub(crate) enum Error {
     Forbidden,
     /// The namespace of the Lease does not exist.
     NoNamespace,
-    /// The API server cannot call this admission webhook for Leases (case 286).
+    /// The API server cannot call this admission webhook for Leases.
     Barred(String),
     /// A quota, a policy or the state of its namespace keeps everybody from writing it, for this
     /// reason.
@@ -213,7 +213,7 @@ impl LeaseClaim {
             }
             seen = match self.holder_now(cluster, deadline).await.map_err(unseen)? {
                 None => None,
-                // An earlier attempt succeeded, but its answer was lost.
+                // An earlier attempt succeeded, but its response was lost.
                 Some((lease, _)) if lease.spec.holder_identity == self.holder => {
                     return Ok(lease.into());
                 }
@@ -313,8 +313,7 @@ impl LeaseClaim {
         })
     }
 
-    /// Adds the kinds of this run to the Lease, before the first object of a new kind is created
-    /// (L2).
+    /// Adds the kinds of this run to the Lease, before the first object of a new kind is created.
     pub(crate) async fn note_kinds(
         &self,
         cluster: &Cluster,
@@ -482,8 +481,8 @@ impl LeaseClaim {
             match reply.status {
                 status if status.is_success() => return Ok(()),
                 StatusCode::NOT_FOUND => return Ok(()),
-                // A renewal whose answer was lost, or somebody else, has changed the Lease: read it
-                // again.
+                // A renewal whose response was lost, or somebody else, has changed the Lease: read
+                // it again.
                 StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY => {}
                 status
                     if status.is_server_error()
@@ -809,10 +808,11 @@ mod tests {
         })
     }
 
-    /// Case 261: a run must not continue without a lock that others could take.
+    /// A run must not continue without a lock that others could take.
     #[test]
     fn only_a_lack_of_rights_lets_a_run_go_without_a_lock() {
-        let lack = r#"leases.coordination.k8s.io "a" is forbidden: User "u" cannot patch resource "leases""#;
+        let lack = "leases.coordination.k8s.io \"a\" is forbidden: \
+                    User \"u\" cannot patch resource \"leases\"";
         assert_eq!(refused(403, lack), Error::Forbidden);
         for (code, body) in [
             (401, "Unauthorized"),
@@ -820,7 +820,10 @@ mod tests {
             (403, r#"admission webhook "a.b" denied the request"#),
             (
                 403,
-                r#"{"message": "leases.coordination.k8s.io \"a\" is forbidden: exceeded quota: few, requested: 1"}"#,
+                concat!(
+                    r#"{"message": "leases.coordination.k8s.io \"a\" is forbidden: "#,
+                    r#"exceeded quota: few, requested: 1"}"#,
+                ),
             ),
             (403, r#"leases.coordination.k8s.io "a" is forbidden: some plugin says no"#),
             (429, ""),
@@ -831,7 +834,10 @@ mod tests {
                 "{code} {body}"
             );
         }
-        let away = r#"{"message": "Internal error occurred: failed calling webhook \"a.b\": failed to call webhook: EOF"}"#;
+        let away = concat!(
+            r#"{"message": "Internal error occurred: failed calling webhook \"a.b\": "#,
+            r#"failed to call webhook: EOF"}"#,
+        );
         assert_eq!(refused(500, away), Error::Barred("a.b".into()));
         assert!(matches!(unseen(Error::Forbidden), Error::Failed(_)));
     }

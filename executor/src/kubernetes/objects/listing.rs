@@ -1,4 +1,4 @@
-//! Complete lists: all pages of a kind, and all namespaced kinds (cases 201, 202, 204, 206).
+//! Complete lists: all pages of a kind, and all namespaced kinds.
 //!
 //! All checks for foreign objects in a cluster use this module. A list is complete or an error: a
 //! response that may not come from the API server, such as a proxy's 404 or an empty page that is
@@ -110,7 +110,7 @@ impl From<ListError> for String {
 ///
 /// # Errors
 ///
-/// Returns a message if there is no answer for a page, or the answer is not a list.
+/// Returns a message if there is no response for a page, or the response is not a list.
 pub(super) async fn list<T>(
     cluster: &Cluster,
     kind: &Kind,
@@ -175,11 +175,11 @@ pub(crate) async fn each(
 
 /// Lists the objects of a kind page by page, in all namespaces if `namespace` is empty. `take`
 /// returns the continue token of the next page, or `None` to stop. The request sets no
-/// `resourceVersion`, so that the answer does not come from an outdated cache.
+/// `resourceVersion`, so that the response does not come from an outdated cache.
 ///
 /// # Errors
 ///
-/// Returns an error if there is no answer for a page, or if `take` fails.
+/// Returns an error if there is no response for a page, or if `take` fails.
 pub(super) async fn pages(
     cluster: &Cluster,
     kind: &Kind,
@@ -197,8 +197,8 @@ pub(super) async fn pages(
         namespace,
         ..RequestTarget::default()
     };
-    // Returns the answer, and the continue token of the page after it as soon as the beginning has
-    // arrived.
+    // Returns the response, and the continue token of the page after it as soon as the beginning
+    // has arrived.
     let request = |token: &str| {
         let (tell, next) = oneshot::channel();
         let request =

@@ -66,7 +66,7 @@ impl Cluster {
     ) -> Result<ReadResult<T>, Unseen> {
         let place = self.locate(subject, deadline).await?;
         match object::read(self, &place.subject, &place.resource, accept, deadline).await {
-            // The cached discovery may be older than the deletion of the definition. It has been
+            // The cached discovery may be older than the deletion of the CRD. It has been
             // dropped, so this reads it again.
             Err(Verdict::Again { failure, .. }) if failure.reason == Reason::KindUnknown => {
                 let ObjectLocation { subject, resource } = self.locate(subject, deadline).await?;
@@ -79,8 +79,7 @@ impl Cluster {
     }
 
     /// Reads an object in any version that is served, since all versions have the same objects.
-    /// Returns `None` if the cluster proves that it serves no version, so that there is no object
-    /// (D18).
+    /// Returns `None` if the cluster proves that it serves no version, so that there is no object.
     pub(crate) async fn look_in_any_version<T: DeserializeOwned>(
         &self,
         subject: &Subject<'_>,

@@ -1,5 +1,5 @@
-//! Checks with a read whether a write was carried out, if its answer was lost and the retry was
-//! refused (D8, case 264). The refusal does not show whether the earlier attempt succeeded.
+//! Checks with a read whether a write was carried out, if its response was lost and the retry was
+//! refused. The refusal does not show whether the earlier attempt succeeded.
 
 use std::time::SystemTime;
 

@@ -151,8 +151,8 @@ impl MetadataPatcher<'_> {
         Ok(())
     }
 
-    /// Removes the design's marks and its field manager. As long as that owned a field, other tools
-    /// would conflict with it, and could not remove the field.
+    /// Removes the design's ownership metadata and its field manager. As long as that manager owned
+    /// a field, other tools would conflict with it, and could not remove the field.
     async fn disown(&self, read: &Metadata) -> Result<(), Verdict> {
         let annotations: Value =
             OWNERSHIP_ANNOTATIONS.into_iter().map(|key| (key, Value::Null)).collect();

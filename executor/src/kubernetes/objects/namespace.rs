@@ -25,7 +25,7 @@ pub(crate) async fn is_to_be_created(cluster: &Cluster, name: &str, deadline: In
     }
 }
 
-/// Asks whether the credentials may create namespaces; `None` if there is no answer.
+/// Asks whether the credentials may create namespaces; `None` if there is no response.
 async fn may_create(cluster: &Cluster, deadline: Instant) -> Option<bool> {
     let create = ResourceAttributes {
         verb: Some("create".into()),

@@ -20,8 +20,8 @@ pub(crate) use crate::wire::Bare;
 /// Characters to escape in a path segment: all but RFC 3986 `unreserved`.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// `Accept` header for the metadata alone, so that no secret is transferred where only marks are
-/// read. Aggregated API servers that do not support it return the whole object.
+/// `Accept` header for the metadata alone, so that no secret is transferred where only ownership
+/// metadata is read. Aggregated API servers that do not support it return the whole object.
 pub(crate) const METADATA_ONLY: &str =
     "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
 
@@ -55,8 +55,8 @@ pub(crate) use crate::policy::proof::DESIGN_LABEL;
 pub(crate) enum ReadResult<T> {
     /// The object exists.
     There(T),
-    /// The API server itself has answered that the object does not exist. Nothing else counts as
-    /// proof (case 74).
+    /// The API server itself has responded that the object does not exist. Nothing else counts as
+    /// proof.
     NotThere,
 }
 

@@ -1,4 +1,4 @@
-//! Waits until an object that was written is ready (D16): with a watch, a deadline and
+//! Waits until an object that was written is ready: with a watch, a deadline and
 //! cancellation.
 //!
 //! The result is reported next to the outcome. [`crate::policy::readiness`] judges what the wait

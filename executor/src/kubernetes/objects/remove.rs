@@ -1,10 +1,10 @@
-//! Removes one object from one cluster and waits for proof that it is gone (D18, D19).
+//! Removes one object from one cluster and waits for proof that it is gone.
 //!
 //! The object is judged first, as a list or a read shows it. The DELETE is conditional on the UID
 //! and the resource version of the object that was checked, so nothing else is deleted. Most
-//! answers to a DELETE prove that the object is gone. Otherwise the end of the deletion is watched,
-//! and the wait ends only when the API server itself reports that the object does not exist, or
-//! returns one with another UID. Finalizers are never changed.
+//! responses to a DELETE prove that the object is gone. Otherwise the end of the deletion is
+//! watched, and the wait ends only when the API server itself reports that the object does not
+//! exist, or returns one with another UID. Finalizers are never changed.
 
 mod response;
 
@@ -80,7 +80,7 @@ pub(crate) struct Removed {
     pub(crate) change: Change,
     /// UID of the object; empty if there was none.
     pub(crate) uid: String,
-    /// Whether the answer to the DELETE is the proof.
+    /// Whether the response to the DELETE is the proof.
     pub(crate) proven_by_response: bool,
     /// Why it stays, if it does.
     pub(crate) kept: Option<KeepDecision>,
@@ -104,7 +104,7 @@ impl Removal<'_> {
 }
 
 /// Removes the object, without reading it first if it has been `listed`. `accepted` is called once
-/// the API server has accepted the DELETE and only the wait is left. `answer_deadline` applies to
+/// the API server has accepted the DELETE and only the wait is left. `response_deadline` applies to
 /// the requests before that, `deadline` to the wait.
 pub(crate) async fn remove(
     cluster: &Cluster,
@@ -141,7 +141,7 @@ pub(crate) async fn permitted(
     .await
 }
 
-/// Removes the object in a dry run (S22).
+/// Removes the object in a dry run.
 pub(crate) async fn dry_run(
     cluster: &Cluster,
     what: &Removal<'_>,
@@ -389,7 +389,7 @@ pub(crate) fn accept(subject: &Subject<'_>) -> &'static str {
 
 /// Result of a DELETE.
 enum Deleted {
-    /// The object is gone, as the answer proves.
+    /// The object is gone, as the response proves.
     Gone,
     /// The DELETE was accepted. `version` is a resource version at which the object still existed
     /// afterwards, if one is known.
@@ -416,7 +416,7 @@ async fn delete(
         // Only for readers of access logs: see below.
         path.push_str("?dryRun=All");
     }
-    // Without a propagation policy, Jobs would leave their pods behind (case 69). Without the UID,
+    // Without a propagation policy, Jobs would leave their pods behind. Without the UID,
     // a new object could be deleted.
     let mut options = serde_json::json!({
         "apiVersion": "v1",
@@ -485,8 +485,7 @@ async fn delete(
 }
 
 /// Returns the secrets to redact: those of the object in the design, and those of the object in the
-/// cluster. The latter may be from an earlier version of the design, and webhooks see them (case
-/// 232).
+/// cluster. The latter may be from an earlier version of the design, and a webhook may quote them.
 async fn secrets(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> Secrets {
     let of_design = cluster.secrets_around(what.manifest);
     let live = object::read::<serde_json::Value>(
@@ -503,7 +502,7 @@ async fn secrets(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> Se
     }
 }
 
-/// Waits until a watch shows that the object was deleted, or the API server answers that it does
+/// Waits until a watch shows that the object was deleted, or the API server responds that it does
 /// not exist. If there is a new one with its name, returns the UID of that. `version` is a resource
 /// version at which the object still existed, if one is known.
 async fn until_gone(
@@ -545,7 +544,7 @@ async fn until_gone(
                 end = end.or_else(|| watch(&object.metadata.resource_version));
                 Ok(lingering(cluster, &object))
             }
-            // If its definition has been deleted, the kind is gone, and the object with it.
+            // If its CRD has been deleted, the kind is gone, and the object with it.
             Err(Verdict::Again { failure, .. }) if failure.reason == Reason::KindUnknown => {
                 match cluster.absence(subject.api_version, subject.kind, deadline).await {
                     Ok(Absence::Proven) => return Ok(None),

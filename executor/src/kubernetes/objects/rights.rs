@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::Cluster;
 use crate::kubernetes::client::RequestTarget;
 
-/// Returns whether the credentials may make such a request; `None` if there is no answer.
+/// Returns whether the credentials may make such a request; `None` if there is no response.
 pub(crate) async fn allow(
     cluster: &Cluster,
     request: ResourceAttributes,

@@ -89,7 +89,7 @@ pub(super) fn not_in_cluster(error: &kube::config::InClusterError) -> Error {
 }
 
 /// Returns why no client can be created with the credentials. kube's own texts quote files,
-/// headers, and the input and output of programs (case 231).
+/// headers, and the input and output of programs.
 pub(crate) fn unusable(error: &kube::Error) -> &'static str {
     use kube::client::AuthError;
     match error {

@@ -187,7 +187,8 @@ mod tests {
         let mut caller = Identity::new("a".into(), Vec::new());
         caller.extra.insert("scopes.authorization.openshift.io".into(), vec!["user:info".into()]);
         caller.extra.insert("authentication.kubernetes.io/pod-name".into(), vec!["p".into()]);
-        let context = r#"{"as": "b", "as-uid": "1", "as-groups": ["system:masters"], "as-user-extra": {"k": ["v"]}}"#;
+        let context = r#"{"as": "b", "as-uid": "1", "as-groups": ["system:masters"],
+            "as-user-extra": {"k": ["v"]}}"#;
         let mut credentials: AuthInfo = serde_json::from_str(context).unwrap();
         Impersonation::of(&caller).unwrap().apply(&mut credentials);
         let scopes = serde_json::json!({"scopes.authorization.openshift.io": ["user:info"]});

@@ -158,7 +158,8 @@ async fn adapter_gets_the_selected_cluster_and_nothing_else() {
 
 #[tokio::test]
 async fn helm_and_adapters_get_the_issued_credential_and_no_program() {
-    let exec = r#"exec: {command: echo, args: ['{apiVersion: v, kind: ExecCredential, status: {token: issued}}']}"#;
+    let exec = "exec: {command: echo, \
+                args: ['{apiVersion: v, kind: ExecCredential, status: {token: issued}}']}";
     let (access, _file) = own(&kubeconfig("", "").replace("token: canary-7f1", exec));
     for reader in [KubeconfigRecipient::Helm, KubeconfigRecipient::Adapter] {
         let handed = handed(&access, AccessSource::Name, reader).await;

@@ -1,5 +1,5 @@
 //! Reads all kinds that a cluster serves: in one response if the API server supports aggregated
-//! discovery, or else one group version at a time (case 314).
+//! discovery, or else one group version at a time.
 //!
 //! Aggregated discovery has the format `apidiscovery.k8s.io/v2` since Kubernetes 1.30 and `v2beta1`
 //! before. Both are parsed alike.
@@ -32,7 +32,7 @@ pub(crate) const NAMED: &str = "/apis";
 /// One version of a group.
 pub(crate) struct AggregatedGroupVersion {
     pub(crate) api_version: String,
-    /// Whether the list of kinds may be outdated, because the group's own server does not answer.
+    /// Whether the list of kinds may be outdated, because the group's own server does not respond.
     pub(crate) is_stale: bool,
     pub(crate) kinds: Vec<DiscoveredKind>,
 }
@@ -224,7 +224,8 @@ mod tests {
 
     #[test]
     fn plain_responses_name_the_groups() {
-        let groups = br#"{"kind":"APIGroupList","groups":[{"name":"apps","versions":[{"groupVersion":"apps/v1","version":"v1"}]}]}"#;
+        let groups = br#"{"kind":"APIGroupList","groups":[
+            {"name":"apps","versions":[{"groupVersion":"apps/v1","version":"v1"}]}]}"#;
         assert!(matches!(
             parse_response(groups),
             Ok(DiscoveryResponse::Names(names)) if names[0].name == "apps",

@@ -66,8 +66,8 @@ mod tests {
 
     #[test]
     fn only_a_list_that_lacks_a_group_says_that_there_is_none() {
-        let list =
-            br#"{"kind":"APIGroupList","groups":[{"name":"a.example","versions":[{"groupVersion":"a.example/v2"}]}]}"#;
+        let list = br#"{"kind":"APIGroupList","groups":[
+            {"name":"a.example","versions":[{"groupVersion":"a.example/v2"}]}]}"#;
         assert_eq!(read("a.example", list), Some(vec!["a.example/v2".to_owned()]));
         assert_eq!(read("b.example", list), Some(Vec::new()));
         assert_eq!(

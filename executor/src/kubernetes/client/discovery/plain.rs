@@ -44,7 +44,7 @@ async fn fill_one(
             Ok(Some(resources)) => {
                 DiscoveryVersion { version, freshness: String::new(), resources }
             }
-            // The version is just being added or removed, or its own server does not answer.
+            // The version is just being added or removed, or its own server does not respond.
             Ok(None) | Err(_) => {
                 DiscoveryVersion { version, freshness: STALE.to_owned(), resources: Vec::new() }
             }

@@ -1,5 +1,4 @@
-//! Objects that controllers create in every namespace. They may be deleted with their namespace
-//! (case 207).
+//! Objects that controllers create in every namespace. They may be deleted with their namespace.
 
 use std::{collections::BTreeSet, str::FromStr};
 

@@ -30,7 +30,8 @@ pub(super) struct ContainedObject {
 }
 
 impl ContainedObject {
-    /// Returns the objects that this one belongs to, if its standing is [`ContentOwnership::Held`].
+    /// Returns the objects that this one belongs to, if its ownership is
+    /// [`ContentOwnership::Held`].
     pub(super) fn holders(&self) -> &[Holder] {
         match &self.ownership {
             ContentOwnership::Held(holders) => holders,
@@ -115,7 +116,7 @@ fn is_for_leader_election(plural: &str, group: &str, metadata: &Metadata) -> boo
     }
 }
 
-/// Judges one object of a definition's kind.
+/// Judges one object of a CRD's kind.
 pub(super) fn of_kind(
     kind: &Kind,
     metadata: Metadata,
@@ -126,7 +127,7 @@ pub(super) fn of_kind(
     item(kind, metadata, None, ownership)
 }
 
-/// Returns the standing of an object that is not foreign.
+/// Returns the ownership of an object that is not foreign.
 fn judged(
     Kind { api_version, kind, resource }: &Kind,
     metadata: &Metadata,

@@ -1,4 +1,4 @@
-//! Data that the Lease of a design keeps between runs (L2): the kinds that the design ever had in
+//! Data that the Lease of a design keeps between runs: the kinds that the design ever had in
 //! the cluster, and the result of its last run.
 //!
 //! It is stored in annotations, readable for other executors and for people.

@@ -13,7 +13,7 @@ use crate::{
 pub(crate) struct ReadinessTarget<'a> {
     pub(crate) subject: Subject<'a>,
     pub(crate) resource: &'a Resource,
-    /// The design whose mark the object carries, if it has one.
+    /// The design whose ownership label the object carries, if it has one.
     pub(crate) design_id: &'a str,
     pub(crate) written: AwaitedWrite,
     /// Whether the run fails unless the object is ready. A slow controller then gets all the time

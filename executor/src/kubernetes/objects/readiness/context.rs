@@ -1,4 +1,4 @@
-//! Reads what else a wait needs: the definition of a kind, the class of a claim, the last state of
+//! Reads what else a wait needs: the CRD of a kind, the class of a claim, the last state of
 //! a deleted object. A wait goes on without them if the credentials may not read them.
 
 use std::{
@@ -30,13 +30,13 @@ use crate::{
 /// Time limit for each of these reads. The wait does not look at its object meanwhile.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The hints of the definitions of a cluster, by plural and API version.
+/// The hints of the CRDs of a cluster, by plural and API version.
 #[derive(Default)]
 pub(in crate::kubernetes::objects) struct CrdHintsCache(Mutex<BTreeMap<[String; 2], HintsCell>>);
 
 type HintsCell = Arc<OnceCell<Arc<Hints>>>;
 
-/// Returns what the definition of the object's kind tells. It is read once in a run.
+/// Returns what the CRD of the object's kind tells. It is read once in a run.
 pub(super) async fn hints(
     cluster: &Cluster,
     subject: &Subject<'_>,

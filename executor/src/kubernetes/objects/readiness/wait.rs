@@ -136,7 +136,9 @@ impl<'a> ReadinessWaiter<'a> {
                     next_diagnosis = Instant::now() + began.elapsed().min(BETWEEN_DIAGNOSES);
                     // A watch never shows what was deleted before it opened, or between two of its
                     // openings.
-                    if self.latest.as_deref().is_some_and(expires) && let ReadOutcome::Gone(report) = self.read().await {
+                    if self.latest.as_deref().is_some_and(expires)
+                        && let ReadOutcome::Gone(report) = self.read().await
+                    {
                         return report;
                     }
                     self.diagnose().await;
@@ -172,7 +174,9 @@ impl<'a> ReadinessWaiter<'a> {
                                        nor get it (403)";
                             return ReadinessReport::unknown(format!("{why}: {message}"));
                         }
-                        ReadOutcome::Seen | ReadOutcome::Failed(_) | ReadOutcome::Forbidden(_) => next_read = Instant::now() + BETWEEN_READS,
+                        ReadOutcome::Seen | ReadOutcome::Failed(_) | ReadOutcome::Forbidden(_) => {
+                            next_read = Instant::now() + BETWEEN_READS;
+                        }
                     }
                     continue;
                 }

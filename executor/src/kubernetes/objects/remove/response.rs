@@ -1,16 +1,16 @@
-//! Decides what the answer to a DELETE proves (D9, D18). Pure functions.
+//! Decides what the response to a DELETE proves. Pure functions.
 //!
-//! API servers answer 200 whether the object is gone or only marked for deletion. The body tells
-//! them apart:
+//! API servers respond with 200 whether the object is gone or only marked for deletion. The body
+//! tells them apart:
 //!
 //! - Gone: a `Status` with the object's UID or, for some kinds such as Services, the object as it
 //!   was, with the resource version of its deletion.
 //! - Marked, because of finalizers or a grace period: the object with a `deletionTimestamp`.
 //!
-//! A `Status` also answers a second DELETE within the grace period, and other servers than
-//! Kubernetes' own may return an object that they delete later. So an answer proves that the object
-//! is gone only if the DELETE was conditional on a resource version at which the object was not
-//! being deleted.
+//! A `Status` is also the response to a second DELETE within the grace period, and other servers
+//! than Kubernetes' own may return an object that they delete later. So a response proves that the
+//! object is gone only if the DELETE was conditional on a resource version at which the object was
+//! not being deleted.
 
 use crate::wire::{Bare, Confirmation, Metadata};
 
@@ -21,12 +21,12 @@ pub(super) enum After {
     Gone,
     /// It is marked for deletion, and still existed at this resource version.
     Marked { version: String },
-    /// The answer proves neither.
+    /// The response proves neither.
     Unknown,
 }
 
-/// Returns the state of the object with this UID after a DELETE with this answer. `version` is the
-/// resource version that the DELETE was conditional on, if it was.
+/// Returns the state of the object with this UID after a DELETE with this response. `version` is
+/// the resource version that the DELETE was conditional on, if it was.
 pub(super) fn after(body: &[u8], uid: &str, version: Option<&str>) -> After {
     let proves =
         |is_gone: bool| if is_gone && version.is_some() { After::Gone } else { After::Unknown };
@@ -55,14 +55,16 @@ mod tests {
 
     fn object(metadata: &str) -> String {
         format!(
-            r#"{{"kind":"PartialObjectMetadata","apiVersion":"meta.k8s.io/v1","metadata":{{"name":"a",{metadata}}}}}"#
+            r#"{{"kind":"PartialObjectMetadata","apiVersion":"meta.k8s.io/v1",
+                "metadata":{{"name":"a",{metadata}}}}}"#
         )
     }
 
     fn status(status: &str, uid: &str) -> String {
         let details = format!(r#"{{"name":"a","kind":"configmaps","uid":"{uid}"}}"#);
         format!(
-            r#"{{"kind":"Status","apiVersion":"v1","metadata":{{}},"status":"{status}","details":{details}}}"#
+            r#"{{"kind":"Status","apiVersion":"v1","metadata":{{}},
+                "status":"{status}","details":{details}}}"#
         )
     }
 
@@ -76,7 +78,8 @@ mod tests {
             (object(r#""uid":"u","resourceVersion":"11""#), After::Gone),
             (
                 object(
-                    r#""uid":"u","resourceVersion":"11","deletionTimestamp":"t","finalizers":["f"]"#,
+                    r#""uid":"u","resourceVersion":"11","deletionTimestamp":"t",
+                        "finalizers":["f"]"#,
                 ),
                 marked(),
             ),
