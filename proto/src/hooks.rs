@@ -37,7 +37,7 @@ pub enum Event {
     PreInstall,
     PreUpgrade,
     PreRollback,
-    /// Among the other objects of an install or an upgrade. Only Argo CD has it.
+    /// Among the other objects of an install or an upgrade. Only Argo CD has this event.
     Sync,
     PostInstall,
     PostUpgrade,
@@ -53,13 +53,13 @@ pub enum Event {
 pub enum Phase {
     /// Before the other objects of a deployment.
     Pre,
-    /// Among them.
+    /// Among the other objects of a deployment.
     Sync,
-    /// After them.
+    /// After the other objects of a deployment.
     Post,
     /// Before the deletions of an undeploy.
     PreDelete,
-    /// After them.
+    /// After the deletions of an undeploy.
     PostDelete,
     /// In a test.
     Test,
@@ -73,7 +73,7 @@ pub enum Role {
     Ordinary,
     /// A hook.
     Hook(Hook),
-    /// It is never deployed, because this annotation names an event that never comes.
+    /// The object is never deployed, because this annotation names an event that never comes.
     LeftOut(&'static str),
 }
 
@@ -97,8 +97,8 @@ pub struct Hook {
     /// Whether it has Argo CD's annotation, and not Helm's.
     pub is_of_argo_cd: bool,
     weight: i64,
-    /// Argo CD goes by kind before name, Helm by name before kind. To Helm, a generated name is
-    /// empty.
+    /// Whether the name counts before the kind. Helm sorts hooks that way, except that it takes a
+    /// generated name for empty. Argo CD sorts by kind first.
     is_ordered_by_name: bool,
 }
 
@@ -122,10 +122,10 @@ impl Event {
     }
 
     fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|(_, known)| *known == name).map(|(event, _)| event)
+        Self::ALL.into_iter().find(|(_, event_name)| *event_name == name).map(|(event, _)| event)
     }
 
-    /// Returns the place of its hooks in a plan.
+    /// Returns the place of this event's hooks in a plan.
     pub fn phase(self) -> Phase {
         match self {
             Self::PreInstall | Self::PreUpgrade | Self::PreRollback => Phase::Pre,
@@ -139,15 +139,9 @@ impl Event {
 }
 
 impl Role {
-    /// Reads the annotations of an object. If it has those of both tools, Helm's count.
+    /// Reads the annotations of an object. If the object has annotations of both tools, Helm's
+    /// count.
     pub fn of<'a>(annotation: impl Fn(&str) -> Option<&'a str>) -> Self {
-        let words = |key: &str| -> Vec<String> {
-            annotation(key)
-                .into_iter()
-                .flat_map(|list| list.split(','))
-                .map(|word| word.trim().to_lowercase())
-                .collect()
-        };
         let is_of_helm = annotation(HELM).is_some();
         let helm_policy = "helm.sh/hook-delete-policy";
         // Argo CD reads Helm's weight and delete policy too, and orders Helm's hooks by their
@@ -161,7 +155,8 @@ impl Role {
                 [SYNC_WAVE, WEIGHT],
             )
         };
-        let names = words(key);
+
+        let names = split_words(annotation(key));
         let mut events = Vec::new();
         for name in &names {
             match (is_of_helm, name.as_str()) {
@@ -180,25 +175,27 @@ impl Role {
                 (false, _) => {}
             }
         }
+
         if events.is_empty() {
             return if names.is_empty() { Self::Ordinary } else { Self::LeftOut(key) };
         }
         events.sort_unstable();
         events.dedup();
+
         let policies: Vec<_> = policy_keys
             .iter()
-            .flat_map(|key| words(key))
+            .flat_map(|key| split_words(annotation(key)))
             .map(|word| word.replace('-', ""))
             .collect();
-        let has = |policy: &str| policies.iter().any(|listed| listed == policy);
-        let log_policies = words("helm.sh/hook-output-log-policy");
+        let log_policies = split_words(annotation("helm.sh/hook-output-log-policy"));
+
         Self::Hook(Hook {
             events,
-            deletes_before: policies.is_empty() || has("beforehookcreation"),
-            deletes_on_success: has("hooksucceeded"),
-            deletes_on_failure: has("hookfailed"),
-            logs_on_success: log_policies.iter().any(|policy| policy == "hook-succeeded"),
-            logs_on_failure: log_policies.iter().any(|policy| policy == "hook-failed"),
+            deletes_before: policies.is_empty() || contains(&policies, "beforehookcreation"),
+            deletes_on_success: contains(&policies, "hooksucceeded"),
+            deletes_on_failure: contains(&policies, "hookfailed"),
+            logs_on_success: contains(&log_policies, "hook-succeeded"),
+            logs_on_failure: contains(&log_policies, "hook-failed"),
             is_of_argo_cd: !is_of_helm,
             weight: weight_keys
                 .iter()
@@ -214,6 +211,18 @@ impl Role {
     }
 }
 
+/// Returns the entries of a comma-separated list, in lower case.
+fn split_words(list: Option<&str>) -> Vec<String> {
+    list.into_iter()
+        .flat_map(|list| list.split(','))
+        .map(|word| word.trim().to_lowercase())
+        .collect()
+}
+
+fn contains(policies: &[String], policy: &str) -> bool {
+    policies.iter().any(|listed| listed == policy)
+}
+
 impl Hook {
     /// Reads a manifest; `None` if it is no hook.
     pub fn of_manifest(manifest: &[u8]) -> Option<Self> {
@@ -227,16 +236,17 @@ impl Hook {
         kind: &'a str,
         name: &'a str,
     ) -> (i64, &'a str, usize, &'a str, &'a str) {
-        let position = KINDS.split(' ').position(|known| known == kind).unwrap_or(usize::MAX);
+        let position = KINDS.split(' ').position(|listed| listed == kind).unwrap_or(usize::MAX);
         (self.weight, if self.is_ordered_by_name { name } else { "" }, position, kind, name)
     }
 }
 
-/// Returns the wave that the annotations of an object name. For its own hooks, Argo CD takes Helm's
-/// weight in place of one.
+/// Returns the sync wave that the annotations of an object name. If an Argo CD hook has none, its
+/// Helm weight counts as the wave, as it does in Argo CD.
 pub fn wave<'a>(annotation: impl Fn(&str) -> Option<&'a str>) -> Option<i32> {
-    let number = |key| annotation(key)?.parse().ok();
-    number(SYNC_WAVE).or_else(|| annotation(ARGO_CD).and_then(|_| number(WEIGHT)))
+    annotation(SYNC_WAVE)
+        .and_then(|wave| wave.parse().ok())
+        .or_else(|| annotation(ARGO_CD).and_then(|_| annotation(WEIGHT)?.parse().ok()))
 }
 
 /// Returns the id of the step that runs an object at these events, such as
@@ -248,6 +258,7 @@ pub fn step_id(events: &[Event], object_id: &str) -> String {
     if id.len() <= LONGEST {
         return id;
     }
+
     let digest = derived::id(&id, "");
     format!("{}-{digest}", &id[..id.floor_char_boundary(LONGEST - digest.len() - 1)])
 }
@@ -258,9 +269,9 @@ pub fn split_id(id: &str) -> Option<(Vec<Event>, &str)> {
     Some((events.split(',').map(Event::named).collect::<Option<_>>()?, rest))
 }
 
-/// Returns the events of a step and its hook, if it is one. Id and manifest show that, which no
-/// client can drop. Earlier releases planned hooks as ordinary objects, and their plans stay what
-/// they were.
+/// Returns the events and the hook of a step, if the step is a hook. They are read from the id and
+/// the manifest, because a client with older protos cannot drop these fields. A hook whose id names
+/// no events stays an ordinary object, as in the plans of earlier releases.
 pub fn of_step(id: &str, manifest: &[u8]) -> Option<(Vec<Event>, Hook)> {
     let (events, _) = split_id(id)?;
     let hook = Hook::of_manifest(manifest)
@@ -274,8 +285,8 @@ pub fn event_names(id: &str, manifest: &str) -> Vec<String> {
     events.map(|event| event.name().to_owned()).collect()
 }
 
-/// Returns the clusters and the manifest or declaration of each object of a plan. A hook is there
-/// once, although it may have a step before the other objects and one after them.
+/// Returns the clusters and the manifest or declaration of each object of a plan. A hook is listed
+/// once, although it may have a step before the other objects and another after them.
 #[doc(hidden)]
 pub fn each_object_once(steps: impl IntoIterator<Item = PlanStep>) -> Vec<(Vec<String>, String)> {
     let mut hooks = HashSet::new();

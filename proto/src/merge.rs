@@ -1,7 +1,8 @@
-//! Makes one plan of the plans of clusters that differ, so that one run can deploy them all. Pure.
+//! Merges the plans of clusters that differ into one plan, so that one run can deploy them all.
+//! Pure.
 //!
-//! The planner does that for a fleet and for files by cluster, and the executor for revisions.
-//! Steps are matched by their ids. What is equal is kept once, and the order is that of all plans
+//! The planner merges plans for a fleet and for files by cluster, and the executor for revisions.
+//! Steps are matched by their ids. Equal steps are kept once, and the order is that of all plans
 //! together.
 
 mod header;
@@ -46,7 +47,7 @@ pub enum Conflict {
     Cycle(Vec<String>),
     /// So many inferred orders contradict each other that choosing among them would take too long.
     Tangled,
-    /// Something differs of which a run has only one.
+    /// The plans differ in a setting of which a run has only one value.
     Differs {
         /// Such as `the default namespace`.
         what: String,
@@ -57,10 +58,10 @@ pub enum Conflict {
 
 struct MergedStep {
     id: String,
-    /// What all variants must have in common, and the cluster of the first. `None` while the step
-    /// is on no cluster.
+    /// The handler that all variants must have in common, and a cluster of the first variant.
+    /// `None` while the step is on no cluster.
     handler: Option<(StepHandler, usize)>,
-    /// The keys have neither clusters nor edges.
+    /// The variants by their content: the step without its clusters and edges.
     variants: HashMap<PlanStep, Variant>,
 }
 
@@ -85,8 +86,8 @@ pub fn clusters_of(step: &mut PlanStep) -> Option<&mut Vec<String>> {
     })
 }
 
-/// Reports whether an edge between these steps was declared in a design. The others lead to and
-/// from hooks.
+/// Reports whether an edge between these steps was declared in a design, which is true unless one
+/// of the steps is a hook.
 pub fn is_declared(later: &str, earlier: &str) -> bool {
     hooks::split_id(later).is_none() && hooks::split_id(earlier).is_none()
 }
@@ -105,13 +106,13 @@ impl Merge {
     }
 
     /// Adds the plan for the clusters of its header. Steps may name further clusters, which are
-    /// ignored. Returns the bytes of memory that it adds, also once the plan is finished.
+    /// ignored. Returns by how many bytes the memory grows, both now and in the finished plan.
     ///
     /// # Errors
     ///
     /// If the plan cannot share a run with the earlier ones.
     pub fn add(&mut self, header: PlanHeader, steps: Vec<PlanStep>) -> Result<usize, Conflict> {
-        let own: HashSet<_> = header
+        let plan_clusters: HashSet<_> = header
             .clusters
             .iter()
             .filter_map(|name| self.cluster_positions.get(name))
@@ -120,18 +121,22 @@ impl Merge {
         // In an undeploy the edges are reversed, and no object records them.
         let records_edges = header.operation() == v1::Operation::Deploy;
         let mut bytes = self.headers.add(header)?;
+
         for mut step in steps {
             let position = self.position(&step.id);
             let named = clusters_of(&mut step).map(std::mem::take).unwrap_or_default();
             let positions =
                 named.iter().filter_map(|name| self.cluster_positions.get(name)).copied();
-            let clusters: Vec<_> = positions.filter(|cluster| own.contains(cluster)).collect();
+            let clusters: Vec<_> =
+                positions.filter(|cluster| plan_clusters.contains(cluster)).collect();
             if clusters.is_empty() {
                 continue;
             }
+
             bytes +=
                 clusters.iter().map(|&cluster| ENTRY + self.clusters[cluster].len()).sum::<usize>();
             bytes += self.add_edges(position, &step);
+
             let mut declared = std::mem::take(&mut step.depends_on);
             declared.retain(|earlier| records_edges && is_declared(&step.id, earlier));
             declared.sort_unstable();
@@ -142,6 +147,7 @@ impl Merge {
                 clusters,
             )?;
         }
+
         Ok(bytes)
     }
 
@@ -149,6 +155,7 @@ impl Merge {
         if let Some(&position) = self.step_positions.get(id) {
             return position;
         }
+
         self.step_positions.insert(id.to_owned(), self.steps.len());
         self.steps.push(MergedStep { id: id.to_owned(), handler: None, variants: HashMap::new() });
         self.order.add_step()
@@ -176,10 +183,11 @@ impl Merge {
         mut clusters: Vec<usize>,
     ) -> Result<usize, Conflict> {
         let step = &mut self.steps[position];
-        if let Some(known) = step.variants.get_mut(&variant) {
-            known.clusters.append(&mut clusters);
+        if let Some(existing) = step.variants.get_mut(&variant) {
+            existing.clusters.append(&mut clusters);
             return Ok(0);
         }
+
         let (handler, first_cluster) =
             step.handler.get_or_insert_with(|| (StepHandler::of(&variant), clusters[0]));
         if *handler != StepHandler::of(&variant) {
@@ -188,6 +196,7 @@ impl Merge {
                 [*first_cluster, clusters[0]].map(|cluster| self.clusters[cluster].clone());
             return Err(Conflict::Differs { what, clusters });
         }
+
         let bytes = 3 * size_of::<PlanStep>() + variant.encoded_len();
         step.variants.insert(variant, Variant { number: step.variants.len(), clusters });
         Ok(bytes)
@@ -202,6 +211,7 @@ impl Merge {
         let Self { clusters, mut headers, mut steps, mut order, .. } = self;
         let ids: Vec<_> = steps.iter().map(|step| step.id.clone()).collect();
         order.keep_edges_from(|earlier| !steps[earlier].variants.is_empty());
+
         let sorted = order.sort().map_err(|failure| match failure {
             order::OrderFailure::Cycle(cycle) => {
                 Conflict::Cycle(cycle.into_iter().map(|step| ids[step].clone()).collect())
@@ -211,6 +221,7 @@ impl Merge {
         for (later, earlier) in sorted.dropped {
             headers.warn_of_order(&ids[later], &ids[earlier]);
         }
+
         let mut messages = Vec::new();
         let mut step_count = 0;
         let mut clusters_differ = false;
@@ -227,24 +238,28 @@ impl Merge {
                         variant.clusters.into_iter().map(|cluster| clusters[cluster].clone()),
                     );
                 }
+
                 if !has_variants {
                     message.variant = None;
                 }
                 if variant.number == 0 {
-                    let named = |edge| {
-                        order.before(position, edge).map(|earlier| ids[earlier].clone()).collect()
-                    };
-                    message.depends_on = named(order::Edge::DependsOn);
-                    message.runs_after = named(order::Edge::RunsAfter);
+                    message.depends_on = ids_before(&order, &ids, position, order::Edge::DependsOn);
+                    message.runs_after = ids_before(&order, &ids, position, order::Edge::RunsAfter);
                     step_count += 1;
                 }
                 messages.push(PlanStep { wave, ..message });
             }
         }
+
         let header = headers.finish();
         clusters_differ |= !header.versions.is_empty();
         Ok((PlanHeader { clusters, step_count, clusters_differ, ..header }, messages))
     }
+}
+
+/// Returns the ids of the steps that come before a step by this kind of edge.
+fn ids_before(order: &Order, ids: &[String], later: usize, edge: order::Edge) -> Vec<String> {
+    order.before(later, edge).map(|earlier| ids[earlier].clone()).collect()
 }
 
 impl StepHandler {

@@ -1,13 +1,13 @@
-//! What a Kubernetes object uses. The planner orders steps by it, and the executor decides by it
-//! what is withheld, deleted and rolled back. It reads manifests and live objects alike. Pure, and
-//! linear in the size of the object.
+//! Finds the objects that a Kubernetes object uses. The planner orders steps by these references,
+//! and the executor decides by them what is withheld, deleted and rolled back. Manifests and live
+//! objects are read alike. Pure, and linear in the size of the object.
 //!
-//! An object also uses its Namespace, its CRD and its owners. Those follow from its identity and
+//! An object also uses its Namespace, its CRD and its owners. These follow from its identity and
 //! metadata, and are not listed here.
 
 use serde_json::Value;
 
-/// A JSON value, in the form in which its reader has it.
+/// A JSON value. Each caller implements this trait for the type in which it holds objects.
 pub trait Tree {
     /// Returns a member of a map.
     fn member(&self, key: &str) -> Option<&Self>;
@@ -184,8 +184,8 @@ impl Kind {
         KINDS[self as usize].2
     }
 
-    /// Returns the namespace of such an object, given that of its user: the same, or none if the
-    /// kind is cluster-scoped.
+    /// Returns the namespace of an object of this kind: the namespace of the object that uses it,
+    /// or an empty text if the kind is cluster-scoped.
     pub fn namespace(self, of_user: &str) -> &str {
         if KINDS[self as usize].3 { of_user } else { "" }
     }
@@ -196,7 +196,7 @@ pub fn is_custom(group: &str) -> bool {
     group.contains('.') && !BUILT_IN.contains(&group)
 }
 
-/// Reports whether it is a kind of Kubernetes that is a Pod or has a pod template.
+/// Reports whether this is one of Kubernetes' own kinds that is a Pod or has a pod template.
 pub fn is_workload(group: &str, kind: &str) -> bool {
     POD_SPECS.iter().any(|row| (row.1, row.0) == (kind, group))
 }
@@ -221,23 +221,28 @@ pub fn of<'a, T: Tree + 'a>(
     top: impl Fn(&str) -> Option<&'a T>,
 ) -> Uses<'a> {
     let mut uses = Uses::default();
-    let first = |path: &'static str| path.split_once(' ').unwrap_or((path, ""));
-    for (key, rest) in
-        POD_SPECS.iter().filter(|row| (row.1, row.0) == (kind, group)).map(|row| first(row.2))
+
+    for (key, rest) in POD_SPECS
+        .iter()
+        .filter(|row| (row.1, row.0) == (kind, group))
+        .map(|row| split_first_key(row.2))
     {
         let spec = rest.split_terminator(' ').fold(top(key), |node, key| node?.member(key));
         spec.into_iter().for_each(|spec| uses.add_pod(spec));
     }
+
     for (_, _, path, used) in IN_OBJECT.iter().filter(|row| (row.1, row.0) == (kind, group)) {
-        let (key, rest) = first(path);
+        let (key, rest) = split_first_key(path);
         top(key).into_iter().for_each(|node| uses.add(node, rest, *used));
     }
+
     if is_binding(group, kind)
         && let Some(role) = top("roleRef")
         && let Some(used) = role.member("kind").and_then(|kind| Kind::of(RBAC, kind.text()?))
     {
         uses.add(role, "name", used);
     }
+
     // Only its CRD knows where a custom resource has pod templates, so they are recognised by their
     // containers.
     let mut pending = Vec::from_iter(top("spec").filter(|_| is_custom(group)));
@@ -248,10 +253,16 @@ pub fn of<'a, T: Tree + 'a>(
         uses.add(node, CLAIM, Kind::PersistentVolumeClaim);
         pending.extend(node.children());
     }
+
     // Of several references to one object, a required one sorts first and stays.
     uses.references.sort_unstable();
     uses.references.dedup_by_key(|reference| (reference.kind, reference.name));
     uses
+}
+
+/// Returns the first key of a path, and the rest of the path.
+fn split_first_key(path: &str) -> (&str, &str) {
+    path.split_once(' ').unwrap_or((path, ""))
 }
 
 /// Returns the `subjects` of a binding in `namespace`.
@@ -259,16 +270,14 @@ pub fn subjects<'a, T: Tree>(
     subjects: &'a T,
     namespace: &'a str,
 ) -> impl Iterator<Item = Subject<'a>> {
-    subjects.children().filter_map(move |subject| {
-        let text = |key| subject.member(key).and_then(T::text).filter(|text| !text.is_empty());
-        match text("kind")? {
-            "ServiceAccount" => {
-                Some(Subject::Account(text("namespace").unwrap_or(namespace), text("name")?))
-            }
-            "User" => text("name").map(Subject::User),
-            "Group" => text("name").map(Subject::Group),
-            _ => None,
+    subjects.children().filter_map(move |subject| match read_text(subject, "kind")? {
+        "ServiceAccount" => {
+            let namespace = read_text(subject, "namespace").unwrap_or(namespace);
+            Some(Subject::Account(namespace, read_text(subject, "name")?))
         }
+        "User" => read_text(subject, "name").map(Subject::User),
+        "Group" => read_text(subject, "name").map(Subject::Group),
+        _ => None,
     })
 }
 
@@ -276,18 +285,19 @@ impl<'a> Uses<'a> {
     fn add_pod<T: Tree>(&mut self, spec: &'a T) {
         let has_containers = spec.member("containers").is_some();
         self.has_pods |= has_containers;
-        let account = |key| spec.member(key).and_then(T::text).filter(|name| !name.is_empty());
-        let account = account("serviceAccountName").or(account("serviceAccount"));
+
+        let account = read_text(spec, "serviceAccountName").or(read_text(spec, "serviceAccount"));
         let account = account.or(has_containers.then_some("default"));
         self.references.extend(account.map(|name| Reference {
             kind: Kind::ServiceAccount,
             name,
             is_optional: false,
         }));
+
         IN_POD.iter().for_each(|(path, kind)| self.add(spec, path, *kind));
-        let items = |key| spec.member(key).into_iter().flat_map(T::children);
-        items("volumes").for_each(|volume| self.add(volume, CLAIM, Kind::PersistentVolumeClaim));
-        for container in CONTAINERS.into_iter().flat_map(items) {
+        read_items(spec, "volumes")
+            .for_each(|volume| self.add(volume, CLAIM, Kind::PersistentVolumeClaim));
+        for container in CONTAINERS.into_iter().flat_map(|key| read_items(spec, key)) {
             IN_CONTAINER.iter().for_each(|(path, kind)| self.add(container, path, *kind));
         }
     }
@@ -300,16 +310,21 @@ impl<'a> Uses<'a> {
                 node.member(key).into_iter().for_each(|child| self.add(child, rest, kind))
             }
             None => {
-                let Some(name) =
-                    node.member(path).and_then(T::text).filter(|name| !name.is_empty())
-                else {
-                    return;
-                };
+                let Some(name) = read_text(node, path) else { return };
                 let is_optional = node.member("optional").is_some_and(T::is_true);
                 self.references.push(Reference { kind, name, is_optional });
             }
         }
     }
+}
+
+/// Returns the string under a key, unless the string is empty.
+fn read_text<'a, T: Tree>(node: &'a T, key: &str) -> Option<&'a str> {
+    node.member(key).and_then(T::text).filter(|text| !text.is_empty())
+}
+
+fn read_items<'a, T: Tree>(node: &'a T, key: &str) -> impl Iterator<Item = &'a T> {
+    node.member(key).into_iter().flat_map(T::children)
 }
 
 impl Tree for Value {

@@ -37,8 +37,8 @@ use crate::{
     status::{ExtendedReason, Refusal, TEXT_BYTES, capped, extended_refusal},
 };
 
-/// Maximum number of permissions that one call has reviewed at a time, so that other calls get
-/// their turn.
+/// Maximum number of reviews that one call has in progress at a time, so that other calls get their
+/// turn.
 const REVIEWS_PER_CALL: usize = 4;
 
 /// The flags for authentication. The default is none.
@@ -196,10 +196,12 @@ impl Auth {
         let cluster = AuthCluster::new(context, kubeconfig, &args.auth_audience)
             .await
             .map_err(|why| UnusableContext { context: context.clone(), why })?;
+
         // An alert on an increase would miss the first value of a series.
         [true, false]
             .into_iter()
             .for_each(|has_response| crate::metrics::reviewed(0, has_response));
+
         Ok(Some(Self {
             keeps_denials: false,
             cluster,
@@ -208,8 +210,9 @@ impl Auth {
         }))
     }
 
-    /// Returns access that reuses a denial for as long as a grant. It is for what a list shows:
-    /// most of those permissions are missing, and none of them refuses a call.
+    /// Returns access that reuses a denial for as long as a grant. Use it to decide what a list
+    /// shows: most permissions that are checked for a list are missing, and a missing one refuses
+    /// no call.
     #[must_use]
     pub fn for_lists(&self) -> Self {
         Self { keeps_denials: true, ..self.clone() }
@@ -228,18 +231,21 @@ impl Auth {
         let mut seen = BTreeSet::new();
         let wanted: Vec<_> =
             wanted.iter().filter(|permission| seen.insert(*permission)).cloned().collect();
+
         let mut missing = Vec::new();
-        for some in wanted.chunks(REVIEWS_PER_CALL) {
+        for batch in wanted.chunks(REVIEWS_PER_CALL) {
             let reviews: Vec<_> =
-                some.iter().map(|permission| self.allows(caller, permission)).collect();
+                batch.iter().map(|permission| self.allows(caller, permission)).collect();
             let allowed = try_join_all(reviews).await?;
             missing.extend(
-                some.iter()
+                batch
+                    .iter()
                     .zip(allowed)
                     .filter(|(_, allowed)| !allowed)
                     .map(|(permission, _)| permission.clone()),
             );
         }
+
         Ok(missing)
     }
 
@@ -264,6 +270,7 @@ impl Auth {
         if self.keeps_denials && self.permissions.was_denied(&key) {
             return Ok(false);
         }
+
         let cluster = self.cluster.clone();
         let review = async move { Ok(cluster.allows(review).await?.then_some(())) };
         Ok(self.permissions.get(key, review).await?.is_some())

@@ -81,17 +81,17 @@ impl Share {
     /// taken then.
     pub fn take(&mut self, bytes: usize) -> Result<(), Exceeded> {
         let Self { budget, most, held } = self;
-        let own = held.saturating_add(bytes);
-        if own > *most {
+        let new_held = held.saturating_add(bytes);
+        if new_held > *most {
             return Err(Exceeded::Request { most: *most });
         }
+
         let BudgetCounter { total, held: all } = &*budget.0;
-        let take = |all: usize| {
-            Some(all.saturating_add(bytes)).filter(|all| all.saturating_add(own) <= *total)
-        };
-        all.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take)
-            .map_err(|_| Exceeded::All { total: *total })?;
-        *held = own;
+        all.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |all| {
+            Some(all.saturating_add(bytes)).filter(|all| all.saturating_add(new_held) <= *total)
+        })
+        .map_err(|_| Exceeded::All { total: *total })?;
+        *held = new_held;
         Ok(())
     }
 

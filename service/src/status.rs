@@ -27,8 +27,8 @@ pub fn reason_and_message(status: &Status) -> (String, String) {
 }
 
 fn with_preconditions(text: &str, preconditions: &[PreconditionViolation]) -> String {
-    let each = preconditions.iter().map(|violation| violation.description.as_str());
-    capped(&std::iter::once(text).chain(each).collect::<Vec<_>>().join("; "), TEXT_BYTES)
+    let descriptions = preconditions.iter().map(|violation| violation.description.as_str());
+    capped(&std::iter::once(text).chain(descriptions).collect::<Vec<_>>().join("; "), TEXT_BYTES)
 }
 
 /// The domain of every `ErrorInfo` that Switchyard creates.
@@ -122,7 +122,7 @@ impl Refusal {
         self.reason
     }
 
-    /// Returns the name of its reason, of either kind.
+    /// Returns the name of its [`Reason`] or [`ExtendedReason`].
     pub fn name(&self) -> &'static str {
         self.extended.map_or(self.reason.as_str(), ExtendedReason::as_str)
     }
@@ -152,6 +152,7 @@ impl Refusal {
             quotas,
             retry_after,
         } = self;
+
         let text = capped(&text, TEXT_BYTES);
         let mut room = fit::Room::beside_text(&text);
         let mut info: BTreeMap<String, String> = room.take_metadata(metadata);
@@ -183,6 +184,7 @@ impl Refusal {
         if retry_after.is_some() {
             details.set_retry_info(retry_after);
         }
+
         Status::with_error_details(code, text, details)
     }
 }

@@ -14,7 +14,7 @@ const MOST_WARNING_BYTES: usize = 1 << 20;
 /// The headers that were added so far.
 #[derive(Default)]
 pub(super) struct Headers {
-    /// The first one, without its warnings and drawings.
+    /// The first header, without its warnings and drawings.
     first: Option<PlanHeader>,
     is_partial: bool,
     versions: Vec<v1::ClusterVersion>,
@@ -23,17 +23,19 @@ pub(super) struct Headers {
     set_aside: Vec<v1::SetAside>,
     ids_set_aside: HashSet<String>,
     warnings: Vec<v1::Warning>,
-    /// Without the file, whose name may differ for each cluster.
+    /// The keys by which repeated warnings are recognised. They leave out the file, whose name may
+    /// differ for each cluster.
     known_warnings: HashSet<[String; 4]>,
     warning_bytes: usize,
     has_more_warnings: bool,
 }
 
 impl Headers {
-    /// Returns the bytes of memory that the header adds. Those of the warnings have a limit of
-    /// their own.
+    /// Adds a header, and returns by how many bytes the memory grows. Warnings are not counted,
+    /// because they have a limit of their own.
     pub(super) fn add(&mut self, mut header: PlanHeader) -> Result<usize, Conflict> {
         let mut bytes = header.clusters.iter().map(|name| ENTRY + name.len()).sum();
+
         for warning in std::mem::take(&mut header.warnings) {
             self.warn(warning);
         }
@@ -44,12 +46,14 @@ impl Headers {
             }
         }
         self.is_partial |= header.partial;
+
         let first = self.first.get_or_insert_with(|| header.clone());
         if let Some(what) = difference(first, &header) {
             let clusters =
                 [&*first, &header].map(|plan| plan.clusters.first().cloned().unwrap_or_default());
             return Err(Conflict::Differs { what: what.into(), clusters });
         }
+
         let app_version = header.options.unwrap_or_default().app_version;
         let key = (header.design.clone(), app_version.clone());
         let position = *self.version_positions.entry(key).or_insert(self.versions.len());
@@ -62,6 +66,7 @@ impl Headers {
             bytes += 2 * (ENTRY + self.versions[position].encoded_len());
         }
         self.versions[position].clusters.extend(header.clusters);
+
         Ok(bytes)
     }
 
@@ -71,18 +76,20 @@ impl Headers {
         if self.known_warnings.contains(&key) {
             return;
         }
+
         let is_full =
             self.warnings.len() == MOST_WARNINGS || self.warning_bytes > MOST_WARNING_BYTES;
         if is_full || warning.code == "MORE_WARNINGS" {
             self.has_more_warnings = true;
             return;
         }
+
         self.warning_bytes += warning.encoded_len();
         self.known_warnings.insert(key);
         self.warnings.push(warning);
     }
 
-    /// Says that an inferred edge was dropped.
+    /// Warns that an inferred edge was dropped.
     pub(super) fn warn_of_order(&mut self, later: &str, earlier: &str) {
         self.warn(v1::Warning {
             component_id: later.into(),
@@ -105,6 +112,7 @@ impl Headers {
             has_more_warnings,
             ..
         } = self;
+
         if has_more_warnings {
             let message = "more warnings are not listed".into();
             warnings.push(v1::Warning {
@@ -113,6 +121,7 @@ impl Headers {
                 ..Default::default()
             });
         }
+
         let mut header = first.unwrap_or_default();
         if versions.len() > 1 {
             // No version holds for the whole run.
@@ -121,6 +130,7 @@ impl Headers {
         } else {
             versions.clear();
         }
+
         PlanHeader {
             plan_id: String::new(),
             partial: is_partial,
@@ -132,11 +142,13 @@ impl Headers {
     }
 }
 
-/// Returns what differs between two headers although a run has only one of it.
+/// Returns the name of a setting that differs between two headers although a run has only one value
+/// for it.
 fn difference(one: &PlanHeader, other: &PlanHeader) -> Option<&'static str> {
     let ids = [one, other].map(|header| header.design.as_ref().map(|design| &design.id));
     let namespaces = [one, other]
         .map(|header| header.options.as_ref().map(|options| &options.default_namespace));
+
     if ids[0] != ids[1] || one.instance != other.instance {
         Some("the id of the design")
     } else if namespaces[0] != namespaces[1] {

@@ -15,10 +15,11 @@ pub(super) enum Edge {
 
 #[derive(Default)]
 pub(super) struct Order {
-    /// For each step, those before it, in the order in which the plans name them. That keeps the
-    /// steps of plans with the same edges byte for byte.
+    /// For each step, the steps before it, in the order in which the plans name them. If all plans
+    /// have the same edges, the merged steps are therefore the same byte for byte.
     before: Vec<Vec<usize>>,
-    /// By the later and the earlier step. An entry of `before` without one has been dropped.
+    /// The edges, by the later and the earlier step. An entry of `before` that is missing here has
+    /// been dropped.
     edges: HashMap<(usize, usize), Edge>,
 }
 
@@ -38,7 +39,7 @@ pub(super) enum OrderFailure {
 /// The state of a topological sort.
 struct Sorting {
     after: Vec<Vec<usize>>,
-    /// For each step, the number of those before it that are not placed yet.
+    /// For each step, the number of steps before it that are not placed yet.
     waiting: Vec<usize>,
     waves: Vec<u32>,
     ready: Vec<usize>,
@@ -52,16 +53,17 @@ impl Order {
         self.before.len() - 1
     }
 
-    /// Reports whether the edge is new. Of two kinds, the stricter one counts.
+    /// Adds an edge, and reports whether it is new. If the steps get both kinds of edge,
+    /// `DependsOn` counts.
     pub(super) fn add_edge(&mut self, later: usize, earlier: usize, edge: Edge) -> bool {
-        let known = self.edges.get(&(later, earlier)).copied();
-        if known.is_none() {
+        let existing = self.edges.get(&(later, earlier)).copied();
+        if existing.is_none() {
             self.before[later].push(earlier);
         }
-        if known != Some(Edge::DependsOn) {
+        if existing != Some(Edge::DependsOn) {
             self.edges.insert((later, earlier), edge);
         }
-        known.is_none()
+        existing.is_none()
     }
 
     pub(super) fn keep_edges_from(&mut self, is_kept: impl Fn(usize) -> bool) {
@@ -83,19 +85,22 @@ impl Order {
             self.place_ready(&mut sorting);
             while sorting.waiting[step] > 0 {
                 let cycle = self.cycle_before(step, &mut sorting)?;
+
                 let on_cycle = cycle.iter().copied().zip(cycle.iter().copied().cycle().skip(1));
-                // Steps are numbered in the order of the first plan that has them, so this edge
-                // goes against that order most.
+                // Steps are numbered in the order of the first plan that has them, so the least
+                // edge is the one that contradicts that order most.
                 let inferred = on_cycle.filter(|edge| self.edges[edge] == Edge::RunsAfter).min();
                 let Some((later, earlier)) = inferred else {
                     return Err(OrderFailure::Cycle(cycle));
                 };
+
                 self.edges.remove(&(later, earlier));
                 dropped.push((later, earlier));
                 sorting.release(later);
                 self.place_ready(&mut sorting);
             }
         }
+
         let mut waves: Vec<_> = sorting.waves.into_iter().enumerate().collect();
         waves.sort_by_key(|&(_, wave)| wave);
         Ok(Sorted { waves, dropped })
@@ -109,6 +114,7 @@ impl Order {
             after[earlier].push(later);
             waiting[later] += 1;
         }
+
         let ready = (0..size).filter(|&step| waiting[step] == 0).collect();
         Sorting { after, waiting, waves: vec![0; size], ready, visited: 0 }
     }
@@ -124,8 +130,8 @@ impl Order {
         }
     }
 
-    /// Returns a cycle that keeps a step from being placed. Each waiting step waits for another, so
-    /// going back leads to one.
+    /// Returns a cycle that keeps a step from being placed. Each waiting step waits for another
+    /// waiting step, so following these edges backwards must lead to a cycle.
     fn cycle_before(
         &self,
         mut step: usize,
@@ -138,11 +144,12 @@ impl Order {
                 return Ok(path.split_off(depth));
             }
             path.push(step);
+
             sorting.visited += self.before[step].len();
-            let is_awaited = |earlier: &&usize| {
-                sorting.waiting[**earlier] > 0 && self.edges.contains_key(&(step, **earlier))
-            };
-            match self.before[step].iter().find(is_awaited) {
+            let awaited = self.before[step].iter().find(|&&earlier| {
+                sorting.waiting[earlier] > 0 && self.edges.contains_key(&(step, earlier))
+            });
+            match awaited {
                 Some(&earlier) if sorting.visited <= MOST_VISITED => step = earlier,
                 _ => return Err(OrderFailure::Tangled),
             }

@@ -26,7 +26,7 @@ const ENTRIES: usize = 65_536;
 const DENIAL_LIFETIME: Duration = Duration::from_secs(5);
 /// Maximum number of requests in progress for renewals, and for unknown keys.
 const REQUESTS: usize = 8;
-/// Number of waiting reviews at which those of unknown keys are refused.
+/// Number of pending reviews from which on the review of an unknown key is refused.
 const WAITING: usize = 1024;
 /// Time limit for a review, including its wait in the queue.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
@@ -69,13 +69,14 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
         Arc::new(Self { lifetime, renewals, unknown, state: Mutex::new(state) })
     }
 
-    /// Reports whether the last response was a denial, and is as young as a grant would have to be.
+    /// Reports whether the last response for a key was a denial, and is younger than the lifetime
+    /// of a grant.
     pub(super) fn was_denied(&self, key: &ReviewCacheKey) -> bool {
         self.state().denials.younger_than(self.lifetime, key).is_some()
     }
 
-    /// Returns the cached response, that of the review in progress for the same key, or that of
-    /// `review`.
+    /// Returns the cached response for a key. Without one, waits for the review in progress for
+    /// that key, or else starts `review`.
     pub(super) async fn get(
         self: &Arc<Self>,
         key: ReviewCacheKey,
@@ -89,18 +90,21 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
             if state.denials.younger_than(self.lifetime.min(DENIAL_LIFETIME), &key).is_some() {
                 return Ok(None);
             }
+
             let renewal = state.grants.0.contains_key(&key);
             if !renewal && state.pending.len() >= WAITING && !state.pending.contains_key(&key) {
                 return Err(Error::Unavailable(
                     "too many reviews are waiting for the auth cluster".to_owned(),
                 ));
             }
-            let start = || {
-                // In a task, so that it ends and frees its place even if all its callers have left.
+
+            let pending = state.pending.entry(key).or_insert_with(|| {
+                // The review runs in a task, so that it ends and frees its place even if all its
+                // callers have left.
                 let task = tokio::spawn(Arc::clone(self).review(key, renewal, review.boxed()));
                 task.map(|ended| ended.unwrap_or_else(|_| Err(interrupted()))).boxed().shared()
-            };
-            state.pending.entry(key).or_insert_with(start).clone()
+            });
+            pending.clone()
         };
         pending.await
     }
@@ -119,13 +123,9 @@ impl<T: Clone + Send + Sync + 'static> Cache<T> {
             let _permit = queue.acquire().await;
             AssertUnwindSafe(review).catch_unwind().await.unwrap_or_else(|_| Err(interrupted()))
         });
-        let late = |_| {
-            Err(Error::Unavailable(format!(
-                "the auth cluster did not answer within {TIME_LIMIT:?}"
-            )))
-        };
-        let response = response.await.unwrap_or_else(late);
+        let response = response.await.unwrap_or_else(|_| Err(timed_out()));
         crate::metrics::reviewed(1, response.is_ok());
+
         let mut state = self.state();
         state.pending.remove(&key);
         match &response {
@@ -151,6 +151,10 @@ fn interrupted() -> Error {
     Error::Unavailable("the review was interrupted".to_owned())
 }
 
+fn timed_out() -> Error {
+    Error::Unavailable(format!("the auth cluster did not answer within {TIME_LIMIT:?}"))
+}
+
 /// At most [`ENTRIES`] values, each with the time of its review.
 struct Entries<T>(HashMap<ReviewCacheKey, (Instant, T)>);
 
@@ -161,7 +165,7 @@ impl<T> Entries<T> {
 
     fn insert(&mut self, key: ReviewCacheKey, asked: Instant, value: T) {
         if self.0.len() >= ENTRIES {
-            // The older half goes at once, so that this pass is rare.
+            // The older half is removed at once, so that this pass over all entries is rare.
             let mut times: Vec<_> = self.0.values().map(|(asked, _)| *asked).collect();
             let median = *times.select_nth_unstable(ENTRIES / 2).1;
             self.0.retain(|_, (asked, _)| *asked > median);

@@ -56,6 +56,7 @@ fn identity(certificate: &X509Certificate<'_>) -> Option<Identity> {
             _ => None,
         })
         .collect();
+
     let subject = certificate.subject();
     let (names, mut groups) = if spiffe_ids.is_empty() {
         (texts(subject.iter_common_name())?, texts(subject.iter_organization())?)
@@ -63,6 +64,7 @@ fn identity(certificate: &X509Certificate<'_>) -> Option<Identity> {
         (spiffe_ids, Vec::new())
     };
     let [name] = <[String; 1]>::try_from(names).ok()?;
+
     if !groups.iter().any(|group| group == AUTHENTICATED) {
         groups.push(AUTHENTICATED.to_owned());
     }

@@ -34,8 +34,8 @@ const IN_CLUSTER: &str = "in-cluster";
 const RELOAD: Duration = Duration::from_secs(5);
 /// Time without a response after which a request is also sent over a new connection.
 const SILENCE: Duration = Duration::from_secs(2);
-/// Idle time after which TCP checks a connection, and the pause between its checks. They also keep
-/// a NAT from forgetting it.
+/// Idle time after which TCP checks a connection, and the pause between the checks. The checks also
+/// keep a NAT from forgetting the connection.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
 pub(super) struct Client {
@@ -60,37 +60,34 @@ impl Client {
     /// Sends JSON. If the server cannot be reached, is silent or refuses the credentials, reloads
     /// the context, which drops all connections, and tries once more.
     pub(super) async fn post(&self, path: &str, body: Vec<u8>) -> Result<Response<Body>, String> {
-        let send = async |client: kube::Client| {
-            let request = Request::post(path).header(header::CONTENT_TYPE, "application/json");
-            let request =
-                request.body(Body::from(body.clone())).map_err(|_| "the request is invalid")?;
-            client.send(request).await.map_err(|error| describe(&error))
-        };
         let (client, reloaded) = self.current.lock().await.clone();
         let anew = async {
             loop {
                 sleep(SILENCE).await;
                 if let Some(client) = self.newer_than(reloaded).await {
-                    return send(client).await;
+                    return send(client, path, &body).await;
                 }
             }
         };
-        // The first request goes on, since the server may only be slow.
+
+        // The first request is not cancelled, since the server may only be slow.
         let first = tokio::select! {
-            first = send(client) => first,
+            first = send(client, path, &body) => first,
             Ok(response) = anew => return Ok(response),
         };
         if first.as_ref().is_ok_and(|response| response.status() != StatusCode::UNAUTHORIZED) {
             return first;
         }
+
         match self.newer_than(reloaded).await {
-            Some(client) => send(client).await,
+            Some(client) => send(client, path, &body).await,
             None => first,
         }
     }
 
-    /// Returns a client that was loaded later than the one that has failed, if there can be one
-    /// now.
+    /// Returns a client that was loaded later than the failed client, whose time of loading is
+    /// `failed`. Reloads the context if no other call has done so. Returns `None` if the last
+    /// reload is too recent, or the reload fails.
     async fn newer_than(&self, failed: Option<Instant>) -> Option<kube::Client> {
         let mut current = self.current.lock().await;
         if current.1 == failed {
@@ -107,13 +104,17 @@ impl Client {
     }
 }
 
+async fn send(client: kube::Client, path: &str, body: &[u8]) -> Result<Response<Body>, String> {
+    let request = Request::post(path).header(header::CONTENT_TYPE, "application/json");
+    let request = request.body(Body::from(body.to_vec())).map_err(|_| "the request is invalid")?;
+    client.send(request).await.map_err(|error| describe(&error))
+}
+
 async fn load(context: &str, path: Option<&Path>) -> Result<kube::Client, String> {
-    let read = |path: &Path| {
-        kubeconfig::read(path).map_err(|why| format!("could not read {}: {why}", path.display()))
-    };
-    let all = path.map(read).transpose()?;
+    let all = path.map(read_kubeconfig).transpose()?;
     let named =
         all.iter().flat_map(|all| &all.contexts).find(|named| named.name == context).cloned();
+
     let (config, proxy) = match (all, named) {
         (Some(all), Some(named)) => {
             let name = named.context.map(|context| context.cluster);
@@ -126,31 +127,26 @@ async fn load(context: &str, path: Option<&Path>) -> Result<kube::Client, String
             (config, proxy)
         }
         _ if context == IN_CLUSTER => {
-            let outside = |error| format!("the program does not run in a pod: {}", chain(&error));
-            (Config::incluster().map_err(outside)?, None)
+            let config = Config::incluster()
+                .map_err(|error| format!("the program does not run in a pod: {}", chain(&error)))?;
+            (config, None)
         }
         (Some(_), None) => return Err("--kubeconfig has no such context".to_owned()),
         (None, _) => {
             return Err(format!("give --kubeconfig with this context, or use {IN_CLUSTER}"));
         }
     };
-    let explain = |config: &Config, error| match (error, &config.auth_info.exec) {
-        (kube::Error::Auth(AuthError::AuthExecStart(error)), Some(exec)) => {
-            let command = exec.command.as_deref().unwrap_or_default();
-            let hint = exec.install_hint.as_deref();
-            format!(
-                "its exec plugin {command} cannot be started ({}); {}",
-                error.kind(),
-                hint.unwrap_or("install it")
-            )
-        }
-        (error, _) => describe(&error),
-    };
+
     // kube waits for an exec plugin on the calling thread.
-    let built = move || build(&config, proxy.as_ref()).map_err(|error| explain(&config, error));
-    tokio::task::spawn_blocking(built)
-        .await
-        .map_err(|_| "the credentials of the context cannot be loaded")?
+    tokio::task::spawn_blocking(move || {
+        build(&config, proxy.as_ref()).map_err(|error| describe_build_error(&config, error))
+    })
+    .await
+    .map_err(|_| "the credentials of the context cannot be loaded")?
+}
+
+fn read_kubeconfig(path: &Path) -> Result<kube::config::Kubeconfig, String> {
+    kubeconfig::read(path).map_err(|why| format!("could not read {}: {why}", path.display()))
 }
 
 fn build(config: &Config, proxy: Option<&Proxy>) -> Result<kube::Client, kube::Error> {
@@ -162,6 +158,7 @@ fn build(config: &Config, proxy: Option<&Proxy>) -> Result<kube::Client, kube::E
     let connections = HyperClient::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
         .build::<_, Body>(https);
+
     let (bearer, other) = token::credentials(config)?;
     let service = ServiceBuilder::new()
         .layer(config.base_uri_layer())
@@ -173,16 +170,32 @@ fn build(config: &Config, proxy: Option<&Proxy>) -> Result<kube::Client, kube::E
     Ok(throttle::repeating(kube::Client::new(service, "default")))
 }
 
+/// Describes why [`build`] failed, with advice if an exec plugin cannot be started.
+fn describe_build_error(config: &Config, error: kube::Error) -> String {
+    match (error, &config.auth_info.exec) {
+        (kube::Error::Auth(AuthError::AuthExecStart(error)), Some(exec)) => {
+            let command = exec.command.as_deref().unwrap_or_default();
+            let hint = exec.install_hint.as_deref();
+            format!(
+                "its exec plugin {command} cannot be started ({}); {}",
+                error.kind(),
+                hint.unwrap_or("install it")
+            )
+        }
+        (error, _) => describe(&error),
+    }
+}
+
 /// Describes an error of the client without the output of credential plugins.
 fn describe(error: &kube::Error) -> String {
-    let causes = || {
-        std::iter::successors(Some(error as &(dyn std::error::Error + 'static)), |error| {
-            error.source()
-        })
-    };
-    match causes().find_map(|cause| cause.downcast_ref::<AuthError>()) {
+    match causes(error).find_map(|cause| cause.downcast_ref::<AuthError>()) {
         Some(error @ AuthError::ReadTokenFile(..)) => error.to_string(),
         Some(_) => "the credentials of the context cannot be loaded".to_owned(),
-        None => causes().last().map(ToString::to_string).unwrap_or_default(),
+        None => causes(error).last().map(ToString::to_string).unwrap_or_default(),
     }
+}
+
+/// Returns an error and its sources, the outermost first.
+fn causes(error: &kube::Error) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    std::iter::successors(Some(error as &(dyn std::error::Error + 'static)), |error| error.source())
 }

@@ -76,12 +76,10 @@ impl AuthCluster {
         struct Reviewed<S> {
             status: S,
         }
-        let failed = |why: &str| {
-            Error::Unavailable(format!("creating {resource} in the auth cluster failed: {why}"))
-        };
+
         let response =
             self.client.post(&format!("/apis/{group}/v1/{resource}?timeout=10s"), review).await;
-        let response = response.map_err(|why| failed(&why))?;
+        let response = response.map_err(|why| review_failed(resource, &why))?;
         let code = response.status();
         if !code.is_success() {
             let advice = match code {
@@ -89,14 +87,21 @@ impl AuthCluster {
                 StatusCode::FORBIDDEN => "; this server needs the permission to create them",
                 _ => "",
             };
-            return Err(failed(&format!("HTTP {code}{advice}")));
+            return Err(review_failed(resource, &format!("HTTP {code}{advice}")));
         }
+
         let body = Limited::new(response.into_body(), RESPONSE_BYTES).collect().await;
-        let body = body.map_err(|_| failed("the response is incomplete or too large"))?.to_bytes();
-        let reviewed: Reviewed<S> =
-            serde_json::from_slice(&body).map_err(|_| failed("the response is no review"))?;
+        let body = body
+            .map_err(|_| review_failed(resource, "the response is incomplete or too large"))?
+            .to_bytes();
+        let reviewed: Reviewed<S> = serde_json::from_slice(&body)
+            .map_err(|_| review_failed(resource, "the response is no review"))?;
         Ok(reviewed.status)
     }
+}
+
+fn review_failed(resource: &str, why: &str) -> Error {
+    Error::Unavailable(format!("creating {resource} in the auth cluster failed: {why}"))
 }
 
 /// Returns the SubjectAccessReview for one permission of a caller, as JSON.
@@ -120,7 +125,11 @@ fn user_of(status: TokenReviewStatus, audiences: &[String]) -> Option<Identity> 
     // An authenticator that does not know audiences accepts a token without confirming any.
     let for_us = audiences.is_empty()
         || status.audiences.iter().flatten().any(|audience| audiences.contains(audience));
-    let user = status.user.filter(|_| for_us && status.authenticated == Some(true))?;
+    if !for_us || status.authenticated != Some(true) {
+        return None;
+    }
+
+    let user = status.user?;
     let identity = Identity {
         name: user.username?,
         uid: user.uid.unwrap_or_default(),

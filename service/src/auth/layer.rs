@@ -62,6 +62,7 @@ where
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let Some(auth) = self.auth.clone() else { return Either::Left(self.inner.call(request)) };
+
         let token = Token::take(request.headers_mut());
         // The connection accepts larger headers only for the sake of the token.
         if size(request.headers())
@@ -72,9 +73,11 @@ where
             *response.status_mut() = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
             return Either::Right(Box::pin(std::future::ready(Ok(response))));
         }
+
         if rpc::split_path(request.uri().path()).is_some_and(|(service, _)| service == HEALTH) {
             return Either::Left(self.inner.call(request));
         }
+
         let certificate = request.extensions_mut().remove::<PeerCertificate>();
         let certificate =
             certificate.and_then(|certificate| ClientCertificate::read(&certificate.0));
@@ -85,6 +88,7 @@ where
         let timeout = rpc::timeout(request.headers());
         let inner = self.inner.clone();
         let watch = Arc::clone(&self.watch);
+
         Either::Right(Box::pin(async move {
             let credential = Credential { auth, token, certificate };
             let caller = tokio::select! {
@@ -100,6 +104,7 @@ where
                 Err(refusal) => return Ok(deny(&span, None, refusal)),
             };
             span.record(attributes::CALLER, caller.name.as_str());
+
             if watch.lacks_rule(request.uri().path()) {
                 let text =
                     format!("no caller is permitted to call {}", capped(request.uri().path(), 128));
@@ -109,6 +114,7 @@ where
                     extended_refusal(ExtendedReason::PermissionDenied, text),
                 ));
             }
+
             request.extensions_mut().insert(caller);
             request.extensions_mut().insert(credential);
             inner.oneshot(request).await
@@ -116,7 +122,8 @@ where
     }
 }
 
-/// What a call was authenticated with. A stream can outlast it.
+/// The token or certificate that a call was authenticated with. It can expire or be revoked while a
+/// stream is open.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Credential {
@@ -126,7 +133,7 @@ pub struct Credential {
 }
 
 impl Credential {
-    /// Checks that it is still valid, and logs a denial.
+    /// Checks that the credential is still valid, and logs a denial.
     ///
     /// # Errors
     ///
@@ -139,29 +146,33 @@ impl Credential {
     }
 
     /// Returns the caller. The certificate counts only if the call has no `authorization` header:
-    /// it may be that of a proxy, whose rights a caller with an invalid token must not get.
+    /// the certificate may be a proxy's, and a caller with an invalid token must not get the
+    /// proxy's rights.
     async fn authenticate(&self) -> Result<Arc<Identity>, Refusal> {
-        let refuse = |text: &'static str| extended_refusal(ExtendedReason::Unauthenticated, text);
         let now = SystemTime::now();
-        match (self.token.clone().map_err(refuse)?, self.certificate.clone()) {
-            // Before the cache, whose entries would otherwise outlive the token.
+        match (self.token.clone().map_err(unauthenticated)?, self.certificate.clone()) {
+            // Expiry is checked before the cache, whose entries would otherwise outlive the token.
             (Some(token), _) if token.has_expired(now) => {
-                Err(refuse("the token has expired; get a new one"))
+                Err(unauthenticated("the token has expired; get a new one"))
             }
             (Some(token), _) => {
                 self.auth.identify(token).await.map_err(|error| error.refusal())?.ok_or_else(|| {
-                    refuse(
+                    unauthenticated(
                         "the token is not valid; get one from the auth cluster, for the audience \
                          of this server",
                     )
                 })
             }
-            (None, Some(certificate)) => certificate.caller(now).map_err(refuse),
-            (None, None) => Err(refuse(
+            (None, Some(certificate)) => certificate.caller(now).map_err(unauthenticated),
+            (None, None) => Err(unauthenticated(
                 "this server requires a token; send the header `authorization: Bearer TOKEN`",
             )),
         }
     }
+}
+
+fn unauthenticated(text: &'static str) -> Refusal {
+    extended_refusal(ExtendedReason::Unauthenticated, text)
 }
 
 fn deny(span: &Span, caller: Option<&Identity>, refusal: Refusal) -> Response<Body> {

@@ -20,6 +20,7 @@ impl Token {
         if several {
             return Err("the call has several authorization headers; send one");
         }
+
         let malformed = "the authorization header is malformed; send `Bearer TOKEN`";
         let (scheme, token) =
             value.to_str().ok().and_then(|text| text.split_once(' ')).ok_or(malformed)?;
@@ -31,6 +32,7 @@ impl Token {
         if token.len() > MAX_BYTES {
             return Err("the token is larger than 16 KiB");
         }
+
         Ok(Some(Self(token.to_owned())))
     }
 

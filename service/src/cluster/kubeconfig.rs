@@ -14,14 +14,14 @@ use crate::file;
 pub fn read(path: &Path) -> Result<Kubeconfig, String> {
     let list: Vec<_> =
         std::env::split_paths(path).filter(|path| !path.as_os_str().is_empty()).collect();
-    let there: Vec<_> = list.iter().filter(|path| path.exists()).collect();
-    if path.exists() || there.is_empty() {
+    let existing: Vec<_> = list.iter().filter(|path| path.exists()).collect();
+    if path.exists() || existing.is_empty() {
         return read_file(path);
     }
-    there.into_iter().try_fold(Kubeconfig::default(), |merged, path| {
-        let of_file = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
-        let next = read_file(path).map_err(|error| of_file(&error))?;
-        merged.merge(next).map_err(|error| of_file(&error))
+
+    existing.into_iter().try_fold(Kubeconfig::default(), |merged, path| {
+        let next = read_file(path).map_err(|error| format!("{}: {error}", path.display()))?;
+        merged.merge(next).map_err(|error| format!("{}: {error}", path.display()))
     })
 }
 
@@ -32,25 +32,28 @@ fn read_file(path: &Path) -> Result<Kubeconfig, String> {
     for document in documents(&text)? {
         merged = merged.merge(document).map_err(|_| "it is not a kubeconfig")?;
     }
-    // kubectl writes an empty name for none, which must not hide that of a later file.
+
+    // kubectl writes an empty name if there is no current context. That name must not hide the
+    // current context of a later file.
     merged.current_context.take_if(|name| name.is_empty());
     resolve_paths(&mut merged, path.parent().unwrap_or(path));
     Ok(merged)
 }
 
 fn documents(text: &str) -> Result<Vec<Kubeconfig>, String> {
-    let options = || {
-        serde_saphyr::options! {
-            with_snippet: false,
-            duplicate_keys: DuplicateKeyPolicy::LastWins,
-        }
-    };
-    let values: Vec<Value> = file::documents(text, options()).unwrap_or_default();
+    let values: Vec<Value> = file::documents(text, yaml_options()).unwrap_or_default();
     match values.into_iter().map(of_value).collect::<Option<Vec<Kubeconfig>>>() {
         Some(documents) if !documents.is_empty() => Ok(documents),
-        // Read straight into its types, a name such as `1.10` or `no` stays a text, and a mistake
-        // has a position.
-        _ => file::documents(text, options()).map_err(|error| file::unparsed(&error)),
+        // Read the text again, straight into the types of a kubeconfig. That way a name such as
+        // `1.10` or `no` stays a text, and a mistake has a position.
+        _ => file::documents(text, yaml_options()).map_err(|error| file::unparsed(&error)),
+    }
+}
+
+fn yaml_options() -> serde_saphyr::Options {
+    serde_saphyr::options! {
+        with_snippet: false,
+        duplicate_keys: DuplicateKeyPolicy::LastWins,
     }
 }
 
@@ -72,6 +75,7 @@ pub fn of_value(mut document: Value) -> Option<Kubeconfig> {
             }
         }
     }
+
     serde_json::from_value(document).ok()
 }
 
@@ -82,11 +86,6 @@ fn remove_empty_fields(value: &mut Value) {
             items.iter_mut().for_each(remove_empty_fields);
         }
         Value::Object(fields) => {
-            // These are passed on to a login plugin, for which an empty value may differ from none.
-            let is_passed_on = |key: &str, field: &Value| {
-                key == "extension"
-                    || (matches!(key, "env" | "config" | "as-user-extra") && !field.is_null())
-            };
             fields.retain(|key, field| {
                 is_passed_on(key, field) || !(field.is_null() || *field == "")
             });
@@ -101,6 +100,12 @@ fn remove_empty_fields(value: &mut Value) {
         }
         _ => {}
     }
+}
+
+/// Reports whether a field is passed on to a login plugin, for which an empty value may differ from
+/// a missing one.
+fn is_passed_on(key: &str, field: &Value) -> bool {
+    key == "extension" || (matches!(key, "env" | "config" | "as-user-extra") && !field.is_null())
 }
 
 /// Makes the paths of a kubeconfig relative to its folder.
@@ -122,6 +127,7 @@ fn resolve_paths(kubeconfig: &mut Kubeconfig, folder: &Path) {
             paths.push(program);
         }
     }
+
     for path in paths {
         if let Some(resolved) = folder.join(&*path).to_str() {
             *path = resolved.to_owned();
@@ -151,6 +157,7 @@ pub async fn load(mut kubeconfig: Kubeconfig, context: String) -> Result<Config,
     if !matches!(config.cluster_url.scheme_str(), Some("https" | "http")) {
         return Err(LoadError::NoScheme);
     }
+
     // The retries of kube could delay a request for minutes.
     config.default_retry = false;
     // kube reads a proxy from the environment, also for a kubeconfig in a request.
@@ -160,17 +167,23 @@ pub async fn load(mut kubeconfig: Kubeconfig, context: String) -> Result<Config,
 
 /// Removes line breaks from wrapped base64. kubectl accepts them, but kube's decoder does not.
 fn unwrap_data(kubeconfig: &mut Kubeconfig) {
-    let plain = |data: &str| data.split_ascii_whitespace().collect::<String>();
     for cluster in kubeconfig.clusters.iter_mut().filter_map(|named| named.cluster.as_mut()) {
         cluster.certificate_authority_data =
-            cluster.certificate_authority_data.as_deref().map(plain);
+            cluster.certificate_authority_data.as_deref().map(remove_whitespace);
     }
     for user in kubeconfig.auth_infos.iter_mut().filter_map(|named| named.auth_info.as_mut()) {
-        user.client_certificate_data = user.client_certificate_data.as_deref().map(plain);
-        let key =
-            user.client_key_data.as_ref().map(|key| SecretString::from(plain(key.expose_secret())));
+        user.client_certificate_data =
+            user.client_certificate_data.as_deref().map(remove_whitespace);
+        let key = user
+            .client_key_data
+            .as_ref()
+            .map(|key| SecretString::from(remove_whitespace(key.expose_secret())));
         user.client_key_data = key;
     }
+}
+
+fn remove_whitespace(data: &str) -> String {
+    data.split_ascii_whitespace().collect()
 }
 
 #[cfg(test)]

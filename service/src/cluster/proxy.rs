@@ -13,8 +13,8 @@ use percent_encoding::percent_decode_str;
 use tokio::net::TcpStream;
 use tower::{BoxError, ServiceExt, util::BoxCloneSyncService};
 
-/// Opens a connection to a server, directly or through a proxy. It is encrypted only if it leads to
-/// an `https://` proxy.
+/// Opens a connection to a server, directly or through a proxy. The connection is encrypted only if
+/// it leads to an `https://` proxy.
 pub type Connector = BoxCloneSyncService<Uri, MaybeHttpsStream<TokioIo<TcpStream>>, BoxError>;
 
 /// A proxy. Not `Debug`, because its URL may have a password.
@@ -26,18 +26,13 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Returns the proxy for `server`: that of `proxy-url`, or else that of the environment. The
-    /// error does not quote the URL.
+    /// Returns the proxy for `server`: the one in `proxy-url`, or else the one in the environment.
+    /// The error does not quote the URL.
     pub fn of(server: &Uri, proxy_url: Option<&str>) -> Result<Option<Self>, String> {
-        let variable = |names: [&str; 2]| {
-            names
-                .into_iter()
-                .find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
-        };
-        let no_proxy = variable(["NO_PROXY", "no_proxy"]).unwrap_or_default();
+        let no_proxy = read_variable(["NO_PROXY", "no_proxy"]).unwrap_or_default();
         let (source, url) = match (
             proxy_url.filter(|url| !url.is_empty()),
-            variable(["HTTPS_PROXY", "https_proxy"]),
+            read_variable(["HTTPS_PROXY", "https_proxy"]),
         ) {
             (Some(url), _) => ("`proxy-url`", url.to_owned()),
             (None, Some(url))
@@ -47,6 +42,7 @@ impl Proxy {
             }
             _ => return Ok(None),
         };
+
         Self::parse(&url)
             .map(Some)
             .ok_or_else(|| format!("{source} must be an http://, https:// or socks5:// URL"))
@@ -74,8 +70,7 @@ impl Proxy {
     fn credentials(&self) -> Option<(String, String)> {
         let (both, _) = self.url.authority()?.as_str().rsplit_once('@')?;
         let (user, password) = both.split_once(':').unwrap_or((both, ""));
-        let decoded = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
-        Some((decoded(user), decoded(password)))
+        Some((percent_decode(user), percent_decode(password)))
     }
 
     /// Returns a connector that reaches this proxy with `to_proxy`, and the server through it.
@@ -83,10 +78,9 @@ impl Proxy {
         let address = self.address.clone();
         let through = if matches!(self.url.scheme_str(), Some("http" | "https")) {
             let mut tunnel = Tunnel::new(address, to_proxy);
-            let basic = |(user, password)| {
-                format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
-            };
-            if let Some(Ok(header)) = self.credentials().map(basic).map(HeaderValue::try_from) {
+            if let Some((user, password)) = self.credentials()
+                && let Ok(header) = HeaderValue::try_from(basic_auth(&user, &password))
+            {
                 tunnel = tunnel.with_auth(header);
             }
             Connector::new(tunnel.map_err(BoxError::from))
@@ -97,20 +91,36 @@ impl Proxy {
             }
             Connector::new(socks.map_err(BoxError::from))
         };
-        // Only the innermost cause is reported, and it must not read as if the API server had
-        // refused.
-        let named = |error: BoxError| {
-            let mut cause: &dyn std::error::Error = &*error;
-            while let Some(source) = cause.source() {
-                cause = source;
-            }
-            BoxError::from(format!("no connection through its proxy: {cause}"))
-        };
-        Connector::new(through.map_request(with_port).map_err(named))
+
+        Connector::new(through.map_request(with_port).map_err(blame_proxy))
     }
 }
 
-/// Adds the port of plain HTTP, for which hyper would ask the proxy for 443.
+/// Returns the value of the first of these environment variables that is set and not empty.
+fn read_variable(names: [&str; 2]) -> Option<String> {
+    names.into_iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+}
+
+fn percent_decode(text: &str) -> String {
+    percent_decode_str(text).decode_utf8_lossy().into_owned()
+}
+
+fn basic_auth(user: &str, password: &str) -> String {
+    format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
+}
+
+/// Returns an error without sources that names the proxy. Only the innermost cause of an error is
+/// reported, and it must not read as if the API server had refused the connection.
+fn blame_proxy(error: BoxError) -> BoxError {
+    let mut cause: &dyn std::error::Error = &*error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    BoxError::from(format!("no connection through its proxy: {cause}"))
+}
+
+/// Adds port 80 to a plain HTTP address without a port. Otherwise hyper would ask the proxy for
+/// port 443.
 fn with_port(server: Uri) -> Uri {
     match (server.scheme_str(), server.host(), server.port_u16()) {
         (Some("http"), Some(host), None) => {
@@ -124,29 +134,7 @@ fn with_port(server: Uri) -> Uri {
 fn is_exempt(server: &Uri, no_proxy: &str) -> bool {
     let host = server.host().unwrap_or_default().trim_matches(['[', ']']).to_ascii_lowercase();
     let ip = host.parse::<IpAddr>().ok().map(|ip| ip.to_canonical());
-    let lists = |entry: &str| {
-        if let Some((network, bits)) = entry.split_once('/') {
-            return ip
-                .zip(network.parse().ok())
-                .zip(bits.parse().ok())
-                .is_some_and(|((a, b), n)| share_prefix(a, b, n));
-        }
-        let (name, port) = match entry.rsplit_once(':') {
-            Some((name, port)) if entry.parse::<IpAddr>().is_err() && !entry.ends_with(']') => {
-                (name, Some(port))
-            }
-            _ => (entry, None),
-        };
-        let name = name.trim_matches(['[', ']']);
-        let is_named = match (ip, name.strip_prefix("*.").or_else(|| name.strip_prefix('.'))) {
-            (Some(ip), _) => name.parse::<IpAddr>().is_ok_and(|listed| listed == ip),
-            (None, Some(domain)) => host.ends_with(&format!(".{domain}")),
-            (None, None) => host == name || host.ends_with(&format!(".{name}")),
-        };
-        entry == "*"
-            || (is_named
-                && port.is_none_or(|port| port.parse() == Ok(server.port_u16().unwrap_or(443))))
-    };
+
     host == "localhost"
         || ip.is_some_and(|ip| ip.is_loopback())
         || no_proxy
@@ -154,7 +142,35 @@ fn is_exempt(server: &Uri, no_proxy: &str) -> bool {
             .split(',')
             .map(str::trim)
             .filter(|entry| !entry.is_empty())
-            .any(lists)
+            .any(|entry| matches_entry(entry, server, &host, ip))
+}
+
+/// Reports whether an entry of `NO_PROXY` covers a server. `host` is the server's host in lower
+/// case, and `ip` is that host as an address, if it is one.
+fn matches_entry(entry: &str, server: &Uri, host: &str, ip: Option<IpAddr>) -> bool {
+    if let Some((network, bits)) = entry.split_once('/') {
+        return ip
+            .zip(network.parse().ok())
+            .zip(bits.parse().ok())
+            .is_some_and(|((a, b), n)| share_prefix(a, b, n));
+    }
+
+    let (name, port) = match entry.rsplit_once(':') {
+        Some((name, port)) if entry.parse::<IpAddr>().is_err() && !entry.ends_with(']') => {
+            (name, Some(port))
+        }
+        _ => (entry, None),
+    };
+    let name = name.trim_matches(['[', ']']);
+
+    let is_named = match (ip, name.strip_prefix("*.").or_else(|| name.strip_prefix('.'))) {
+        (Some(ip), _) => name.parse::<IpAddr>().is_ok_and(|listed| listed == ip),
+        (None, Some(domain)) => host.ends_with(&format!(".{domain}")),
+        (None, None) => host == name || host.ends_with(&format!(".{name}")),
+    };
+    entry == "*"
+        || (is_named
+            && port.is_none_or(|port| port.parse() == Ok(server.port_u16().unwrap_or(443))))
 }
 
 fn share_prefix(a: IpAddr, b: IpAddr, bits: u32) -> bool {

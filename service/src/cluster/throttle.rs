@@ -31,18 +31,18 @@ pub struct Repeats {
 }
 
 impl Deadline {
-    /// Returns a deadline that pauses count against.
+    /// Returns a deadline that no pause postpones.
     pub fn fixed(at: Instant) -> Self {
         Self { at, latest: at }
     }
 
-    /// Returns a deadline that only detects a server that does not answer. Pauses postpone it, by
-    /// at most a minute in all.
+    /// Returns a deadline whose only purpose is to detect a server that does not respond. Pauses
+    /// postpone it, by at most a minute in all.
     pub fn without_pauses(at: Instant) -> Self {
         Self { at, latest: at + LONGEST_PAUSE }
     }
 
-    /// Returns the deadline, but one that is never later than `left` from now.
+    /// Returns this deadline, limited to `left` from now, also after pauses.
     pub fn at_most(self, left: Duration) -> Self {
         let latest =
             Instant::now().checked_add(left).map_or(self.latest, |end| end.min(self.latest));
@@ -67,6 +67,7 @@ impl Repeats {
         }
         let left = deadline.latest.saturating_duration_since(Instant::now());
         let Some(pause) = pause(retry_after(headers), self.count, left) else { return false };
+
         self.count += 1;
         deadline.at = deadline.latest.min(deadline.at + pause);
         sleep(pause).await;
@@ -90,28 +91,30 @@ pub fn copy(request: &Request<Body>) -> Option<Request<Body>> {
     Some(copy)
 }
 
-/// Returns a client that repeats throttled requests. Each has 10 s for the head of its response.
+/// Returns a client that repeats throttled requests. Each request has 10 s for the head of its
+/// response.
 pub fn repeating(client: kube::Client) -> kube::Client {
-    let send = move |mut request: Request<Body>| {
-        let client = client.clone();
-        async move {
-            let mut repeats = Repeats::default();
-            let mut deadline = Deadline::without_pauses(Instant::now() + HEAD_TIMEOUT);
-            loop {
-                let again = copy(&request);
-                let (head, body) =
-                    timeout_at(deadline.at, client.send(request)).await??.into_parts();
-                if let Some(again) = again
-                    && repeats.wait(head.status, &head.headers, &mut deadline).await
-                {
-                    request = again;
-                } else {
-                    return Ok::<_, BoxError>(http::Response::from_parts(head, body));
-                }
-            }
+    let service = tower::service_fn(move |request| send_with_repeats(client.clone(), request));
+    kube::Client::new(service, "default")
+}
+
+async fn send_with_repeats(
+    client: kube::Client,
+    mut request: Request<Body>,
+) -> Result<http::Response<Body>, BoxError> {
+    let mut repeats = Repeats::default();
+    let mut deadline = Deadline::without_pauses(Instant::now() + HEAD_TIMEOUT);
+    loop {
+        let again = copy(&request);
+        let (head, body) = timeout_at(deadline.at, client.send(request)).await??.into_parts();
+        if let Some(again) = again
+            && repeats.wait(head.status, &head.headers, &mut deadline).await
+        {
+            request = again;
+        } else {
+            return Ok(http::Response::from_parts(head, body));
         }
-    };
-    kube::Client::new(tower::service_fn(send), "default")
+    }
 }
 
 /// Returns the delay of `Retry-After` (RFC 9110 section 10.2.3; API servers send seconds).

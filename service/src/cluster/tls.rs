@@ -23,6 +23,7 @@ pub(super) fn config(config: &Config) -> Result<ClientConfig, kube::Error> {
     let mut tls = config
         .rustls_client_config()
         .or_else(|error| with_unparsed_certificate(config).ok_or(error))?;
+
     // With `root_cert_file`, kube's verifier follows the rotation of that file.
     if !config.accept_invalid_certs
         && config.root_cert_file.is_none()
@@ -45,8 +46,9 @@ fn pem(data: Option<&str>, file: Option<&str>) -> Option<Vec<u8>> {
     }
 }
 
-/// rustls parses a client certificate only to compare it with the key, and its parser knows only
-/// X.509 v3. Here the certificate must contain the public key, and the server judges the rest.
+/// Returns a TLS configuration whose client certificate is not parsed. rustls parses a client
+/// certificate only to compare it with the key, and its parser knows only X.509 v3. Here the bytes
+/// of the certificate must contain the public key, and the server judges the rest.
 fn with_unparsed_certificate(config: &Config) -> Option<ClientConfig> {
     let user = &config.auth_info;
     let chain: Vec<_> = CertificateDer::pem_slice_iter(&client_certificate(user)?)
@@ -56,9 +58,11 @@ fn with_unparsed_certificate(config: &Config) -> Option<ClientConfig> {
         user.client_key_data.as_ref().map(|key| key.expose_secret()),
         user.client_key.as_deref(),
     )?;
+
     let mut anonymous = config.clone();
     anonymous.auth_info = AuthInfo::default();
     let mut tls = anonymous.rustls_client_config().ok()?;
+
     let key = tls
         .crypto_provider()
         .key_provider
@@ -66,6 +70,7 @@ fn with_unparsed_certificate(config: &Config) -> Option<ClientConfig> {
         .ok()?;
     let public = key.public_key()?.to_vec();
     chain.first()?.windows(public.len()).find(|part| **part == *public)?;
+
     tls.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key)));
     Some(tls)
 }
@@ -91,7 +96,7 @@ impl Pinning {
 }
 
 /// Reports whether only the place of a certificate in a chain is wrong. webpki checks the validity
-/// period before either.
+/// period before it returns either of these errors, so an expired certificate is still refused.
 fn is_about_the_chain(error: &CertificateError) -> bool {
     match error {
         CertificateError::UnknownIssuer => true,

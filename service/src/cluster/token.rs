@@ -25,7 +25,7 @@ pub struct Bearer(Option<TokenSource>);
 #[derive(Clone)]
 enum TokenSource {
     Inline(HeaderValue),
-    /// With its last usable content, and when it was last read.
+    /// The path of a token file, with its last usable content and the time when it was last read.
     File(Arc<(PathBuf, Mutex<(HeaderValue, Instant)>)>),
 }
 
@@ -52,12 +52,15 @@ fn source(user: &AuthInfo) -> Result<Option<TokenSource>, AuthError> {
 }
 
 fn read(path: &std::path::Path) -> Result<HeaderValue, AuthError> {
-    let unreadable = |error| AuthError::ReadTokenFile(error, path.to_owned());
-    match crate::file::text(path).map_err(unreadable)?.trim() {
+    match crate::file::text(path).map_err(|error| unreadable(path, error))?.trim() {
         // A file that is rewritten in place is empty for a moment.
-        "" => Err(unreadable(std::io::Error::other("it is empty"))),
+        "" => Err(unreadable(path, std::io::Error::other("it is empty"))),
         token => header(token),
     }
+}
+
+fn unreadable(path: &std::path::Path, error: std::io::Error) -> AuthError {
+    AuthError::ReadTokenFile(error, path.to_owned())
 }
 
 fn header(token: &str) -> Result<HeaderValue, AuthError> {

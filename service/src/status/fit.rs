@@ -20,8 +20,8 @@ pub const TEXT_BYTES: usize = 1023;
 const OTHER_HEADERS: usize = 512;
 /// Room for type names, tags and lengths of up to five details, the reason, the domain and a delay.
 const ENVELOPE: usize = 512;
-/// Room for the violation that gives the number of omitted ones, and for the same number in the
-/// metadata.
+/// Room for the violation that gives the number of omitted violations, and for the same number in
+/// the metadata.
 const LAST_VIOLATION: usize = 256;
 /// Room for tags and lengths of one violation.
 const OVERHEAD: usize = 20;
@@ -42,10 +42,12 @@ pub fn capped(text: &str, bytes: usize) -> String {
     if text.len() <= bytes {
         return text.to_owned();
     }
+
     let mut end = bytes.saturating_sub(ELLIPSIS.len());
     while !text.is_char_boundary(end) {
         end -= 1;
     }
+
     let mut cut = text[..end].to_owned();
     if bytes >= ELLIPSIS.len() {
         cut.push_str(ELLIPSIS);
@@ -110,10 +112,11 @@ impl Room {
             .take_while(|violation| take(&mut self.free, violation.bytes() + OVERHEAD))
             .collect();
         self.taken += kept.len();
+
         let left_out = asked - kept.len();
         if left_out > 0 {
-            // Space for this one is reserved. No space is left for further lists, so a status with
-            // several lists has at most one such violation for each.
+            // `LAST_VIOLATION` reserves the space for this violation. No space is left for further
+            // lists, so a status with several lists has at most one such violation for each.
             self.free = 0;
             kept.push(V::left_out(format!(
                 "{left_out} more are omitted, because the response would be too large"

@@ -125,8 +125,8 @@ impl FromStr for Reason {
     }
 }
 
-/// Further reasons for refusing an RPC. They are not in [`Reason`], because programs may match that
-/// exhaustively.
+/// Further reasons for refusing an RPC. They are not variants of [`Reason`], because programs may
+/// match that enum exhaustively, and a new variant would break them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ExtendedReason {
@@ -138,7 +138,7 @@ pub enum ExtendedReason {
     Unauthenticated,
     /// The caller lacks permissions; each is a `PreconditionFailure` violation.
     PermissionDenied,
-    /// The cluster that checks callers and permissions does not answer.
+    /// The cluster that checks callers and permissions does not respond.
     AuthUnavailable,
     /// No rollout has this id, or the caller may not see it.
     RolloutUnknown,
