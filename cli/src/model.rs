@@ -1,5 +1,5 @@
-//! What the command knows of a run or a rollout. Text, Markdown and HTML are rendered from this,
-//! and exit codes follow from it. Pure.
+//! What the command knows of a run or a rollout. Text, Markdown and HTML are rendered from this
+//! model, and exit codes follow from it. Pure.
 
 pub(crate) mod changes;
 pub(crate) mod checks;

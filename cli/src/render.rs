@@ -43,8 +43,8 @@ use crate::{
     model::{project::Outcome, run::Run},
 };
 
-/// Returns an error without the values that were encrypted, if it quotes a file or another program.
-/// The executor masks its own.
+/// Masks the values that were encrypted in an error that quotes a file or another program. The
+/// executor masks its own errors.
 pub(crate) fn masked(failure: Error, screen: &Screen) -> Error {
     match failure {
         Error::Program { what, said } => {
@@ -55,7 +55,8 @@ pub(crate) fn masked(failure: Error, screen: &Screen) -> Error {
     }
 }
 
-/// Shows an error. As JSON, each problem has had its line.
+/// Shows an error. With JSON output, `Error::Problems` gets no JSON line, since each problem has
+/// been printed already.
 pub(crate) fn show_error(screen: &Screen, is_json: bool, failure: Error) {
     let failure = &masked(failure, screen);
     if is_json && !matches!(failure, Error::Problems(_)) {
@@ -73,8 +74,8 @@ pub(crate) fn conclude_project(screen: &Screen, format: Format, outcome: &Outcom
     });
 }
 
-/// Prints what a run has done, or what a dry run or a comparison has found. As JSON, its events
-/// have said it all.
+/// Prints what a run has done, or what a dry run or a comparison has found. With JSON output it
+/// prints nothing, since the events have been printed already.
 pub(crate) fn conclude(screen: &Screen, format: Format, run: &Run<'_>) {
     match format {
         Format::Json => {}

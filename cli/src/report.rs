@@ -27,9 +27,9 @@ use crate::{
 
 /// Returns the report of the run that has these `events`. They may end before the summary.
 ///
-/// `steps` is the run's plan, or empty if that is not known. `preview` has the events of the dry
-/// run that came before, if any: a real run reports no diffs. Manifests and declarations are never
-/// read, since they hold secrets.
+/// `steps` is the run's plan, or empty if the plan is not known. `preview` has the events of the
+/// dry run that came before, if any: a real run reports no diffs. Manifests and declarations are
+/// never read, since they hold secrets.
 pub fn html(
     steps: &[PlanStep],
     preview: &[ExecuteResponse],
@@ -140,13 +140,10 @@ fn verdict(run: &Run) -> StateLabel {
         return ending_of_rollback(summary);
     }
     let Some(summary) = run.summary else { return StateLabel::new("interrupted", Tone::Warn) };
-    let differs = || {
-        run.components.iter().any(|component| component.state == StateLabel::DIFFERS)
-            || run.left_overs.iter().any(|left_over| left_over.change() == Change::Removed)
-    };
+
     match summary.verdict() {
         Verdict::Cancelled => StateLabel::new("cancelled", Tone::Warn),
-        _ if run.started.comparison && differs() => StateLabel::DIFFERS,
+        _ if run.started.comparison && has_differences(run) => StateLabel::DIFFERS,
         Verdict::Succeeded if run.started.comparison => {
             StateLabel::new("no differences", Tone::Good)
         }
@@ -159,12 +156,18 @@ fn verdict(run: &Run) -> StateLabel {
     }
 }
 
+fn has_differences(run: &Run) -> bool {
+    run.components.iter().any(|component| component.state == StateLabel::DIFFERS)
+        || run.left_overs.iter().any(|left_over| left_over.change() == Change::Removed)
+}
+
 fn facts(run: &Run) -> Vec<(&'static str, String)> {
     let started = &run.started;
     let took = run.summary.and_then(|summary| Duration::try_from(summary.elapsed?).ok());
     let mut labels: Vec<_> =
         started.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
     labels.sort();
+
     let facts = [
         (
             "Clusters",
@@ -186,6 +189,7 @@ fn facts(run: &Run) -> Vec<(&'static str, String)> {
         ("Run", started.run_id.clone()),
         ("Trace", started.trace_id.clone()),
     ];
+
     let states = run
         .summary
         .into_iter()
@@ -210,10 +214,12 @@ fn notices(run: &Run) -> Vec<String> {
         let when = at.map(|at| format!(" after {}", timeline::time(at))).unwrap_or_default();
         notices.push(format!("Another executor took over the run{when}."));
     }
+
     if let Some(summary) = run.summary_of_rollback() {
         notices.push(format!("The reason for the rollback: {}", summary.cancel_reason));
         return notices;
     }
+
     let cause = match run.summary.map(|summary| summary.cancelled_by()).unwrap_or_default() {
         CancelledBy::Unspecified => return notices,
         CancelledBy::Caller => "it was cancelled",
@@ -236,6 +242,7 @@ fn counts(run: &Run) -> Vec<(StateLabel, usize)> {
         .iter()
         .map(|component| component.state)
         .chain(std::iter::repeat_n(StateLabel::NO_RESULT, unseen));
+
     let mut counts = std::collections::BTreeMap::new();
     for state in states {
         *counts.entry(state).or_default() += 1;

@@ -475,7 +475,8 @@ fn in_browser(name: &str, page: &str, script: &str) -> Option<Value> {
     let probe = format!(
         r#"<script nonce="{nonce}">addEventListener("load", () => {{
             const shown = (selector) =>
-                [...document.querySelectorAll(selector)].filter((element) => element.checkVisibility());
+                [...document.querySelectorAll(selector)]
+                    .filter((element) => element.checkVisibility());
             const type = (text) => {{
                 document.getElementById("filter").value = text;
                 document.getElementById("filter").dispatchEvent(new Event("input"));

@@ -15,17 +15,18 @@ use super::{
 };
 use crate::error::Exit;
 
-/// In the order of display: deletions come last, right above the question.
+/// What would happen to an object. The variants are in the order of display: deletions come last,
+/// right above the request for approval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Action {
     Unchanged,
     Create,
     Change,
-    /// A hook.
+    /// The object is a hook, and would run.
     Run,
     LeftOver,
     Keep,
-    /// It stays, and leaves the deployment.
+    /// The object stays in the cluster, and leaves the deployment.
     Disown,
     Unknown,
     Fail,
@@ -34,7 +35,7 @@ pub(crate) enum Action {
 }
 
 impl Action {
-    /// Returns its words after a number, as in `2 to create`.
+    /// Returns the words that follow a number of objects, as in `2 to create`.
     pub(crate) fn words(self) -> &'static str {
         match self {
             Self::Unchanged => "unchanged",
@@ -63,8 +64,8 @@ pub(crate) struct ChangeEntry {
     pub(crate) clusters: Vec<String>,
 }
 
-/// An entry as it is shown: with the fields that change on all of its clusters, and then those that
-/// change on only some.
+/// An object's changes as they are shown. `common` has the fields that change on all of the
+/// object's clusters, and `parts` the fields that change on only some.
 #[derive(Debug)]
 pub(crate) struct Shown {
     pub(crate) common: ChangeEntry,
@@ -81,6 +82,26 @@ pub(crate) struct MergedChanges {
 impl ChangeEntry {
     fn may_write(&self) -> bool {
         !matches!(self.action, Action::Unchanged | Action::LeftOver | Action::Keep)
+    }
+
+    fn differs_only_in_fields(&self, other: &Self) -> bool {
+        fields::is_complete(&self.fields, self.fields_left_out)
+            && fields::is_complete(&other.fields, other.fields_left_out)
+            && (self.action, &self.label, &self.note) == (other.action, &other.label, &other.note)
+    }
+
+    /// Reports whether an approval of this entry also holds for a `later` entry of the same object.
+    fn covers(&self, later: &Self) -> bool {
+        match later.action {
+            Action::Create | Action::Run => [later.action, Action::Unknown].contains(&self.action),
+            _ => (self.action, &self.fields) == (later.action, &later.fields),
+        }
+    }
+
+    /// Reports whether two entries of one object are equal but for their clusters.
+    fn is_same_finding(&self, other: &Self) -> bool {
+        (self.action, &self.fields, self.fields_left_out, &self.note)
+            == (other.action, &other.fields, other.fields_left_out, &other.note)
     }
 }
 
@@ -100,10 +121,12 @@ impl MergedChanges {
                 target_name(result),
             )
         });
+
         let mut entries: Vec<_> = targets
             .into_iter()
             .map(|result| of_target(result, labels.of(&result.step_id)))
             .collect();
+
         for result in &run.steps {
             if result.targets.is_empty() && result.outcome() != Outcome::Succeeded {
                 let withheld = result
@@ -120,6 +143,7 @@ impl MergedChanges {
                     "",
                 ));
             }
+
             for chart in &result.prerequisites {
                 let label =
                     format!("chart {}", chart.chart.as_ref().map_or("", |source| &source.url));
@@ -132,6 +156,7 @@ impl MergedChanges {
                 ));
             }
         }
+
         for left in &run.left_overs {
             let action = match left.outcome() {
                 _ if left.kept.as_ref().is_some_and(is_disowned) => Action::Disown,
@@ -147,12 +172,13 @@ impl MergedChanges {
             let label = object_label(left.object.as_ref());
             entries.push(entry(action, &label, note.map_or("", |note| note), &left.cluster));
         }
+
         entries.sort_by_key(|entry| entry.action);
         Self { entries: merged(entries), places }
     }
 
-    /// Combines what dry runs on single clusters have found. Each stands for its group, and
-    /// `clusters` are those of all groups.
+    /// Combines the findings of dry runs on single clusters. Each dry run stands for a group of
+    /// clusters, and `clusters` lists the members of all groups.
     pub(crate) fn of_groups(clusters: &[String], groups: Vec<(Vec<String>, Self)>) -> Self {
         let mut entries = Vec::new();
         let mut first_by_label = HashMap::new();
@@ -162,6 +188,7 @@ impl MergedChanges {
                 entries.push(ChangeEntry { clusters: group.clone(), ..entry });
             }
         }
+
         entries.sort_by_key(|entry| (entry.action, first_by_label[&entry.label]));
         Self { entries: merged(entries), places: clusters.iter().cloned().zip(0..).collect() }
     }
@@ -175,18 +202,14 @@ impl MergedChanges {
         counts
     }
 
-    /// Returns what is not unchanged. Entries of an object that differ only in their fields become
-    /// one, so that a change of all clusters is not repeated for each that has a further one.
+    /// Returns the entries that are not unchanged. An object's entries that differ only in their
+    /// fields are combined, so that a change on all clusters is not repeated for each cluster that
+    /// has a further change.
     pub(crate) fn shown(&self) -> Vec<Shown> {
-        let is_complete =
-            |entry: &ChangeEntry| fields::is_complete(&entry.fields, entry.fields_left_out);
-        let are_alike = |one: &ChangeEntry, other: &ChangeEntry| {
-            is_complete(one)
-                && is_complete(other)
-                && (one.action, &one.label, &one.note) == (other.action, &other.label, &other.note)
-        };
-        let changed =
-            self.entries.chunk_by(are_alike).filter(|alike| alike[0].action != Action::Unchanged);
+        let changed = self
+            .entries
+            .chunk_by(ChangeEntry::differs_only_in_fields)
+            .filter(|alike| alike[0].action != Action::Unchanged);
         changed.map(|alike| self.by_field(alike)).collect()
     }
 
@@ -194,17 +217,26 @@ impl MergedChanges {
     fn by_field(&self, alike: &[ChangeEntry]) -> Shown {
         let diffs: Vec<_> = alike.iter().map(|entry| entry.fields.as_slice()).collect();
         let Split { common, parts } = fields::split(&diffs);
-        let part = |(positions, fields): (Vec<usize>, _)| {
-            let mut clusters: Vec<_> = positions
-                .into_iter()
-                .flat_map(|position| alike[position].clusters.clone())
-                .collect();
-            clusters.sort_by_key(|cluster| self.places.get(cluster));
-            ChangeEntry { fields, clusters, ..alike[0].clone() }
-        };
-        let mut parts: Vec<_> = parts.into_iter().map(part).collect();
+
+        let mut parts: Vec<_> = parts
+            .into_iter()
+            .map(|(positions, fields)| self.combine(alike, positions, fields))
+            .collect();
         parts.sort_by_key(|part| Reverse(part.clusters.len()));
-        Shown { common: part(((0..alike.len()).collect(), common)), parts }
+        Shown { common: self.combine(alike, (0..alike.len()).collect(), common), parts }
+    }
+
+    /// Returns one entry with these `fields`, for the clusters of the entries at `positions`.
+    fn combine(
+        &self,
+        alike: &[ChangeEntry],
+        positions: Vec<usize>,
+        fields: Vec<FieldDiff>,
+    ) -> ChangeEntry {
+        let mut clusters: Vec<_> =
+            positions.into_iter().flat_map(|position| alike[position].clusters.clone()).collect();
+        clusters.sort_by_key(|cluster| self.places.get(cluster));
+        ChangeEntry { fields, clusters, ..alike[0].clone() }
     }
 
     fn has(&self, action: Action) -> bool {
@@ -223,19 +255,12 @@ impl MergedChanges {
         for entry in &self.entries {
             approved.entry(&entry.label).or_default().push(entry);
         }
-        let has_seen = |seen: &ChangeEntry, entry: &ChangeEntry| match entry.action {
-            Action::Create | Action::Run => [entry.action, Action::Unknown].contains(&seen.action),
-            _ => (seen.action, &seen.fields) == (entry.action, &entry.fields),
-        };
+
         later.entries.iter().filter(|entry| entry.may_write()).all(|entry| {
-            let same = || {
-                approved
-                    .get(&entry.label)
-                    .into_iter()
-                    .flatten()
-                    .filter(|seen| has_seen(seen, entry))
-            };
-            entry.clusters.iter().all(|cluster| same().any(|seen| seen.clusters.contains(cluster)))
+            entry.clusters.iter().all(|cluster| {
+                let mut of_object = approved.get(&entry.label).into_iter().flatten();
+                of_object.any(|seen| seen.covers(entry) && seen.clusters.contains(cluster))
+            })
         })
     }
 
@@ -274,11 +299,13 @@ fn of_target(result: &TargetResult, label: &str) -> ChangeEntry {
         .or(result.kept.as_ref().map(|kept| &kept.message));
     let message = message.map_or("", |message| message);
     let (action, note) = finding(result, message);
+
     let mut fields = result.diff.clone();
     // With the time, the same change on two clusters would not be merged.
     for writer in fields.iter_mut().filter_map(|field| field.changed_by.as_mut()) {
         writer.time = None;
     }
+
     ChangeEntry {
         fields,
         fields_left_out: result.diff_left_out,
@@ -286,8 +313,8 @@ fn of_target(result: &TargetResult, label: &str) -> ChangeEntry {
     }
 }
 
-/// Returns what would happen to an object, and a note on that. `message` says why it has failed or
-/// is kept.
+/// Returns what would happen to an object, and a note for the user. `message` says why the object
+/// has failed or is kept.
 fn finding(result: &TargetResult, message: &str) -> (Action, String) {
     if result.outcome() == Outcome::Succeeded
         && let Some((event, hook)) = hook_event(result).zip(result.hook.as_ref())
@@ -298,11 +325,12 @@ fn finding(result: &TargetResult, message: &str) -> (Action, String) {
         return (Action::Recreate, String::new());
     }
     if let Some(refusal) = &result.would_fail {
-        // A conflict shows a change by hand. That is what a comparison is there to find, and its
-        // user decides who wins.
+        // A conflict shows that somebody has changed the object by hand. A comparison exists to
+        // find such changes, and the user decides which value wins.
         let action = if refusal.reason == "CONFLICT" { Action::Change } else { Action::Fail };
         return (action, refusal.message.clone());
     }
+
     let (action, note) = match result.standing() {
         Standing::Unspecified => {
             (action(result.outcome(), result.change(), result.kept.as_ref()), message)
@@ -327,8 +355,8 @@ fn entry(action: Action, label: &str, note: &str, cluster: &str) -> ChangeEntry 
     ChangeEntry { action, label, fields: Vec::new(), fields_left_out: 0, note, clusters }
 }
 
-/// Removes the name of the cluster from a message, so that the same message of another cluster is
-/// equal to it.
+/// Removes the name of the cluster from a message, so that equal messages of several clusters can
+/// be merged.
 pub(crate) fn without_cluster(message: &str, cluster: &str) -> String {
     if cluster.is_empty() {
         message.to_owned()
@@ -341,23 +369,20 @@ fn merged(entries: Vec<ChangeEntry>) -> Vec<ChangeEntry> {
     let mut merged = Vec::<ChangeEntry>::new();
     let mut by_label = HashMap::<String, Vec<usize>>::new();
     for mut entry in entries {
-        let known = by_label.entry(entry.label.clone()).or_default();
-        let is_same = |other: &ChangeEntry| {
-            (other.action, &other.fields, other.fields_left_out, &other.note)
-                == (entry.action, &entry.fields, entry.fields_left_out, &entry.note)
-        };
-        match known.iter().find(|&&ix| is_same(&merged[ix])) {
-            // Components that need one chart each report it.
+        let positions = by_label.entry(entry.label.clone()).or_default();
+        match positions.iter().find(|&&ix| merged[ix].is_same_finding(&entry)) {
+            // Every component that needs a chart reports the chart, so a cluster can come twice.
             Some(&ix) => {
                 entry.clusters.retain(|cluster| !merged[ix].clusters.contains(cluster));
                 merged[ix].clusters.append(&mut entry.clusters);
             }
             None => {
-                known.push(merged.len());
+                positions.push(merged.len());
                 merged.push(entry);
             }
         }
     }
+
     merged
 }
 

@@ -13,24 +13,24 @@ pub(crate) struct Summary {
     pub(crate) name: String,
     pub(crate) query: String,
     pub(crate) bounds: String,
-    /// What it shows with the new version, and what it has shown before.
+    /// The check's values with the new version, and its values before the change.
     pub(crate) values: String,
-    /// That of its worst result with the new version.
+    /// The tone of the check's worst result with the new version.
     pub(crate) tone: Tone,
 }
 
 impl Summary {
     pub(crate) fn new(check: &PlannedCheck, members: &[&RolloutCluster]) -> Self {
-        let is_of_check = |result: &&CheckResult| result.name == check.name;
-        let latest: Vec<_> =
-            members.iter().flat_map(|cluster| &cluster.checks).filter(is_of_check).collect();
-        let before: Vec<_> =
-            members.iter().flat_map(|cluster| &cluster.checks_before).filter(is_of_check).collect();
+        let latest = filter_by_check(members.iter().flat_map(|cluster| &cluster.checks), check);
+        let before =
+            filter_by_check(members.iter().flat_map(|cluster| &cluster.checks_before), check);
+
         let mut values =
             if latest.is_empty() { "not evaluated".to_owned() } else { values(&latest) };
         if !before.is_empty() {
             values += &format!("; before the change: {}", self::values(&before));
         }
+
         Self {
             name: check.name.clone(),
             query: check.query.clone(),
@@ -39,6 +39,13 @@ impl Summary {
             tone: latest.iter().map(|result| tone(result.state())).min().unwrap_or(Tone::Idle),
         }
     }
+}
+
+fn filter_by_check<'a>(
+    results: impl Iterator<Item = &'a CheckResult>,
+    check: &PlannedCheck,
+) -> Vec<&'a CheckResult> {
+    results.filter(|result| result.name == check.name).collect()
 }
 
 fn bounds(check: &PlannedCheck) -> String {
@@ -53,15 +60,16 @@ fn bounds(check: &PlannedCheck) -> String {
 /// Returns the span of the values, and counts the clusters that have none or fail, such as
 /// `0.1 to 0.7, failed on 2 of 30`.
 fn values(results: &[&CheckResult]) -> String {
-    let numbers = || results.iter().filter_map(|result| result.value).map(rounded);
+    let numbers = results.iter().filter_map(|result| result.value).map(rounded);
     let mut parts = Vec::new();
-    if let Some((least, most)) = numbers().reduce(f64::min).zip(numbers().reduce(f64::max)) {
+    if let Some((least, most)) = numbers.clone().reduce(f64::min).zip(numbers.reduce(f64::max)) {
         parts.push(if least == most {
             number(least)
         } else {
             format!("{} to {}", number(least), number(most))
         });
     }
+
     let mut counts = BTreeMap::<_, usize>::new();
     for remark in results.iter().filter_map(|result| remark(result)) {
         *counts.entry(remark).or_default() += 1;
@@ -74,6 +82,7 @@ fn values(results: &[&CheckResult]) -> String {
             format!("{remark} on {count} of {all}")
         });
     }
+
     parts.join(", ")
 }
 
@@ -111,21 +120,27 @@ pub(crate) fn results(cluster: &RolloutCluster) -> Vec<String> {
         .collect()
 }
 
-/// Returns what the dry run of a cluster has to say of the checks that the new version has no
-/// result for.
+/// Returns warnings about the checks of a cluster's dry run. A check that has a result with the new
+/// version gets no warning, since its earlier result is outdated.
 pub(crate) fn warnings(cluster: &RolloutCluster) -> Vec<String> {
-    let is_outdated =
-        |before: &CheckResult| cluster.checks.iter().any(|result| result.name == before.name);
-    let warning = |before: &CheckResult| match before.state() {
-        // A refusal is the cause of the cluster's failure.
+    cluster
+        .checks_before
+        .iter()
+        .filter(|before| !cluster.checks.iter().any(|result| result.name == before.name))
+        .filter_map(warn_about)
+        .collect()
+}
+
+fn warn_about(before: &CheckResult) -> Option<String> {
+    match before.state() {
+        // A refusal is shown as the cause of the cluster's failure.
         CheckState::Passed | CheckState::Refused => None,
-        // Without its value, the warning is the same for all clusters.
+        // The value is left out, so that the warning is the same for all clusters.
         CheckState::Failed => Some(format!("check {} fails before the change", before.name)),
         CheckState::NoData | CheckState::Unavailable | CheckState::Unspecified => {
             Some(format!("before the change, {}", before.message))
         }
-    };
-    cluster.checks_before.iter().filter(|before| !is_outdated(before)).filter_map(warning).collect()
+    }
 }
 
 #[cfg(test)]

@@ -7,22 +7,23 @@ use crate::error::Exit;
 
 /// What is known of one deployment on some of its clusters.
 pub(crate) struct DriftFinding<'a> {
-    /// As one of the clusters records it; `None` if the finding is about the clusters themselves.
+    /// The deployment as one of the clusters records it; `None` if the finding is about the
+    /// clusters themselves.
     pub(crate) deployment: Option<&'a Deployment>,
     pub(crate) clusters: Vec<String>,
     pub(crate) found: DriftResult,
 }
 
 pub(crate) enum DriftResult {
-    /// With the events of the comparison.
+    /// Holds the events of the comparison.
     Compared(Vec<ExecuteResponse>),
-    /// With the reason.
+    /// Holds the reason why there was no comparison.
     NotCompared(String),
     /// The clusters were named, and do not have the deployment.
     NotDeployed,
 }
 
-/// In the order of their exit codes.
+/// The verdicts from best to worst, which is the order in which their exit codes take precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DriftVerdict {
     Unchanged,
@@ -39,6 +40,7 @@ impl DriftResult {
             Self::NotCompared(_) => return DriftVerdict::Unknown,
             Self::NotDeployed => return DriftVerdict::Drifted,
         };
+
         match MergedChanges::of(&Run::read(&[], events)).exit() {
             Exit::Done => DriftVerdict::Unchanged,
             Exit::Differs => DriftVerdict::Drifted,

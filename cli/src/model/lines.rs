@@ -11,7 +11,7 @@ pub(crate) enum Sign {
     Same,
     Removed,
     Added,
-    /// No line of the value.
+    /// A remark, which is not a line of the value.
     Note,
 }
 
@@ -20,27 +20,25 @@ pub(crate) fn title(diff: &FieldDiff) -> String {
     if diff.item.is_empty() { diff.path.clone() } else { format!("{} ({})", diff.path, diff.item) }
 }
 
-/// Reports whether the two values say all there is to say, each in one line.
+/// Reports whether the change can be shown as its two values: both are complete and have one line.
 pub(crate) fn is_short(diff: &FieldDiff) -> bool {
-    let has_lines = |json: &str| json.starts_with('"') && json.contains("\\n");
     diff.unified_diff.is_empty()
         && !diff.before_cut
         && !diff.after_cut
-        && !has_lines(&diff.before)
-        && !has_lines(&diff.after)
+        && !has_several_lines(&diff.before)
+        && !has_several_lines(&diff.after)
+}
+
+fn has_several_lines(json: &str) -> bool {
+    json.starts_with('"') && json.contains("\\n")
 }
 
 pub(crate) fn of(diff: &FieldDiff) -> Vec<(Sign, String)> {
     if diff.unified_diff.is_empty() {
         return of_values(diff);
     }
-    let line = |line: &str| match line.split_at_checked(1) {
-        Some((" ", text)) => (Sign::Same, text.to_owned()),
-        Some(("-", text)) => (Sign::Removed, text.to_owned()),
-        Some(("+", text)) => (Sign::Added, text.to_owned()),
-        _ => (Sign::Note, line.to_owned()),
-    };
-    let mut lines: Vec<_> = diff.unified_diff.split_terminator('\n').map(line).collect();
+
+    let mut lines: Vec<_> = diff.unified_diff.split_terminator('\n').map(parse_line).collect();
     if diff.lines_left_out > 0 {
         lines.push((
             Sign::Note,
@@ -50,8 +48,17 @@ pub(crate) fn of(diff: &FieldDiff) -> Vec<(Sign, String)> {
     lines
 }
 
-/// Returns the lines for a field without a unified diff: it is short, there was no room left, or
-/// the executor is an earlier one.
+fn parse_line(line: &str) -> (Sign, String) {
+    match line.split_at_checked(1) {
+        Some((" ", text)) => (Sign::Same, text.to_owned()),
+        Some(("-", text)) => (Sign::Removed, text.to_owned()),
+        Some(("+", text)) => (Sign::Added, text.to_owned()),
+        _ => (Sign::Note, line.to_owned()),
+    }
+}
+
+/// Returns the lines for a field without a unified diff. The executor sends no such diff if the
+/// value is short, if there was no room left, or if the executor is of an earlier version.
 fn of_values(diff: &FieldDiff) -> Vec<(Sign, String)> {
     let is_cut = diff.before_cut || diff.after_cut;
     let mut lines = match (text(&diff.before, diff.before_cut), text(&diff.after, diff.after_cut)) {
@@ -69,6 +76,7 @@ fn of_values(diff: &FieldDiff) -> Vec<(Sign, String)> {
                 .collect()
         }
     };
+
     if is_cut {
         lines.push((
             Sign::Note,
@@ -87,6 +95,7 @@ fn text(json: &str, is_cut: bool) -> Option<String> {
     if !is_cut {
         return serde_json::from_str(json).ok();
     }
+
     // The cut may be within an escape sequence, which has at most 12 bytes.
     let json = json.strip_suffix('…')?;
     (0..12).find_map(|less| {
@@ -99,6 +108,7 @@ fn line_diff(before: &str, after: &str, field: &FieldDiff) -> Vec<(Sign, String)
     let last = diff.ops().last().filter(|op| op.tag() != DiffTag::Equal && diff.ops().len() > 1);
     let endings_differ =
         !before.is_empty() && !after.is_empty() && before.ends_with('\n') != after.ends_with('\n');
+
     let mut lines = Vec::new();
     for (ix, group) in diff.grouped_ops(3).iter().enumerate() {
         if ix > 0 {
@@ -116,6 +126,7 @@ fn line_diff(before: &str, after: &str, field: &FieldDiff) -> Vec<(Sign, String)
             if is_other_cut && Some(op) == last {
                 continue;
             }
+
             let line: &str = change.value();
             lines.push((sign, line.strip_suffix('\n').unwrap_or(line).into()));
             if endings_differ && !line.ends_with('\n') && !field.before_cut && !field.after_cut {

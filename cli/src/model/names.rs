@@ -15,11 +15,12 @@ pub(crate) use switchyard_service::text::{deployment_name, design_name, recorded
 /// with [`REVISION`].
 pub(crate) const ROLLBACK_TO: &str = "switchyard.dev/rollback-to";
 pub(crate) const REVISION: &str = "revision";
-/// Reasons of the causes that hold the end of a container's log, and why that is not shown.
+/// Reasons of two causes of a failure: the first holds the end of a container's log, and the second
+/// says why the log is not shown.
 pub(crate) const LOG: &str = "ContainerLog";
 pub(crate) const LOG_WITHHELD: &str = "ContainerLogWithheld";
 
-/// What tells an object or a component from the others: many of them share a name.
+/// The kind, namespace and name of an object or a component. The name alone is often not unique.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Label {
     pub(crate) kind: String,
@@ -27,7 +28,7 @@ pub(crate) struct Label {
     pub(crate) name: String,
 }
 
-/// What a line of text calls each step.
+/// The name of each step in text output, by the step's id.
 #[derive(Debug, Default)]
 pub(crate) struct Labels {
     names: HashMap<String, String>,
@@ -55,8 +56,8 @@ impl Label {
         Self::new(kind, "", if name.is_empty() { id } else { name })
     }
 
-    /// Reads the id of a manifest's step, such as `Deployment.apps/shop/web`. No result names an
-    /// object that does not exist.
+    /// Parses the id of a manifest's step, such as `Deployment.apps/shop/web`. The id is the only
+    /// source of the label if the object does not exist, since no result names such an object.
     fn of_manifest_id(id: &str, name: &str) -> Option<Self> {
         let (kind_and_group, path) = id.split_once('/')?;
         let (kind, group) = kind_and_group.split_once('.').unwrap_or((kind_and_group, ""));
@@ -118,12 +119,13 @@ impl Labels {
     }
 }
 
-/// Names the object of a step, and its component if that has another name.
+/// Names the object of a step, and also its component if the two names differ.
 fn step_label(step: &PlanStep) -> String {
     let component = step.component.clone().unwrap_or_default();
     let Some(object) = &step.object else {
         return Label::new(&component.kind, "", &component.name).text();
     };
+
     let label = Label::of_step(step).text();
     if component.name.is_empty() || component.name == object.name {
         label

@@ -1,5 +1,10 @@
-//! The history of a rollout's clusters, as its events show it: when each was worked on, and what
-//! its checks have shown.
+//! The history of each cluster of a rollout: its phases, such as a deployment or a soak, and the
+//! results of its checks.
+//!
+//! An event of a rollout has the whole current state of one cluster, and does not say what has
+//! changed. So each event is compared with the cluster's previous event: a new state ends one phase
+//! and may begin the next, a new entry in the list of runs gives a phase its run, and a new result
+//! of a check is added to the results.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -14,41 +19,49 @@ use super::{names::since_1970, run::Run};
 #[derive(Default)]
 pub(crate) struct ClusterHistories(HashMap<String, ClusterHistory>);
 
+/// The phases of one cluster and the results of its checks.
 #[derive(Default)]
 pub(crate) struct ClusterHistory {
+    /// The phases, oldest first. Only the last phase can still be in progress.
     pub(crate) phases: Vec<ClusterPhase>,
     /// The results of all checks, oldest first.
     pub(crate) results: Vec<(CheckTrigger, CheckResult)>,
-    /// The cluster in its last event, and the time of that event.
+    /// The cluster as its latest event shows it.
     latest: RolloutCluster,
+    /// The time of that event, since 1970.
     latest_time: Duration,
 }
 
-/// A run or a soak. Times count from 1970.
+/// A period in which a cluster has one run, or soaks.
 #[derive(Debug, PartialEq)]
 pub(crate) struct ClusterPhase {
+    /// The state of the cluster during the phase, which says what the phase is for.
     pub(crate) purpose: State,
+    /// The start of the phase, since 1970.
     pub(crate) began: Duration,
-    /// Absent while the phase lasts.
+    /// The length of the phase; `None` while the phase is in progress.
     pub(crate) took: Option<Duration>,
-    /// Time for which the clock of a soak has stood still.
+    /// The part of a soak that did not count, because the cluster was waiting, such as for a
+    /// check's data.
     pub(crate) stood_still: Duration,
-    /// Empty for a soak, and until the cluster lists the run.
+    /// The id of the phase's run. It is empty for a soak, and until an event lists the run.
     pub(crate) run_id: String,
 }
 
 /// When a check was evaluated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CheckTrigger {
+    /// With the dry run, before the change.
     DryRun,
-    /// In the soak that follows the deployment with this position among the phases.
+    /// During a soak. Holds the position in [`ClusterHistory::phases`] of the deployment that the
+    /// soak follows.
     Soak(usize),
-    /// Before a later stage.
+    /// After the cluster has passed, before a later stage.
     Recheck,
 }
 
 impl ClusterHistories {
-    /// Takes the next event, from the first one on.
+    /// Adds the next event of the rollout. The caller passes all events, from the first on.
     pub(crate) fn take(&mut self, event: &v1::WatchRolloutResponse) {
         if let Some(Event::Cluster(cluster)) = &event.event {
             let time = since_1970(event.time).unwrap_or_default();
@@ -56,8 +69,8 @@ impl ClusterHistories {
         }
     }
 
-    /// Gives a phase the times of its run. Those of the events include the wait for a place in an
-    /// executor.
+    /// Replaces the times of a run's phase by the times of the run itself. The times from the
+    /// rollout's events also include the wait for a place in an executor.
     pub(crate) fn take_run(&mut self, cluster: &str, run: &Run<'_>) {
         let mut phases =
             self.0.get_mut(cluster).into_iter().flat_map(|history| &mut history.phases);
@@ -75,58 +88,73 @@ impl ClusterHistories {
 }
 
 impl ClusterHistory {
+    /// Records what has changed since the cluster's previous event.
     fn take(&mut self, cluster: &RolloutCluster, time: Duration) {
         self.take_results(cluster);
         let before = std::mem::replace(&mut self.latest, cluster.clone());
         let since_last_event = time.saturating_sub(std::mem::replace(&mut self.latest_time, time));
+
+        // The clock of a soak stands still while the cluster waits for something.
         if before.state() == State::Soaking
             && !before.waits_for.is_empty()
             && let Some(soak) = self.open_phase()
         {
             soak.stood_still += since_last_event;
         }
-        // The event that lists a run can have the next state already, so the run comes first.
+
+        // The event that first lists a run can already have the cluster's next state. The run is
+        // recorded before the change of state, since `end_phase` would drop a phase without a run.
         if let Some(run) = cluster.runs.last()
             && before.runs.last() != Some(run)
         {
-            self.list(run, time);
+            self.record_run(run, time);
         }
+
         if cluster.state != before.state {
             self.end_phase(time);
             self.begin_phase(cluster.state(), time);
         }
     }
 
+    /// Adds the results of checks that the previous event did not have. Must be called before
+    /// `latest` is replaced.
     fn take_results(&mut self, cluster: &RolloutCluster) {
         let deployment = self.phases.iter().rposition(|phase| phase.purpose == State::Deploying);
         let trigger = match deployment {
             Some(position) if self.latest.state() != State::Passed => CheckTrigger::Soak(position),
             Some(_) | None => CheckTrigger::Recheck,
         };
-        for (trigger, results, known) in [
+
+        for (trigger, results, previous) in [
             (CheckTrigger::DryRun, &cluster.checks_before, &self.latest.checks_before),
             (trigger, &cluster.checks, &self.latest.checks),
         ] {
-            let new = results.iter().filter(|result| !known.contains(result));
+            let new = results.iter().filter(|result| !previous.contains(result));
             self.results.extend(new.map(|result| (trigger, result.clone())));
         }
     }
 
-    fn list(&mut self, run: &v1::RolloutRun, time: Duration) {
-        // A run that has lost its executor is repeated without a change of state.
+    /// Assigns a newly listed run to the phase in progress, or begins a phase for the run.
+    fn record_run(&mut self, run: &v1::RolloutRun, time: Duration) {
+        // A run that has lost its executor is repeated without a change of state. The phase in
+        // progress then has a run already, and the repetition gets a phase of its own.
         if self.open_phase().is_none_or(|phase| !phase.run_id.is_empty()) {
             self.end_phase(time);
             self.begin_phase(run.purpose(), time);
         }
+
         if let Some(phase) = self.open_phase() {
             phase.run_id.clone_from(&run.run_id);
         }
     }
 
+    /// Returns the phase that is in progress, if there is one.
     fn open_phase(&mut self) -> Option<&mut ClusterPhase> {
         self.phases.last_mut().filter(|phase| phase.took.is_none())
     }
 
+    /// Begins a phase if the state stands for a run or a soak. Other states, such as waiting, have
+    /// no phase.
     fn begin_phase(&mut self, purpose: State, began: Duration) {
         if !purpose_name(purpose).is_empty() {
             self.phases.push(ClusterPhase {
@@ -142,8 +170,9 @@ impl ClusterHistory {
     fn end_phase(&mut self, time: Duration) {
         let Some(phase) = self.open_phase() else { return };
         phase.took = Some(time.saturating_sub(phase.began));
-        // A pause or a failure can come before the run has started. Nothing has happened on the
-        // cluster then.
+
+        // A pause or a failure can end a phase before its run has started. Nothing has happened on
+        // the cluster then, so the phase is dropped.
         if phase.purpose != State::Soaking && phase.run_id.is_empty() {
             self.phases.pop();
         }

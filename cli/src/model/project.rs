@@ -16,11 +16,12 @@ pub(crate) struct Outcome {
     pub(crate) project: String,
     pub(crate) environment: String,
     pub(crate) verb: ProjectVerb,
-    /// Each after its needs, and then those that have left the file.
+    /// Each deployment comes after the deployments that it needs. Deployments that have left the
+    /// project's file come last.
     pub(crate) rows: Vec<DeploymentRow>,
     pub(crate) elapsed: Duration,
-    /// The exit code for what is about no single deployment, such as a cluster that cannot be
-    /// searched.
+    /// The exit code for problems that concern no single deployment, such as a cluster that cannot
+    /// be searched.
     pub(crate) exit_of_project: Exit,
 }
 
@@ -37,16 +38,16 @@ pub(crate) struct DeploymentRow {
     pub(crate) name: String,
     pub(crate) namespace: String,
     pub(crate) clusters: Vec<String>,
-    /// Positions of earlier rows.
+    /// The positions of the deployments that this deployment needs, all of which are earlier rows.
     pub(crate) needs: Vec<usize>,
     pub(crate) has_left_the_file: bool,
     pub(crate) ending: Ending,
     pub(crate) exit: Exit,
-    /// Sentences about its ending.
+    /// Sentences that explain the ending.
     pub(crate) notes: Vec<String>,
     pub(crate) error: Option<Error>,
     pub(crate) preview: Option<RecordedRun>,
-    /// Its run, and then that of a rollback or a prune.
+    /// The deployment's run, followed by the run of a rollback or a prune, if any.
     pub(crate) runs: Vec<RecordedRun>,
     pub(crate) rollout: Option<DeploymentRollout>,
 }
@@ -62,7 +63,7 @@ pub(crate) struct DeploymentRollout {
     pub(crate) view: View,
     /// The diffs that somebody has to decide on, as text.
     pub(crate) diffs: String,
-    /// Whether an earlier command has started it.
+    /// Whether an earlier command has started the rollout.
     pub(crate) was_open: bool,
 }
 
@@ -74,16 +75,16 @@ pub(crate) enum Ending {
     Differs,
     WouldBeUndeployed,
     WouldFail,
-    /// It cannot be previewed, or how its run has ended is not known.
+    /// The deployment cannot be previewed, or the result of its run is not known.
     Unknown,
     Installed,
     Upgraded,
     Undeployed,
-    /// It was not deployed.
+    /// There was nothing to undeploy, since the deployment did not exist.
     Absent,
-    /// Its rollout has passed, with failures within their budgets.
+    /// The rollout has passed, with failures within their budgets.
     WithinBudget,
-    /// Its rollout waits for a person.
+    /// The rollout waits for a person.
     Waiting,
     Refused,
     Failed,
@@ -91,7 +92,7 @@ pub(crate) enum Ending {
     Withheld,
     RolledBack,
     NotRolledBack,
-    /// It has left the file, and stays on its clusters.
+    /// The deployment has left the project's file, and stays on its clusters.
     LeftOver,
 }
 
@@ -141,8 +142,8 @@ impl Ending {
         matches!(self, Self::WouldBeInstalled | Self::Differs | Self::WouldBeUndeployed)
     }
 
-    /// Returns the ending for the exit code of a run or a rollout. `of_success` is that for exit
-    /// code 0.
+    /// Returns the ending for the exit code of a run or a rollout. `of_success` is the ending if
+    /// nothing went wrong.
     pub(crate) fn of(exit: Exit, of_success: Self) -> Self {
         match exit {
             Exit::Done | Exit::Differs => of_success,
@@ -164,8 +165,7 @@ impl RecordedRun {
     /// Reports whether the run has changed something, or may have.
     pub(crate) fn has_written(&self) -> bool {
         let run = self.run();
-        let is_write = |change| !matches!(change, Change::Unchanged | Change::Absent);
-        run.results().any(|result| is_write(result.change()))
+        run.results().any(|result| !matches!(result.change(), Change::Unchanged | Change::Absent))
             || run.left_overs.iter().any(|left_over| left_over.change() == Change::Removed)
     }
 }
@@ -194,8 +194,8 @@ impl DeploymentRow {
         self.error = Some(error);
     }
 
-    /// Sets the ending from a dry run or a comparison. `of_change` is that for one which would
-    /// write.
+    /// Sets the ending from a dry run or a comparison. `of_change` is the ending if the preview
+    /// shows that something would be written.
     pub(crate) fn set_preview(&mut self, preview: RecordedRun, of_change: Ending) {
         self.exit = MergedChanges::of(&preview.run()).exit();
         self.ending = match self.exit {
@@ -208,30 +208,31 @@ impl DeploymentRow {
         self.preview = Some(preview);
     }
 
-    /// Returns the run that says most about it.
+    /// Returns the run to show for the deployment: its first run, or else its preview if the ending
+    /// comes from the preview.
     pub(crate) fn shown(&self) -> Option<&RecordedRun> {
         let is_previewed = self.ending.would_write()
             || self.ending == Ending::WouldFail
             || (matches!(self.ending, Ending::Unchanged | Ending::Unknown | Ending::Absent)
                 && self.rollout.is_none());
-        self.runs.first().or(self.preview.as_ref().filter(|_| is_previewed))
+        let preview = if is_previewed { self.preview.as_ref() } else { None };
+        self.runs.first().or(preview)
     }
 
-    /// Returns why it has no result, without the claim that nothing was changed, which other
-    /// deployments may belie.
+    /// Returns why the deployment has no result. The claim that nothing was changed is removed,
+    /// since other deployments of the project may have changed something.
     pub(crate) fn error_text(&self) -> Option<String> {
         self.error.as_ref().map(|error| error.to_string().replace("; nothing was changed", ""))
     }
 
     pub(crate) fn has_written(&self) -> bool {
-        let is_changed = |rollout: &DeploymentRollout| {
-            rollout.view.clusters.iter().any(|cluster| !cluster.unchanged)
-        };
         self.runs.iter().any(RecordedRun::has_written)
-            || self.rollout.as_ref().is_some_and(is_changed)
+            || self.rollout.as_ref().is_some_and(|rollout| {
+                rollout.view.clusters.iter().any(|cluster| !cluster.unchanged)
+            })
     }
 
-    /// Reports whether those that need it can go on.
+    /// Reports whether the deployments that need this deployment can go on.
     pub(crate) fn has_succeeded(&self) -> bool {
         matches!(self.exit, Exit::Done | Exit::WithinBudget)
     }
@@ -241,14 +242,15 @@ impl Outcome {
     pub(crate) fn exit(&self) -> Exit {
         let exits: Vec<_> =
             self.rows.iter().map(|row| row.exit).chain([self.exit_of_project]).collect();
-        let has_result = |row: &DeploymentRow| {
-            if self.verb.only_shows() {
-                row.preview.is_some()
-            } else {
-                !row.runs.is_empty() || row.rollout.is_some()
-            }
-        };
-        combined(&exits, self.verb, self.rows.iter().any(has_result))
+        combined(&exits, self.verb, self.rows.iter().any(|row| self.has_result(row)))
+    }
+
+    fn has_result(&self, row: &DeploymentRow) -> bool {
+        if self.verb.only_shows() {
+            row.preview.is_some()
+        } else {
+            !row.runs.is_empty() || row.rollout.is_some()
+        }
     }
 
     /// Returns the number of deployments in each state.
@@ -276,16 +278,9 @@ impl Outcome {
     }
 }
 
-/// Returns the exit code of a command from those of its deployments. `has_result` says whether any
-/// of them got as far as a run.
+/// Returns the exit code of a command from the exit codes of its deployments. `has_result` says
+/// whether any deployment got as far as a run.
 fn combined(exits: &[Exit], verb: ProjectVerb, has_result: bool) -> Exit {
-    let own = |exit: Exit| match exit {
-        // These two promise that nothing was written or compared.
-        Exit::Invalid | Exit::Refused if has_result && verb.only_shows() => Exit::Indeterminate,
-        Exit::Invalid | Exit::Refused if has_result => Exit::Failed,
-        Exit::Differs if verb != ProjectVerb::Diff => Exit::Done,
-        other => other,
-    };
     // A rollout that waits, or has passed, must not hide the failure of another deployment.
     let worst_first = [
         Exit::Interrupted,
@@ -299,8 +294,19 @@ fn combined(exits: &[Exit], verb: ProjectVerb, has_result: bool) -> Exit {
     ];
     worst_first
         .into_iter()
-        .find(|wanted| exits.iter().any(|&exit| own(exit) == *wanted))
+        .find(|wanted| exits.iter().any(|&exit| adjust_exit(exit, verb, has_result) == *wanted))
         .unwrap_or(Exit::Done)
+}
+
+/// Returns what the exit code of one deployment means for the whole command.
+fn adjust_exit(exit: Exit, verb: ProjectVerb, has_result: bool) -> Exit {
+    match exit {
+        // `Invalid` and `Refused` promise that nothing was written or compared.
+        Exit::Invalid | Exit::Refused if has_result && verb.only_shows() => Exit::Indeterminate,
+        Exit::Invalid | Exit::Refused if has_result => Exit::Failed,
+        Exit::Differs if verb != ProjectVerb::Diff => Exit::Done,
+        other => other,
+    }
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ pub(crate) struct Reversal {
 }
 
 impl Reversal {
-    /// `run` has deployed to the cluster, or is the dry run of that.
+    /// Returns what reverting `run` does. `run` is the deployment to the cluster, or its dry run.
     pub(crate) fn of(cluster: &RolloutCluster, run: &Run<'_>) -> Self {
         let has_passed = cluster.has_passed || cluster.state() == State::Passed;
         let mut reversal = Self::default();
@@ -38,6 +38,7 @@ impl Reversal {
             };
             objects.push(object_label(Some(object)));
         }
+
         for objects in [&mut reversal.reverted, &mut reversal.deleted, &mut reversal.kept] {
             objects.sort();
         }
@@ -48,7 +49,7 @@ impl Reversal {
 /// Returns the clusters that an abort rolls back, each with the id of the run that shows its
 /// changes.
 pub(crate) fn runs_to_revert(view: &View) -> Vec<(&RolloutCluster, &str)> {
-    // Pruning has begun then, and nothing is rolled back.
+    // Once all stages have passed, pruning has begun, and nothing is rolled back.
     if view.stages.iter().all(|stage| stage.state() == StageState::Passed) {
         return Vec::new();
     }
@@ -57,7 +58,7 @@ pub(crate) fn runs_to_revert(view: &View) -> Vec<(&RolloutCluster, &str)> {
 
 fn run_to_revert(cluster: &RolloutCluster) -> Option<&str> {
     let purpose = match cluster.state() {
-        // Its run has not ended.
+        // The deployment has not ended, so only its dry run shows all changes.
         State::Deploying => State::Checking,
         State::Soaking
         | State::Testing

@@ -70,8 +70,12 @@ impl View {
         match event.event {
             Some(Event::Rollout(info)) => self.info = info,
             Some(Event::Stage(stage)) => {
-                match self.stages.iter_mut().find(|known| stage_name(known) == stage_name(&stage)) {
-                    Some(known) => *known = stage,
+                match self
+                    .stages
+                    .iter_mut()
+                    .find(|existing| stage_name(existing) == stage_name(&stage))
+                {
+                    Some(existing) => *existing = stage,
                     None => self.stages.push(stage),
                 }
             }
@@ -117,6 +121,7 @@ impl View {
             self.clusters.iter().filter(|cluster| !cluster.diff_id.is_empty() && wanted(cluster));
         let mut groups = grouped(with_diff, |cluster| Some(&cluster.diff_id));
         groups.sort_by_key(|(_, clusters)| self.positions[&clusters[0].name]);
+
         let with_dry_run = groups.into_iter().filter_map(|(_, clusters)| {
             let dry_run = clusters[0].runs.iter().rfind(|run| run.purpose() == State::Checking)?;
             Some((dry_run.run_id.as_str(), clusters))
@@ -198,24 +203,29 @@ impl View {
         }
     }
 
-    /// A stage keeps the state `passed` when it is rolled back later, so only its clusters show
-    /// that.
+    /// Returns the badge of a stage whose clusters are being or were rolled back. The stage keeps
+    /// the state `passed` then, so only the states of its clusters show the rollback.
     fn badge_after_rollback(&self, stage: &RolloutStage) -> Option<Badge> {
-        let has = |state| self.members(stage).iter().any(|cluster| cluster.state() == state);
         // Clusters that have failed within the stage's budget are rolled back while the others keep
         // the new version.
-        let keeps_version = has(State::Passed) || has(State::Pruning);
-        if has(State::RollingBack) {
+        let keeps_version =
+            self.has_member_in(stage, State::Passed) || self.has_member_in(stage, State::Pruning);
+
+        if self.has_member_in(stage, State::RollingBack) {
             Some(Badge::new(Tone::Warn, "rolling back"))
         } else if keeps_version {
             None
-        } else if has(State::NotRolledBack) {
+        } else if self.has_member_in(stage, State::NotRolledBack) {
             Some(Badge::new(Tone::Bad, INCOMPLETE))
-        } else if has(State::RolledBack) {
+        } else if self.has_member_in(stage, State::RolledBack) {
             Some(Badge::new(Tone::Warn, "rolled back"))
         } else {
             None
         }
+    }
+
+    fn has_member_in(&self, stage: &RolloutStage, state: State) -> bool {
+        self.members(stage).iter().any(|cluster| cluster.state() == state)
     }
 
     /// Says which clusters of the fleet get nothing.
@@ -254,6 +264,7 @@ pub(crate) fn rollout_badge(info: &v1::RolloutInfo) -> Badge {
         | RolloutState::RollingBack
         | RolloutState::Aborted => Badge::new(Tone::Warn, name),
     };
+
     if info.dry_run {
         badge.text += " (dry run)";
     }
@@ -266,6 +277,7 @@ pub(crate) fn warnings(cluster: &RolloutCluster) -> Vec<String> {
     let is_back =
         matches!(cluster.state(), State::RolledBack | State::Untouched | State::NotRolledBack);
     let kept = if is_back { &cluster.kept[..] } else { &[] };
+
     let of_checks = checks::warnings(cluster);
     let all = [&cluster.warning].into_iter().chain(&cluster.notes).chain(kept).chain(&of_checks);
     all.filter(|text| !text.is_empty())
@@ -286,6 +298,7 @@ pub(crate) fn cluster_badge(cluster: &RolloutCluster) -> Badge {
             Tone::Info
         }
     };
+
     if cluster.skipped {
         Badge::new(Tone::Warn, format!("skipped and {name}"))
     } else if cluster.unknown && tone != Tone::Bad {
@@ -351,5 +364,6 @@ pub(crate) fn rules(stage: &PlannedStage, clusters: usize) -> String {
     if stage.max_failures > 0 {
         rules.push(format!("{} may fail", stage.max_failures));
     }
+
     rules.join(", ")
 }

@@ -19,15 +19,15 @@ use crate::{args::DIRECT, error::Exit};
 /// A run, a dry run or a comparison. Its events may end before the summary.
 #[derive(Default)]
 pub(crate) struct Run<'a> {
-    /// The steps of its plan; empty if the plan is not at hand.
+    /// The steps of the run's plan; empty if the plan is not at hand.
     pub(crate) plan: &'a [PlanStep],
     pub(crate) labels: Labels,
     /// Whether the steps come from a design, and not from manifests.
     pub(crate) is_of_design: bool,
-    /// The first event; the default unless `has_started`.
+    /// The first event. It has default values unless `has_started` is true.
     pub(crate) started: RunStarted,
     pub(crate) has_started: bool,
-    /// What a rollout has started it for; unspecified for other runs.
+    /// The purpose for which a rollout has started the run; unspecified for other runs.
     pub(crate) purpose: RolloutClusterState,
     /// Time of the first event, since 1970.
     pub(crate) began: Option<Duration>,
@@ -39,9 +39,9 @@ pub(crate) struct Run<'a> {
     pub(crate) targets: Vec<&'a TargetResult>,
     /// What the last look has found of objects that were ready when their steps ended.
     pub(crate) readiness_losses: Vec<&'a TargetResult>,
-    /// The results of the hooks that are no steps.
+    /// The results of the hooks that are not steps of the plan.
     pub(crate) recorded_hooks: Vec<&'a TargetResult>,
-    /// The last result of each step, since a rollback gives a second one.
+    /// The last result of each step. A rollback gives a step a second result.
     pub(crate) steps: Vec<&'a StepResult>,
     pub(crate) left_overs: Vec<&'a LeftOver>,
     /// The rows of all messages of the summary.
@@ -50,7 +50,7 @@ pub(crate) struct Run<'a> {
     pub(crate) summary: Option<&'a RunSummary>,
     /// Warnings about the run as a whole.
     pub(crate) warnings: Vec<&'a String>,
-    /// For each executor that took the run over, the time from the first event, if that is known.
+    /// For each takeover by another executor, the time since the first event, if known.
     pub(crate) resumptions: Vec<Option<Duration>>,
     positions: HashMap<&'a str, usize>,
 }
@@ -60,10 +60,10 @@ pub(crate) struct Component<'a> {
     pub(crate) label: Label,
     pub(crate) state: StateLabel,
     pub(crate) is_critical: bool,
-    /// The last result: that of a rollback replaces the first.
+    /// The step's last result. The result of a rollback replaces the first result.
     pub(crate) result: Option<&'a StepResult>,
     pub(crate) because: &'a str,
-    /// By the name of the target.
+    /// The step on each target, by the name of the target.
     pub(crate) units: BTreeMap<&'a str, StepOnTarget<'a>>,
 }
 
@@ -77,7 +77,8 @@ pub(crate) struct StepOnTarget<'a> {
 }
 
 impl<'a> StepOnTarget<'a> {
-    /// Returns the result that has the last word on readiness.
+    /// Returns the latest result about readiness: the finding of the last look, or else the step's
+    /// result.
     pub(crate) fn latest(&self) -> &'a TargetResult {
         self.lost_readiness.unwrap_or(self.result)
     }
@@ -90,6 +91,7 @@ impl<'a> Run<'a> {
         for step in plan {
             run.add(&step.id, Label::of_step(step));
         }
+
         for response in events {
             let at = since_1970(response.time)
                 .zip(run.began)
@@ -100,6 +102,7 @@ impl<'a> Run<'a> {
                 run.record(event, at);
             }
         }
+
         for (ix, component) in run.components.iter_mut().enumerate() {
             component.refine_label(ix < plan.len());
             component.refine_state();
@@ -149,8 +152,9 @@ impl<'a> Run<'a> {
                 let component = self.component(&result.step_id, "");
                 component.result = Some(result);
                 component.state = StateLabel::of(result.outcome());
-                // The events of the targets are complete, and these copies may have been cut to fit
-                // a message.
+
+                // The targets' own events take precedence, since the copies in a step's result may
+                // have been cut to fit a message.
                 for result in &result.targets {
                     component.units.entry(target_name(result)).or_insert(StepOnTarget {
                         result,
@@ -167,6 +171,7 @@ impl<'a> Run<'a> {
                     component.state = StateLabel::of(row.outcome());
                     component.because = &row.because;
                 }
+
                 for id in &summary.critical_path {
                     self.component(id, "").is_critical = true;
                 }
@@ -238,16 +243,16 @@ impl<'a> Run<'a> {
         self.started.dry_run || self.started.comparison
     }
 
-    /// Reports whether it is a run of `switchyard rollback`, or one with which a rollout rolls a
-    /// cluster back.
+    /// Reports whether this is a run of `switchyard rollback`, or a rollout's rollback of a
+    /// cluster.
     pub(crate) fn rolls_back(&self) -> bool {
         self.purpose == RolloutClusterState::RollingBack
             || self.started.labels.contains_key(ROLLBACK_TO)
     }
 
-    /// Returns the summary of a run with which a rollout has rolled a cluster back. The executor
-    /// treats it as the run that has deployed being cancelled, so only its state says how it went,
-    /// and not its verdict.
+    /// Returns the summary if the run is a rollout's rollback of a cluster. The executor treats
+    /// such a rollback as a cancellation of the run that has deployed, so only the summary's state
+    /// says how the rollback went, and its verdict does not.
     pub(crate) fn summary_of_rollback(&self) -> Option<&'a RunSummary> {
         if self.purpose == RolloutClusterState::RollingBack { self.summary } else { None }
     }
@@ -257,20 +262,22 @@ impl<'a> Run<'a> {
         let Some(summary) = self.summary else { return Exit::Indeterminate };
         let of_left_overs = self.left_overs.iter().map(|left_over| left_over.outcome());
         let mut outcomes = self.results().map(TargetResult::outcome).chain(of_left_overs);
+
         if summary.verdict() == Verdict::Succeeded {
             Exit::Done
         } else if is_interrupted && summary.cancelled_by() == CancelledBy::Caller {
             Exit::Interrupted
         } else if outcomes.any(|outcome| outcome == Outcome::Indeterminate) {
-            // This comes before a failure, since only this code tells a script that the state of a
-            // cluster is not known.
+            // An indeterminate result takes precedence over a failure, since only this exit code
+            // tells a script that the state of a cluster is not known.
             Exit::Indeterminate
         } else {
             Exit::Failed
         }
     }
 
-    /// Merges what is equal on several targets, and names the targets of each.
+    /// Merges items that are equal on several targets, and returns each item with the names of its
+    /// targets.
     pub(crate) fn merged<'t, T: Ord>(
         &self,
         items: impl IntoIterator<Item = (T, &'t str)>,
@@ -289,6 +296,7 @@ impl<'a> Run<'a> {
         let clusters = &self.started.clusters;
         let is_all = names.len() == clusters.len()
             && clusters.iter().all(|cluster| names.binary_search(&cluster.name.as_str()).is_ok());
+
         if is_all && names.len() > 3 {
             format!("all {} clusters", names.len())
         } else {
@@ -309,32 +317,38 @@ impl Component<'_> {
 
     /// Adds what the results on the targets say beyond the outcome of the step.
     fn refine_state(&mut self) {
-        let states = || self.units.values().map(|unit| StateLabel::of_target(unit.latest()));
         let hooks = self.units.values().filter(|unit| unit.result.hook.is_some());
         let worst_hook = hooks
             .map(|unit| StateLabel::of_target(unit.result))
             .min_by_key(|state| (state.tone == Tone::Good, state.tone));
+
         // A recorded hook has no result as a step, and the step of a hook succeeds also if the hook
         // did not run.
         if let Some(worst) = worst_hook
             && [StateLabel::NO_RESULT, StateLabel::SUCCEEDED].contains(&self.state)
         {
-            let has_run_somewhere =
-                worst.tone == Tone::Idle && states().any(|state| state.tone == Tone::Good);
+            let has_run_somewhere = worst.tone == Tone::Idle
+                && self.unit_states().any(|state| state.tone == Tone::Good);
             self.state = if has_run_somewhere { StateLabel::SUCCEEDED } else { worst };
         } else if self.state == StateLabel::SUCCEEDED {
-            let of_success = states()
+            let of_success = self
+                .unit_states()
                 .filter(|state| state.tone == Tone::Good || *state == StateLabel::NOT_READY);
             self.state = of_success.max().unwrap_or(self.state);
-        } else if states().any(|state| state == StateLabel::DIFFERS)
-            && states().all(|state| state.tone != Tone::Bad)
+        } else if self.unit_states().any(|state| state == StateLabel::DIFFERS)
+            && self.unit_states().all(|state| state.tone != Tone::Bad)
         {
             self.state = StateLabel::DIFFERS;
         }
     }
+
+    fn unit_states(&self) -> impl Iterator<Item = StateLabel> {
+        self.units.values().map(|unit| StateLabel::of_target(unit.latest()))
+    }
 }
 
-/// The step of a manifest has an id with its kind, such as `Service/shop/web`.
+/// Reports whether a step comes from a design. The step of a manifest is recognised by its id,
+/// which has its kind, such as `Service/shop/web`.
 fn is_of_design(StepResult { step_id, component, .. }: &StepResult) -> bool {
     let Some(component) = component else { return false };
     let is_of_manifest =

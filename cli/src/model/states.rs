@@ -52,8 +52,9 @@ impl StateLabel {
         }
     }
 
-    /// A comparison reports a difference as a failure, and a write succeeds whether or not its
-    /// object becomes ready.
+    /// Returns the state of a step on one target. The outcome alone would mislead: a comparison
+    /// reports a difference as a failure, and a write succeeds whether or not its object becomes
+    /// ready.
     pub(crate) fn of_target(result: &TargetResult) -> Self {
         if result.error.as_ref().is_some_and(|error| error.reason == "NOT_AS_ASKED") {
             Self::DIFFERS
@@ -69,13 +70,16 @@ impl StateLabel {
             Self::SUCCEEDED
         }
     }
+
+    fn sort_key(self) -> (bool, Tone, &'static str) {
+        (self.tone != Tone::Good, self.tone, self.text)
+    }
 }
 
 /// The order of counts and tables: what has succeeded, and then the rest by its tone.
 impl Ord for StateLabel {
     fn cmp(&self, other: &Self) -> Ordering {
-        let key = |state: &Self| (state.tone != Tone::Good, state.tone, state.text);
-        key(self).cmp(&key(other))
+        self.sort_key().cmp(&other.sort_key())
     }
 }
 
@@ -90,7 +94,7 @@ pub(crate) fn hook_event(result: &TargetResult) -> Option<&str> {
     result.hook.as_ref().map(|hook| hook.event.as_str()).filter(|event| !event.is_empty())
 }
 
-/// Reports whether an object stays because an undeploy was asked to keep all.
+/// Reports whether an object stays because an undeploy was asked to keep all objects.
 pub(crate) fn is_disowned(kept: &KeptObject) -> bool {
     kept.reason == "DISOWNED"
 }
@@ -117,11 +121,11 @@ pub(crate) fn state_name(state: DeploymentState) -> Option<&'static str> {
 /// Returns what a rollout has started the run with these labels for; unspecified for other runs.
 pub(crate) fn purpose_in(labels: &HashMap<String, String>) -> RolloutClusterState {
     use RolloutClusterState::{Checking, Deploying, Pruning, RollingBack, Testing};
-    let is_named =
-        |purpose: &_| labels.get(PURPOSE_LABEL).is_some_and(|name| name == purpose_name(*purpose));
     [Checking, Deploying, Testing, Pruning, RollingBack]
         .into_iter()
-        .find(is_named)
+        .find(|purpose| {
+            labels.get(PURPOSE_LABEL).is_some_and(|name| name == purpose_name(*purpose))
+        })
         .unwrap_or_default()
 }
 
@@ -134,7 +138,7 @@ pub(crate) fn ending(run: &RunInfo) -> String {
     }
 }
 
-/// Returns how a run has ended with which a rollout has rolled a cluster back.
+/// Returns how a rollout's rollback of a cluster has ended.
 pub(crate) fn ending_of_rollback(summary: &RunSummary) -> StateLabel {
     let state = state_of(summary).unwrap_or("state unknown");
     let is_back =

@@ -4,7 +4,8 @@ use switchyard_proto::v1::{
     Failure, KeptObject, PrerequisiteResult, TargetResult, execute_response::Event,
 };
 
-/// Whole phrases come before the words in them.
+/// Phrases of the servers and their replacements. They are replaced before the single words that
+/// they contain.
 const PHRASES: [(&str, &str); 20] = [
     (
         "remove the component from one of the two designs",
@@ -54,8 +55,8 @@ const RENAMED: [(&str, &str); 5] = [
     ("roll_back_on_cancel", "--rollback-on-cancel"),
 ];
 
-/// Fields that are plain words too, so that they stand for a flag only where a message names the
-/// field with the mistake.
+/// Fields whose names are plain words too. Such a name is replaced by its flag only where a message
+/// names it as the field with the mistake.
 const FIELDS: [(&str, &str); 14] = [
     ("clusters", "--context"),
     ("default_registrant", "--default-registrant"),
@@ -105,7 +106,7 @@ const OPTIONS: [&str; 19] = [
 pub(crate) fn flag_of_field(field: &str) -> Option<String> {
     let field = PARENTS.iter().find_map(|parent| field.strip_prefix(parent)).unwrap_or(field);
     let name = field.split('[').next()?;
-    let listed = RENAMED.iter().chain(&FIELDS).find(|(known, _)| *known == name);
+    let listed = RENAMED.iter().chain(&FIELDS).find(|(listed_name, _)| *listed_name == name);
     listed
         .map(|(_, flag)| (*flag).to_owned())
         .or_else(|| OPTIONS.contains(&name).then(|| same_words(name)))
@@ -118,12 +119,16 @@ fn same_words(option: &str) -> String {
 /// Rewrites a refusal, which names the field before each mistake, as in
 /// `invalid request: instance: …`.
 pub(crate) fn refusal_with_flags(message: &str) -> String {
-    let rewrite = |line: &str| match line.split_once(": ") {
+    let mistakes = message.strip_prefix("invalid request: ").unwrap_or(message);
+    with_flags(&mistakes.lines().map(replace_field).collect::<Vec<_>>().join("\n"))
+}
+
+/// Replaces the field at the start of a line by its flag, if it has one.
+fn replace_field(line: &str) -> String {
+    match line.split_once(": ") {
         Some((field, what)) if let Some(flag) = flag_of_field(field) => format!("{flag}: {what}"),
         _ => line.to_owned(),
-    };
-    let mistakes = message.strip_prefix("invalid request: ").unwrap_or(message);
-    with_flags(&mistakes.lines().map(rewrite).collect::<Vec<_>>().join("\n"))
+    }
 }
 
 pub(crate) fn with_flags(message: &str) -> String {
@@ -133,11 +138,13 @@ pub(crate) fn with_flags(message: &str) -> String {
             text = text.replace(advice, "");
         }
     }
+
     for (phrase, replacement) in PHRASES.into_iter().chain(RENAMED) {
         if message.contains(phrase) {
             text = replaced(&text, phrase, replacement);
         }
     }
+
     for option in OPTIONS {
         if message.contains(option) {
             text = replaced(&text, option, &same_words(option));
@@ -146,8 +153,8 @@ pub(crate) fn with_flags(message: &str) -> String {
     text
 }
 
-/// Replaces an option where it is a word of the sentence. Within a name, a path or quotes it is the
-/// user's text.
+/// Replaces an option by its flag where the option is a word of the sentence. Within a name, a path
+/// or quotes, the same letters are the user's text and stay.
 fn replaced(text: &str, option: &str, flag: &str) -> String {
     let text = text.replace(&format!("`{option}`"), option);
     let mut rewritten = String::new();
@@ -161,6 +168,7 @@ fn replaced(text: &str, option: &str, flag: &str) -> String {
         if !begins_word || !ends_word {
             continue;
         }
+
         let before = &text[copied..start];
         // An option is set, and a flag is added.
         match before.strip_suffix("set ") {

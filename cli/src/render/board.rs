@@ -22,7 +22,7 @@ pub(crate) struct Tag {
 pub(super) struct Board(BTreeMap<Tag, String>);
 
 impl Tag {
-    /// `width` is that of the longest name.
+    /// Creates the tag of a deployment. `width` is the length of the longest name in the project.
     pub(crate) fn new(name: &str, width: usize, is_json: bool) -> Self {
         Self { name: name.to_owned(), width: width.min(WIDEST), is_json }
     }
@@ -33,7 +33,7 @@ impl Tag {
         lines.map(|line| format!("{start} {line}")).collect()
     }
 
-    /// A line of JSON gets the key `deployment`.
+    /// Tags a result. A line of JSON gets the key `deployment`, and other lines get the prefix.
     pub(super) fn on_result(&self, text: &str) -> String {
         match text.strip_prefix('{') {
             Some(rest) if self.is_json => {
@@ -49,7 +49,7 @@ impl Tag {
 }
 
 impl Board {
-    /// `activity` is safe on a terminal already.
+    /// Sets what a deployment does. `activity` must be safe on a terminal already.
     pub(super) fn set(&mut self, tag: &Tag, activity: &str) {
         self.0.insert(tag.clone(), activity.to_owned());
     }
@@ -59,10 +59,10 @@ impl Board {
     }
 
     pub(super) fn lines(&self) -> String {
-        let line = |(tag, activity): (&Tag, &String)| {
-            format!("\n  {:1$}  {activity}", escape(&tag.name), tag.width)
-        };
-        let mut text: String = self.0.iter().take(LISTED).map(line).collect();
+        let listed = self.0.iter().take(LISTED);
+        let mut text: String = listed
+            .map(|(tag, activity)| format!("\n  {:1$}  {activity}", escape(&tag.name), tag.width))
+            .collect();
         if self.0.len() > LISTED {
             text += &format!("\n  and {} more", self.0.len() - LISTED);
         }

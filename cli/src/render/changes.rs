@@ -29,7 +29,7 @@ pub(crate) fn changes_of(run: &Run<'_>) -> String {
     listed(&MergedChanges::of(run), warnings(run))
 }
 
-/// The dry runs of a rollout, which has one for each cluster.
+/// The dry runs of a rollout. A rollout has one dry run for each cluster.
 #[derive(Default)]
 pub(crate) struct RolloutDryRuns {
     groups: Vec<(Vec<String>, MergedChanges)>,
@@ -54,8 +54,10 @@ impl RolloutDryRuns {
             [(group, _)] => *group = vec![String::new()],
             _ => {}
         }
-        let mut known = HashSet::new();
-        self.warnings.retain(|warning| known.insert(warning.clone()));
+
+        let mut seen = HashSet::new();
+        self.warnings.retain(|warning| seen.insert(warning.clone()));
+
         let heading = paint(STRONG, &format!("On {}:", some_of(&clusters, CLUSTERS)));
         format!(
             "{heading}\n{}\n\n",
@@ -73,6 +75,7 @@ fn listed(changes: &MergedChanges, warnings: Vec<String>) -> String {
             lines.extend(fields(&part.fields, 0));
         }
     }
+
     if !lines.is_empty() {
         lines.push(String::new());
     }
@@ -129,6 +132,7 @@ fn entry(entry: &ChangeEntry, lines: &mut Vec<String>) {
         line += &format!("  {}", paint(FAINT, &clusters));
     }
     lines.push(line);
+
     if !entry.note.is_empty() {
         lines.push(paragraph("    ", &entry.note, ""));
     }
@@ -147,7 +151,7 @@ pub(super) fn fields(fields: &[FieldDiff], left_out: u32) -> Vec<String> {
     lines
 }
 
-/// Returns who has written a field, unless that was a run.
+/// Returns who has written a field, unless the writer was a run of Switchyard.
 pub(super) fn written_by(field: &FieldDiff) -> Option<String> {
     let by = field.changed_by.as_ref().filter(|by| !by.manager.starts_with("switchyard"))?;
     Some(format!("written by {}", by.manager))
@@ -170,6 +174,7 @@ fn field(field: &FieldDiff, shown: &mut Vec<String>) {
         format!(" {} → {}", paint(BAD, before), paint(GOOD, after))
     };
     shown.push(format!("    {}:{values}{remarks}", escape(path)));
+
     if lines::is_short(field) {
         return;
     }

@@ -42,19 +42,20 @@ fn without_warnings(
 fn deployment_row(
     ListDeploymentsResponse { cluster, deployment, .. }: &ListDeploymentsResponse,
 ) -> [String; 8] {
-    let Some(found) = deployment else {
+    let Some(deployment) = deployment else {
         return [cluster, "", "", "", "", "cannot be read", "", ""].map(String::from);
     };
-    let revision = if found.revision == 0 { String::new() } else { found.revision.to_string() };
-    let Deployment { namespace, version, caller, .. } = found.clone();
+    let revision =
+        if deployment.revision == 0 { String::new() } else { deployment.revision.to_string() };
+    let Deployment { namespace, version, caller, .. } = deployment.clone();
     [
         cluster.clone(),
         namespace,
-        recorded_name(found),
+        recorded_name(deployment),
         version,
         revision,
-        state(found),
-        time(found.time),
+        state(deployment),
+        time(deployment.time),
         caller,
     ]
 }
@@ -63,8 +64,8 @@ pub(crate) fn history(responses: &[ListDeploymentsResponse]) -> String {
     let mut blocks = Vec::new();
     for ListDeploymentsResponse { cluster, deployment, error, .. } in without_warnings(responses) {
         blocks.push(match deployment {
-            Some(found) => {
-                format!("{}\n{}", paint(STRONG, &title(found, cluster)), revisions(found))
+            Some(deployment) => {
+                format!("{}\n{}", paint(STRONG, &title(deployment, cluster)), revisions(deployment))
             }
             None => unread(cluster, error),
         });
@@ -101,6 +102,7 @@ fn note_on_revision(deployment: &Deployment, ix: usize) -> String {
         None if revision.is_rollback => notes.push("rollback".to_owned()),
         None => {}
     }
+
     if revision.unverified {
         notes.push("has not passed its soak or tests".to_owned());
     }
@@ -110,14 +112,14 @@ fn note_on_revision(deployment: &Deployment, ix: usize) -> String {
     notes.join(", ")
 }
 
-/// `asked` is the name that the user has given.
+/// Returns the status of a deployment on each cluster. `asked` is the name that the user has given.
 pub(crate) fn status(asked: &str, responses: &[GetStatusResponse]) -> String {
     let blocks: Vec<_> =
         responses.iter().map(|response| status_on_cluster(asked, response, |_| true)).collect();
     blocks.join("\n\n")
 }
 
-/// Does the same for one cluster, without the lines of the objects that need no attention.
+/// Returns the status on one cluster, without the lines of the objects that need no attention.
 pub(super) fn findings_of_status(asked: &str, response: &GetStatusResponse) -> String {
     status_on_cluster(asked, response, |object| {
         object.health() != Health::Healthy || !object.changed_by.is_empty()
@@ -131,9 +133,9 @@ fn status_on_cluster(
 ) -> String {
     let cluster = &response.cluster;
     let mut lines = Vec::new();
-    if let Some(found) = &response.deployment {
-        lines.push(paint(STRONG, &title(found, cluster)));
-        let facts = facts(found);
+    if let Some(deployment) = &response.deployment {
+        lines.push(paint(STRONG, &title(deployment, cluster)));
+        let facts = facts(deployment);
         if !facts.is_empty() {
             lines.push(paragraph("", &facts, ""));
         }
@@ -147,6 +149,7 @@ fn status_on_cluster(
     } else {
         lines.push(unread(cluster, &response.error));
     }
+
     lines.extend(response.warnings.iter().map(|warning| caution(warning)));
     lines.join("\n")
 }
@@ -160,6 +163,7 @@ fn facts(deployment: &Deployment) -> String {
     if deployment.revision > 0 {
         facts.push(format!("revision {}", deployment.revision));
     }
+
     // A deployment that was found only by the labels of its objects has no last run.
     if !deployment.run_id.is_empty() {
         let mut last_run = state(deployment);
@@ -170,6 +174,7 @@ fn facts(deployment: &Deployment) -> String {
         }
         facts.push(last_run);
     }
+
     if let Some(project) = deployment.labels.get(PROJECT_LABEL) {
         facts.push(format!("project {project}"));
     }
@@ -190,6 +195,7 @@ fn objects_and_health(
     // What needs attention comes last, where it stays on the screen.
     let mut objects: Vec<_> = status.objects.iter().map(|object| (look(object), object)).collect();
     objects.sort_by_key(|((rank, ..), object)| (*rank, !object.changed_by.is_empty()));
+
     let mut lines = Vec::new();
     let mut by_state = BTreeMap::<_, usize>::new();
     for ((rank, style, word), object) in objects {
@@ -197,6 +203,7 @@ fn objects_and_health(
         if !is_listed(object) {
             continue;
         }
+
         let label = escape(&object_label(object.object.as_ref()));
         let start = format!("  {} {label}", paint(style, &format!("{word:9}")));
         if object.cause.is_empty() {
@@ -209,6 +216,7 @@ fn objects_and_health(
         );
         lines.extend(object.changed_by.iter().map(change));
     }
+
     let mut counts: Vec<_> =
         by_state.into_iter().map(|((_, word), count)| format!("{count} {word}")).collect();
     let changed = status.objects.iter().filter(|object| !object.changed_by.is_empty()).count();
@@ -218,6 +226,7 @@ fn objects_and_health(
     if status.objects_left_out > 0 {
         counts.push(format!("{} more not shown", status.objects_left_out));
     }
+
     let health = match status.health() {
         Health::Healthy => paint(GOOD, "healthy"),
         Health::Unhealthy => paint(BAD, "unhealthy"),
@@ -230,7 +239,8 @@ fn objects_and_health(
     lines
 }
 
-/// The line of an object begins with its state, so the cause need not repeat that.
+/// Removes the state from the start of a cause, since the object's line begins with the state
+/// already.
 fn without_state(cause: &str) -> &str {
     let states = ["not ready now: ", "not known to be ready now: "];
     states.iter().find_map(|state| cause.strip_prefix(state)).unwrap_or(cause)

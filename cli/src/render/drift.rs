@@ -30,7 +30,7 @@ pub(crate) struct DriftReport<'a> {
     format: Format,
     /// Whether a deployment gets a section even if there is nothing to say about it.
     shows_all: bool,
-    /// By title.
+    /// The text of each section, by its title.
     sections: BTreeMap<String, String>,
     /// The worst verdict of each deployment, by its design and namespace.
     verdicts: BTreeMap<(String, String), DriftVerdict>,
@@ -57,16 +57,18 @@ impl<'a> DriftReport<'a> {
         self.worst = self.worst.max(verdict);
         match finding.deployment {
             Some(deployment) => {
-                let known = self
+                let entry = self
                     .verdicts
                     .entry((deployment.design_id.clone(), deployment.namespace.clone()));
-                known.and_modify(|known| *known = verdict.max(*known)).or_insert(verdict);
+                entry.and_modify(|worst| *worst = verdict.max(*worst)).or_insert(verdict);
             }
             None => self.unread_clusters += finding.clusters.len(),
         }
+
         if self.format == Format::Json {
             return self.screen.result(&as_json(&finding, verdict));
         }
+
         let title = title(&finding);
         let text = match finding.found {
             DriftResult::NotCompared(why) => {
@@ -98,6 +100,7 @@ impl<'a> DriftReport<'a> {
             .iter()
             .map(|(title, text)| format!("{}\n{text}\n", paint(STRONG, title)))
             .collect();
+
         match self.format {
             Format::Json => {}
             Format::Markdown => {
@@ -116,15 +119,9 @@ impl<'a> DriftReport<'a> {
     fn summary(&self) -> String {
         let mut counts = BTreeMap::<_, usize>::new();
         self.verdicts.values().for_each(|verdict| *counts.entry(*verdict).or_default() += 1);
-        let count = |(verdict, number): (DriftVerdict, usize)| match verdict {
-            DriftVerdict::Unchanged => paint(GOOD, &format!("{number} unchanged")),
-            DriftVerdict::Drifted => paint(WARY, &format!("{number} drifted")),
-            DriftVerdict::WouldFail => {
-                paint(BAD, &format!("{number} drifted, whose repair would fail"))
-            }
-            DriftVerdict::Unknown => paint(WARY, &format!("{number} not compared in full")),
-        };
-        let counts = counts.into_iter().map(count).collect::<Vec<_>>().join(", ");
+        let counts = counts.into_iter().map(|(verdict, number)| describe_count(verdict, number));
+        let counts = counts.collect::<Vec<_>>().join(", ");
+
         let deployments = match self.verdicts.len() {
             0 => "no deployments were found".to_owned(),
             1 => format!("1 deployment: {counts}"),
@@ -138,11 +135,22 @@ impl<'a> DriftReport<'a> {
     }
 }
 
+fn describe_count(verdict: DriftVerdict, number: usize) -> String {
+    match verdict {
+        DriftVerdict::Unchanged => paint(GOOD, &format!("{number} unchanged")),
+        DriftVerdict::Drifted => paint(WARY, &format!("{number} drifted")),
+        DriftVerdict::WouldFail => {
+            paint(BAD, &format!("{number} drifted, whose repair would fail"))
+        }
+        DriftVerdict::Unknown => paint(WARY, &format!("{number} not compared in full")),
+    }
+}
+
 fn title(DriftFinding { deployment, clusters, .. }: &DriftFinding<'_>) -> String {
     let clusters = some_of(clusters, CLUSTERS);
     match deployment {
         None => format!("cluster {clusters}"),
-        Some(found) => deployments::title(found, &clusters),
+        Some(deployment) => deployments::title(deployment, &clusters),
     }
 }
 
@@ -164,6 +172,7 @@ fn as_json(
         fields["instance"] = deployment.instance.as_str().into();
         fields["namespace"] = deployment.namespace.as_str().into();
     }
+
     let mut lines = Vec::new();
     match found {
         DriftResult::Compared(events) => lines.extend(events.iter().map(json::object)),

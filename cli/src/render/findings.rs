@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::{
     changes::CLUSTERS,
-    text::{ALARM, GOOD, WARY, escape, is_unsafe, paint, paragraph, some_of},
+    text::{ALARM, GOOD, WARY, escape, is_unsafe, paint, paragraph, pluralize, some_of},
 };
 use crate::{
     error::Error,
@@ -25,7 +25,8 @@ pub(crate) fn problem(problem: &Problem, files: &[File]) -> String {
     finding(
         Level::ERROR,
         [&problem.code, &problem.message, &problem.field, hint],
-        (&problem.at, &problem.files),
+        &problem.at,
+        &problem.files,
         files,
     )
 }
@@ -39,15 +40,15 @@ pub(crate) fn warning(warning: &Warning, files: &[File]) -> String {
     finding(
         Level::WARNING,
         [&warning.code, message, &warning.field, ""],
-        (&warning.at, slice::from_ref(&warning.file)),
+        &warning.at,
+        slice::from_ref(&warning.file),
         files,
     )
 }
 
 pub(crate) fn valid(header: &PlanHeader) -> String {
-    let count = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
-    let steps = count(header.step_count as usize, "component");
-    let warnings = count(header.warnings.len(), "warning");
+    let steps = pluralize(header.step_count as usize, "component");
+    let warnings = pluralize(header.warnings.len(), "warning");
     format!("{}: {steps}, {warnings}", paint(GOOD, "valid"))
 }
 
@@ -107,7 +108,8 @@ fn violated(status: &Status) -> String {
 fn finding(
     level: Level<'_>,
     [code, message, field, hint]: [&str; 4],
-    (at, names): (&[Position], &[String]),
+    at: &[Position],
+    names: &[String],
     files: &[File],
 ) -> String {
     let mut group = annotate_snippets::Group::with_title(
@@ -137,8 +139,9 @@ fn finding(
             }
         };
     }
+
     if at.is_empty() && !field.is_empty() {
-        // Other fields are those of a file.
+        // Only a field of the request has a flag. Any other field is in a file.
         let is_of_the_request = field.starts_with("options.") || code == "SELECTION_INVALID";
         let flag = if is_of_the_request { flag_of_field(field) } else { None };
         group = group.element(
@@ -148,6 +151,7 @@ fn finding(
     if !hint.is_empty() {
         group = group.element(Level::HELP.message(escape(&with_flags(hint))));
     }
+
     Renderer::styled().render(&[group]) + "\n\n"
 }
 
@@ -164,34 +168,45 @@ fn source_line(content: &[u8], number: usize, field: &str) -> Option<String> {
     if !may_hold_a_secret(&lines[..=ix], field) {
         return Some(line);
     }
-    let is_key = |key: &&str| key.chars().all(|c| c.is_alphanumeric() || " \t-_./\"".contains(c));
-    let key = line.split_once(": ").map(|(key, _)| key).filter(is_key);
+
+    let key = line.split_once(": ").map(|(key, _)| key).filter(|key| is_plain_key(key));
     let shown = key.map_or(line.len() - line.trim_start().len(), |key| key.len() + 2);
     Some(format!("{}***", &line[..shown]))
 }
 
-/// Judges the last of these lines by its own words, by the keys that it is nested in, and by its
-/// path. The file may not parse, so this goes by indentation, and masks when in doubt.
+fn is_plain_key(text: &str) -> bool {
+    text.chars().all(|c| c.is_alphanumeric() || " \t-_./\"".contains(c))
+}
+
+/// Reports whether the last of these lines may hold a secret, judging by its words, by the keys
+/// that it is nested in, and by the path in `field`. The file may not parse, so nesting is taken
+/// from indentation, and a doubtful line counts as secret.
 fn may_hold_a_secret(lines: &[&str], field: &str) -> bool {
-    let is_telling = |text: &str| {
-        let text = text.to_lowercase().replace("metadata", "");
-        ["data", "secret", "passw", "token", "credential", "private", "key", "value", "://"]
-            .iter()
-            .any(|word| text.contains(word))
-    };
-    let indent = |line: &str| line.len() - line.trim_start().len();
     let mut outward = lines.iter().rev().filter(|line| !line.trim().is_empty());
-    let Some(own) = outward.next() else { return false };
+    let Some(last) = outward.next() else { return false };
+
     // A wrong indentation is a common cause of the problem, so the line before counts too.
-    let is_near = is_telling(own)
-        || (field.is_empty() && outward.clone().next().is_some_and(|line| is_telling(line)));
-    let mut depth = if field.is_empty() { usize::MAX } else { indent(own) };
+    let is_near = suggests_secret(last)
+        || (field.is_empty() && outward.clone().next().is_some_and(|line| suggests_secret(line)));
+
+    let mut depth = if field.is_empty() { usize::MAX } else { measure_indent(last) };
     let mut parents = outward.filter(|line| {
-        let is_parent = indent(line) < depth;
-        depth = depth.min(indent(line));
+        let is_parent = measure_indent(line) < depth;
+        depth = depth.min(measure_indent(line));
         is_parent
     });
-    is_near || is_telling(field) || parents.any(|line| is_telling(line))
+    is_near || suggests_secret(field) || parents.any(|line| suggests_secret(line))
+}
+
+fn suggests_secret(text: &str) -> bool {
+    let text = text.to_lowercase().replace("metadata", "");
+    ["data", "secret", "passw", "token", "credential", "private", "key", "value", "://"]
+        .iter()
+        .any(|word| text.contains(word))
+}
+
+fn measure_indent(line: &str) -> usize {
+    line.len() - line.trim_start().len()
 }
 
 #[cfg(test)]

@@ -53,6 +53,7 @@ pub(crate) fn object<T: NamedMessage>(message: &T) -> String {
         .expect("it is a message of ours");
     let dynamic = DynamicMessage::decode(descriptor, &*message.encode_to_vec())
         .expect("both are of the same build");
+
     // The mapping refuses times that are out of range.
     let json = serde_json::to_string(&dynamic)
         .unwrap_or_else(|error| json!({"error": error.to_string()}).to_string());

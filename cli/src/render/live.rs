@@ -27,8 +27,8 @@ use crate::{
 /// Number of waiting steps that are listed below the progress bar.
 const LISTED: usize = 6;
 
-/// Shows one line for each result and, on a terminal, what is awaited and why. Of a dry run or a
-/// comparison it shows only the progress.
+/// Shows one line for each result and, on a terminal, what is awaited and why. For a dry run or a
+/// comparison, only the progress is shown.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Live<'a> {
@@ -119,7 +119,7 @@ impl<'a> Live<'a> {
                 if let Some(targets) = self.running.get_mut(&result.step_id) {
                     targets.remove(target_name(result));
                 }
-                self.target(result, self.word(result));
+                self.target(result);
                 if self.shows_diffs {
                     for line in changes::fields(&result.diff, result.diff_left_out).iter() {
                         self.print(line);
@@ -132,18 +132,19 @@ impl<'a> Live<'a> {
             }
             Event::RecordedHook(result) => {
                 self.running.remove(&result.step_id);
-                self.target(result, self.word(result));
+                self.target(result);
             }
             Event::NoLongerReady(result) => {
                 self.running.remove(&result.step_id);
                 let detail = paint(FAINT, &format!("{}  was ready before", target_name(result)));
-                self.line((BAD, "not ready".into()), self.labels.of(&result.step_id), &detail);
+                self.line(BAD, "not ready", self.labels.of(&result.step_id), &detail);
             }
             Event::ContainerOutput(output) => self.output(output),
             Event::StepResult(result) => self.step(result),
             Event::LeftOver(left) => self.left_over(left),
             Event::Summary(_) => {}
         }
+
         if let Some(bar) = &self.bar {
             bar.set_message(self.awaited());
         } else if self.screen.has_progress() {
@@ -154,6 +155,7 @@ impl<'a> Live<'a> {
     fn started(&mut self, started: &RunStarted) {
         self.shows_results = !started.dry_run && !started.comparison;
         self.has_several_clusters = started.clusters.len() > 1;
+
         // The summary of a project has the ids of its runs.
         if self.shows_results && !self.screen.is_tagged() {
             let clusters: Vec<_> = started
@@ -166,8 +168,9 @@ impl<'a> Live<'a> {
                 &format!("run {} on {}", started.run_id, super::text::some_of(&clusters, 4)),
             ));
         }
-        // The progress bar begins no earlier, since a login plugin may use the terminal until the
-        // run has started.
+
+        // The progress bar must not begin before this event, since a login plugin may use the
+        // terminal until the run has started.
         self.bar = self.screen.begin_progress(started.step_count.into());
     }
 
@@ -178,6 +181,7 @@ impl<'a> Live<'a> {
         else {
             return;
         };
+
         let targets = self.running.entry(progress.step_id.clone()).or_default();
         let before = targets.insert(target.clone(), progress.waiting_for.clone());
         if !self.screen.has_progress() && before.as_ref() != Some(&progress.waiting_for) {
@@ -185,7 +189,8 @@ impl<'a> Live<'a> {
         }
     }
 
-    /// Goes to standard error, so that nothing that a container writes can pass for a result.
+    /// Shows a container's output on standard error, so that nothing that a container writes can
+    /// pass for a result.
     fn output(&self, output: &ContainerOutput) {
         let ContainerOutput { step_id, cluster, namespace, pod, container, lines, not_shown } =
             output;
@@ -197,6 +202,7 @@ impl<'a> Live<'a> {
         let source =
             if self.has_several_clusters { format!("{source} on {cluster}") } else { source };
         let prefix = paint(FAINT, &format!("{source} |"));
+
         if !lines.is_empty() {
             self.screen.note(
                 &lines
@@ -205,6 +211,7 @@ impl<'a> Live<'a> {
                     .collect::<String>(),
             );
         }
+
         if !not_shown.is_empty() {
             let command = format!("; see kubectl logs -n {namespace} {pod} -c {container}");
             let hint = if pod.is_empty() { "" } else { &command };
@@ -247,7 +254,13 @@ impl<'a> Live<'a> {
         }
     }
 
-    fn target(&self, result: &TargetResult, word: (Style, String)) {
+    fn target(&self, result: &TargetResult) {
+        let (style, word) = self.word(result);
+        self.target_as(result, style, &word);
+    }
+
+    /// Shows the line of a result, starting with `word`.
+    fn target_as(&self, result: &TargetResult, style: Style, word: &str) {
         let readiness = match result.readiness() {
             Readiness::Unspecified => String::new(),
             Readiness::Ready => paint(GOOD, "  ready"),
@@ -255,13 +268,19 @@ impl<'a> Live<'a> {
             Readiness::Stalled => paint(BAD, "  stalled"),
             Readiness::Unknown => paint(WARY, "  readiness unknown"),
         };
-        // On a terminal, and among the many deployments of a project, the few changes would scroll
-        // away.
+
+        // Unchanged objects get no line on a terminal or among the many deployments of a project,
+        // where they would make the few changes scroll away.
         let shows_unchanged = self.bar.is_none() && !self.screen.is_tagged();
-        if (shows_unchanged || word.1 != "unchanged") && !is_skipped(result) {
+        if (shows_unchanged || word != "unchanged") && !is_skipped(result) {
             let event = hook_event(result).map(|event| format!("{event}  ")).unwrap_or_default();
             let detail = format!("{event}{}  {}", target_name(result), elapsed(result.elapsed));
-            self.line(word, self.labels.of(&result.step_id), &(paint(FAINT, &detail) + &readiness));
+            self.line(
+                style,
+                word,
+                self.labels.of(&result.step_id),
+                &(paint(FAINT, &detail) + &readiness),
+            );
         }
     }
 
@@ -270,38 +289,35 @@ impl<'a> Live<'a> {
         for reverted in &result.rolled_back {
             let is_back = matches!(reverted.outcome(), Outcome::Succeeded | Outcome::RolledBack)
                 && reverted.kept.is_none();
-            self.target(
-                reverted,
-                if is_back {
-                    (WARY, "rolled back".into())
-                } else {
-                    (BAD, "not rolled back".into())
-                },
-            );
+            if is_back {
+                self.target_as(reverted, WARY, "rolled back");
+            } else {
+                self.target_as(reverted, BAD, "not rolled back");
+            }
         }
         if !result.rolled_back.is_empty() {
             return;
         }
+
         if let Some(bar) = &self.bar {
             bar.inc(1);
         }
         for chart in result.prerequisites.iter().filter(|chart| chart.change() != Change::Unchanged)
         {
             let label = format!("chart {}", chart.chart.as_ref().map_or("", |source| &source.url));
-            self.line(
-                word(chart.outcome(), chart.change(), None),
-                &label,
-                &paint(FAINT, &chart.cluster),
-            );
+            let (style, word) = word(chart.outcome(), chart.change(), None);
+            self.line(style, &word, &label, &paint(FAINT, &chart.cluster));
         }
+
         if result.targets.is_empty() {
             let because = result
                 .withheld
                 .iter()
                 .map(|withheld| format!("because of {}", self.labels.of(&withheld.root_step_id)));
-            let word = word(result.outcome(), Change::Unspecified, None);
+            let (style, word) = word(result.outcome(), Change::Unspecified, None);
             self.line(
-                word,
+                style,
+                &word,
                 self.labels.of(&result.step_id),
                 &paint(FAINT, &because.collect::<String>()),
             );
@@ -309,14 +325,11 @@ impl<'a> Live<'a> {
     }
 
     fn left_over(&self, left: &LeftOver) {
-        self.line(
-            word(left.outcome(), left.change(), left.kept.as_ref()),
-            &object_label(left.object.as_ref()),
-            &paint(FAINT, &left.cluster),
-        );
+        let (style, word) = word(left.outcome(), left.change(), left.kept.as_ref());
+        self.line(style, &word, &object_label(left.object.as_ref()), &paint(FAINT, &left.cluster));
     }
 
-    fn line(&self, (style, word): (Style, String), label: &str, detail: &str) {
+    fn line(&self, style: Style, word: &str, label: &str, detail: &str) {
         self.print(&format!(
             "{} {}  {detail}",
             paint(style, &format!("{word:<11}")),

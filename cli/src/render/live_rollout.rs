@@ -29,8 +29,8 @@ use crate::{
 
 /// Number of different reasons to wait that are shown below the table or a reminder.
 const REASONS: usize = 3;
-/// Time after which a run that its cluster does not list has not begun. An executor lists a run
-/// after two seconds.
+/// If a cluster does not list its run after this time, the run is taken not to have begun. An
+/// executor lists a run after two seconds.
 const LISTED_AFTER: Duration = Duration::from_secs(10);
 const NOT_BEGUN: &str =
     "the run has not begun; it needs a place in an executor, and a connection to the cluster";
@@ -56,7 +56,7 @@ pub struct LiveRollout<'a> {
     view: View,
     bar: Option<ProgressBar>,
     began: Instant,
-    /// When each cluster has entered its state, if that was after the view began.
+    /// When each cluster entered its state, for the clusters that did so after the view began.
     entered: HashMap<String, Instant>,
 }
 
@@ -80,6 +80,7 @@ impl<'a> LiveRollout<'a> {
                     .expect("the template is valid"),
             );
         });
+
         let view = view.message().into();
         let live =
             Self { screen, format, view, bar, began: Instant::now(), entered: HashMap::new() };
@@ -94,6 +95,7 @@ impl<'a> LiveRollout<'a> {
         } else if let Some(line) = self.line(event) {
             self.screen.note(&line);
         }
+
         if let Some(Event::Cluster(cluster)) = &event.event
             && self.view.cluster(&cluster.name).is_none_or(|before| before.state != cluster.state)
         {
@@ -126,10 +128,12 @@ impl<'a> LiveRollout<'a> {
         ) {
             start += &escape(&format!(" in stage {}", info.stage));
         }
+
         let counts = by_state(&self.view.clusters).into_iter();
         let counts: Vec<_> =
             counts.map(|(badge, clusters)| format!("{} {}", clusters.len(), badge.text)).collect();
         let mut lines = vec![paragraph(&format!("{start}: "), &counts.join("; "), "")];
+
         match attendance {
             Attendance::Attended => lines.extend(self.waits(Instant::now())),
             Attendance::Unattended => lines.push(UNATTENDED.into()),
@@ -150,14 +154,19 @@ impl<'a> LiveRollout<'a> {
             // A cluster lists no run at all, not even its dry run, if the caller may see only its
             // state.
             let lacks_run = cluster.runs.last().is_some_and(|run| run.purpose != cluster.state);
-            let is_late =
-                || now >= *self.entered.get(&cluster.name).unwrap_or(&self.began) + LISTED_AFTER;
-            if cluster.waits_for.is_empty() && needs_run && lacks_run && is_late() {
+
+            if cluster.waits_for.is_empty() && needs_run && lacks_run && self.is_late(cluster, now)
+            {
                 NOT_BEGUN
             } else {
                 &cluster.waits_for
             }
         })
+    }
+
+    /// Reports whether a cluster has been in its state for so long that it should list its run.
+    fn is_late(&self, cluster: &RolloutCluster, now: Instant) -> bool {
+        now >= *self.entered.get(&cluster.name).unwrap_or(&self.began) + LISTED_AFTER
     }
 
     /// Ends the view, and returns the state of the rollout as text.
@@ -175,8 +184,8 @@ impl<'a> LiveRollout<'a> {
         Some(if detail.is_empty() { start } else { paragraph(&format!("{start}: "), &detail, "") })
     }
 
-    /// A new cause always gets a line. A new state or reason to wait gets one only if no table
-    /// shows it.
+    /// Returns the news in a cluster's event. A new cause always gets a line. A new state or reason
+    /// to wait gets a line only if no table is shown.
     fn news_of_cluster(&self, cluster: &RolloutCluster) -> Option<News> {
         let before = self.view.cluster(&cluster.name);
         let badge = cluster_badge(cluster);
@@ -184,6 +193,7 @@ impl<'a> LiveRollout<'a> {
         if !cluster.cause.is_empty() && before.is_none_or(|before| before.cause != cluster.cause) {
             return Some(News { subject, badge, detail: with_flags(&cluster.cause) });
         }
+
         if self.bar.is_some() {
             return None;
         }
@@ -196,6 +206,7 @@ impl<'a> LiveRollout<'a> {
                 detail: with_flags(&cluster.waits_for),
             });
         }
+
         let is_quiet = badge.tone == Tone::Idle || cluster.state() == State::Checking;
         let is_known = before.is_some_and(|before| cluster_badge(before) == badge);
         if let Some(detail) = before.and_then(|before| news_of_checks(before, cluster)) {
@@ -214,6 +225,7 @@ impl<'a> LiveRollout<'a> {
         if stage.state() != StageState::Running || before.state == stage.state {
             return None;
         }
+
         let subject = format!("stage {}", stage_name(stage));
         Some(News { subject, badge: Badge::new(Tone::Info, "begins"), detail: String::new() })
     }
@@ -239,20 +251,21 @@ fn time_of_day(moment: Option<prost_types::Timestamp>) -> String {
     paint(FAINT, time(moment).get(11..19).unwrap_or_default())
 }
 
-/// Returns the warnings of a dry run, or the values once a further check passes. One that does not
-/// pass is a reason to wait.
+/// Returns the warnings of a dry run, or the checks' values once a further check passes. A check
+/// that does not pass is shown as a reason to wait instead.
 fn news_of_checks(before: &RolloutCluster, cluster: &RolloutCluster) -> Option<String> {
-    let passing = |cluster: &RolloutCluster| {
-        cluster.checks.iter().filter(|result| result.state() == CheckState::Passed).count()
-    };
     let mut news = Vec::new();
     if before.checks_before != cluster.checks_before {
         news.extend(checks::warnings(cluster).iter().map(|warning| format!("warning: {warning}")));
     }
-    if passing(cluster) > passing(before) {
+    if count_passed_checks(cluster) > count_passed_checks(before) {
         news.extend(checks::results(cluster));
     }
     if news.is_empty() { None } else { Some(news.join("; ")) }
+}
+
+fn count_passed_checks(cluster: &RolloutCluster) -> usize {
+    cluster.checks.iter().filter(|result| result.state() == CheckState::Passed).count()
 }
 
 #[cfg(test)]

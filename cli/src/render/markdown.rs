@@ -34,6 +34,7 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
     let started = &run.started;
     let changes = MergedChanges::of(run);
     let is_done = !run.changes_nothing();
+
     let verb = match started.operation() {
         _ if started.comparison => "Diff of",
         _ if started.dry_run => "Dry run of",
@@ -47,6 +48,7 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
     let name = code(design_name(started.design.as_ref()));
     let mut page =
         MarkdownPage(format!("### {verb} {name} on {}\n", code(&some_of(&clusters, CLUSTERS))));
+
     let (result, findings) = if is_done {
         (summary::verdict(run), [summary::findings(run), components(run)].concat())
     } else {
@@ -68,6 +70,7 @@ pub(crate) fn markdown(run: &Run<'_>) -> String {
         &objects.iter().flat_map(|shown| overview(&shown.common)).collect::<Vec<_>>(),
         MOST / 2,
     );
+
     let entries = objects.iter().flat_map(|shown| [&shown.common].into_iter().chain(&shown.parts));
     let with_fields: Vec<_> = entries.filter(|entry| !entry.fields.is_empty()).collect();
     for (ix, entry) in with_fields.iter().enumerate() {
@@ -96,16 +99,17 @@ pub(super) fn of_project(outcome: &Outcome) -> String {
         code(&outcome.project),
         code(&outcome.environment)
     ));
-    let lines = |text: &str| text.lines().map(plain).collect::<Vec<_>>();
     page.block(
         "text",
-        &lines(&format!("{}\n\n{}", project::verdict(outcome), project::table(outcome))),
+        &strip_lines(&format!("{}\n\n{}", project::verdict(outcome), project::table(outcome))),
         MOST / 4,
     );
+
     let mut sections: Vec<_> = outcome.rows.iter().map(|row| (row, section(row))).collect();
     sections.retain(|(_, lines)| !lines.is_empty());
-    // The short sections leave their room to the long ones, and each begins with its deletions and
-    // failures.
+
+    // Find the most room that one section may take. Short sections leave their room to long
+    // sections. A section that is cut keeps its deletions and failures, since it begins with them.
     let mut lengths: Vec<usize> =
         sections.iter().map(|(_, lines)| lines.iter().map(|line| line.len() + 1).sum()).collect();
     lengths.sort_unstable();
@@ -118,6 +122,7 @@ pub(super) fn of_project(outcome: &Outcome) -> String {
         }
         room -= length;
     }
+
     for (done, (row, lines)) in sections.iter().enumerate() {
         if page.0.len() + FRAME_OF_SECTION > MOST {
             page.0 += &format!(
@@ -126,10 +131,11 @@ pub(super) fn of_project(outcome: &Outcome) -> String {
             );
             break;
         }
+
         let needs_attention = row.ending.state().tone == Tone::Bad
             || lines.iter().any(|line| line.starts_with("- DELETE"));
         let open = if needs_attention || sections.len() <= FEW_SECTIONS { " open" } else { "" };
-        // The name of a deployment that has left the file comes from a cluster.
+        // The name is sanitised, since it comes from a cluster if the deployment has left the file.
         let name = row.name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-.".contains(c), "?");
         page.0 += &format!(
             "\n<details{open}><summary><code>{name}</code>: {}</summary>\n",
@@ -149,6 +155,7 @@ fn section(row: &DeploymentRow) -> Vec<String> {
         run.changes_nothing() || !matches!(shown.common.action, Action::Fail | Action::Unknown)
     });
     objects.sort_by_key(|shown| Reverse(shown.common.action));
+
     let findings = project::findings(row);
     let findings =
         findings.iter().flat_map(|text| text.lines()).map(|line| format!("# {}", plain(line)));
@@ -158,6 +165,7 @@ fn section(row: &DeploymentRow) -> Vec<String> {
     } else {
         findings.chain(overview).collect()
     };
+
     let entries = objects.iter().flat_map(|shown| [&shown.common].into_iter().chain(&shown.parts));
     for entry in entries.filter(|entry| !entry.fields.is_empty()) {
         lines.push(escape(&format!(
@@ -170,7 +178,7 @@ fn section(row: &DeploymentRow) -> Vec<String> {
     lines
 }
 
-/// Returns the text of a rollout, and that of its diffs, as a page.
+/// Returns a page with the status and the diffs of a rollout.
 pub(super) fn of_rollout(subject: &str, status: &str, diffs: &str) -> String {
     of_texts(&format!("Rollout of {}", code(subject)), status, diffs)
 }
@@ -179,7 +187,7 @@ pub(super) fn of_rollout(subject: &str, status: &str, diffs: &str) -> String {
 pub(super) fn of_texts(title: &str, status: &str, diffs: &str) -> String {
     let mut page = MarkdownPage(format!("### {title}\n"));
     for (language, text, most) in [("text", status, MOST / 4), ("diff", diffs, MOST)] {
-        page.block(language, &text.trim_end().lines().map(plain).collect::<Vec<_>>(), most);
+        page.block(language, &strip_lines(text.trim_end()), most);
     }
     page.0
 }
@@ -196,6 +204,7 @@ impl MarkdownPage {
             room = left;
             fitting += 1;
         }
+
         let text = lines[..fitting].join("\n");
         if fitting > 0 {
             let fence = "`".repeat(longest_run(&text).max(2) + 1);
@@ -261,6 +270,11 @@ fn longest_run(text: &str) -> usize {
 
 fn plain(styled: &str) -> String {
     anstream::adapter::strip_str(styled).to_string()
+}
+
+/// Splits a text into lines without styles.
+fn strip_lines(styled: &str) -> Vec<String> {
+    styled.lines().map(plain).collect()
 }
 
 #[cfg(test)]

@@ -18,25 +18,20 @@ const IN_CELL: usize = 3;
 /// Number of components that a summary lists.
 const ROWS: usize = 200;
 
-/// Returns a row for each model and registrant, or `by_version` for each entry.
+/// Returns a table with a row for each model and registrant, or with `by_version` a row for each
+/// entry.
 pub(crate) fn models(entries: &[ListModelsResponse], by_version: bool) -> String {
     let mut rows: Vec<Vec<&ListModelsResponse>> = Vec::new();
-    for model in entries.chunk_by(|one, other| one.model == other.model) {
+    for model in entries.chunk_by(|entry, other| entry.model == other.model) {
         let first = rows.len();
         for entry in model.iter().rev() {
-            let is_like = |other: &ListModelsResponse| {
-                !by_version
-                    && (other.source, deployer(other)) == (entry.source, deployer(entry))
-                    && other.source() != ModelSource::Cluster
-            };
-            match rows[first..].iter_mut().find(|row| is_like(row[0])) {
+            match rows[first..].iter_mut().find(|row| !by_version && can_share_row(row[0], entry)) {
                 Some(row) => row.push(entry),
                 None => rows.push(vec![entry]),
             }
         }
     }
-    let or =
-        |text: &str, otherwise: &str| if text.is_empty() { otherwise } else { text }.to_owned();
+
     let rows = rows.iter().map(|row| {
         let kinds = Vec::from_iter(
             row.iter()
@@ -50,11 +45,15 @@ pub(crate) fn models(entries: &[ListModelsResponse], by_version: bool) -> String
             .map(|chart| format!("{} {}", chart.url, chart.version).trim_end().to_owned())
             .collect();
         charts.dedup();
+
         [
-            or(&row[0].model, "(all others)"),
-            some_of(&row.iter().map(|entry| or(&entry.version, "any")).collect::<Vec<_>>(), 1),
+            replace_empty(&row[0].model, "(all others)"),
+            some_of(
+                &row.iter().map(|entry| replace_empty(&entry.version, "any")).collect::<Vec<_>>(),
+                1,
+            ),
             if by_version || kinds.is_empty() {
-                or(&some_of(&kinds, IN_CELL), "all")
+                replace_empty(&some_of(&kinds, IN_CELL), "all")
             } else {
                 kinds.len().to_string()
             },
@@ -62,12 +61,21 @@ pub(crate) fn models(entries: &[ListModelsResponse], by_version: bool) -> String
             match row[0].source() {
                 ModelSource::Registration if !by_version => "its registration".into(),
                 ModelSource::Cluster => format!("cluster {} ({})", row[0].registrant, row[0].file),
-                _ => or(&row[0].file, "the default"),
+                _ => replace_empty(&row[0].file, "the default"),
             },
-            or(&some_of(&charts, 1), "-"),
+            replace_empty(&some_of(&charts, 1), "-"),
         ]
     });
     table(["model", "version", "kinds", "deployed by", "known from", "chart"], rows)
+}
+
+fn can_share_row(first: &ListModelsResponse, entry: &ListModelsResponse) -> bool {
+    (first.source, deployer(first)) == (entry.source, deployer(entry))
+        && first.source() != ModelSource::Cluster
+}
+
+fn replace_empty(text: &str, otherwise: &str) -> String {
+    if text.is_empty() { otherwise } else { text }.to_owned()
 }
 
 fn deployer(entry: &ListModelsResponse) -> String {
@@ -82,31 +90,34 @@ fn deployer(entry: &ListModelsResponse) -> String {
     }
 }
 
-/// Returns the lines of a table with model and targets of each component; none unless the run is
-/// that of a design.
+/// Returns the lines of a table with the model and the targets of each component. There are no
+/// lines unless the run's input is a design.
 pub(super) fn components(run: &Run<'_>) -> Vec<String> {
     if !run.is_of_design {
         return Vec::new();
     }
+
     let labels = &run.labels;
     let routes: HashMap<_, _> =
         run.plan.iter().filter_map(|step| Some((&step.id, step.route.as_ref()?))).collect();
     let mut results = run.steps.clone();
     results
         .sort_by_key(|result| (result.outcome() == Outcome::Succeeded, labels.of(&result.step_id)));
+
     let rows = results.iter().take(ROWS).flat_map(|result| {
         let model =
             result.component.as_ref().map(|component| component.model.clone()).unwrap_or_default();
-        let row = move |(outcome, place): (Outcome, String)| {
+        let places = places(result, routes.get(&result.step_id).copied());
+        places.into_iter().map(move |(outcome, place)| {
             [
                 labels.of(&result.step_id).to_owned(),
                 model.clone(),
                 place,
                 words(outcome.as_str_name()),
             ]
-        };
-        places(result, routes.get(&result.step_id).copied()).into_iter().map(row)
+        })
     });
+
     let mut lines: Vec<_> =
         table(["component", "model", "target", "result"], rows).lines().map(String::from).collect();
     if results.len() > ROWS {
@@ -129,31 +140,25 @@ fn places(result: &StepResult, route: Option<&Route>) -> Vec<(Outcome, String)> 
             some_of(&direct.clusters, IN_CELL)
         }
         (None, None) if result.targets.is_empty() => "-".into(),
-        (None, _) => {
-            let is_back = |target| {
-                result.rolled_back.iter().any(|reverted| {
-                    reverted.target == target && reverted.error.is_none() && reverted.kept.is_none()
-                })
-            };
-            let all = result.targets.iter().map(|target| {
-                (
-                    if is_back(target.target.clone()) {
-                        Outcome::RolledBack
-                    } else {
-                        target.outcome()
-                    },
-                    target_name(target),
-                )
-            });
-            let all = Vec::from_iter(all.collect::<BTreeSet<_>>());
-            let named = |same: &[(Outcome, &str)]| {
-                (
-                    same[0].0,
-                    some_of(&same.iter().map(|placed| placed.1).collect::<Vec<_>>(), IN_CELL),
-                )
-            };
-            return all.chunk_by(|one, other| one.0 == other.0).map(named).collect();
-        }
+        (None, _) => return group_by_outcome(result),
     };
     vec![(result.outcome(), whole)]
+}
+
+/// Returns the names of a step's targets for each outcome. A target that was reverted counts as
+/// rolled back.
+fn group_by_outcome(result: &StepResult) -> Vec<(Outcome, String)> {
+    let outcomes = result.targets.iter().map(|target| {
+        let is_back = result.rolled_back.iter().any(|reverted| {
+            reverted.target == target.target && reverted.error.is_none() && reverted.kept.is_none()
+        });
+        (if is_back { Outcome::RolledBack } else { target.outcome() }, target_name(target))
+    });
+    let sorted = Vec::from_iter(outcomes.collect::<BTreeSet<_>>());
+
+    let groups = sorted.chunk_by(|left, right| left.0 == right.0).map(|group| {
+        let names: Vec<_> = group.iter().map(|(_, name)| *name).collect();
+        (group[0].0, some_of(&names, IN_CELL))
+    });
+    groups.collect()
 }

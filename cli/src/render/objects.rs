@@ -18,11 +18,15 @@ pub(crate) fn notes(notes: &str, is_json: bool) -> String {
     if is_json {
         return json::safe(&Value::from(notes).to_string());
     }
-    let line = |line: &str| line.split('\t').map(escape).collect::<Vec<_>>().join("\t");
-    notes.lines().map(line).collect::<Vec<_>>().join("\n")
+    notes.lines().map(escape_except_tabs).collect::<Vec<_>>().join("\n")
 }
 
-/// Returns an object that some clusters get. YAML names them in a comment, unless they are all.
+fn escape_except_tabs(line: &str) -> String {
+    line.split('\t').map(escape).collect::<Vec<_>>().join("\t")
+}
+
+/// Returns an object that some clusters get. In YAML, a comment names the clusters, unless all
+/// clusters get the object.
 pub(crate) fn for_clusters(
     object: &Value,
     clusters: &[String],

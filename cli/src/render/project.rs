@@ -12,7 +12,8 @@ use super::{
     json::safe,
     summary, tables,
     text::{
-        ALARM, BAD, FAINT, GOOD, PLAIN, STRONG, WARY, elapsed, escape, paint, paragraph, some_of,
+        ALARM, BAD, FAINT, GOOD, PLAIN, STRONG, WARY, elapsed, escape, paint, paragraph, pluralize,
+        some_of,
     },
 };
 use crate::error::Exit;
@@ -23,7 +24,7 @@ use crate::model::{
     states::{StateLabel, Tone},
 };
 
-/// In a project with more deployments, the table leaves out those that are unchanged.
+/// In a project with more deployments than this, the table leaves out the unchanged deployments.
 const FEW: usize = 12;
 /// Number of names in one cell.
 const IN_CELL: usize = 4;
@@ -80,6 +81,7 @@ pub(crate) fn text(outcome: &Outcome) -> String {
             parts.push(format!("{}\n{}", heading(row), lines.join("\n")));
         }
     }
+
     parts.extend(Some(table(outcome)).filter(|table| !table.is_empty()));
     parts.push(verdict(outcome));
     format!("\n{}", parts.join("\n\n"))
@@ -96,11 +98,12 @@ pub(crate) fn findings(row: &DeploymentRow) -> Vec<String> {
     if row.runs.is_empty() {
         lines.extend(row.shown().iter().flat_map(|preview| summary::warnings(&preview.run())));
     }
+
     for (position, recorded) in row.runs.iter().enumerate() {
         let run = recorded.run();
-        let found = summary::findings(&run);
-        let is_notable = !found.is_empty();
-        lines.extend(found);
+        let run_findings = summary::findings(&run);
+        let is_notable = !run_findings.is_empty();
+        lines.extend(run_findings);
         if is_notable && run.has_started {
             let purpose = if run.rolls_back() {
                 "rollback"
@@ -116,6 +119,7 @@ pub(crate) fn findings(row: &DeploymentRow) -> Vec<String> {
             ));
         }
     }
+
     if let Some(rollout) = &row.rollout {
         let has_warnings =
             rollout.view.clusters.iter().any(|cluster| !rollout::warnings(cluster).is_empty());
@@ -126,6 +130,7 @@ pub(crate) fn findings(row: &DeploymentRow) -> Vec<String> {
             lines.push(format!("{}{}", rollout.diffs, super::rollout::status(&rollout.view)));
         }
     }
+
     [lines, own_findings(row)].concat()
 }
 
@@ -133,20 +138,15 @@ pub(crate) fn findings(row: &DeploymentRow) -> Vec<String> {
 fn own_findings(row: &DeploymentRow) -> Vec<String> {
     let failure =
         row.error.iter().map(|failure| error(failure).replace("; nothing was changed", ""));
-    let notes = row
-        .notes
-        .iter()
-        .filter(|_| row.shown().is_some() || row.error.is_some() || row.rollout.is_some());
-    failure.chain(notes.map(|note| caution(note))).collect()
+    let has_result = row.shown().is_some() || row.error.is_some() || row.rollout.is_some();
+    let notes = if has_result { &row.notes[..] } else { &[] };
+    failure.chain(notes.iter().map(|note| caution(note))).collect()
 }
 
 /// Returns in a few words what has happened to the objects of a deployment, or why nothing has.
 pub(crate) fn details(row: &DeploymentRow) -> String {
-    let later = row
-        .runs
-        .last()
-        .filter(|_| row.runs.len() > 1 || row.rollout.is_some())
-        .map(|recorded| recorded.run());
+    let has_later_run = row.runs.len() > 1 || row.rollout.is_some();
+    let later = if has_later_run { row.runs.last().map(|recorded| recorded.run()) } else { None };
     let first = details_of_first_run(row);
     match later {
         Some(rollback) if rollback.rolls_back() => {
@@ -186,9 +186,9 @@ pub(crate) fn ended(row: &DeploymentRow) -> String {
 }
 
 pub(super) fn table(outcome: &Outcome) -> String {
-    let is_shown =
-        |row: &&DeploymentRow| outcome.rows.len() <= FEW || row.ending != Ending::Unchanged;
-    let rows: Vec<_> = outcome.rows.iter().filter(is_shown).collect();
+    let shows_all = outcome.rows.len() <= FEW;
+    let rows: Vec<_> =
+        outcome.rows.iter().filter(|row| shows_all || row.ending != Ending::Unchanged).collect();
     let cells = rows
         .iter()
         .map(|row| ([row.name.clone(), row.namespace.clone()], row.ending.state(), details(row)));
@@ -205,6 +205,7 @@ fn with_states(head: [&'static str; 4], rows: Vec<([String; 2], StateLabel, Stri
         [name.clone(), namespace.clone(), state.text.into(), rest.clone()]
     });
     let text = tables::table(head, cells);
+
     let mut lines = text.lines();
     let mut styled = vec![lines.next().unwrap_or_default().to_owned()];
     let column = plain(&styled[0]).find(&head[2].to_uppercase()).unwrap_or_default();
@@ -229,6 +230,7 @@ pub(super) fn verdict(outcome: &Outcome) -> String {
     } else {
         format!(" after {}", elapsed(outcome.elapsed.try_into().ok()))
     };
+
     let start = format!(
         "{} in {}: {}",
         escape(&outcome.project),
@@ -254,24 +256,7 @@ pub(crate) fn question(outcome: &Outcome, verb: ProjectVerb, clusters: &[String]
 
 /// Returns the last line of JSON.
 pub(super) fn json(outcome: &Outcome) -> String {
-    let deployment = |row: &DeploymentRow| {
-        let needs: Vec<_> = row.needs.iter().map(|&need| &outcome.rows[need].name).collect();
-        let run_ids: Vec<_> =
-            row.runs.iter().map(|recorded| recorded.run().started.run_id).collect();
-        json!({
-            "name": row.name,
-            "namespace": row.namespace,
-            "clusters": row.clusters,
-            "needs": needs,
-            "inFile": !row.has_left_the_file,
-            "result": as_constant(row.ending.state()),
-            "notes": row.notes,
-            "error": row.error_text(),
-            "runIds": run_ids,
-            "rolloutId": row.rollout.as_ref().map(|rollout| &rollout.view.info.rollout_id),
-        })
-    };
-    let deployments: Vec<_> = outcome.rows.iter().map(deployment).collect();
+    let deployments: Vec<_> = outcome.rows.iter().map(|row| encode_row(outcome, row)).collect();
     let project = json!({
         "name": outcome.project,
         "environment": outcome.environment,
@@ -281,21 +266,36 @@ pub(super) fn json(outcome: &Outcome) -> String {
     safe(&json!({"project": project}).to_string())
 }
 
+fn encode_row(outcome: &Outcome, row: &DeploymentRow) -> serde_json::Value {
+    let needs: Vec<_> = row.needs.iter().map(|&need| &outcome.rows[need].name).collect();
+    let run_ids: Vec<_> = row.runs.iter().map(|recorded| recorded.run().started.run_id).collect();
+    json!({
+        "name": row.name,
+        "namespace": row.namespace,
+        "clusters": row.clusters,
+        "needs": needs,
+        "inFile": !row.has_left_the_file,
+        "result": as_constant(row.ending.state()),
+        "notes": row.notes,
+        "error": row.error_text(),
+        "runIds": run_ids,
+        "rolloutId": row.rollout.as_ref().map(|rollout| &rollout.view.info.rollout_id),
+    })
+}
+
 pub(crate) fn valid(planned: &[Planned<'_>], clusters: &[String]) -> String {
-    let count = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
     let steps =
-        count(planned.iter().map(|deployment| deployment.steps as usize).sum(), "component");
+        pluralize(planned.iter().map(|deployment| deployment.steps as usize).sum(), "component");
     let clusters = escape(&some_of(clusters, CLUSTERS));
     format!(
         "{}: {} with {steps} on {clusters}",
         paint(GOOD, "valid"),
-        count(planned.len(), "deployment")
+        pluralize(planned.len(), "deployment")
     )
 }
 
 pub(crate) fn plan(planned: &[Planned<'_>]) -> String {
-    let row = |deployment: &Planned<'_>| {
-        let Planned { name, namespace, clusters, needs, steps } = deployment;
+    let rows = planned.iter().map(|Planned { name, namespace, clusters, needs, steps }| {
         [
             name.to_string(),
             namespace.to_string(),
@@ -303,11 +303,8 @@ pub(crate) fn plan(planned: &[Planned<'_>]) -> String {
             some_of(clusters, IN_CELL),
             some_of(needs, IN_CELL),
         ]
-    };
-    tables::table(
-        ["deployment", "namespace", "components", "clusters", "needs"],
-        planned.iter().map(row),
-    )
+    });
+    tables::table(["deployment", "namespace", "components", "clusters", "needs"], rows)
 }
 
 /// Returns the line of JSON that comes before the plan of a deployment.
@@ -322,19 +319,11 @@ pub(crate) fn planned_as_json(
 
 impl Status {
     fn state(&self) -> StateLabel {
-        let is_absent = |response: &GetStatusResponse| {
-            response.deployment.is_none() && response.error.is_empty()
-        };
-        let has = |health| {
-            self.responses
-                .iter()
-                .any(|response| response.health() == health && response.error.is_empty())
-        };
         if self.has_left_the_file {
             Ending::LeftOver.state()
         } else if self.responses.iter().all(is_absent) {
             StateLabel::new("not deployed", Tone::Bad)
-        } else if has(Health::Unhealthy) || self.responses.iter().any(is_absent) {
+        } else if self.has_health(Health::Unhealthy) || self.responses.iter().any(is_absent) {
             StateLabel::new("unhealthy", Tone::Bad)
         } else if self.responses.iter().all(|response| response.health() == Health::Healthy) {
             StateLabel::new("healthy", Tone::Good)
@@ -343,31 +332,47 @@ impl Status {
         }
     }
 
-    /// Returns each version and revision with its clusters, or alone if all have it.
+    /// Reports whether a cluster that could be read has this health.
+    fn has_health(&self, health: Health) -> bool {
+        self.responses
+            .iter()
+            .any(|response| response.health() == health && response.error.is_empty())
+    }
+
+    /// Returns each version and revision with its clusters. The clusters are left out if all of
+    /// them have the same version and revision.
     fn versions(&self) -> String {
         let mut clusters = BTreeMap::<_, Vec<_>>::new();
         for response in &self.responses {
             let mut facts = Vec::new();
-            if let Some(found) = &response.deployment {
-                facts.extend(Some(found.version.clone()).filter(|version| !version.is_empty()));
-                facts.extend((found.revision > 0).then(|| format!("revision {}", found.revision)));
-                if found.in_progress || found.state() != DeploymentState::Deployed {
-                    facts.push(super::deployments::state(found));
+            if let Some(deployment) = &response.deployment {
+                facts
+                    .extend(Some(deployment.version.clone()).filter(|version| !version.is_empty()));
+                facts.extend(
+                    (deployment.revision > 0).then(|| format!("revision {}", deployment.revision)),
+                );
+                if deployment.in_progress || deployment.state() != DeploymentState::Deployed {
+                    facts.push(super::deployments::state(deployment));
                 }
             }
             if !facts.is_empty() {
                 clusters.entry(facts.join(", ")).or_default().push(&response.cluster);
             }
         }
-        let named = |(facts, names): (&String, &Vec<&String>)| {
+
+        let versions = clusters.iter().map(|(facts, names)| {
             if names.len() == self.responses.len() {
                 facts.clone()
             } else {
                 format!("{facts} on {}", some_of(names, IN_CELL))
             }
-        };
-        clusters.iter().map(named).collect::<Vec<_>>().join("; ")
+        });
+        versions.collect::<Vec<_>>().join("; ")
     }
+}
+
+fn is_absent(response: &GetStatusResponse) -> bool {
+    response.deployment.is_none() && response.error.is_empty()
 }
 
 /// Returns one line of JSON, with a `GetStatusResponse` for each cluster.
@@ -397,7 +402,10 @@ fn as_constant(state: StateLabel) -> String {
 pub(crate) fn status(all: &[Status]) -> String {
     let mut parts = Vec::new();
     for status in all.iter().filter(|status| {
-        status.responses.iter().any(|own| own.deployment.is_some() || !own.error.is_empty())
+        status
+            .responses
+            .iter()
+            .any(|response| response.deployment.is_some() || !response.error.is_empty())
     }) {
         for response in &status.responses {
             let is_changed = response.objects.iter().any(|object| !object.changed_by.is_empty());
@@ -406,17 +414,15 @@ pub(crate) fn status(all: &[Status]) -> String {
             }
         }
     }
-    let row = |status: &Status| {
+
+    let rows = all.iter().map(|status| {
         let details = if status.has_left_the_file {
             "the file no longer has it; `deploy --prune` undeploys it".into()
         } else {
             status.versions()
         };
         ([status.name.clone(), status.namespace.clone()], status.state(), details)
-    };
-    parts.push(with_states(
-        ["deployment", "namespace", "health", "details"],
-        all.iter().map(row).collect(),
-    ));
+    });
+    parts.push(with_states(["deployment", "namespace", "health", "details"], rows.collect()));
     parts.join("\n\n")
 }

@@ -52,7 +52,8 @@ fn names(clusters: &[&RolloutCluster]) -> Vec<String> {
     clusters.iter().map(|cluster| cluster.name.clone()).collect()
 }
 
-/// Groups clusters by their state. That of soaking clusters says how far the last of them has got.
+/// Groups clusters by their state. The badge of soaking clusters also says how long the slowest
+/// cluster has soaked.
 pub(super) fn by_state<'a>(
     clusters: impl IntoIterator<Item = &'a RolloutCluster>,
 ) -> Vec<(Badge, Vec<&'a RolloutCluster>)> {
@@ -70,8 +71,8 @@ pub(super) fn by_state<'a>(
     groups
 }
 
-/// Returns a line for each of the `most` common reasons to wait, and one for the other clusters
-/// that wait. `reason_of` is empty for a cluster that does not.
+/// Returns a line for each of the `most` commonest reasons to wait, and one line for all other
+/// clusters that wait. `reason_of` returns an empty text for a cluster that does not wait.
 pub(super) fn waits<'a>(
     view: &'a View,
     most: usize,
@@ -81,20 +82,25 @@ pub(super) fn waits<'a>(
     let mut groups =
         grouped(waiting, |cluster| Some(without_cluster(reason_of(cluster), &cluster.name)));
     groups.sort_by_key(|(_, clusters)| Reverse(clusters.len()));
-    let named = |clusters: &[&RolloutCluster]| paint(WARY, &some_of(&names(clusters), NAMED));
+
     let mut lines = Vec::new();
     for (reason, clusters) in groups.iter().take(most) {
         lines.push(paragraph(
-            &format!("waiting on {}: ", named(clusters)),
+            &format!("waiting on {}: ", name_waiting(clusters)),
             &with_flags(reason),
             "",
         ));
     }
+
     let others: Vec<_> = groups.into_iter().skip(most).flat_map(|(_, clusters)| clusters).collect();
     if !others.is_empty() {
-        lines.push(format!("waiting for other reasons on {}", named(&others)));
+        lines.push(format!("waiting for other reasons on {}", name_waiting(&others)));
     }
     lines
+}
+
+fn name_waiting(clusters: &[&RolloutCluster]) -> String {
+    paint(WARY, &some_of(&names(clusters), NAMED))
 }
 
 /// Returns a line for each stage, and below it one for each state that its clusters are in.
@@ -113,6 +119,7 @@ pub(super) fn stages(view: &View) -> String {
             heading += &paint(FAINT, &format!("  ({settings})"));
         }
         lines.push(heading);
+
         for (Badge { tone, text }, clusters) in by_state(members) {
             let count = Badge::new(tone, format!("{:5} {text:23}", clusters.len()));
             lines.push(format!(
@@ -121,6 +128,7 @@ pub(super) fn stages(view: &View) -> String {
                 escape(&some_of(&names(&clusters), NAMED))
             ));
         }
+
         for Summary { name, query, bounds, values, tone } in view.checks(stage) {
             lines.push(format!(
                 "      {} {}",
@@ -142,7 +150,7 @@ pub(crate) fn overview(view: &View) -> String {
     if let Some(warning) = view.without_stage() {
         lines.push(caution(&warning));
     }
-    let unless_empty = |text: String| if text.is_empty() { None } else { Some(text) };
+
     let mut warned = BTreeMap::<_, Vec<_>>::new();
     for cluster in &view.clusters {
         for warning in warnings(cluster) {
@@ -158,9 +166,12 @@ pub(crate) fn overview(view: &View) -> String {
             warned.len() - WARNINGS
         ));
     }
+
     lines.extend(waits(view, CAUSES, |cluster| &cluster.waits_for));
+
     let causes = grouped(&view.clusters, |cluster| {
-        unless_empty(without_cluster(&cluster.cause, &cluster.name))
+        let cause = without_cluster(&cluster.cause, &cluster.name);
+        if cause.is_empty() { None } else { Some(cause) }
     });
     for (cause, clusters) in causes.iter().take(CAUSES) {
         let start = format!("{}: ", paint(BAD, &some_of(&names(clusters), NAMED)));
@@ -176,6 +187,7 @@ pub(crate) fn overview(view: &View) -> String {
             causes.len() - CAUSES
         ));
     }
+
     [stages(view), lines.join("\n")].join("\n\n").trim_end().to_owned()
 }
 
@@ -238,19 +250,10 @@ pub(crate) fn conclusion(view: &View, diffs: &str, format: Format) -> String {
 /// Returns what an abort does, for each group of clusters.
 pub(crate) fn reversals(view: &View, groups: &[(Reversal, Vec<String>)], format: Format) -> String {
     if format == Format::Json {
-        let group = |(reversal, clusters): &(Reversal, Vec<String>)| {
-            let Reversal { reverted, deleted, kept } = reversal;
-            serde_json::json!({
-                "clusters": clusters,
-                "revert": reverted,
-                "delete": deleted,
-                "keepIfBound": kept,
-            })
-        };
-        return json::safe(
-            &serde_json::json!({"abort": Vec::from_iter(groups.iter().map(group))}).to_string(),
-        );
+        let groups = groups.iter().map(|(reversal, clusters)| encode_reversal(reversal, clusters));
+        return json::safe(&serde_json::json!({"abort": Vec::from_iter(groups)}).to_string());
     }
+
     let mut lines = Vec::new();
     for (Reversal { reverted, deleted, kept }, clusters) in groups {
         lines.push(paint(STRONG, &format!("On {}:", some_of(clusters, NAMED))));
@@ -258,6 +261,7 @@ pub(crate) fn reversals(view: &View, groups: &[(Reversal, Vec<String>)], format:
         lines.extend(deleted.iter().map(|object| paint(BAD, &format!("- DELETE {object}"))));
         lines.extend(kept.iter().map(|object| escape(&format!("  keep {object} if it is bound"))));
     }
+
     if groups.is_empty() {
         lines.push("no cluster is rolled back".into());
     } else if groups.iter().any(|(reversal, _)| !reversal.deleted.is_empty()) {
@@ -267,12 +271,23 @@ pub(crate) fn reversals(view: &View, groups: &[(Reversal, Vec<String>)], format:
             .into(),
         );
     }
+
     let text = lines.join("\n");
     if format == Format::Markdown {
         markdown::of_rollout(&subject(&view.info), "an abort would do this", &text)
     } else {
         text
     }
+}
+
+fn encode_reversal(reversal: &Reversal, clusters: &[String]) -> serde_json::Value {
+    let Reversal { reverted, deleted, kept } = reversal;
+    serde_json::json!({
+        "clusters": clusters,
+        "revert": reverted,
+        "delete": deleted,
+        "keepIfBound": kept,
+    })
 }
 
 /// Says that `deploy` starts no new rollout.

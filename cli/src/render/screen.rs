@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep_until};
 use super::board::{Board, Tag};
 use crate::source_map::SourceMap;
 
-/// Time without a line after which a log gets one. CI systems end a job that is silent, so this
-/// stays below a minute.
+/// Time without output after which a log gets a reminder. CI systems end a job that is silent, so
+/// this time stays below a minute.
 const LONGEST_SILENCE: Duration = Duration::from_secs(50);
 
 const TICK: Duration = Duration::from_millis(200);
@@ -27,7 +27,7 @@ pub struct Screen {
     source_map: SourceMap,
     /// Held by the deployment that asks a question.
     turn: Arc<tokio::sync::Mutex<()>>,
-    /// The deployment of a project whose output this is.
+    /// The deployment of a project that this screen shows the output of.
     tag: Option<Tag>,
 }
 
@@ -109,8 +109,8 @@ impl Screen {
         !self.state().hidden.0.is_empty()
     }
 
-    /// Returns a text without the values that were encrypted. The executor masks its own texts;
-    /// this is for those of other programs and for the lines of files.
+    /// Returns a text without the values that were encrypted. This is for the output of other
+    /// programs and for lines of files; the executor masks its own texts.
     pub(crate) fn masked(&self, text: &str) -> String {
         let hidden = self.state().hidden.0.clone();
         if hidden.is_empty() {
@@ -134,8 +134,8 @@ impl Screen {
         self.prompt(&terminated(text));
     }
 
-    /// Does the same unless it has written this text before: the plans of one command have most of
-    /// their warnings in common.
+    /// Writes lines to standard error unless this method has written the same text before. The
+    /// plans of one command have most of their warnings in common.
     pub(crate) fn note_once(&self, text: String) {
         if self.state().noted.insert(text.clone()) {
             self.note(&text);
@@ -158,17 +158,20 @@ impl Screen {
         );
     }
 
-    /// Waits until no other deployment asks a question. Their output would otherwise come between a
-    /// preview and its question.
+    /// Waits until no other deployment asks a question, and then holds back the output of the other
+    /// deployments. Their output would otherwise come between a preview and its question.
     pub(crate) async fn turn(&self) -> Turn<'_> {
         let held = self.turn.lock().await;
         let mut state = self.state();
-        if let Some(bar) = state.progress.as_ref().filter(|_| self.is_tagged()) {
+        if let Some(bar) = &state.progress
+            && self.is_tagged()
+        {
             let done = bar.position();
             bar.finish_and_clear();
             bar.set_draw_target(ProgressDrawTarget::hidden());
             bar.set_position(done);
         }
+
         state.held_back = Some(HeldBack { asking: self.tag.clone(), texts: Vec::new() });
         Turn { screen: self, _held: held }
     }
@@ -181,10 +184,11 @@ impl Screen {
             held_back.texts.push((stream, text));
             return;
         }
+
         match stream {
             Stream::Output => {
                 let written = self.above_progress(|| anstream::stdout().write_all(text.as_bytes()));
-                // A reader such as `head` has what it wants.
+                // A broken pipe is no error: a reader such as `head` has read what it wants.
                 if let Some(error) =
                     written.err().filter(|error| error.kind() != io::ErrorKind::BrokenPipe)
                 {
@@ -215,12 +219,14 @@ impl Screen {
                     silent_since = last_note;
                     continue;
                 }
+
                 silent_since = Instant::now();
                 if self.state().progress.is_none() {
                     self.note(&reminder().await);
                 }
             }
         };
+
         tokio::select! {
             done = work => done,
             never = reminding => never,
@@ -236,10 +242,12 @@ impl Screen {
         if self.is_tagged() {
             return None;
         }
+
         let bar = io::stderr()
             .is_terminal()
             .then(|| ProgressBar::new(length))
             .filter(|bar| !bar.is_hidden())?;
+
         let style = ProgressStyle::with_template("{bar:24} {pos}/{len} {elapsed}{msg}")
             .expect("the template is valid");
         bar.set_style(style.progress_chars("━╸─"));
@@ -265,7 +273,8 @@ impl Screen {
         self.change_board(|board, tag| board.set(tag, activity));
     }
 
-    /// Takes the deployment of this screen off that list, and counts it as done.
+    /// Removes the deployment of this screen from the list below the progress bar, and counts it as
+    /// done.
     pub(crate) fn end_activity(&self) {
         self.change_board(Board::remove);
         if let Some(bar) = &self.state().progress {
@@ -300,6 +309,7 @@ impl Drop for Turn<'_> {
         for (stream, text) in held_back.into_iter().flat_map(|held_back| held_back.texts) {
             self.screen.write(stream, text);
         }
+
         let ScreenState { progress, board, .. } = &mut *self.screen.state();
         if let Some(bar) = progress.as_ref().filter(|bar| bar.is_hidden()) {
             let done = bar.position();

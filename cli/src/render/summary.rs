@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use switchyard_proto::v1::{
     CancelledBy, Cause, Change, ExecuteResponse, Failure, KeptObject, Outcome, PlanStep, Readiness,
-    Route, StepResult, TargetResult, Verdict, target_result::Target,
+    Route, TargetResult, Verdict, target_result::Target,
 };
 
 use super::{
@@ -51,22 +51,25 @@ pub(super) fn findings(run: &Run<'_>) -> Vec<String> {
 pub(super) fn warnings(run: &Run<'_>) -> Vec<String> {
     let mut about = BTreeMap::<String, Vec<&str>>::new();
     for result in run.targets.iter().chain(&run.recorded_hooks).copied().chain(run.rolled_back()) {
-        let mut add =
-            |text: String| about.entry(text).or_default().push(run.labels.of(&result.step_id));
+        let label = run.labels.of(&result.step_id);
         let mut warnings = result.warnings.iter();
-        // Why an object is not ready has lines of its own.
+        // The reason why an object is not ready is left out, since `not_ready` shows it.
         if why_not_ready(result).is_some() {
             warnings.next_back();
         }
         for warning in warnings {
-            add(without_cluster(warning, target_name(result)));
+            let text = without_cluster(warning, target_name(result));
+            about.entry(text).or_default().push(label);
         }
+
         if run.has_started && !run.started.dry_run {
             for field in &result.altered {
-                add(format!("the cluster has set {} to {}", field.path, field.after));
+                let text = format!("the cluster has set {} to {}", field.path, field.after);
+                about.entry(text).or_default().push(label);
             }
         }
     }
+
     let mut lines: Vec<_> = run.warnings.iter().map(|warning| super::caution(warning)).collect();
     for (text, mut labels) in about {
         labels.sort_unstable();
@@ -96,6 +99,7 @@ fn not_ready(run: &Run<'_>) -> Vec<String> {
             by_step.entry((word, run.labels.of(&result.step_id))).or_default().push((result, why));
         }
     }
+
     let mut lines = Vec::new();
     for ((word, label), mut late) in by_step {
         late.sort_by_key(|(result, _)| target_name(result));
@@ -112,6 +116,7 @@ fn not_ready(run: &Run<'_>) -> Vec<String> {
                     .flat_map(log),
             );
         }
+
         let others: Vec<_> =
             late.iter().skip(NAMED).map(|(result, _)| target_name(result)).collect();
         if !others.is_empty() {
@@ -121,7 +126,7 @@ fn not_ready(run: &Run<'_>) -> Vec<String> {
     lines
 }
 
-/// Returns the lines for the end of a container's log, or for why that is withheld.
+/// Returns the lines for the end of a container's log, or for the reason why the log is withheld.
 pub(super) fn log(log: &Cause) -> Vec<String> {
     if log.reason == LOG_WITHHELD {
         return vec![paint(
@@ -129,6 +134,7 @@ pub(super) fn log(log: &Cause) -> Vec<String> {
             &escape(&format!("  the log of {} is not shown, since {}", log.field, log.message)),
         )];
     }
+
     let lines =
         log.message.lines().map(|line| format!("  | {}", escape(&line.replace('\t', "    "))));
     [paint(FAINT, &format!("  end of the log of {}:", escape(&log.field)))]
@@ -140,44 +146,26 @@ pub(super) fn log(log: &Cause) -> Vec<String> {
 fn failures(run: &Run<'_>) -> Vec<String> {
     let labels = &run.labels;
     let mut lines = Vec::new();
-    let mut add = |outcome, label: &str, error: Option<&Failure>, kept: Option<&KeptObject>| {
-        let logs = error
-            .into_iter()
-            .flat_map(|error| &error.causes)
-            .filter(|cause| [LOG, LOG_WITHHELD].contains(&cause.reason.as_str()));
-        let kept = kept.filter(|kept| !is_disowned(kept));
-        let error = error.map(|error| (&error.reason, &error.message));
-        if let Some((reason, message)) = error.or(kept.map(|kept| (&kept.reason, &kept.message))) {
-            let (style, word) = word(outcome, Change::Unspecified, kept);
-            // Most messages start with the name of their object.
-            let (label, rest) = match message.strip_prefix(label) {
-                Some(rest) => (paint(STRONG, label), rest),
-                None => (paint(STRONG, label) + ": ", message.as_str()),
-            };
-            lines.push(paragraph(
-                &format!("{}: {label}", paint(style, &word)),
-                rest,
-                &format!(" [{}]", escape(reason)),
-            ));
-        }
-        lines.extend(logs.flat_map(log));
-    };
+
     // The verdict counts the cancelled steps, which all have the same message.
     for result in run.results().filter(|result| result.outcome() != Outcome::Cancelled) {
-        add(
+        add_failure(
+            &mut lines,
             result.outcome(),
             labels.of(&result.step_id),
             result.error.as_ref(),
             result.kept.as_ref(),
         );
     }
+
     for result in &run.steps {
         let label = labels.of(&result.step_id);
         if matches!(result.outcome(), Outcome::Failed | Outcome::Indeterminate) {
-            add(result.outcome(), label, result.error.as_ref(), None);
+            add_failure(&mut lines, result.outcome(), label, result.error.as_ref(), None);
         }
         for reverted in &result.rolled_back {
-            add(
+            add_failure(
+                &mut lines,
                 reverted.outcome(),
                 &format!("rollback of {label}"),
                 reverted.error.as_ref(),
@@ -185,23 +173,29 @@ fn failures(run: &Run<'_>) -> Vec<String> {
             );
         }
         for chart in result.prerequisites.iter() {
-            add(chart.outcome(), &format!("chart of {label}"), chart.error.as_ref(), None);
+            add_failure(
+                &mut lines,
+                chart.outcome(),
+                &format!("chart of {label}"),
+                chart.error.as_ref(),
+                None,
+            );
         }
     }
+
     for left in &run.left_overs {
-        add(
+        add_failure(
+            &mut lines,
             left.outcome(),
             &object_label(left.object.as_ref()),
             left.error.as_ref(),
             left.kept.as_ref(),
         );
     }
-    // The summary gives a reason for a step that has succeeded in two cases. If it is not ready,
-    // that has lines of its own. If it was not rolled back with the others, that is said here,
+
+    // The summary gives a reason for a step that has succeeded in two cases. A step that is not
+    // ready is shown by `not_ready`. A step that was not rolled back with the others is shown here,
     // unless a failure of its rollback is shown above.
-    let has_failed = |reverted: &TargetResult| {
-        reverted.error.is_some() && reverted.outcome() != Outcome::Succeeded
-    };
     let told: HashSet<_> = run
         .steps
         .iter()
@@ -224,6 +218,42 @@ fn failures(run: &Run<'_>) -> Vec<String> {
     lines
 }
 
+/// Adds the lines that say why an object has failed or is kept, if it has or is, followed by the
+/// logs of its containers.
+fn add_failure(
+    lines: &mut Vec<String>,
+    outcome: Outcome,
+    label: &str,
+    error: Option<&Failure>,
+    kept: Option<&KeptObject>,
+) {
+    let logs = error
+        .into_iter()
+        .flat_map(|error| &error.causes)
+        .filter(|cause| [LOG, LOG_WITHHELD].contains(&cause.reason.as_str()));
+    let kept = kept.filter(|kept| !is_disowned(kept));
+    let error = error.map(|error| (&error.reason, &error.message));
+
+    if let Some((reason, message)) = error.or(kept.map(|kept| (&kept.reason, &kept.message))) {
+        let (style, word) = word(outcome, Change::Unspecified, kept);
+        // Most messages start with the name of their object.
+        let (label, rest) = match message.strip_prefix(label) {
+            Some(rest) => (paint(STRONG, label), rest),
+            None => (paint(STRONG, label) + ": ", message.as_str()),
+        };
+        lines.push(paragraph(
+            &format!("{}: {label}", paint(style, &word)),
+            rest,
+            &format!(" [{}]", escape(reason)),
+        ));
+    }
+    lines.extend(logs.flat_map(log));
+}
+
+fn has_failed(reverted: &TargetResult) -> bool {
+    reverted.error.is_some() && reverted.outcome() != Outcome::Succeeded
+}
+
 fn withheld(run: &Run<'_>) -> Vec<String> {
     let labels = &run.labels;
     let mut withheld = HashMap::<&str, Vec<&str>>::new();
@@ -232,12 +262,13 @@ fn withheld(run: &Run<'_>) -> Vec<String> {
             withheld.entry(&by.root_step_id).or_default().push(labels.of(&result.step_id));
         }
     }
-    let line = |result: &&StepResult| {
+
+    let lines = run.steps.iter().filter_map(|result| {
         let held = withheld.get(result.step_id.as_str())?;
         let text = format!(" because of {}: {}", labels.of(&result.step_id), some_of(held, NAMED));
         Some(paragraph(&paint(WARY, "withheld"), &text, ""))
-    };
-    run.steps.iter().filter_map(line).collect()
+    });
+    lines.collect()
 }
 
 /// Returns the number of objects for each result, as in `2 created, 1 unchanged`.
@@ -246,14 +277,9 @@ pub(super) fn counts(run: &Run<'_>) -> String {
     let mut counts = BTreeMap::<String, usize>::new();
     let mut count =
         |outcome, change, kept| *counts.entry(word(outcome, change, kept).1).or_default() += 1;
-    let is_hook_that_ran = |result: &&TargetResult| {
-        hook_event(result).is_some() && result.outcome() == Outcome::Succeeded
-    };
-    let is_reverted = |result: &TargetResult| result.error.is_none() && result.kept.is_none();
+
     for target in run.results().filter(|result| !is_hook_that_ran(result)) {
         let step = by_id.get(&target.step_id);
-        let is_back =
-            |reverted: &TargetResult| reverted.target == target.target && is_reverted(reverted);
         match step {
             // The check of an adapter's work is no object of its own.
             Some(step)
@@ -264,27 +290,35 @@ pub(super) fn counts(run: &Run<'_>) -> String {
                     count(target.outcome(), target.change(), None);
                 }
             }
-            Some(step) if step.rolled_back.iter().any(is_back) => {
+            Some(step)
+                if step
+                    .rolled_back
+                    .iter()
+                    .any(|reverted| reverted.target == target.target && is_reverted(reverted)) =>
+            {
                 count(Outcome::RolledBack, Change::Unspecified, None)
             }
             _ => count(target.outcome(), target.change(), target.kept.as_ref()),
         }
     }
-    // The rollback of a rollout has no results of its own on targets: those are in the run that has
-    // deployed.
+
+    // A rollout's rollback has no results on targets, which are in the run that has deployed. So
+    // the results of its reverts are counted.
     if run.summary_of_rollback().is_some() {
         for _ in run.rolled_back().filter(|reverted| is_reverted(reverted)) {
             count(Outcome::RolledBack, Change::Unspecified, None);
         }
     }
+
     for step in run.steps.iter().filter(|step| step.targets.is_empty()) {
         count(step.outcome(), Change::Unspecified, None);
     }
     for left_over in run.left_overs.iter() {
         count(left_over.outcome(), left_over.change(), left_over.kept.as_ref());
     }
+
     let mut parts: Vec<_> = counts.iter().map(|(word, count)| format!("{count} {word}")).collect();
-    match run.results().filter(is_hook_that_ran).count() {
+    match run.results().filter(|result| is_hook_that_ran(result)).count() {
         0 => {}
         1 => parts.push("1 hook ran".into()),
         hooks => parts.push(format!("{hooks} hooks ran")),
@@ -300,9 +334,19 @@ pub(super) fn counts(run: &Run<'_>) -> String {
     parts.join(", ")
 }
 
+fn is_hook_that_ran(result: &TargetResult) -> bool {
+    hook_event(result).is_some() && result.outcome() == Outcome::Succeeded
+}
+
+/// Reports whether a result of a rollback shows that the object was reverted.
+fn is_reverted(result: &TargetResult) -> bool {
+    result.error.is_none() && result.kept.is_none()
+}
+
 pub(super) fn verdict(run: &Run<'_>) -> String {
     let Some(summary) = run.summary else { return paint(ALARM, "the run has no summary") };
     let took = format!(" in {}: {}", elapsed(summary.elapsed), counts(run));
+
     if let Some(ending) = run.summary_of_rollback().map(ending_of_rollback) {
         let style = if ending.tone == Tone::Good { GOOD.bold() } else { ALARM };
         return paragraph(
@@ -311,6 +355,7 @@ pub(super) fn verdict(run: &Run<'_>) -> String {
             "",
         );
     }
+
     let stopped = match summary.cancelled_by() {
         CancelledBy::Unspecified => String::new(),
         CancelledBy::ExecutorLost => "; stopped by: the loss of its executor".into(),
@@ -319,6 +364,7 @@ pub(super) fn verdict(run: &Run<'_>) -> String {
         }
         by => format!("; stopped by: {}", words(&by.as_str_name().replace("_BY", ""))),
     };
+
     let style = if summary.verdict() == Verdict::Succeeded { GOOD.bold() } else { ALARM };
     let verdict = paint(style, &ending_of(summary));
     paragraph(&verdict, &format!("{took}{stopped}"), "")

@@ -20,15 +20,13 @@ pub fn plan(header: &PlanHeader, steps: &[PlanStep]) -> String {
     plan_with_variants(header, steps, &HashMap::new())
 }
 
-/// Does the same, and names the number of `variants` of the steps that have some.
+/// Returns the table of [`plan`], with the number of variants of each step that is in `variants`.
 pub(crate) fn plan_with_variants(
     header: &PlanHeader,
     steps: &[PlanStep],
     variants: &HashMap<String, usize>,
 ) -> String {
     let labels = Labels::new(steps);
-    let named =
-        |ids: &[String]| some_of(&ids.iter().map(|id| labels.of(id)).collect::<Vec<_>>(), IN_CELL);
     let rows = steps.iter().map(|step| {
         let mut targets = match &step.route {
             Some(Route::Direct(direct)) => some_of(&direct.clusters, IN_CELL),
@@ -38,10 +36,12 @@ pub(crate) fn plan_with_variants(
         if let Some(count) = variants.get(&step.id) {
             targets += &format!(" ({count} variants)");
         }
-        let order = match (named(&step.depends_on), named(&step.runs_after)) {
-            (declared, undeclared) if undeclared.is_empty() => declared,
-            (declared, undeclared) => format!("{declared} ({undeclared})").trim().to_owned(),
-        };
+
+        let order =
+            match (name_steps(&step.depends_on, &labels), name_steps(&step.runs_after, &labels)) {
+                (declared, undeclared) if undeclared.is_empty() => declared,
+                (declared, undeclared) => format!("{declared} ({undeclared})").trim().to_owned(),
+            };
         let events = if step.hook_events.is_empty() {
             String::new()
         } else {
@@ -49,6 +49,7 @@ pub(crate) fn plan_with_variants(
         };
         [step.wave.to_string(), format!("{}{events}", labels.of(&step.id)), targets, order]
     });
+
     let drawings = header.set_aside.iter();
     let drawings = drawings.map(|drawing| {
         [
@@ -59,6 +60,10 @@ pub(crate) fn plan_with_variants(
         ]
     });
     table(["wave", "component", "targets", "depends on (runs after)"], rows.chain(drawings))
+}
+
+fn name_steps(ids: &[String], labels: &Labels) -> String {
+    some_of(&ids.iter().map(|id| labels.of(id)).collect::<Vec<_>>(), IN_CELL)
 }
 
 pub(crate) fn runs(runs: &[RunInfo]) -> String {
@@ -83,6 +88,7 @@ fn operation(run: &RunInfo) -> String {
     if run.comparison {
         return "diff".to_owned();
     }
+
     let operation = match (run.labels.get(ROLLBACK_TO), run.labels.get(ROLLOUT_LABEL)) {
         (Some(revision), _) if revision.starts_with(REVISION) => format!("rollback to {revision}"),
         (Some(run_id), _) => format!("rollback to {run_id:.8}"),
@@ -107,6 +113,7 @@ pub(super) fn table(
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));
     }
+
     let text = table.trim_fmt();
     let (head, body) = text.split_once('\n').unwrap_or((&text, ""));
     format!("{}\n{body}", paint(FAINT, head))

@@ -17,10 +17,10 @@ pub(super) const ALARM: Style = BAD.bold();
 
 /// Without a terminal, lines up to this length stay whole, so that a log can be searched for them.
 const LONGEST_LINE: usize = 400;
-/// Width at which longer ones are wrapped there.
+/// Without a terminal, lines longer than [`LONGEST_LINE`] are wrapped at this width.
 const WIDE: usize = 160;
 
-/// Width of the terminal, or else that of `COLUMNS`.
+/// The width of the terminal, or else the value of the environment variable `COLUMNS`.
 static COLUMNS: LazyLock<Option<usize>> = LazyLock::new(|| {
     let of_terminal =
         terminal_size::terminal_size_of(std::io::stderr()).map(|(width, _)| usize::from(width.0));
@@ -29,8 +29,9 @@ static COLUMNS: LazyLock<Option<usize>> = LazyLock::new(|| {
         .filter(|columns| *columns >= 40)
 });
 
-/// Returns a message between two texts that are safe already. Its lines fit the terminal, and all
-/// but the first are indented, so that none can pass for a line of the command.
+/// Returns an escaped message between `start` and `end`, which must be safe on a terminal already.
+/// The lines fit the terminal, and all but the first are indented, so that no line of the message
+/// can pass for a line of the command.
 pub(super) fn paragraph(start: &str, message: &str, end: &str) -> String {
     wrapped(start, message, end, *COLUMNS)
 }
@@ -42,18 +43,28 @@ fn wrapped(start: &str, message: &str, end: &str, columns: Option<usize>) -> Str
     let lines: Vec<_> =
         message.trim_end().split('\n').map(|line| escape(&line.replace('\t', "  "))).collect();
     let text = format!("{text}{}{end}", lines.join("\n"));
-    let wrap = |(ix, line): (usize, &str)| {
-        let width = columns.unwrap_or(if line.len() > LONGEST_LINE { WIDE } else { usize::MAX });
-        let options = textwrap::Options::new(width)
-            .initial_indent(if ix == 0 { first } else { &further })
-            .subsequent_indent(&further);
-        // A flag or a name has to stay in one piece, to be copied.
-        textwrap::fill(
-            line,
-            options.break_words(false).word_splitter(textwrap::WordSplitter::NoHyphenation),
-        )
-    };
-    text.split('\n').enumerate().map(wrap).collect::<Vec<_>>().join("\n")
+
+    let lines = text.split('\n').enumerate().map(|(ix, line)| {
+        wrap_line(line, if ix == 0 { first } else { &further }, &further, columns)
+    });
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+fn wrap_line(
+    line: &str,
+    first_indent: &str,
+    further_indent: &str,
+    columns: Option<usize>,
+) -> String {
+    let width = columns.unwrap_or(if line.len() > LONGEST_LINE { WIDE } else { usize::MAX });
+    let options = textwrap::Options::new(width)
+        .initial_indent(first_indent)
+        .subsequent_indent(further_indent);
+    // A flag or a name has to stay in one piece, to be copied.
+    textwrap::fill(
+        line,
+        options.break_words(false).word_splitter(textwrap::WordSplitter::NoHyphenation),
+    )
 }
 
 /// Returns the text as one line in which every character is visible.
@@ -73,6 +84,11 @@ pub(super) fn paint(style: Style, text: &str) -> String {
 /// Turns the name of a protobuf enum value, such as `OUTCOME_ROLLED_BACK`, into words.
 pub(super) fn words(name: &str) -> String {
     name.split_once('_').map_or(name, |(_, rest)| rest).to_lowercase().replace('_', " ")
+}
+
+/// Returns a number with its noun, such as `1 warning` or `2 warnings`.
+pub(super) fn pluralize(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 pub(super) fn elapsed(duration: Option<prost_types::Duration>) -> String {

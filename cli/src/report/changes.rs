@@ -20,7 +20,7 @@ pub(super) struct Changed {
     /// Has the fields that change on all of `targets`.
     pub(super) diff: ObjectDiff,
     pub(super) targets: String,
-    /// The fields that change on only some, and those targets.
+    /// The fields that change on only some targets, each group with the names of its targets.
     pub(super) parts: Vec<(ObjectDiff, String)>,
 }
 
@@ -52,24 +52,29 @@ impl Changed {
     fn of(run: &Run, component: usize, alike: &[(ObjectDiff, Vec<&str>)]) -> Self {
         let diffs: Vec<_> = alike.iter().map(|(diff, _)| diff.fields.as_slice()).collect();
         let Split { common, mut parts } = fields::split(&diffs);
-        let targets_of = |positions: &[usize]| -> Vec<&str> {
-            positions.iter().flat_map(|&position| alike[position].1.iter().copied()).collect()
-        };
         parts.sort_by_cached_key(|(positions, _)| {
-            (Reverse(targets_of(positions).len()), targets_of(positions))
+            (Reverse(collect_targets(alike, positions).len()), collect_targets(alike, positions))
         });
-        let with = |fields| ObjectDiff { fields, ..alike[0].0 };
+
+        let first = &alike[0].0;
         let all: Vec<_> = (0..alike.len()).collect();
         Self {
             component,
-            diff: with(common),
-            targets: run.named(targets_of(&all)),
+            diff: ObjectDiff { fields: common, ..*first },
+            targets: run.named(collect_targets(alike, &all)),
             parts: parts
                 .into_iter()
-                .map(|(positions, fields)| (with(fields), run.named(targets_of(&positions))))
+                .map(|(positions, fields)| {
+                    (ObjectDiff { fields, ..*first }, run.named(collect_targets(alike, &positions)))
+                })
                 .collect(),
         }
     }
+}
+
+/// Returns the targets of the diffs at these positions.
+fn collect_targets<'a>(diffs: &[(ObjectDiff, Vec<&'a str>)], positions: &[usize]) -> Vec<&'a str> {
+    positions.iter().flat_map(|&position| diffs[position].1.iter().copied()).collect()
 }
 
 impl ObjectDiff {
@@ -94,13 +99,14 @@ pub(super) fn change(run: &Run, change: Change) -> Option<StateLabel> {
     Some(StateLabel::new(if run.changes_nothing() { planned } else { done }, tone))
 }
 
-/// Returns the changes: removals first, then those with fields.
+/// Returns the changes: removals first, then the changes that have fields.
 pub(super) fn of(run: &Run, preview: &Run) -> Vec<Changed> {
     let mut changes = Vec::new();
     for (ix, component) in run.components.iter().enumerate() {
         let previewed = preview.position(component.id).map(|ix| &preview.components[ix].units);
         let targets: BTreeSet<_> =
             component.units.keys().chain(previewed.iter().flat_map(|units| units.keys())).collect();
+
         let mut targets_by_diff = BTreeMap::<_, Vec<_>>::new();
         for &target in targets {
             let previewed = previewed.and_then(|units| units.get(target)).map(|unit| unit.result);
@@ -108,10 +114,12 @@ pub(super) fn of(run: &Run, preview: &Run) -> Vec<Changed> {
                 targets_by_diff.entry(diff).or_default().push(target);
             }
         }
+
         let diffs: Vec<_> = targets_by_diff.into_iter().collect();
-        let alike = diffs.chunk_by(|(one, _), (other, _)| one.differs_only_in_fields(other));
+        let alike = diffs.chunk_by(|(diff, _), (other, _)| diff.differs_only_in_fields(other));
         changes.extend(alike.map(|alike| Changed::of(run, ix, alike)));
     }
+
     changes.sort_by_key(|changed| (changed.diff.change.tone != Tone::Bad, !changed.has_fields()));
     changes
 }
@@ -123,29 +131,32 @@ fn diff(
     on: &str,
     previewed: Option<&TargetResult>,
 ) -> Option<ObjectDiff> {
-    let own = component.units.get(on).map(|unit| unit.result);
-    let (change, fate, source) = match own {
-        Some(own) if run.started.comparison => (standing(own)?, None, own),
-        Some(own) if own.outcome() == Outcome::Succeeded || own.change() != Change::Unspecified => {
+    let actual = component.units.get(on).map(|unit| unit.result);
+    let (change, fate, source) = match actual {
+        Some(actual) if run.started.comparison => (standing(actual)?, None, actual),
+        Some(actual)
+            if actual.outcome() == Outcome::Succeeded || actual.change() != Change::Unspecified =>
+        {
             let reverted = component.result.and_then(|result| {
                 result.rolled_back.iter().find(|reverted| target_name(reverted) == on)
             });
             let is_reverted = reverted.is_some_and(|reverted| {
                 reverted.outcome() == Outcome::Succeeded && reverted.kept.is_none()
             });
-            let outcome = if is_reverted { Outcome::RolledBack } else { own.outcome() };
+            let outcome = if is_reverted { Outcome::RolledBack } else { actual.outcome() };
+
             // The preview's fields describe another change if the object came or went in between.
             let source = previewed
-                .filter(|previewed| own.diff.is_empty() && previewed.change() == own.change())
-                .unwrap_or(own);
+                .filter(|previewed| actual.diff.is_empty() && previewed.change() == actual.change())
+                .unwrap_or(actual);
             (
-                change(run, own.change())?,
+                change(run, actual.change())?,
                 (outcome != Outcome::Succeeded).then(|| StateLabel::of(outcome)),
                 source,
             )
         }
         _ => {
-            let attempted = own.map(|own| StateLabel::of(own.outcome()));
+            let attempted = actual.map(|actual| StateLabel::of(actual.outcome()));
             let fate = attempted.or(Some(component.state).filter(|state| state.tone == Tone::Idle));
             // An adapter's work has no result of its own on a cluster that could not be checked.
             (
@@ -155,6 +166,7 @@ fn diff(
             )
         }
     };
+
     let fields = source.diff.iter().map(field).collect();
     (change.tone != Tone::Idle).then_some(ObjectDiff {
         change,
@@ -176,14 +188,19 @@ fn standing(result: &TargetResult) -> Option<StateLabel> {
 }
 
 pub(super) fn field(diff: &FieldDiff) -> ChangedField {
-    let class = |sign| match sign {
+    let lines =
+        lines::of(diff).into_iter().map(|(sign, text)| (choose_class(sign), text)).collect();
+    let changed_by =
+        diff.changed_by.as_ref().map(|changed_by| changed_by.manager.clone()).unwrap_or_default();
+    ChangedField { path: lines::title(diff), changed_by, lines }
+}
+
+/// Returns the CSS class for a line of a diff.
+fn choose_class(sign: Sign) -> &'static str {
+    match sign {
         Sign::Same => "same",
         Sign::Removed => "del",
         Sign::Added => "add",
         Sign::Note => "note",
-    };
-    let lines = lines::of(diff).into_iter().map(|(sign, text)| (class(sign), text)).collect();
-    let changed_by =
-        diff.changed_by.as_ref().map(|changed_by| changed_by.manager.clone()).unwrap_or_default();
-    ChangedField { path: lines::title(diff), changed_by, lines }
+    }
 }

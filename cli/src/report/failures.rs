@@ -12,7 +12,7 @@ use crate::model::{
 
 pub(super) struct Failed {
     pub(super) component: usize,
-    /// Each with the names of its targets.
+    /// The causes, each with the names of its targets.
     pub(super) causes: Vec<(Cause, String)>,
     /// The components that were withheld, or would be in a real run.
     pub(super) withheld: Vec<usize>,
@@ -38,13 +38,14 @@ impl From<&Failure> for Cause {
             }
             field => format!("{field}: {}", cause.message),
         });
+
         let reason = failure.reason.clone();
         let message = failure.message.clone();
         Self { reason, message, details: details.collect(), is_retryable: failure.retryable }
     }
 }
 
-/// Returns the failures, those that withheld most first.
+/// Returns the failures. The failure that withheld the most components comes first.
 pub(super) fn of(run: &Run) -> Vec<Failed> {
     let mut roots = HashMap::<&str, (Vec<usize>, Option<&Failure>)>::new();
     for (ix, component) in run.components.iter().enumerate() {
@@ -59,6 +60,7 @@ pub(super) fn of(run: &Run) -> Vec<Failed> {
                 .push(ix);
         }
     }
+
     let mut failures = Vec::new();
     for (ix, component) in run.components.iter().enumerate() {
         let mut causes = Vec::new();
@@ -80,18 +82,22 @@ pub(super) fn of(run: &Run) -> Vec<Failed> {
                 causes.extend(result.error.as_ref().map(|error| (error.into(), target)));
             }
         }
+
         let attempted = component.result.filter(|result| result.outcome() != Outcome::Cancelled);
         causes.extend(
             attempted.and_then(|result| result.error.as_ref()).map(|error| (error.into(), "")),
         );
+
         let (withheld, root_error) = roots.remove(component.id).unwrap_or_default();
         if causes.is_empty() && component.state != StateLabel::DIFFERS {
             causes.extend(root_error.map(|error| (error.into(), "")));
         }
+
         if !causes.is_empty() || component.state.tone == Tone::Bad {
             failures.push(Failed { component: ix, causes: run.merged(causes), withheld });
         }
     }
+
     failures.sort_by_key(|failure| std::cmp::Reverse(failure.withheld.len()));
     failures
 }

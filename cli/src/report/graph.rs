@@ -8,7 +8,7 @@ use crate::{
     picture::{self, Edge},
 };
 
-/// In a wave with more components than this, those with the same edges and state share a box.
+/// In a wave with more components than this, components with the same edges and state share a box.
 const MAX_SINGLE: usize = 12;
 /// Maximum number of boxes. Finding implied edges takes memory for each pair of them.
 const MAX_NODES: usize = 10_000;
@@ -38,18 +38,19 @@ pub(super) struct Node {
 }
 
 pub(super) struct Arrow {
-    /// Between positions in `nodes`.
+    /// The edge, whose ends are positions in [`Graph::nodes`].
     pub(super) edge: Edge,
     pub(super) is_critical: bool,
     pub(super) path: String,
 }
 
-/// Returns the graph, or why there is none.
+/// Returns the graph, or the reason why it cannot be drawn.
 pub(super) fn of(run: &Run) -> Result<Graph, &'static str> {
     with_boxes_for(run, MAX_SINGLE)
 }
 
-/// Does the same, and gives each component a box of its own in a wave with up to `max_single`.
+/// Returns the graph like [`of`]. In a wave with up to `max_single` components, each component has
+/// a box of its own.
 pub(super) fn with_boxes_for(run: &Run, max_single: usize) -> Result<Graph, &'static str> {
     let steps = run.plan;
     if steps.is_empty() {
@@ -61,32 +62,40 @@ pub(super) fn with_boxes_for(run: &Run, max_single: usize) -> Result<Graph, &'st
              plan."
         });
     }
+
     let edges = picture::edges(steps);
     let mut waves = vec![0; steps.len()];
     for edge in &edges {
         waves[edge.to] = waves[edge.to].max(waves[edge.from] + 1);
     }
+
     let groups = groups(run, &edges, &waves, max_single);
     if groups.len() > MAX_NODES {
         return Err("The graph is too large to draw. `switchyard plan -o dot` prints it.");
     }
+
     let edges = between(&groups, &edges);
     let columns: Vec<_> = groups.iter().map(|members| waves[members[0]]).collect();
     let rows = rows(&columns, &edges);
-    let corner = |ix: usize| {
-        (columns[ix] * (WIDTH + COLUMN_GAP) + 1, rows[ix] * (HEIGHT + ROW_GAP) + ROW_GAP)
-    };
-    let nodes: Vec<_> =
-        groups.iter().enumerate().map(|(ix, members)| node(run, members, corner(ix))).collect();
+    let nodes: Vec<_> = groups
+        .iter()
+        .enumerate()
+        .map(|(ix, members)| node(run, members, columns[ix], rows[ix]))
+        .collect();
+
     let path = run.summary.map_or(&[][..], |summary| &summary.critical_path);
     let critical: BTreeSet<_> =
         path.windows(2).map(|pair| (pair[0].as_str(), pair[1].as_str())).collect();
-    let id = |ix: usize| run.components[groups[ix][0]].id;
-    let arrows = edges.into_iter().map(|edge| Arrow {
-        edge,
-        is_critical: critical.contains(&(id(edge.from), id(edge.to))),
-        path: curve(corner(edge.from), corner(edge.to)),
+    let arrows = edges.into_iter().map(|edge| {
+        let from = run.components[groups[edge.from][0]].id;
+        let to = run.components[groups[edge.to][0]].id;
+        Arrow {
+            edge,
+            is_critical: critical.contains(&(from, to)),
+            path: curve(&nodes[edge.from], &nodes[edge.to]),
+        }
     });
+
     Ok(Graph {
         width: nodes.iter().map(|node| node.x + WIDTH + 1).max().unwrap_or_default(),
         height: nodes.iter().map(|node| node.y + HEIGHT + ROW_GAP).max().unwrap_or_default(),
@@ -96,30 +105,33 @@ pub(super) fn with_boxes_for(run: &Run, max_single: usize) -> Result<Graph, &'st
     })
 }
 
-/// Returns the components of each box, by wave. Since they have the same edges, an arrow holds for
-/// each of them.
+/// Returns the components of each box, ordered by wave. The components of a box have the same
+/// edges, so an arrow of the box holds for each component.
 fn groups(run: &Run, edges: &[Edge], waves: &[usize], max_single: usize) -> Vec<Vec<usize>> {
     let mut neighbours = vec![Vec::new(); waves.len()];
     for edge in edges {
         neighbours[edge.from].push((edge.to, edge.is_declared));
         neighbours[edge.to].push((edge.from, edge.is_declared));
     }
+
     let mut sizes = vec![0; waves.len()];
     for &wave in waves {
         sizes[wave] += 1;
     }
+
     let mut groups = BTreeMap::<_, Vec<usize>>::new();
     for (ix, (component, &wave)) in run.components.iter().zip(waves).enumerate() {
         let alone = (sizes[wave] <= max_single || component.is_critical).then_some(ix);
         groups.entry((alone, component.state, &neighbours[ix])).or_default().push(ix);
     }
+
     let mut groups: Vec<_> = groups.into_values().collect();
     groups.sort_by_key(|members| (waves[members[0]], members[0]));
     groups
 }
 
-/// Returns the edges between boxes, without undeclared ones that others imply: nearly all would
-/// start at a Namespace.
+/// Returns the edges between boxes. An undeclared edge is left out if other edges imply it, since
+/// nearly all arrows would start at a Namespace otherwise.
 fn between(groups: &[Vec<usize>], edges: &[Edge]) -> Vec<Edge> {
     let group: BTreeMap<_, _> =
         groups.iter().enumerate().map(|(ix, members)| (members[0], ix)).collect();
@@ -129,15 +141,18 @@ fn between(groups: &[Vec<usize>], edges: &[Edge]) -> Vec<Edge> {
             before[to].push(Edge { from, to, ..*edge });
         }
     }
+
+    // The ancestors of each box are a set of bits, with one bit for each box.
     let mut ancestors: Vec<Vec<u64>> = Vec::new();
     let mut kept = Vec::new();
     for edges in before {
         let mut bits = vec![0u64; groups.len().div_ceil(64)];
         for edge in &edges {
-            for (own, other) in bits.iter_mut().zip(&ancestors[edge.from]) {
-                *own |= other;
+            for (word, inherited) in bits.iter_mut().zip(&ancestors[edge.from]) {
+                *word |= inherited;
             }
         }
+
         for edge in edges {
             let word = &mut bits[edge.from / 64];
             let bit = 1 << (edge.from % 64);
@@ -151,23 +166,24 @@ fn between(groups: &[Vec<usize>], edges: &[Edge]) -> Vec<Edge> {
     kept
 }
 
-/// Returns the row of each box: as near to the mean of those before it as the others of its column
-/// allow.
+/// Returns the row of each box. A box is as near to the mean row of its predecessors as the other
+/// boxes of its column allow.
 fn rows(columns: &[usize], edges: &[Edge]) -> Vec<usize> {
     let mut before = vec![Vec::new(); columns.len()];
     for edge in edges {
         before[edge.to].push(edge.from);
     }
+
     let boxes: Vec<_> = (0..columns.len()).collect();
-    let by_column = || boxes.chunk_by(|a, b| columns[*a] == columns[*b]);
-    let height = by_column().map(<[_]>::len).max().unwrap_or_default();
+    let by_column = boxes.chunk_by(|a, b| columns[*a] == columns[*b]);
+    let height = by_column.clone().map(<[_]>::len).max().unwrap_or_default();
+
     let mut rows = vec![0; columns.len()];
-    for column in by_column() {
-        let mean = |ix: usize| {
-            before[ix].iter().map(|&earlier| rows[earlier]).sum::<usize>() / before[ix].len().max(1)
-        };
-        let mut wanted: Vec<_> = column.iter().map(|&ix| (mean(ix), ix)).collect();
+    for column in by_column {
+        let mut wanted: Vec<_> =
+            column.iter().map(|&ix| (average_row(&before[ix], &rows), ix)).collect();
         wanted.sort_unstable();
+
         let mut free = 0;
         for (placed, (row, ix)) in wanted.into_iter().enumerate() {
             rows[ix] = row.clamp(free, height - (column.len() - placed));
@@ -177,21 +193,24 @@ fn rows(columns: &[usize], edges: &[Edge]) -> Vec<usize> {
     rows
 }
 
-/// Returns the SVG path between two boxes. It crosses columns between their rows, so that it never
-/// seems to end early.
-fn curve(from: (usize, usize), to: (usize, usize)) -> String {
-    let x1 = from.0 + WIDTH;
-    let y1 = from.1 + HEIGHT / 2;
-    let x2 = to.0;
-    let y2 = to.1 + HEIGHT / 2;
-    let bend = |x: usize, from: usize, to: usize| {
-        let middle = x + COLUMN_GAP / 2 - 4;
-        format!("C{middle} {from} {middle} {to} {} {to}", x + COLUMN_GAP - 8)
-    };
+/// Returns the mean row of these boxes, or 0 if there are none.
+fn average_row(boxes: &[usize], rows: &[usize]) -> usize {
+    boxes.iter().map(|&ix| rows[ix]).sum::<usize>() / boxes.len().max(1)
+}
+
+/// Returns the SVG path between two boxes. The path crosses other columns in the gap between two
+/// rows, so that it never seems to end at a box on its way.
+fn curve(from: &Node, to: &Node) -> String {
+    let x1 = from.x + WIDTH;
+    let y1 = from.y + HEIGHT / 2;
+    let x2 = to.x;
+    let y2 = to.y + HEIGHT / 2;
+
     if x2 - x1 == COLUMN_GAP {
         return format!("M{x1} {y1}{}H{x2}", bend(x1, y1, y2));
     }
-    let gap = if y1 < y2 { to.1 - ROW_GAP / 2 } else { to.1 + HEIGHT + ROW_GAP / 2 };
+
+    let gap = if y1 < y2 { to.y - ROW_GAP / 2 } else { to.y + HEIGHT + ROW_GAP / 2 };
     format!(
         "M{x1} {y1}{}H{}{}H{x2}",
         bend(x1, y1, gap),
@@ -200,7 +219,14 @@ fn curve(from: (usize, usize), to: (usize, usize)) -> String {
     )
 }
 
-fn node(run: &Run, members: &[usize], (x, y): (usize, usize)) -> Node {
+/// Returns the SVG curve from the height `from` to the height `to`, in the gap between columns that
+/// begins at `x`.
+fn bend(x: usize, from: usize, to: usize) -> String {
+    let middle = x + COLUMN_GAP / 2 - 4;
+    format!("C{middle} {from} {middle} {to} {} {to}", x + COLUMN_GAP - 8)
+}
+
+fn node(run: &Run, members: &[usize], column: usize, row: usize) -> Node {
     let first = &run.components[members[0]];
     let (name, kind) = match (members, &first.label) {
         ([_], label) if label.namespace.is_empty() => (label.name.clone(), label.kind.clone()),
@@ -211,9 +237,10 @@ fn node(run: &Run, members: &[usize], (x, y): (usize, usize)) -> Node {
             (format!("{} components", members.len()), Vec::from_iter(kinds).join(", "))
         }
     };
+
     Node {
-        x,
-        y,
+        x: column * (WIDTH + COLUMN_GAP) + 1,
+        y: row * (HEIGHT + ROW_GAP) + ROW_GAP,
         components: members.iter().map(usize::to_string).collect::<Vec<_>>().join(" "),
         state: first.state,
         tooltip: format!("{name}\n{kind}\n{}", first.state.text),
@@ -222,7 +249,8 @@ fn node(run: &Run, members: &[usize], (x, y): (usize, usize)) -> Node {
     }
 }
 
-/// Leaves out the middle: names of one application often differ only at their end.
+/// Shortens a text by leaving out its middle, since names of one application often differ only at
+/// their end.
 fn shortened(text: &str, length: usize) -> String {
     let chars: Vec<_> = text.chars().collect();
     if chars.len() <= length {

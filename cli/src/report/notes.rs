@@ -8,14 +8,14 @@ use switchyard_proto::v1::{Change, Failure, KeptObject, Outcome};
 use super::{changes::change, timeline::time};
 use crate::model::{
     names::{Label, target_name},
-    run::Run,
+    run::{Component, Run},
     states::{StateLabel, Tone},
 };
 
 pub(super) struct Table {
     pub(super) id: &'static str,
     pub(super) title: &'static str,
-    /// Each with the names of its targets.
+    /// The notes, each with the names of its targets.
     pub(super) notes: Vec<(Note, String)>,
 }
 
@@ -29,7 +29,7 @@ pub(super) struct Note {
 
 /// What the table of components shows beside label and state.
 pub(super) struct ComponentRow {
-    /// Name and version; empty for a manifest.
+    /// The name and version of the component's model; empty for a manifest.
     pub(super) model: String,
     /// The changes, each with the names of its targets.
     pub(super) changes: Vec<(&'static str, String)>,
@@ -40,6 +40,13 @@ pub(super) struct ComponentRow {
 const KEPT: StateLabel = StateLabel::new("kept", Tone::Info);
 const WARNING: StateLabel = StateLabel::new("warning", Tone::Warn);
 
+impl Note {
+    /// Returns a note about the component at this position in the run.
+    fn about(position: usize, component: &Component, state: StateLabel, text: String) -> Self {
+        Self { state, component: Some(position), label: component.label.clone(), text }
+    }
+}
+
 /// Returns the tables that have any row.
 pub(super) fn of(run: &Run) -> Vec<Table> {
     let mut left_overs = vec![];
@@ -47,6 +54,7 @@ pub(super) fn of(run: &Run) -> Vec<Table> {
     let mut rollback = vec![];
     let mut charts = vec![];
     let mut warnings = vec![];
+
     for left_over in &run.left_overs {
         let state = match left_over.outcome() {
             Outcome::Unspecified | Outcome::Succeeded if left_over.kept.is_some() => KEPT,
@@ -57,42 +65,42 @@ pub(super) fn of(run: &Run) -> Vec<Table> {
         let text = why(left_over.error.as_ref(), left_over.kept.as_ref(), &[]);
         left_overs.push((Note { state, component: None, label, text }, left_over.cluster.as_str()));
     }
+
     for &text in &run.warnings {
         warnings.push((
             Note { state: WARNING, component: None, label: Label::default(), text: text.clone() },
             "",
         ));
     }
+
     for (ix, component) in run.components.iter().enumerate() {
-        let note =
-            |state, text| Note { state, component: Some(ix), label: component.label.clone(), text };
         for (&target, unit) in &component.units {
             let result = unit.result;
-            warnings
-                .extend(result.warnings.iter().map(|text| (note(WARNING, text.clone()), target)));
+            warnings.extend(
+                result
+                    .warnings
+                    .iter()
+                    .map(|text| (Note::about(ix, component, WARNING, text.clone()), target)),
+            );
             if result.kept.is_some() {
-                kept.push((note(KEPT, why(None, result.kept.as_ref(), &[])), target));
+                let text = why(None, result.kept.as_ref(), &[]);
+                kept.push((Note::about(ix, component, KEPT, text), target));
             } else if !result.shared_with.is_empty() {
-                kept.push((
-                    note(KEPT, format!("belongs to the design {}", result.shared_with)),
-                    target,
-                ));
+                let text = format!("belongs to the design {}", result.shared_with);
+                kept.push((Note::about(ix, component, KEPT, text), target));
             }
         }
+
         for reverted in component.result.iter().flat_map(|result| &result.rolled_back) {
             let state = match (reverted.outcome(), reverted.change()) {
                 (Outcome::Succeeded, _) if reverted.kept.is_some() => KEPT,
                 (Outcome::Succeeded, Change::Configured) => StateLabel::new("restored", Tone::Info),
                 (outcome, change) => ended(run, outcome, change),
             };
-            rollback.push((
-                note(
-                    state,
-                    why(reverted.error.as_ref(), reverted.kept.as_ref(), &reverted.warnings),
-                ),
-                target_name(reverted),
-            ));
+            let text = why(reverted.error.as_ref(), reverted.kept.as_ref(), &reverted.warnings);
+            rollback.push((Note::about(ix, component, state, text), target_name(reverted)));
         }
+
         for prerequisite in component.result.iter().flat_map(|result| &result.prerequisites) {
             let namespace = prerequisite.chart.as_ref().map_or("", |chart| &chart.namespace);
             let url = prerequisite
@@ -114,6 +122,7 @@ pub(super) fn of(run: &Run) -> Vec<Table> {
             ));
         }
     }
+
     let tables = [
         ("rollback", "Rollback", rollback),
         ("left-overs", "Left-overs", left_overs),
@@ -142,6 +151,7 @@ pub(super) fn components(run: &Run) -> Vec<ComponentRow> {
             }
             _ => String::new(),
         };
+
         ComponentRow {
             model,
             changes: run.merged(changes),

@@ -1,8 +1,15 @@
-//! One check of a stage as a plot: a line for each cluster, over the time since its deployment
-//! began.
+//! Lays out the plot of one check of a stage: a line for each cluster, with the check's value over
+//! the time since the cluster's deployment began. The template draws the result as SVG.
 //!
-//! A dry run can be days before the change, and a recheck days after it. Their values stand in
-//! columns at the sides, since they would squeeze the soak into a point.
+//! A dry run can be days before the change, and a recheck days after it. On the same time axis they
+//! would squeeze the soak into a point, so their values stand in columns at the sides:
+//!
+//! ```text
+//!         LEFT  DRY_RUNS  CHANGE          END_OF_SOAK  RECHECKS  RIGHT
+//! TOP       |      o        |      o---o       o          o        |
+//! BOTTOM    |      o        |  o--o                       o        |
+//! NO_VALUE                                 o
+//! ```
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
@@ -16,15 +23,26 @@ use crate::model::{
     states::Tone,
 };
 
-/// Positions in the picture, which is 560 wide and 180 high.
+// Coordinates in the SVG picture, which is 560 wide and 180 high. As usual in SVG, y grows
+// downwards.
+
+/// The x of the left edge of the plot's area.
 pub(super) const LEFT: f64 = 60.0;
+/// The x of the column with the results of dry runs.
 pub(super) const DRY_RUNS: f64 = 84.0;
+/// The x at which the time axis starts, which is the moment when a cluster's deployment began.
 pub(super) const CHANGE: f64 = 108.0;
+/// The x at which the time axis ends, with the latest result of any soak.
 pub(super) const END_OF_SOAK: f64 = 500.0;
+/// The x of the column with the results of rechecks.
 pub(super) const RECHECKS: f64 = 532.0;
+/// The x of the right edge of the plot's area.
 pub(super) const RIGHT: f64 = 556.0;
+/// The y of the upper edge of the plot's area.
 pub(super) const TOP: f64 = 18.0;
+/// The y of the lower edge of the plot's area.
 pub(super) const BOTTOM: f64 = 142.0;
+/// The y of the row below the area, for results that have no value.
 pub(super) const NO_VALUE: f64 = 152.0;
 /// Room above the highest value and below the lowest, so that what lies beyond a bound can be seen.
 const PADDING: f64 = 12.0;
@@ -32,98 +50,105 @@ const PADDING: f64 = 12.0;
 const LABEL_HEIGHT: f64 = 12.0;
 
 pub(super) struct Plot {
-    /// Position and text of the labels of time.
+    /// The x and the text of each label of the time axis.
     pub(super) ticks: Vec<(f64, String)>,
-    /// Position and text of the labels of values, the bounds first.
+    /// The y and the text of each label of the vertical axis. The check's bounds come first.
     pub(super) labels: Vec<(f64, String)>,
-    /// The positions of the values that fail.
+    /// The ranges of y in which a value fails the check.
     pub(super) out_of_bounds: Vec<Range<f64>>,
-    /// Those with a failure come last, so that they are drawn on top.
+    /// One series for each cluster. Series with a failure come last, so that they are drawn on top.
     pub(super) series: Vec<Series>,
     pub(super) has_rechecks: bool,
+    /// Whether any result has no value, and so stands in the row at [`NO_VALUE`].
     pub(super) lacks_values: bool,
 }
 
 /// The results of one cluster.
 pub(super) struct Series {
+    /// The cluster's name and all of its values.
     pub(super) title: String,
-    /// That of its worst result with the new version.
+    /// The tone of the cluster's worst result with the new version.
     pub(super) tone: Tone,
-    /// SVG paths: the line, and the dots of each tone.
+    /// The SVG path that connects the values of a soak.
     pub(super) line: String,
+    /// For each tone, an SVG path with a dot for each result. A dot is a segment of length zero.
     pub(super) dots: BTreeMap<Tone, String>,
 }
 
+/// One result of the check on one cluster.
 struct Point<'a> {
     trigger: CheckTrigger,
-    /// Zero outside a soak.
+    /// The time from the start of the deployment to the result; zero outside a soak.
     since_change: Duration,
     result: &'a CheckResult,
 }
 
+/// The ranges of the two axes, which turn times and values into coordinates.
 struct Axes {
+    /// The time that the horizontal axis spans.
     length: Duration,
+    /// The lowest and the highest finite number among the values and the check's bounds.
     lowest: f64,
     highest: f64,
 }
 
-/// `clusters` has the name and the history of each. Returns `None` if the check has no result yet.
+/// Returns the plot of a check, or `None` if the check has no result yet. `clusters` has the name
+/// and the history of each cluster of the stage.
 pub(super) fn of(check: &PlannedCheck, clusters: &[(&str, &ClusterHistory)]) -> Option<Plot> {
     let mut by_cluster: Vec<_> =
         clusters.iter().map(|(name, history)| (*name, points(check, history))).collect();
     by_cluster.retain(|(_, points)| !points.is_empty());
-    let all = || by_cluster.iter().flat_map(|(_, points)| points);
-    let length = all().map(|point| point.since_change).max()?;
-    let bounds = || [check.min, check.max].into_iter().flatten();
-    let finite = || {
-        all()
-            .filter_map(|point| point.result.value)
-            .chain(bounds())
-            .filter(|value| value.is_finite())
-    };
-    let axes =
-        Axes { length, lowest: finite().reduce(f64::min)?, highest: finite().reduce(f64::max)? };
 
+    let all_points = by_cluster.iter().flat_map(|(_, points)| points);
+    let axes = Axes::fit(check, all_points.clone())?;
+    let labels = label_values(check, &axes);
+    let above = check.max.map(|max| TOP..axes.y(max));
+    let below = check.min.map(|min| axes.y(min)..BOTTOM);
+
+    let mut series: Vec<_> =
+        by_cluster.iter().map(|(name, points)| series(name, points, &axes)).collect();
+    series.sort_by_key(|series| std::cmp::Reverse(series.tone));
+
+    Some(Plot {
+        // The tick at zero is skipped, since the template labels the moment of the change itself.
+        ticks: ticks(axes.length)
+            .into_iter()
+            .skip(1)
+            .map(|(at, text)| (axes.x(at), text))
+            .collect(),
+        labels,
+        out_of_bounds: above.into_iter().chain(below).collect(),
+        series,
+        has_rechecks: all_points.clone().any(|point| point.trigger == CheckTrigger::Recheck),
+        lacks_values: all_points.clone().any(|point| point.result.value.is_none()),
+    })
+}
+
+/// Returns the labels of the vertical axis: the check's bounds, and then the extreme values. A
+/// label that would overlap an earlier label is left out.
+fn label_values(check: &PlannedCheck, axes: &Axes) -> Vec<(f64, String)> {
     let mut labels = Vec::<(f64, String)>::new();
-    for value in bounds().chain([axes.lowest, axes.highest]) {
+    for value in check.min.into_iter().chain(check.max).chain([axes.lowest, axes.highest]) {
         if labels.iter().all(|(taken, _)| (taken - axes.y(value)).abs() >= LABEL_HEIGHT) {
             labels.push((axes.y(value), number(value)));
         }
     }
-    let above = check.max.map(|max| TOP..axes.y(max));
-    let below = check.min.map(|min| axes.y(min)..BOTTOM);
-    let mut series: Vec<_> =
-        by_cluster.iter().map(|(name, points)| series(name, points, &axes)).collect();
-    series.sort_by_key(|series| std::cmp::Reverse(series.tone));
-    Some(Plot {
-        // The first tick is the change, which has its own mark.
-        ticks: ticks(length).into_iter().skip(1).map(|(at, text)| (axes.x(at), text)).collect(),
-        labels,
-        out_of_bounds: above.into_iter().chain(below).collect(),
-        series,
-        has_rechecks: all().any(|point| point.trigger == CheckTrigger::Recheck),
-        lacks_values: all().any(|point| point.result.value.is_none()),
-    })
+    labels
 }
 
+/// Returns the results of a check on one cluster, oldest first.
 fn points<'a>(check: &PlannedCheck, history: &'a ClusterHistory) -> Vec<Point<'a>> {
-    let point = |(trigger, result): &'a (CheckTrigger, CheckResult)| {
-        let since_change = match trigger {
-            CheckTrigger::Soak(deployment) => since_1970(result.time)
-                .unwrap_or_default()
-                .saturating_sub(history.phases[*deployment].began),
-            CheckTrigger::DryRun | CheckTrigger::Recheck => Duration::ZERO,
-        };
-        Point { trigger: *trigger, since_change, result }
-    };
-    history.results.iter().filter(|(_, result)| result.name == check.name).map(point).collect()
+    let results = history.results.iter().filter(|(_, result)| result.name == check.name);
+    results.map(|(trigger, result)| Point::new(*trigger, result, history)).collect()
 }
 
+/// Draws the points of the cluster with this name.
 fn series(name: &str, points: &[Point<'_>], axes: &Axes) -> Series {
     let mut line = String::new();
     let mut dots = BTreeMap::<Tone, String>::new();
-    // The soak that the last point of the line belongs to. A gap in the data is a gap in the line.
-    let mut drawn = None;
+    // The soak that the end of the line belongs to, or `None` if the line is interrupted. Only
+    // consecutive values of one soak are connected, so a gap in the data is a gap in the line.
+    let mut soak_of_line = None;
     for Point { trigger, since_change, result } in points {
         let x = match trigger {
             CheckTrigger::DryRun => DRY_RUNS,
@@ -132,14 +157,17 @@ fn series(name: &str, points: &[Point<'_>], axes: &Axes) -> Series {
         };
         let y = result.value.map_or(NO_VALUE, |value| axes.y(value));
         *dots.entry(tone(result.state())).or_default() += &format!("M{x} {y}h0");
+
         if matches!(trigger, CheckTrigger::Soak(_)) && result.value.is_some() {
-            let command = if drawn == Some(trigger) { 'L' } else { 'M' };
+            // In an SVG path, `L` draws a line to a point, and `M` moves there without drawing.
+            let command = if soak_of_line == Some(trigger) { 'L' } else { 'M' };
             line += &format!("{command}{x} {y}");
-            drawn = Some(trigger);
+            soak_of_line = Some(trigger);
         } else {
-            drawn = None;
+            soak_of_line = None;
         }
     }
+
     let values: Vec<_> =
         points.iter().map(|point| point.result.value.map_or("no value".into(), number)).collect();
     let with_new_version = points.iter().filter(|point| point.trigger != CheckTrigger::DryRun);
@@ -147,18 +175,46 @@ fn series(name: &str, points: &[Point<'_>], axes: &Axes) -> Series {
     Series { title: format!("{name}: {}", values.join(", ")), tone, line, dots }
 }
 
+impl<'a> Point<'a> {
+    fn new(trigger: CheckTrigger, result: &'a CheckResult, history: &ClusterHistory) -> Self {
+        let since_change = match trigger {
+            CheckTrigger::Soak(deployment) => since_1970(result.time)
+                .unwrap_or_default()
+                .saturating_sub(history.phases[deployment].began),
+            CheckTrigger::DryRun | CheckTrigger::Recheck => Duration::ZERO,
+        };
+        Self { trigger, since_change, result }
+    }
+}
+
 impl Axes {
+    /// Returns axes that span all points and the check's bounds; `None` if there is no point, or no
+    /// finite number.
+    fn fit<'a>(
+        check: &PlannedCheck,
+        points: impl Iterator<Item = &'a Point<'a>> + Clone,
+    ) -> Option<Self> {
+        let length = points.clone().map(|point| point.since_change).max()?;
+
+        let values = points.filter_map(|point| point.result.value);
+        let finite = values.chain(check.min).chain(check.max).filter(|value| value.is_finite());
+        let lowest = finite.clone().reduce(f64::min)?;
+        let highest = finite.reduce(f64::max)?;
+        Some(Self { length, lowest, highest })
+    }
+
+    /// Returns the x of a time since the change.
     fn x(&self, since_change: Duration) -> f64 {
         let share =
             if self.length.is_zero() { 0.0 } else { since_change.div_duration_f64(self.length) };
         (CHANGE + share * (END_OF_SOAK - CHANGE)).round()
     }
 
-    /// An infinite value lies on the edge.
+    /// Returns the y of a value. An infinite value lies on the edge of the plot's area.
     fn y(&self, value: f64) -> f64 {
-        // The halves keep the difference of two large values finite.
+        // Each number is halved first, so that the difference of two large numbers stays finite.
         let share = (value / 2.0 - self.lowest / 2.0) / (self.highest / 2.0 - self.lowest / 2.0);
-        // The share is 0/0 if all values equal the bound.
+        // The share is 0/0 if all values equal the bound. They are drawn in the middle then.
         let share = if share.is_nan() { 0.5 } else { share };
         (BOTTOM - PADDING - share * (BOTTOM - TOP - 2.0 * PADDING)).clamp(TOP, BOTTOM).round()
     }

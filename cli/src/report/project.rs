@@ -51,7 +51,8 @@ struct DeploymentSection<'a> {
     is_open: bool,
 }
 
-/// `links` has those of each deployment.
+/// Returns the page of a project. `links` has the links of each deployment, in the order of the
+/// rows.
 pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, askama::Error> {
     let changed = outcome.rows.iter().filter(|row| row.ending != Ending::Unchanged).count();
     let mut deployments = Vec::new();
@@ -65,6 +66,7 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
         } else {
             format!(", needs {}", some_of(&needs, NAMED))
         };
+
         deployments.push(DeploymentSection {
             position,
             name: &row.name,
@@ -82,10 +84,12 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
             is_open: state.tone == Tone::Bad || (changed <= FEW && row.ending != Ending::Unchanged),
         });
     }
+
     // What needs attention comes first.
     deployments.sort_by_key(|deployment| {
         (deployment.state == Ending::Unchanged.state(), deployment.state.tone)
     });
+
     let mut clusters: Vec<_> = outcome.rows.iter().flat_map(|row| &row.clusters).collect();
     clusters.sort();
     clusters.dedup();
@@ -101,6 +105,7 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
         ("Trace", trace.unwrap_or_default()),
     ];
     facts.retain(|(_, value)| !value.is_empty());
+
     let page = ProjectPage {
         nonce: uuid::Uuid::new_v4().simple().to_string(),
         title: format!("{} {} in {}", outcome.verb.heading(), outcome.project, outcome.environment),
@@ -115,12 +120,13 @@ pub(crate) fn html(outcome: &Outcome, links: &[Vec<Link>]) -> Result<String, ask
 
 /// Draws the deployments as the steps of a plan are drawn.
 fn graph_of(outcome: &Outcome) -> Result<graph::Graph, &'static str> {
-    let step = |(position, row): (usize, &DeploymentRow)| PlanStep {
+    let steps = outcome.rows.iter().enumerate().map(|(position, row)| PlanStep {
         id: position.to_string(),
         depends_on: row.needs.iter().map(usize::to_string).collect(),
         ..PlanStep::default()
-    };
-    let steps: Vec<_> = outcome.rows.iter().enumerate().map(step).collect();
+    });
+    let steps: Vec<_> = steps.collect();
+
     let mut run = Run::read(&steps, &[]);
     for (component, row) in run.components.iter_mut().zip(&outcome.rows) {
         component.state = row.ending.state();

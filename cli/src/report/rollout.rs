@@ -39,8 +39,8 @@ pub(crate) struct RolloutReport {
     pub(crate) histories: ClusterHistories,
     /// The relative URL of each run's report, by the run's id.
     pub(crate) links: HashMap<String, String>,
-    /// What each dry run of [`dry_runs_shown`](Self::dry_runs_shown) has found, by its id, unless
-    /// it has expired.
+    /// The findings of each dry run of [`dry_runs_shown`](Self::dry_runs_shown), by the run's id. A
+    /// dry run that has expired is missing.
     pub(crate) diffs: HashMap<String, DryRunDiff>,
 }
 
@@ -102,6 +102,7 @@ impl RolloutReport {
             ));
         }
         notices.extend(view.without_stage());
+
         let by_state = grouped(&view.clusters, |cluster| Some(cluster_badge(cluster)));
         let by_diff = view.by_diff(|_| true);
         let diffs = by_diff.iter().take(DIFFS).map(|(run_id, clusters)| {
@@ -110,6 +111,7 @@ impl RolloutReport {
                 self.diffs.get(*run_id),
             )
         });
+
         let page = RolloutPage {
             nonce: uuid::Uuid::new_v4().simple().to_string(),
             title: format!("Rollout of {}", subject(info)),
@@ -139,17 +141,20 @@ impl RolloutReport {
             .iter()
             .filter_map(|member| Some((member.name.as_str(), self.histories.of(member)?)))
             .collect();
+
         let mut facts = known([
             ("Settings", rules(&settings, count)),
             ("Approved", format!("{} {}", time(stage.approved), stage.approved_by).trim().into()),
             ("Trace", stage.trace_id.clone()),
         ]);
         facts.extend(times::spans(&histories));
+
         let checks = settings
             .checks
             .iter()
             .map(|check| (Summary::new(check, &members), plot::of(check, &histories)));
         let checks = checks.collect();
+
         let mut clusters = Vec::new();
         let mut folded = Vec::new();
         for (_, group) in
@@ -162,6 +167,7 @@ impl RolloutReport {
                 clusters.extend(group);
             }
         }
+
         let state = self.view.stage_badge(stage);
         StageSection {
             name: stage_name(stage).into(),
@@ -178,6 +184,7 @@ impl RolloutReport {
         let mut notes = vec![with_flags(&cluster.cause), with_flags(&cluster.waits_for)];
         notes.extend(warnings(cluster));
         notes.retain(|note| !note.is_empty());
+
         let rows = self
             .histories
             .of(cluster)

@@ -13,7 +13,7 @@ const MAX_OPEN: usize = 40;
 const SLOWEST: usize = 8;
 
 pub(super) struct Timeline {
-    /// Position in percent, and text.
+    /// The position of each label of the time axis, in percent, and its text.
     pub(super) ticks: Vec<(f64, String)>,
     pub(super) targets: Vec<TimelineTarget>,
     pub(super) critical_path: Vec<usize>,
@@ -30,7 +30,7 @@ pub(super) struct TimelineTarget {
 pub(super) struct Bar {
     pub(super) component: usize,
     pub(super) state: StateLabel,
-    /// In percent of the run, like `width`.
+    /// The start of the bar, in percent of the run's length, like `width`.
     pub(super) left: f64,
     pub(super) width: f64,
     pub(super) took: Duration,
@@ -44,19 +44,19 @@ impl Bar {
 
 pub(super) fn of(run: &Run) -> Timeline {
     let length = run.length.max(Duration::from_millis(1));
-    let percent = |time: Duration| (time.div_duration_f64(length) * 1e4).round() / 100.0;
     let mut bars = BTreeMap::<&str, Vec<Bar>>::new();
     for (ix, component) in run.components.iter().enumerate() {
         for (&target, unit) in &component.units {
             let took = unit.result.elapsed.and_then(|elapsed| Duration::try_from(elapsed).ok());
             let Some((ended, took)) = unit.ended.zip(took) else { continue };
-            let width = percent(took.min(ended)).max(0.3);
-            let left = percent(ended.saturating_sub(took)).min(100.0 - width);
+            let width = to_percent(took.min(ended), length).max(0.3);
+            let left = to_percent(ended.saturating_sub(took), length).min(100.0 - width);
             let state = StateLabel::of_target(unit.result);
             bars.entry(target).or_default().push(Bar { component: ix, state, left, width, took });
         }
     }
-    let ticks = ticks(length).into_iter().map(|(at, text)| (percent(at), text));
+
+    let ticks = ticks(length).into_iter().map(|(at, text)| (to_percent(at, length), text));
     Timeline {
         ticks: ticks.filter(|(at, _)| *at < 95.0).collect(),
         targets: bars.into_iter().map(|(name, bars)| target(run, name, bars)).collect(),
@@ -69,6 +69,11 @@ pub(super) fn of(run: &Run) -> Timeline {
     }
 }
 
+/// Returns a time as a percentage of `length`, with two decimals.
+fn to_percent(time: Duration, length: Duration) -> f64 {
+    (time.div_duration_f64(length) * 1e4).round() / 100.0
+}
+
 fn target(run: &Run, name: &str, mut bars: Vec<Bar>) -> TimelineTarget {
     bars.sort_by(|a, b| a.left.total_cmp(&b.left));
     if bars.len() <= MAX_OPEN {
@@ -79,10 +84,12 @@ fn target(run: &Run, name: &str, mut bars: Vec<Bar>) -> TimelineTarget {
             overview: String::new(),
         };
     }
-    let line = |(ix, bar): (usize, &Bar)| {
+
+    let lines = bars.iter().enumerate().map(|(ix, bar)| {
         format!("M{:.2} {:.1}h{}", bar.left, 100.0 * ix as f64 / bars.len() as f64, bar.width)
-    };
-    let overview = bars.iter().enumerate().map(line).collect();
+    });
+    let overview = lines.collect();
+
     let mut slowest: Vec<_> = bars.iter().map(|bar| (Reverse(bar.took), bar.component)).collect();
     slowest.sort_unstable();
     let (bars, folded) = bars.into_iter().partition(|bar| {
@@ -95,29 +102,36 @@ fn target(run: &Run, name: &str, mut bars: Vec<Bar>) -> TimelineTarget {
 
 /// Returns at most eight round times from zero to below `length`, each with its text.
 pub(super) fn ticks(length: Duration) -> Vec<(Duration, String)> {
-    let decimal = |powers: Range<u32>| {
-        powers.flat_map(|power| [1, 2, 5].map(|factor| factor * 10u64.pow(power)))
-    };
-    let steps = decimal(0..4).map(Duration::from_millis);
+    let steps = list_round_numbers(0..4).map(Duration::from_millis);
     let steps = steps.chain([10, 15, 30, 60, 120, 300, 600, 900, 1800].map(Duration::from_secs));
-    let mut steps = steps.chain(decimal(0..8).map(Duration::from_hours));
+    let mut steps = steps.chain(list_round_numbers(0..8).map(Duration::from_hours));
     let step = steps.find(|step| *step * 8 >= length).unwrap_or(length);
+
     let times = (0..8).filter_map(|ix| step.checked_mul(ix)).filter(|at| *at < length);
     times.map(|at| (at, if at.is_zero() { "0".into() } else { time(at) })).collect()
+}
+
+/// Returns 1, 2 and 5 times each of these powers of ten.
+fn list_round_numbers(powers: Range<u32>) -> impl Iterator<Item = u64> {
+    powers.flat_map(|power| [1, 2, 5].map(|factor| factor * 10u64.pow(power)))
 }
 
 /// Formats a length of time.
 pub(super) fn time(time: Duration) -> String {
     let seconds = time.as_secs();
-    let in_two_units = |large: String, small: u64, unit: &str| match small {
-        0 => large,
-        _ => format!("{large} {small} {unit}"),
-    };
     match time.as_millis() {
         0 => "<1 ms".into(),
         millis @ 1..1000 => format!("{millis} ms"),
         1000..60_000 => format!("{} s", (time.as_secs_f64() * 10.0).round() / 10.0),
-        60_000..3_600_000 => in_two_units(format!("{} min", seconds / 60), seconds % 60, "s"),
-        _ => in_two_units(format!("{} h", seconds / 3600), seconds / 60 % 60, "min"),
+        60_000..3_600_000 => append_unit(format!("{} min", seconds / 60), seconds % 60, "s"),
+        _ => append_unit(format!("{} h", seconds / 3600), seconds / 60 % 60, "min"),
+    }
+}
+
+/// Appends an amount of a smaller unit to a time, unless the amount is zero.
+fn append_unit(large: String, small: u64, unit: &str) -> String {
+    match small {
+        0 => large,
+        _ => format!("{large} {small} {unit}"),
     }
 }

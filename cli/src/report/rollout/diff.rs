@@ -29,14 +29,19 @@ pub(in crate::report) struct ChangedObject {
 impl DryRunDiff {
     pub(crate) fn of(dry_run: &Run<'_>) -> Self {
         let changes = MergedChanges::of(dry_run);
-        let count = |(action, count): (Action, usize)| {
-            Badge::new(tone(action), format!("{count} {}", action.words()))
-        };
         let mut changed: Vec<_> =
             changes.entries.iter().filter(|entry| entry.action != Action::Unchanged).collect();
         changed.sort_by_key(|entry| (std::cmp::Reverse(entry.action), &entry.label));
+
         Self {
-            counts: changes.counts().into_iter().rev().map(count).collect(),
+            counts: changes
+                .counts()
+                .into_iter()
+                .rev()
+                .map(|(action, count)| {
+                    Badge::new(tone(action), format!("{count} {}", action.words()))
+                })
+                .collect(),
             objects: changed.into_iter().map(object).collect(),
         }
     }

@@ -33,7 +33,17 @@ pub(super) fn rows(
 ) -> Vec<PhaseRow> {
     let started = names::time(rollout.started);
     let first_day = started.split_inclusive('T').next().unwrap_or_default();
-    let row = |phase: &ClusterPhase| PhaseRow {
+    let rows = history.phases.iter().map(|phase| describe_phase(phase, first_day, links));
+    rows.collect()
+}
+
+/// Returns the row of a phase. `first_day` is the date, with its `T`, that the row leaves out.
+fn describe_phase(
+    phase: &ClusterPhase,
+    first_day: &str,
+    links: &HashMap<String, String>,
+) -> PhaseRow {
+    PhaseRow {
         purpose: purpose_name(phase.purpose),
         link: links.get(&phase.run_id).cloned(),
         run_id: phase.run_id.clone(),
@@ -47,30 +57,33 @@ pub(super) fn rows(
         } else {
             time(phase.stood_still)
         },
-    };
-    history.phases.iter().map(row).collect()
+    }
 }
 
 /// Returns how long the deployments and the soaks of these clusters took, if there were several,
 /// and where they took longest.
 pub(super) fn spans(clusters: &[(&str, &ClusterHistory)]) -> Vec<(&'static str, String)> {
-    let span = |(name, purpose): (&'static str, State)| {
-        let mut times = Vec::<(Duration, &str)>::new();
-        for (cluster, history) in clusters {
-            let phases = history.phases.iter().filter(|phase| phase.purpose == purpose);
-            times.extend(phases.filter_map(|phase| Some((phase.took?, *cluster))));
-        }
-        times.sort_unstable();
-        let [(shortest, _), .., (longest, slowest)] = times[..] else { return None };
-        if time(shortest) == time(longest) {
-            return Some((name, format!("{} each", time(longest))));
-        }
-        Some((name, format!("{} to {}, longest on {slowest}", time(shortest), time(longest))))
-    };
     [("Deployments", State::Deploying), ("Soaks", State::Soaking)]
         .into_iter()
-        .filter_map(span)
+        .filter_map(|(name, purpose)| Some((name, describe_span(clusters, purpose)?)))
         .collect()
+}
+
+/// Returns the shortest and the longest time of the phases with this purpose; `None` unless at
+/// least two such phases have ended.
+fn describe_span(clusters: &[(&str, &ClusterHistory)], purpose: State) -> Option<String> {
+    let mut times = Vec::<(Duration, &str)>::new();
+    for (cluster, history) in clusters {
+        let phases = history.phases.iter().filter(|phase| phase.purpose == purpose);
+        times.extend(phases.filter_map(|phase| Some((phase.took?, *cluster))));
+    }
+    times.sort_unstable();
+
+    let [(shortest, _), .., (longest, slowest)] = times[..] else { return None };
+    if time(shortest) == time(longest) {
+        return Some(format!("{} each", time(longest)));
+    }
+    Some(format!("{} to {}, longest on {slowest}", time(shortest), time(longest)))
 }
 
 #[cfg(test)]
