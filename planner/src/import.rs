@@ -28,7 +28,8 @@ impl Import {
         let kinds: Vec<_> =
             kinds.into_iter().map(|(api_version, kind)| ModelKind { kind, api_version }).collect();
         self.0.push(StoredModel::new(
-            (KUBERNETES, ""),
+            KUBERNETES,
+            "",
             EntrySource::Cluster,
             Some(&registrant),
             "",

@@ -43,6 +43,7 @@ pub fn object<'a>(
 ) -> Result<String, Spent> {
     let Component { api_version, kind, mut configuration, id, .. } = component;
     let given = configuration.remove("metadata").map(|node| node.value);
+
     let mut metadata = Map::with_capacity(6);
     metadata.set("name", Node::string(At::START, name));
     if let Some(namespace) = namespace {
@@ -54,6 +55,7 @@ pub fn object<'a>(
         metadata.0.extend(rest);
     }
     marks.put(&mut metadata, id.into_text());
+
     let head = [
         ("apiVersion", Node::string(At::START, api_version.into_text())),
         ("kind", Node::string(At::START, kind.into_text())),
@@ -88,6 +90,7 @@ pub fn declaration<'a>(
         ..
     } = component;
     let id = id.into_text();
+
     let metadata = configuration.map_mut("metadata");
     match namespace {
         Some(namespace) => metadata.set("namespace", Node::string(At::START, namespace)),
@@ -95,30 +98,35 @@ pub fn declaration<'a>(
     }
     marks.put(metadata, id.clone());
     let configuration = Node::new(At::START, Value::Map(configuration));
-    let text = |text| Node::string(At::START, text);
+
     let mut map = match position {
         Position::Current(_) => rest,
         Position::Legacy(_) => {
             let mut map = Map::default();
-            map.set("schemaVersion", text("components.meshery.io/v1beta1".into()));
-            map.set("version", text("v1.0.0".into()));
-            map.set("format", text("JSON".into()));
+            map.set("schemaVersion", string_node("components.meshery.io/v1beta1".into()));
+            map.set("version", string_node("v1.0.0".into()));
+            map.set("format", string_node("JSON".into()));
             let of_model = map.map_mut("model");
-            of_model.set("name", text(model.into_text()));
-            of_model.map_mut("model").set("version", text(model_version));
+            of_model.set("name", string_node(model.into_text()));
+            of_model.map_mut("model").set("version", string_node(model_version));
             if !rest.is_empty() {
                 map.set("traits", Node::new(At::START, Value::Map(rest)));
             }
             map
         }
     };
-    map.set("id", text(id));
-    map.set("displayName", text(name));
+
+    map.set("id", string_node(id));
+    map.set("displayName", string_node(name));
     let definition = map.map_mut("component");
-    definition.set("kind", text(kind.into_text()));
-    definition.set("version", text(api_version.into_text()));
+    definition.set("kind", string_node(kind.into_text()));
+    definition.set("version", string_node(api_version.into_text()));
     map.set("configuration", configuration);
     entries_to_json(map.iter(), budget)
+}
+
+fn string_node(text: Cow<'_, str>) -> Node<'_> {
+    Node::string(At::START, text)
 }
 
 #[cfg(test)]

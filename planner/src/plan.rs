@@ -22,7 +22,7 @@ pub use self::part::{Placement, Selection};
 use self::warnings::Warnings;
 use crate::budget::{Budget, Spent};
 use crate::design::{self, Design, manifests};
-use crate::document::{At, Doubt, Limits, Node, Path, Place, Value};
+use crate::document::{At, Doubt, Limits, Node, Path, Place, Text, Value};
 use crate::files::{Joined, Origins};
 use crate::fleet::Variant;
 use crate::manifest::Marks;
@@ -307,7 +307,7 @@ pub fn plan_within(
     plan_with(request, Extras::default(), registries, budget, &mut Origins::default())
 }
 
-/// The parts of a request that [`Request`] does not have.
+/// The parts of a request that the public [`Request`] does not have.
 #[derive(Default)]
 pub(crate) struct Extras {
     /// The name of the instance; empty for the design itself.
@@ -362,21 +362,27 @@ pub(crate) fn plan_with(
         default_namespace,
         limits,
     };
-    let read = match (&mut files, source) {
+
+    let input = match (&mut files, source) {
         (Some(files), _) => ParsedInput::of_files(files, &limits, budget)?,
         (None, Source::Text(text)) => ParsedInput::of_text(text, &options, budget)?,
         (None, Source::Tree(node, doubts)) => ParsedInput::of_tree(node, doubts),
     };
-    let Some((inner, outer_id)) = read.wrapped() else {
-        return planned(read, options, registries, budget, origins);
+
+    let Some((inner, outer_id)) = input.wrapped() else {
+        return planned(input, options, registries, budget, origins);
     };
     budget.spend(3 * inner.len())?;
     options.outer_id = outer_id;
+
     // Lines and columns refer to the design's own text, which is what its author sees, and not to
-    // the file around it.
-    let within =
-        read.origins.files().first().map(|file| Origins::one(format!("{}/patternFile", file.name)));
-    drop(read);
+    // the file that wraps the design.
+    let within = input
+        .origins
+        .files()
+        .first()
+        .map(|file| Origins::one(format!("{}/patternFile", file.name)));
+    drop(input);
     planned(
         ParsedInput::of_design(&inner, within.unwrap_or_default(), &limits, budget),
         options,
@@ -406,16 +412,17 @@ struct PlanOptions {
 }
 
 fn planned(
-    read: ParsedInput<'_>,
+    input: ParsedInput<'_>,
     options: PlanOptions,
     registries: Layers<'_>,
     budget: &Budget,
     origins: &mut Origins,
 ) -> Result<Plan, Refusal> {
-    let ParsedInput { content, mut problems, doubts, text, origins: files } = read;
+    let ParsedInput { content, mut problems, doubts, text, origins: files } = input;
     *origins = files.with_fleet(options.variant.as_ref().map(Variant::files).unwrap_or_default());
     let origins = &*origins;
     budget.check()?;
+
     let mut warnings = Warnings::default();
     let are_manifests = matches!(content, InputContent::Manifests(_));
     let design = match content {
@@ -436,13 +443,9 @@ fn planned(
         }
     };
     budget.check()?;
-    let refused = |problems: Problems, addresses| {
-        let (mut problems, left_out) = problems.into_parts();
-        problem::settle(&mut problems, text.as_ref());
-        problems.iter_mut().for_each(|problem| origins.localize(problem));
-        Err(Refusal::Design { problems, left_out, addresses })
+    let Some(design) = design else {
+        return Err(refuse_design(problems, Vec::new(), text.as_ref(), origins));
     };
-    let Some(design) = design else { return refused(problems, Vec::new()) };
 
     for Doubt { at, field, message } in doubts {
         let code = Code::ValueSuspicious;
@@ -455,6 +458,7 @@ fn planned(
             message,
         });
     }
+
     let Design { id, mut name, version, components, ignored } = design;
     for (field, text) in [("name", &name), ("version", &version)] {
         if text.len() > MOST_TEXT {
@@ -463,7 +467,8 @@ fn planned(
             problems.push(Problem::new(Kind::LimitExceeded, field, At::START, message));
         }
     }
-    let outer_id = options.outer_id.as_deref().filter(|_| id.is_empty());
+
+    let outer_id = if id.is_empty() { options.outer_id.as_deref() } else { None };
     let mut id = outer_id.unwrap_or(&id).to_owned();
     if !options.name.is_empty() && id.is_empty() {
         id = design::derived_id(&options.name, "");
@@ -476,6 +481,7 @@ fn planned(
         );
         warnings.add(|| Warning::of_design("name", Code::OptionWithoutEffect, message));
     }
+
     let mut marks = marks(&id, &name, &version, &mut warnings);
     if outer_id.is_some() {
         let message = format!(
@@ -485,6 +491,7 @@ fn planned(
         warnings.add(|| Warning::of_design(INNER_ID, Code::ValueSuspicious, message));
     }
     marks.design = switchyard_proto::derived::instance_id(&marks.design, &options.instance);
+
     if let Some(design::Ignored { field, count }) = ignored {
         let message = format!(
             "the design has components under both `components` and `services`; the {count} under \
@@ -492,15 +499,17 @@ fn planned(
         );
         warnings.add(|| Warning::of_design(field, Code::ComponentsIgnored, message));
     }
+
     let mut drafts = draft::Drafts {
         strict: options.strict,
         installs_charts: options.charts && options.operation == Operation::Deploy,
         ..Default::default()
     };
-    // Without components, the plan removes or tests what the clusters have.
-    drafts.variant = options.variant.clone().filter(|_| {
-        components.left() > 0 || (options.operation == Operation::Deploy && !options.tests)
-    });
+    // An undeploy or a test without components works on what the clusters have, so there is nothing
+    // that a variant could change.
+    if components.left() > 0 || (options.operation == Operation::Deploy && !options.tests) {
+        drafts.variant = options.variant.clone();
+    }
     drafts.take(
         components,
         registries,
@@ -510,33 +519,40 @@ fn planned(
         budget,
     )?;
     if options.check_schemas {
-        schemas::check(&drafts.semantic, options.strict, (&mut problems, &mut warnings), budget)?;
+        schemas::check(&drafts.semantic, options.strict, &mut problems, &mut warnings, budget)?;
     }
+
     let mut edges = order::edges(&drafts, &mut problems, &mut warnings, budget)?;
     let part = options.selection.resolve(&drafts, &edges, &mut problems, budget)?;
-    // A design is refused as a whole; an address matters only if it is needed.
-    let part = part.filter(|_| problems.is_empty());
-    let partial = part
-        .is_some_and(|part| part.take(&mut drafts, &mut edges, options.operation, &mut warnings));
+    // A problem anywhere in the design refuses the plan, but an invalid address does so only if a
+    // selected component needs it.
+    let partial = problems.is_empty()
+        && part.is_some_and(|part| {
+            part.take(&mut drafts, &mut edges, options.operation, &mut warnings)
+        });
+
     let addresses = drafts.bad_addresses();
     if !problems.is_empty() {
-        return refused(problems, addresses);
+        return Err(refuse_design(problems, addresses, text.as_ref(), origins));
     }
     if !addresses.is_empty() && !options.dry_run {
         return Err(Refusal::Addresses(addresses));
     }
+
     let hooks = hooks::take(&mut drafts.semantic, &mut edges, &options, budget)?;
-    // After the selection, so that this order adds no component to it.
+    // These edges are added after the selection, so that they pull no further component into it.
     uses::add(&drafts.semantic, &mut edges);
     let early = hooks.early(&drafts.semantic, &edges, text);
     if are_manifests {
         phases::add(&drafts.semantic, &early, &mut edges);
     }
     hooks.put_back(&mut drafts.semantic, &early, &mut edges);
+
     drafts.warn_of_addresses(&mut warnings);
     if options.charts {
         drafts.warn_of_charts(&options.default_namespace, &mut warnings);
     }
+
     let set_aside = std::mem::take(&mut drafts.set_aside);
     let step_options = steps::StepOptions {
         operation: options.operation,
@@ -544,6 +560,7 @@ fn planned(
         clusters: &options.clusters,
     };
     let steps = steps::build(drafts, edges, &marks, step_options, budget)?;
+
     Ok(Plan {
         operation: options.operation,
         dry_run: options.dry_run,
@@ -558,15 +575,28 @@ fn planned(
     })
 }
 
+/// Returns the refusal for a design with problems, each with its file, line and column.
+fn refuse_design(
+    problems: Problems,
+    addresses: Vec<BadAddress>,
+    text: Option<&Text<'_>>,
+    origins: &Origins,
+) -> Refusal {
+    let (mut problems, left_out) = problems.into_parts();
+    problem::settle(&mut problems, text);
+    problems.iter_mut().for_each(|problem| origins.localize(problem));
+    Refusal::Design { problems, left_out, addresses }
+}
+
 /// Returns the ownership metadata of a design. A design needs an id that is a valid label value,
 /// because its objects are found by it.
 fn marks(id: &str, name: &str, version: &str, warnings: &mut Warnings) -> Marks {
-    let inner = |b: u8| b.is_ascii_alphanumeric();
     let is_label = !id.is_empty()
         && id.len() <= 63
-        && id.bytes().all(|b| inner(b) || matches!(b, b'-' | b'_' | b'.'))
-        && id.bytes().next().is_some_and(inner)
-        && id.bytes().last().is_some_and(inner);
+        && id.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.'))
+        && id.bytes().next().is_some_and(|b| b.is_ascii_alphanumeric())
+        && id.bytes().last().is_some_and(|b| b.is_ascii_alphanumeric());
+
     let design = if is_label {
         id.to_string()
     } else {
@@ -593,6 +623,7 @@ fn marks(id: &str, name: &str, version: &str, warnings: &mut Warnings) -> Marks 
         warnings.add(|| Warning::of_design("id", Code::ValueSuspicious, message));
         derived
     };
+
     Marks { design, version: version.to_owned() }
 }
 
@@ -604,8 +635,8 @@ const MOST_TEXT: usize = 1_024;
 const INNER_ID: &str = "patternFile.id";
 
 impl Warning {
-    /// Returns the code as it appears in plans. Some codes are no variants of [`Code`], because
-    /// callers may match that exhaustively.
+    /// Returns the code as it appears in plans. Some codes are not variants of [`Code`], because
+    /// callers may match that enum exhaustively, and a new variant would break them.
     pub(crate) fn code_in_plan(&self) -> &'static str {
         match self.code {
             _ if self.field == INNER_ID && self.at == At::START => "OUTER_ID",
@@ -626,8 +657,8 @@ impl Warning {
         Subcode::of(&self.message) == Some(Subcode::UnknownKey)
     }
 
-    /// Reports whether it is about a place in the document. The first manifest and the first key
-    /// start where the document does.
+    /// Reports whether the warning is about a place in the document. `At::START` usually means that
+    /// it is not, but the first manifest and the first key start there too.
     fn has_position(&self) -> bool {
         self.at != At::START || !self.component.is_empty() || self.is_of_unknown_key()
     }

@@ -74,10 +74,12 @@ pub struct Chart {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Registry {
     registrants: Vec<Registrant>,
-    /// The registrants that have chosen their own names, and so are never found by them.
+    /// The range of `registrants` that adapters have registered. They have chosen their own names,
+    /// so they are never looked up by name.
     self_named: Range<usize>,
     models: HashMap<String, ModelEntries>,
-    /// What adapters and clusters have of models that the installation has configured itself.
+    /// The entries that adapters and clusters have for models that the installation has configured
+    /// itself. They have no effect on routing.
     overridden: HashMap<String, ModelEntries>,
     default: Option<usize>,
     /// Values of the models' charts.
@@ -116,16 +118,17 @@ impl Registry {
         Self::from_files(form, known, &[])
     }
 
-    /// `files` has the file of each model, if they come from files.
+    /// Builds a registry like [`Self::from_form`]. `files` has the file of each model, if the
+    /// models come from files.
     fn from_files(form: Form, known: Option<&Self>, files: &[FileName]) -> Result<Self, Error> {
         let Form { registrants, models, default_registrant } = form;
         let mut registry = Self::default();
+
         let mut by_name: BTreeMap<String, usize> = BTreeMap::new();
         for (index, registrant) in registrants.into_iter().enumerate() {
-            let field = |name: &str| format!("registrants[{index}].{name}");
             if registrant.name.is_empty() {
                 return Err(Error {
-                    field: field("name"),
+                    field: format!("registrants[{index}].name"),
                     message: "a registrant needs a name".into(),
                 });
             }
@@ -134,27 +137,11 @@ impl Registry {
                     "there are two registrants {}; names must be unique",
                     quoted(&registrant.name)
                 );
-                return Err(Error { field: field("name"), message });
+                return Err(Error { field: format!("registrants[{index}].name"), message });
             }
             registry.registrants.push(registrant);
         }
-        let mut find = |registry: &mut Self, name: &str, field: &dyn Fn() -> String| {
-            if let Some(&index) = by_name.get(name) {
-                return Ok(index);
-            }
-            let known =
-                known.and_then(|known| known.named().find(|registrant| registrant.name == name));
-            let Some(known) =
-                known.cloned().or_else(|| (name == KUBERNETES).then(Registrant::builtin))
-            else {
-                let message =
-                    format!("unknown registrant {}; add it to `registrants`", quoted(name));
-                return Err(Error { field: field(), message });
-            };
-            registry.registrants.push(known);
-            by_name.insert(name.to_owned(), registry.registrants.len() - 1);
-            Ok(registry.registrants.len() - 1)
-        };
+
         let repeated = {
             let mut seen = HashSet::new();
             models.iter().position(|model| !seen.insert((&model.name, &model.version)))
@@ -162,19 +149,27 @@ impl Registry {
         let mut entries: HashMap<String, Vec<Model>> = HashMap::new();
         for (index, model) in models.into_iter().enumerate() {
             let form::Model { name, version, registrant, chart, is_annotation } = model;
-            let field = |name: &str| format!("models[{index}].{name}");
             if name.is_empty() {
-                return Err(Error { field: field("name"), message: "a model needs a name".into() });
+                return Err(Error {
+                    field: format!("models[{index}].name"),
+                    message: "a model needs a name".into(),
+                });
             }
+
             let registrant = match registrant.as_str() {
                 "" if is_annotation => None,
                 "" => {
                     let message =
                         format!("model {} has no registrant; set `registrant`", quoted(&name));
-                    return Err(Error { field: field("registrant"), message });
+                    return Err(Error { field: format!("models[{index}].registrant"), message });
                 }
-                registrant => Some(find(&mut registry, registrant, &|| field("registrant"))?),
+                registrant => {
+                    Some(registry.find_or_adopt(registrant, &mut by_name, known).map_err(
+                        |message| Error { field: format!("models[{index}].registrant"), message },
+                    )?)
+                }
             };
+
             let url = chart.as_ref().map_or("https://", |chart| chart.url.as_str());
             // Without a URL the model has no chart. A plan that needs the chart warns of that.
             if !url.is_empty()
@@ -184,8 +179,9 @@ impl Registry {
                     "the chart URL of model {} must start with https:// or oci://",
                     quoted(&name)
                 );
-                return Err(Error { field: field("chart.url"), message });
+                return Err(Error { field: format!("models[{index}].chart.url"), message });
             }
+
             if repeated == Some(index) {
                 let version =
                     if version.is_empty() { "without a version".into() } else { quoted(&version) };
@@ -193,51 +189,85 @@ impl Registry {
                     "model {} {version} is listed twice; remove one of the two",
                     quoted(&name)
                 );
-                return Err(Error { field: field("name"), message });
+                return Err(Error { field: format!("models[{index}].name"), message });
             }
+
             let mut model = Model::new(version, registrant, chart, is_annotation);
             model.file = files.get(index).cloned().unwrap_or_default();
             entries.entry(name).or_insert_with(|| Vec::with_capacity(1)).push(model);
         }
+
         registry.models = entries
             .into_iter()
             .map(|(name, all)| (name, ModelEntries::new(all, &registry.registrants)))
             .collect();
+
         if !default_registrant.is_empty() {
-            let index = find(&mut registry, &default_registrant, &|| "default_registrant".into())?;
+            let index = registry
+                .find_or_adopt(&default_registrant, &mut by_name, known)
+                .map_err(|message| Error { field: "default_registrant".into(), message })?;
             registry.default = Some(index);
         }
         Ok(registry)
+    }
+
+    /// Returns the index of the registrant with this name. A registrant that is not in `by_name`
+    /// yet is copied from `known`, or is the built-in one. The error is the message for an unknown
+    /// name.
+    fn find_or_adopt(
+        &mut self,
+        name: &str,
+        by_name: &mut BTreeMap<String, usize>,
+        known: Option<&Self>,
+    ) -> Result<usize, String> {
+        if let Some(&index) = by_name.get(name) {
+            return Ok(index);
+        }
+
+        let registrant = known
+            .and_then(|known| known.named().find(|registrant| registrant.name == name))
+            .cloned()
+            .or_else(|| (name == KUBERNETES).then(Registrant::builtin))
+            .ok_or_else(|| {
+                format!("unknown registrant {}; add it to `registrants`", quoted(name))
+            })?;
+
+        self.registrants.push(registrant);
+        by_name.insert(name.to_owned(), self.registrants.len() - 1);
+        Ok(self.registrants.len() - 1)
     }
 
     /// Makes the registrant of this name the default, in place of the registry's own. The built-in
     /// registrant is always known, because exported models bring no registrant for the direct path
     /// whose name one could rely on.
     pub(crate) fn set_default(&mut self, name: &str) -> Result<(), Error> {
-        let refuse = |message| Err(Error { field: "--default-registrant".into(), message });
         let builtin = Registrant::builtin();
         let named: Vec<_> = self.named().filter(|registrant| registrant.name == name).collect();
         let registrant = match named.first().copied() {
             // Meshery's documents can have several registrants of one name.
             Some(first) if named.iter().any(|other| other.address != first.address) => {
-                return refuse(format!(
+                return Err(refuse_default(format!(
                     "there are registrants {} with different addresses; add one with a name of \
                      its own to the registry",
                     quoted(name)
-                ));
+                )));
             }
             Some(first) => first.clone(),
             None if name == builtin.name => builtin,
-            // Not taken for a new registrant without an adapter: a misspelled name would bypass the
-            // adapter.
+            // An unknown name is not taken for a new registrant without an adapter, because a
+            // misspelled name would then bypass the adapter.
             None => {
                 let names =
                     self.named().chain([&builtin]).map(|registrant| quoted(&registrant.name));
                 let names = Vec::from_iter(names.collect::<BTreeSet<_>>()).join(", ");
-                return refuse(format!("unknown registrant {}; use one of {names}", quoted(name)));
+                return Err(refuse_default(format!(
+                    "unknown registrant {}; use one of {names}",
+                    quoted(name)
+                )));
             }
         };
         self.default = Some(self.index_of(registrant));
+
         Ok(())
     }
 
@@ -275,8 +305,9 @@ impl Registry {
         self.registrant(self.default)
     }
 
-    /// Reports whether registrations of this model have no effect. Kubernetes' own kinds include
-    /// every Secret of every design.
+    /// Reports whether registrations of this model have no effect. That is always so for
+    /// Kubernetes' own kinds: an adapter that registered them would receive every Secret of every
+    /// design.
     pub(crate) fn overrides(&self, model: &str) -> bool {
         model == KUBERNETES || self.is_configured(model)
     }
@@ -298,7 +329,7 @@ impl Registry {
     }
 
     fn index_of(&mut self, registrant: Registrant) -> usize {
-        self.registrants.iter().position(|known| *known == registrant).unwrap_or_else(|| {
+        self.registrants.iter().position(|listed| *listed == registrant).unwrap_or_else(|| {
             self.registrants.push(registrant);
             self.registrants.len() - 1
         })
@@ -307,6 +338,10 @@ impl Registry {
     fn registrant(&self, index: Option<usize>) -> Option<&Registrant> {
         self.registrants.get(index?)
     }
+}
+
+fn refuse_default(message: String) -> Error {
+    Error { field: "--default-registrant".into(), message }
 }
 
 impl Chart {
@@ -367,9 +402,11 @@ impl<'r> Layers<'r> {
                 );
             }
         }
+
         if self.each().any(|registry| registry.models.contains_key(wanted.model)) {
             return Default::default();
         }
+
         let default = self.each().find_map(Registry::default_registrant);
         let cluster = default.is_none().then(|| self.cluster_that_serves(wanted)).flatten();
         (
@@ -378,23 +415,25 @@ impl<'r> Layers<'r> {
         )
     }
 
-    /// A cluster knows its custom resources, but not what designs call their models. Every cluster
-    /// has Kubernetes' own kinds, so these say nothing of a model.
+    /// Returns the registrant of a cluster that serves the wanted kind, if it is a custom resource.
+    /// A cluster knows its custom resources, but not what designs call their models. Kubernetes'
+    /// own kinds do not count: every cluster has them, so they say nothing about a model.
     fn cluster_that_serves(
         self,
         Wanted { kind, api_version, .. }: Wanted<'_>,
     ) -> Option<&'r Registrant> {
-        let serves =
-            |entry: &Model| entry.source == EntrySource::Cluster && entry.names(kind, api_version);
-        self.own
-            .entries(KUBERNETES)
-            .find(|(entry, ..)| serves(entry))?
-            .1
-            .filter(|_| crate::manifest::is_custom(api_version))
+        if !crate::manifest::is_custom(api_version) {
+            return None;
+        }
+
+        let (_, registrant, _) = self.own.entries(KUBERNETES).find(|(entry, ..)| {
+            entry.source == EntrySource::Cluster && entry.names(kind, api_version)
+        })?;
+        registrant
     }
 
-    /// Returns the values for the chart of the entry that [`find`](Self::find) returns. Those of
-    /// the request's entries are in `of_request`. Entries that name kinds have no values.
+    /// Returns the values for the chart of the entry that [`find`](Self::find) returns. The values
+    /// of the request's entries are in `of_request`. Entries that name kinds have no values.
     pub(crate) fn values(
         self,
         name: &str,
@@ -435,8 +474,8 @@ pub struct NearMisses<'r> {
 impl<'r> NearMisses<'r> {
     /// Returns a model with a similar name.
     pub fn find(&mut self, wrong: &str) -> Option<&'r str> {
-        if let Some(found) = self.found.get(wrong) {
-            return *found;
+        if let Some(meant) = self.found.get(wrong) {
+            return *meant;
         }
         let search = self.search.get_or_insert_with(|| {
             let mut names: Vec<&str> = self
@@ -449,9 +488,10 @@ impl<'r> NearMisses<'r> {
             names.dedup();
             graph::Slips::new(names)
         });
-        let found = search.find(wrong);
-        self.found.insert(wrong.to_owned(), found);
-        found
+
+        let meant = search.find(wrong);
+        self.found.insert(wrong.to_owned(), meant);
+        meant
     }
 }
 

@@ -73,6 +73,7 @@ pub fn no_registrant(near: &mut NearMisses<'_>, model: &str, version: &str) -> S
             "has no model, so no registrant can be found for it; set its `model`, {OR_DEFAULT}"
         );
     }
+
     let model_quoted = quoted(model);
     let listed: Vec<_> = near.registries.versions(model).take(5).map(quoted).collect();
     if !listed.is_empty() {
@@ -83,6 +84,7 @@ pub fn no_registrant(near: &mut NearMisses<'_>, model: &str, version: &str) -> S
             listed.join(", ")
         );
     }
+
     match near.find(model) {
         Some(near) => format!(
             "no registrant for model {model_quoted}; did you mean {}? Otherwise add the model to \

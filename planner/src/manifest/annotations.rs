@@ -1,7 +1,7 @@
-//! Checks the annotations that tell the executor how to apply an object. A misspelled value would
-//! have it overwrite what it was meant to leave alone.
+//! Checks the annotations that tell the executor how to apply an object. With a misspelled value,
+//! the executor would overwrite what it was meant to leave alone.
 
-use crate::document::{At, Map};
+use crate::document::{At, Map, Node};
 use crate::problem::quoted;
 
 const APPLY: &str = "switchyard.dev/apply";
@@ -22,26 +22,30 @@ const NOT_IGNORABLE: [&str; 8] = [
 /// Returns key, position and message for each of these annotations that has a wrong value.
 pub(crate) fn wrong(configuration: &Map<'_>) -> Vec<(&'static str, At, String)> {
     let Some(metadata) = configuration.get("metadata") else { return Vec::new() };
-    let check = |key: &'static str| {
-        let node = metadata.get(&["annotations", key])?;
-        let why = match (key, node.as_str().map(str::trim)) {
-            (_, None) => format!("it is {}, and must be a string", node.value.type_name()),
-            (APPLY, Some(value)) if value.eq_ignore_ascii_case("paused") => {
-                "no later deployment could remove `paused`; set it on the live object, with \
-                 `kubectl annotate`"
-                    .to_owned()
-            }
-            (APPLY, Some(value)) => other_than(value, "create-only")?,
-            (ON_IMMUTABLE, Some(value)) => other_than(value, "recreate")?,
-            (_, Some(list)) => list
-                .split([',', '\n'])
-                .map(str::trim)
-                .filter(|pointer| !pointer.is_empty())
-                .find_map(no_pointer)?,
-        };
-        Some((key, node.at, why))
+    [APPLY, IGNORE_FIELDS, ON_IMMUTABLE]
+        .into_iter()
+        .filter_map(|key| check(metadata, key))
+        .collect()
+}
+
+fn check(metadata: &Node<'_>, key: &'static str) -> Option<(&'static str, At, String)> {
+    let node = metadata.get(&["annotations", key])?;
+    let why = match (key, node.as_str().map(str::trim)) {
+        (_, None) => format!("it is {}, and must be a string", node.value.type_name()),
+        (APPLY, Some(value)) if value.eq_ignore_ascii_case("paused") => {
+            "no later deployment could remove `paused`; set it on the live object, with \
+             `kubectl annotate`"
+                .to_owned()
+        }
+        (APPLY, Some(value)) => other_than(value, "create-only")?,
+        (ON_IMMUTABLE, Some(value)) => other_than(value, "recreate")?,
+        (_, Some(list)) => list
+            .split([',', '\n'])
+            .map(str::trim)
+            .filter(|pointer| !pointer.is_empty())
+            .find_map(no_pointer)?,
     };
-    [APPLY, IGNORE_FIELDS, ON_IMMUTABLE].into_iter().filter_map(check).collect()
+    Some((key, node.at, why))
 }
 
 fn other_than(value: &str, wanted: &str) -> Option<String> {

@@ -14,8 +14,8 @@ use super::{exported, values};
 use crate::document::{At, Entry, Map, Node, Path, Value};
 use crate::problem::quoted;
 
-/// Annotations that record what kubectl or the executor applied. They would not be true of a
-/// design.
+/// Annotations that record what kubectl or the executor has applied. Copied into a design, they
+/// would describe an earlier apply and not this one.
 const OF_APPLIERS: [&str; 4] = [
     "kubectl.kubernetes.io/last-applied-configuration",
     "switchyard.dev/applied",
@@ -84,42 +84,49 @@ pub fn clean(configuration: &mut Map<'_>, api_version: &str, kind: &str) -> Clea
             metadata.remove("generateName").is_some_and(|node| node.as_str() != Some(""));
         metadata_fields(metadata, &mut cleaned);
     }
+
     for (key, expected) in [("apiVersion", api_version), ("kind", kind)] {
         if let Some(node) = configuration.remove(key).filter(|node| node.as_str() != Some(expected))
         {
-            let found = node.as_str().map_or(String::new(), |found| format!(" {}", quoted(found)));
+            let given = node.as_str().map_or(String::new(), |given| format!(" {}", quoted(given)));
             let message = format!(
-                "`{key}`{found} in the configuration is ignored; the component has {}",
+                "`{key}`{given} in the configuration is ignored; the component has {}",
                 quoted(expected)
             );
             cleaned.suspect(node.at, || Path::root().key(key), || message);
         }
     }
+
     // Meshery reads the namespace of a chart here. Objects have no such field.
     let namespace = configuration.get("metadata").and_then(|metadata| metadata.get(&["namespace"]));
     let same = match (configuration.get("namespace"), namespace) {
         (Some(top), Some(inner)) => top.value == inner.value,
         (top, _) => top.is_none_or(Node::is_null),
     };
-    if let Some(node) = configuration.remove("namespace").filter(|_| !same) {
+    if let Some(node) = configuration.remove("namespace")
+        && !same
+    {
         let message = "`namespace` at the top of the configuration is ignored; set \
                        `metadata.namespace` instead";
         cleaned.suspect(node.at, || Path::root().key("namespace"), || message.into());
     }
+
     content(configuration, api_version, kind, &mut cleaned);
     cleaned
 }
 
-/// Removes from a Kubernetes manifest what a cluster or an earlier deploy has set. Generators and
-/// `kubectl get` write these fields as a matter of course, so only those that a person might have
-/// chosen are listed.
+/// Removes from a Kubernetes manifest what a cluster or an earlier deployment has set. Generators
+/// and `kubectl get` write these fields as a matter of course, so the result lists only the fields
+/// that a person might have chosen.
 pub(crate) fn clean_manifest(object: &mut Map<'_>, api_version: &str, kind: &str) -> Cleaned {
     let mut cleaned = Cleaned::default();
-    let field = |key| object.get("metadata")?.get(&[key]);
-    let is_exported = field("uid").and_then(Node::as_str).is_some_and(|uid| !uid.is_empty());
-    let owners = field("ownerReferences")
+    let metadata = object.get("metadata");
+    let uid = metadata.and_then(|metadata| metadata.get(&["uid"]));
+    let is_exported = uid.and_then(Node::as_str).is_some_and(|uid| !uid.is_empty());
+    let owners = metadata
+        .and_then(|metadata| metadata.get(&["ownerReferences"]))
         .filter(|owners| owners.as_list().is_some_and(|list| !list.is_empty()));
-    if let Some(owners) = owners.filter(|_| is_exported) {
+    if is_exported && let Some(owners) = owners {
         let message = "the object was exported with its owners; a cluster that does not have them \
                        deletes it at once. Remove `ownerReferences`, or deploy the owner instead";
         cleaned.suspect(
@@ -128,6 +135,7 @@ pub(crate) fn clean_manifest(object: &mut Map<'_>, api_version: &str, kind: &str
             || message.into(),
         );
     }
+
     object.remove("status");
     for (within, ownership_key) in
         [("labels", DESIGN_ID), ("annotations", DESIGN_VERSION), ("annotations", COMPONENT_ID)]
@@ -139,6 +147,7 @@ pub(crate) fn clean_manifest(object: &mut Map<'_>, api_version: &str, kind: &str
     }
     cleaned.server_fields =
         if is_exported { exported::clean(object, api_version, kind) } else { Vec::new() };
+
     content(object, api_version, kind, &mut cleaned);
     cleaned
 }
@@ -158,6 +167,7 @@ fn metadata_fields(metadata: &mut Map<'_>, cleaned: &mut Cleaned) {
             cleaned.server_fields.push(format!("metadata.{field}"));
         }
     }
+
     let annotations = metadata.get_mut("annotations").map(|node| &mut node.value);
     if let Some(Value::Map(annotations)) = annotations {
         for key in OF_APPLIERS {
@@ -168,32 +178,31 @@ fn metadata_fields(metadata: &mut Map<'_>, cleaned: &mut Cleaned) {
             }
         }
     }
+
     for field in ["labels", "annotations"] {
         let Some(Value::Map(map)) = metadata.get(field).map(|node| &node.value) else { continue };
         for entry in map.iter() {
             let path = || Path::root().keys(&["metadata", field, &entry.key]);
-            let ours = matches!(entry.key.as_ref(), DESIGN_ID | DESIGN_VERSION | COMPONENT_ID);
-            if !ours && !matches!(entry.node.value, Value::String(_) | Value::Null) {
-                let found = entry.node.value.type_name();
-                let message = || {
+            let is_ownership_key =
+                matches!(entry.key.as_ref(), DESIGN_ID | DESIGN_VERSION | COMPONENT_ID);
+            if !is_ownership_key && !matches!(entry.node.value, Value::String(_) | Value::Null) {
+                let type_name = entry.node.value.type_name();
+                cleaned.suspect(entry.node.at, path, || {
                     format!(
-                        "{} is {found} and must be a string; put it in quotes",
+                        "{} is {type_name} and must be a string; put it in quotes",
                         quoted(&entry.key)
                     )
-                };
-                cleaned.suspect(entry.node.at, path, message);
+                });
             }
             if entry.key.contains(' ') {
-                let message = || {
-                    format!(
-                        "the key {} contains a space, which Kubernetes rejects",
-                        quoted(&entry.key)
-                    )
-                };
-                cleaned.suspect(entry.node.at, path, message);
+                cleaned.suspect(entry.node.at, path, || describe_space(&entry.key));
             }
         }
     }
+}
+
+fn describe_space(key: &str) -> String {
+    format!("the key {} contains a space, which Kubernetes rejects", quoted(key))
 }
 
 /// Reports whether the entries of a field are bytes, which JSON contains as base64.
@@ -220,46 +229,41 @@ fn data(configuration: &mut Map<'_>, kind: &str, cleaned: &mut Cleaned) {
         for entry in map.iter() {
             let path = || Path::root().keys(&[field, &entry.key]);
             if !matches!(entry.node.value, Value::String(_) | Value::Null) {
-                let found = entry.node.value.type_name();
-                let key = || quoted(&entry.key);
-                let message = || {
-                    format!("the entry {} is {found} and must be a string; put it in quotes", key())
-                };
-                cleaned.suspect(entry.node.at, path, message);
+                let type_name = entry.node.value.type_name();
+                cleaned.suspect(entry.node.at, path, || {
+                    let key = quoted(&entry.key);
+                    format!("the entry {key} is {type_name} and must be a string; put it in quotes")
+                });
             }
             if is_base64_wanted(kind, field)
                 && entry.node.as_str().is_some_and(|text| !values::is_base64(text))
             {
-                let message =
-                    || format!("the entry {} is not base64; {}", quoted(&entry.key), way_out(kind));
-                cleaned.suspect(entry.node.at, path, message);
+                cleaned.suspect(entry.node.at, path, || {
+                    format!("the entry {} is not base64; {}", quoted(&entry.key), way_out(kind))
+                });
             }
             if entry.key.contains(' ') {
-                let message = || {
-                    format!(
-                        "the key {} contains a space, which Kubernetes rejects",
-                        quoted(&entry.key)
-                    )
-                };
-                cleaned.suspect(entry.node.at, path, message);
+                cleaned.suspect(entry.node.at, path, || describe_space(&entry.key));
             }
         }
     }
+
     if kind != "Secret" {
         return;
     }
-    let plain = match configuration.get("stringData").map(|node| &node.value) {
+    let has_only_strings = match configuration.get("stringData").map(|node| &node.value) {
         Some(Value::Map(map)) => {
             map.iter().all(|entry| matches!(entry.node.value, Value::String(_)))
         }
         _ => false,
     };
-    let takes =
+    let can_add_to_data =
         configuration.get("data").is_none_or(|data| data.is_null() || data.as_map().is_some());
-    if !plain || !takes {
-        // It cannot be encoded. The API server will report the mistake.
+    if !has_only_strings || !can_add_to_data {
+        // `stringData` is missing or cannot be converted. The API server will report any mistake.
         return;
     }
+
     if let Some(Node { value: Value::Map(strings), .. }) = configuration.remove("stringData") {
         let data = configuration.map_mut("data");
         let places: HashMap<Cow<'_, str>, usize> =

@@ -17,22 +17,22 @@ const OF_CONTROLLERS: [&str; 8] = [
 ];
 const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 
-/// Removes the assigned values. Returns the paths of those that a person might also have chosen.
+/// Removes the assigned values. Returns the paths of the removed fields that a person might also
+/// have chosen.
 pub(super) fn clean(object: &mut Map<'_>, api_version: &str, kind: &str) -> Vec<String> {
-    let get = |keys: &[&str]| object.get(keys[0])?.get(&keys[1..]);
-    let is_manual =
-        || get(&["spec", "manualSelector"]).is_some_and(|node| node.value == Value::Bool(true));
     let mut assigned: &[&str] = &[];
     match (api_version, kind) {
-        ("v1", "Service") if get(&["spec", "clusterIP"]).and_then(Node::as_str) != Some("None") => {
+        ("v1", "Service")
+            if find(object, &["spec", "clusterIP"]).and_then(Node::as_str) != Some("None") =>
+        {
             assigned = &["clusterIP", "clusterIPs"];
         }
         ("v1", "PersistentVolumeClaim")
-            if get(&["metadata", "annotations", BOUND_BY_CONTROLLER]).is_some() =>
+            if find(object, &["metadata", "annotations", BOUND_BY_CONTROLLER]).is_some() =>
         {
             assigned = &["volumeName"];
         }
-        ("batch/v1", "Job") if !is_manual() => {
+        ("batch/v1", "Job") if !has_manual_selector(object) => {
             remove(object, &["spec"], "selector");
             for label in ["controller-uid", "batch.kubernetes.io/controller-uid"] {
                 remove(object, &["metadata", "labels"], label);
@@ -41,14 +41,25 @@ pub(super) fn clean(object: &mut Map<'_>, api_version: &str, kind: &str) -> Vec<
         }
         _ => {}
     }
+
     for annotation in OF_CONTROLLERS {
         remove(object, &["metadata", "annotations"], annotation);
     }
+
     assigned
         .iter()
         .filter(|field| remove(object, &["spec"], field))
         .map(|field| format!("spec.{field}"))
         .collect()
+}
+
+fn has_manual_selector(job: &Map<'_>) -> bool {
+    find(job, &["spec", "manualSelector"]).is_some_and(|node| node.value == Value::Bool(true))
+}
+
+/// Returns the value under nested keys.
+fn find<'n, 't>(object: &'n Map<'t>, keys: &[&str]) -> Option<&'n Node<'t>> {
+    object.get(keys[0])?.get(&keys[1..])
 }
 
 /// Removes a key from the map under `within`, and reports whether it was there.

@@ -23,10 +23,10 @@ pub struct Marks {
 impl Marks {
     /// Adds the ownership label and annotations to an object's metadata, replacing existing values.
     pub fn put<'a>(&'a self, metadata: &mut Map<'a>, component: Cow<'a, str>) {
-        let text = |text| Node::string(At::START, text);
-        metadata.map_mut("labels").set(DESIGN_ID, text(Cow::Borrowed(self.design.as_str())));
+        metadata.map_mut("labels").set(DESIGN_ID, Node::string(At::START, self.design.as_str()));
+
         let annotations = metadata.map_mut("annotations");
-        annotations.set(DESIGN_VERSION, text(Cow::Borrowed(self.version.as_str())));
-        annotations.set(COMPONENT_ID, text(component));
+        annotations.set(DESIGN_VERSION, Node::string(At::START, self.version.as_str()));
+        annotations.set(COMPONENT_ID, Node::string(At::START, component));
     }
 }

@@ -11,8 +11,8 @@ pub enum Chosen<'a> {
     Plain(&'a str),
     /// `displayName`, and a different `metadata.name` that is valid too and is not used.
     Over(&'a str, &'a str),
-    /// A name that is not valid in Kubernetes, because there is no valid one. The API server
-    /// decides.
+    /// A name that is not valid in Kubernetes, chosen because the component has no valid name. The
+    /// API server decides whether to accept it.
     Doubtful(&'a str),
 }
 
@@ -30,8 +30,8 @@ impl<'a> Chosen<'a> {
 pub enum Rule {
     /// A DNS-1123 subdomain, for most kinds.
     Subdomain,
-    /// A DNS-1123 subdomain with a maximum length in bytes, because other objects are named after
-    /// it: Job and CronJob.
+    /// A DNS-1123 subdomain with a maximum length in bytes, for Job and CronJob, because other
+    /// objects are named after them.
     Short(usize),
     /// A DNS-1123 label, for Namespace and StatefulSet.
     Label,
@@ -48,10 +48,6 @@ impl Rule {
     /// Returns the rule for a kind, as in API servers from 1.27 to 1.37. `inside` reads strings
     /// from the object's spec.
     pub fn of(group: &str, kind: &str, inside: impl Fn(&[&str]) -> Option<String>) -> Self {
-        let both = |first: &[&str], what| match (inside(first), inside(&["group"])) {
-            (Some(first), Some(group)) => Self::Exactly(format!("{first}.{group}"), what),
-            _ => Self::Subdomain,
-        };
         match (group, kind) {
             ("rbac.authorization.k8s.io", _)
             | ("certificates.k8s.io", "CertificateSigningRequest" | "ClusterTrustBundle")
@@ -59,14 +55,26 @@ impl Rule {
             ("", "Service") => Self::LetterFirst,
             ("", "Namespace") | ("apps", "StatefulSet") => Self::Label,
             ("batch", "Job") => Self::Short(63),
-            // The names of its Jobs have eleven more bytes.
+            // The Jobs of a CronJob have names that are eleven bytes longer.
             ("batch", "CronJob") => Self::Short(52),
-            ("apiextensions.k8s.io", "CustomResourceDefinition") => {
-                both(&["names", "plural"], "its plural and its group")
-            }
-            ("apiregistration.k8s.io", "APIService") => {
-                both(&["version"], "its version and its group")
-            }
+            ("apiextensions.k8s.io", "CustomResourceDefinition") => Self::qualified(
+                inside(&["names", "plural"]),
+                inside(&["group"]),
+                "its plural and its group",
+            ),
+            ("apiregistration.k8s.io", "APIService") => Self::qualified(
+                inside(&["version"]),
+                inside(&["group"]),
+                "its version and its group",
+            ),
+            _ => Self::Subdomain,
+        }
+    }
+
+    /// Returns the rule that a name must be `first.group`, or the usual rule if a part is missing.
+    fn qualified(first: Option<String>, group: Option<String>, what: &'static str) -> Self {
+        match (first, group) {
+            (Some(first), Some(group)) => Self::Exactly(format!("{first}.{group}"), what),
             _ => Self::Subdomain,
         }
     }
@@ -123,8 +131,10 @@ fn is_subdomain(name: &str) -> bool {
 }
 
 fn is_dns_part(part: &str) -> bool {
-    let inner = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
-    !part.is_empty() && part.bytes().all(inner) && !part.starts_with('-') && !part.ends_with('-')
+    !part.is_empty()
+        && part.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
+        && !part.starts_with('-')
+        && !part.ends_with('-')
 }
 
 /// Reports whether this is a DNS-1123 label, as a namespace must be.

@@ -30,13 +30,15 @@ pub(crate) fn repair(object: &mut Map<'_>, api_version: &str, kind: &str) -> Vec
         ("batch/v1", "CronJob") => &["spec", "jobTemplate", "spec", "template", "spec"],
         _ => return Vec::new(),
     };
-    let mut found = Findings(Vec::new());
+
+    let mut findings = Findings(Vec::new());
     let Some(spec) = pod.iter().try_fold(object, |map, key| map_of(map.get_mut(key)?)) else {
-        return found.0;
+        return findings.0;
     };
+
     let here = || Path::root().keys(pod);
     for (list, keys) in [("imagePullSecrets", &["name"]), ("hostAliases", &["ip"])] {
-        found.repeats(spec, list, keys, &here);
+        findings.repeats(spec, list, keys, &here);
     }
     for list in ["containers", "initContainers"] {
         let Some(Node { value: Value::List(containers), .. }) = spec.get_mut(list) else {
@@ -44,11 +46,12 @@ pub(crate) fn repair(object: &mut Map<'_>, api_version: &str, kind: &str) -> Vec
         };
         for (index, container) in containers.iter_mut().enumerate() {
             if let Some(container) = map_of(container) {
-                found.container(container, &|| here().key(list).index(index));
+                findings.container(container, &|| here().key(list).index(index));
             }
         }
     }
-    found.0
+
+    findings.0
 }
 
 fn map_of<'n, 't>(node: &'n mut Node<'t>) -> Option<&'n mut Map<'t>> {
@@ -81,8 +84,10 @@ impl Findings {
                 self.add(here().key("env").index(index).key("value"), *at, &what, None);
             }
         }
+
         self.repeats(container, "env", &["name"], here);
         self.repeats(container, "ports", &["containerPort", "protocol"], here);
+
         for field in ["limits", "requests"] {
             let amounts = container
                 .get_mut("resources")
@@ -98,7 +103,8 @@ impl Findings {
         }
     }
 
-    /// Removes the items of a list that have no effect because another has the same `keys`.
+    /// Removes the items of a list that have no effect because a later item has the same `keys`.
+    /// Where the meaning is not certain, adds a finding that refuses the manifest.
     fn repeats(
         &mut self,
         holder: &mut Map<'_>,
@@ -107,28 +113,28 @@ impl Findings {
         here: &dyn Fn() -> Path,
     ) {
         let Some(Node { value: Value::List(items), .. }) = holder.get_mut(list) else { return };
+        if items.len() <= 1 {
+            return;
+        }
+
         let mut last = HashMap::new();
         let mut dropped = Vec::new();
-        for (index, item) in items.iter().enumerate().filter(|_| items.len() > 1) {
-            let part = |ix: usize| match item.get(keys.get(ix..=ix)?).map(|node| &node.value) {
-                Some(Value::String(text) | Value::Number(text)) => Some(text.as_ref()),
-                _ => None,
-            };
-            let Some(key) = part(0) else { continue };
-            let Some(earlier) = last.insert((key, part(1).unwrap_or("TCP")), index) else {
+        for (index, item) in items.iter().enumerate() {
+            let Some(key) = read_key_part(item, keys, 0) else { continue };
+            let protocol = read_key_part(item, keys, 1).unwrap_or("TCP");
+            let Some(earlier) = last.insert((key, protocol), index) else {
                 continue;
             };
+
             let path = here().key(list).index(index);
             let name = keys[0];
-            let uses_it = |variable: &Node<'_>| {
-                variable
-                    .get(&["value"])
-                    .and_then(Node::as_str)
-                    .is_some_and(|text| text.contains(&format!("$({key})")))
-            };
-            let is_used =
-                list == "env" && items[earlier + 1..=index].iter().take(1_000).any(uses_it);
+            let is_used = list == "env"
+                && items[earlier + 1..=index]
+                    .iter()
+                    .take(1_000)
+                    .any(|variable| refers_to(variable, key));
             let is_equal = item.same_as(&items[earlier]);
+
             if !is_used && (is_equal || (list == "env" && index - earlier <= 1_000)) {
                 let what = format!("has the same `{name}` as an earlier item, which was left out");
                 self.add(path, item.at, &what, None);
@@ -145,8 +151,25 @@ impl Findings {
                 self.add(path, item.at, &what, Some(items[earlier].at));
             }
         }
+
         dropped.sort_unstable();
         let mut indexes = 0..;
         items.retain(|_| indexes.next().is_none_or(|index| dropped.binary_search(&index).is_err()));
     }
+}
+
+/// Returns the text or number that a list item has under `keys[index]`, if there is such a key.
+fn read_key_part<'n>(item: &'n Node<'_>, keys: &[&str], index: usize) -> Option<&'n str> {
+    match item.get(keys.get(index..=index)?).map(|node| &node.value) {
+        Some(Value::String(text) | Value::Number(text)) => Some(text.as_ref()),
+        _ => None,
+    }
+}
+
+/// Reports whether the value of an environment variable refers to the variable `name`.
+fn refers_to(variable: &Node<'_>, name: &str) -> bool {
+    variable
+        .get(&["value"])
+        .and_then(Node::as_str)
+        .is_some_and(|text| text.contains(&format!("$({name})")))
 }

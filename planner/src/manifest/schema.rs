@@ -1,5 +1,5 @@
-//! Checks an object against its OpenAPI schema: that of one of Kubernetes' own kinds, or that of a
-//! CRD.
+//! Checks an object against its OpenAPI schema, which is built in for Kubernetes' own kinds and
+//! otherwise comes from a CRD.
 //!
 //! Messages contain names of fields, never values of the object.
 
@@ -49,7 +49,7 @@ impl BuiltIn {
     /// map.
     pub(crate) fn has_strategy(self, strategy: &str) -> bool {
         text(self.0, "x-kubernetes-patch-strategy")
-            .is_some_and(|all| all.split(',').any(|one| one == strategy))
+            .is_some_and(|all| all.split(',').any(|listed| listed == strategy))
     }
 
     pub(crate) fn merge_key(self) -> Option<&'static str> {
@@ -71,13 +71,11 @@ pub(crate) struct Schemas<'d, 't>(HashMap<(&'d str, &'d str), &'d [Node<'t>]>);
 
 impl<'d, 't> Schemas<'d, 't> {
     pub(crate) fn add(&mut self, crd: &'d Map<'t>) {
-        let spec = |keys: &[&str]| crd.get("spec")?.get(keys);
-        let text = |keys| spec(keys).and_then(Node::as_str);
-        if let (Some(group), Some(kind), Some(versions)) = (
-            text(&["group"]),
-            text(&["names", "kind"]),
-            spec(&["versions"]).and_then(Node::as_list),
-        ) {
+        if let Some(spec) = crd.get("spec")
+            && let Some(group) = text(spec, "group")
+            && let Some(kind) = spec.get(&["names", "kind"]).and_then(Node::as_str)
+            && let Some(versions) = spec.get(&["versions"]).and_then(Node::as_list)
+        {
             self.0.insert((group, kind), versions);
         }
     }
@@ -94,6 +92,7 @@ impl<'d, 't> Schemas<'d, 't> {
             Ok(None) => return Vec::new(),
             Err(message) => return vec![SchemaFinding { path: None, at: At::START, message }],
         };
+
         let wrong = values::wrong(object, api_version, kind).into_iter();
         let mut walk = Walk(
             wrong
@@ -104,7 +103,7 @@ impl<'d, 't> Schemas<'d, 't> {
                 })
                 .collect(),
         );
-        walk.fields(resolved(schema), (object, At::START), &Path::root, true);
+        walk.fields(resolved(schema), object, At::START, &Path::root, true);
         walk.0
     }
 
@@ -119,58 +118,70 @@ impl<'d, 't> Schemas<'d, 't> {
                 .map(quoted)
                 .take(10)
                 .collect();
-            let found =
+            let crd_version =
                 served.clone().find(|crd_version| text(crd_version, "name") == Some(version));
-            let unserved = || {
+            let crd_version = crd_version.ok_or_else(|| {
                 format!(
                     "the CRD of {} does not serve {}; it serves {}",
                     shortened(kind),
                     quoted(version),
                     names.join(", ")
                 )
-            };
-            return Ok(found.ok_or_else(unserved)?.get(&["schema", "openAPIV3Schema"]));
+            })?;
+            return Ok(crd_version.get(&["schema", "openAPIV3Schema"]));
         }
+
         if let Some(schema) = BUILT_IN.get(&format!("{api_version} {kind}")) {
             return Ok(Some(schema));
         }
-        let kinds = || BUILT_IN.keys().filter_map(|key| key.split_once(' '));
-        let is_stable = |version: &str| !version.contains("alpha") && !version.contains("beta");
-        let instead = || {
-            kinds()
-                .filter(|versioned_kind| versioned_kind.1 == kind && is_stable(versioned_kind.0))
-                .map(|versioned_kind| versioned_kind.0)
-                .max_by_key(|successor| (super::group(successor) == group, *successor))
-        };
+
         if let Some(release) = versions::removed_in(api_version, kind) {
-            let advice = instead()
+            let advice = find_stable_version(group, kind)
                 .map_or("it has no successor".into(), |successor| format!("use {successor}"));
             return Err(format!(
                 "{kind} in {api_version} was removed in Kubernetes {release}; {advice}"
             ));
         }
+
         // Alpha and beta versions gain and lose kinds with each release.
-        if !is_stable(api_version) || kinds().all(|versioned_kind| versioned_kind.0 != api_version)
-        {
+        if !is_stable(api_version) || built_in_kinds().all(|(listed, _)| listed != api_version) {
             return Ok(None);
         }
-        let similar = || {
-            nearest(
-                kind,
-                kinds()
-                    .filter(|versioned_kind| versioned_kind.0 == api_version)
-                    .map(|versioned_kind| versioned_kind.1),
-            )
-        };
-        let advice = instead()
+
+        let advice = find_stable_version(group, kind)
             .map(|other_version| format!("; it is in {other_version}"))
-            .or_else(|| Some(format!("; did you mean `{}`?", similar()?)));
+            .or_else(|| {
+                Some(format!("; did you mean `{}`?", find_similar_kind(api_version, kind)?))
+            });
         Err(format!(
             "{api_version} has no kind {} up to Kubernetes {NEWEST}{}",
             quoted(kind),
             advice.unwrap_or_default()
         ))
     }
+}
+
+/// Returns the apiVersion and name of each of Kubernetes' own kinds.
+fn built_in_kinds() -> impl Iterator<Item = (&'static str, &'static str)> {
+    BUILT_IN.keys().filter_map(|key| key.split_once(' '))
+}
+
+fn is_stable(api_version: &str) -> bool {
+    !api_version.contains("alpha") && !api_version.contains("beta")
+}
+
+/// Returns a stable apiVersion that has this kind, if possible in the same group.
+fn find_stable_version(group: &str, kind: &str) -> Option<&'static str> {
+    built_in_kinds()
+        .filter(|&(api_version, listed)| listed == kind && is_stable(api_version))
+        .map(|(api_version, _)| api_version)
+        .max_by_key(|successor| (super::group(successor) == group, *successor))
+}
+
+/// Returns the kind of this apiVersion that a misspelled kind most likely means.
+fn find_similar_kind(api_version: &str, kind: &str) -> Option<&'static str> {
+    let kinds = built_in_kinds().filter(|&(listed, _)| listed == api_version);
+    nearest(kind, kinds.map(|(_, name)| name))
 }
 
 /// The path of the current value, which is built only for a finding.
@@ -182,7 +193,7 @@ impl Walk {
     fn add(&mut self, here: LazyPath<'_>, at: At, message: impl FnOnce(&Path) -> String) {
         if self.0.len() < MOST {
             let path = Some(here());
-            if self.0.iter().all(|known| known.path != path) {
+            if self.0.iter().all(|finding| finding.path != path) {
                 self.0.push(SchemaFinding {
                     message: message(path.as_ref().expect("it was just set")),
                     path,
@@ -206,15 +217,17 @@ impl Walk {
                 }
                 _ => "",
             };
-            let found = node.value.type_name();
+            let type_name = node.value.type_name();
             return self.add(here, node.at, |path| {
-                format!("`{path}` is {found} and must be {wanted}{advice}")
+                format!("`{path}` is {type_name} and must be {wanted}{advice}")
             });
         }
+
         match &node.value {
             Value::Map(map) => self.fields(
                 schema,
-                (map, node.at),
+                map,
+                node.at,
                 here,
                 is_set(schema, "x-kubernetes-embedded-resource"),
             ),
@@ -225,29 +238,31 @@ impl Walk {
                     .enumerate()
                     .for_each(|(ix, item)| self.value(schema, item, &|| here().index(ix)));
             }
-            Value::String(found)
-                if text(schema, "format") == Some("byte") && !values::is_base64(found) =>
+            Value::String(given)
+                if text(schema, "format") == Some("byte") && !values::is_base64(given) =>
             {
                 self.add(here, node.at, |path| format!("`{path}` is not base64"));
             }
-            Value::String(found)
+            Value::String(given)
                 if names(schema, "enum").next().is_some()
-                    && names(schema, "enum").all(|variant| variant != found) =>
+                    && names(schema, "enum").all(|variant| variant != given) =>
             {
-                let allowed =
-                    || names(schema, "enum").take(20).map(quoted).collect::<Vec<_>>().join(", ");
-                self.add(here, node.at, |path| format!("`{path}` must be one of {}", allowed()));
+                self.add(here, node.at, |path| {
+                    let allowed: Vec<_> = names(schema, "enum").take(20).map(quoted).collect();
+                    format!("`{path}` must be one of {}", allowed.join(", "))
+                });
             }
             _ => {}
         }
     }
 
-    /// Checks a map. One that `is_object` has apiVersion, kind and metadata, whatever its schema
-    /// says.
+    /// Checks a map. If `is_object`, the map is a Kubernetes object, and may have apiVersion, kind
+    /// and metadata whatever its schema says.
     fn fields(
         &mut self,
         schema: &Node<'_>,
-        (map, at): (&Map<'_>, At),
+        map: &Map<'_>,
+        at: At,
         here: LazyPath<'_>,
         is_object: bool,
     ) {
@@ -256,10 +271,11 @@ impl Walk {
             .and_then(Node::as_map)
             .filter(|properties| !properties.is_empty());
         let others = schema.get(&["additionalProperties"]);
-        // An API server may keep or drop the fields of a map that declares none.
-        let known = properties.filter(|_| {
-            others.is_none() && !is_set(schema, "x-kubernetes-preserve-unknown-fields")
-        });
+        // Unknown fields are reported only if the schema lists all fields. An API server may keep
+        // or drop the fields of a map that declares none.
+        let is_closed = others.is_none() && !is_set(schema, "x-kubernetes-preserve-unknown-fields");
+        let all_fields = if is_closed { properties } else { None };
+
         for entry in map.iter().filter(|entry| !entry.node.is_null()) {
             let key = entry.key.as_ref();
             let here = &|| here().key(&entry.key);
@@ -268,10 +284,11 @@ impl Walk {
                 "metadata" if is_object => BUILT_IN.get("meta.v1.ObjectMeta"),
                 _ => properties.and_then(|properties| properties.get(key)).or(others),
             };
-            match (of_entry, known) {
+            match (of_entry, all_fields) {
                 (Some(schema), _) => self.value(schema, &entry.node, here),
-                (None, Some(known)) => self.add(here, entry.node.at, |_| {
-                    let similar = nearest(key, known.iter().map(|property| property.key.as_ref()));
+                (None, Some(all_fields)) => self.add(here, entry.node.at, |_| {
+                    let similar =
+                        nearest(key, all_fields.iter().map(|property| property.key.as_ref()));
                     let advice = similar
                         .map_or("the schema has no such field here".into(), |suggestion| {
                             format!("did you mean {}?", quoted(suggestion))
@@ -281,6 +298,7 @@ impl Walk {
                 (None, None) => {}
             }
         }
+
         for key in names(schema, "required")
             .filter(|key| !(is_object && ["apiVersion", "kind", "metadata"].contains(key)))
         {
@@ -300,6 +318,7 @@ fn other_type(schema: &Node<'_>, value: &Value<'_>) -> Option<&'static str> {
         value,
         Value::Number(text) if text.parse::<f64>().is_ok_and(|number| number.fract() == 0.0),
     );
+
     let (wanted, fits) = match text(schema, "type") {
         _ if is_set(schema, "x-kubernetes-int-or-string") => {
             ("a whole number or a string", is_whole || matches!(value, Value::String(_)))
@@ -331,7 +350,7 @@ fn names<'n>(schema: &'n Node<'_>, key: &str) -> impl Iterator<Item = &'n str> {
     schema.get(&[key]).and_then(Node::as_list).unwrap_or_default().iter().filter_map(Node::as_str)
 }
 
-/// Returns the name that is within a slip of the hand of `wrong`, whatever their case.
+/// Returns the name that `wrong` is most likely a typo of, ignoring case.
 fn nearest<'n>(wrong: &str, names: impl Iterator<Item = &'n str>) -> Option<&'n str> {
     let reach = (wrong.len() / 4).clamp(1, 3);
     let wrong = wrong.to_lowercase();

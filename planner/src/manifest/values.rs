@@ -227,7 +227,7 @@ impl Finder {
             let node = &entry.node;
             let what = match entry.key.as_ref() {
                 "containerPort" => number_of_a_port(node, 1),
-                // 0 means none.
+                // Port 0 means that the container has no host port.
                 "hostPort" => number_of_a_port(node, 0),
                 "name"
                     if node
@@ -278,20 +278,21 @@ impl Finder {
     }
 
     fn ingress(&mut self, here: &ValueCursor<'_>, object: &Map<'_>) {
-        let backend =
-            |finder: &mut Self, here: &ValueCursor<'_>, holder: &Map<'_>, keys: &[&str]| {
-                if let Some(node) = at(holder, keys)
-                    && let Some(what) = number_of_a_port(node, 1)
-                {
-                    finder.wrong(&here.step(ValuePathSegment::Keys(keys)), node.at, what);
-                }
-            };
-        backend(self, here, object, &["spec", "defaultBackend", "service", "port", "number"]);
+        self.backend_port(here, object, &["spec", "defaultBackend", "service", "port", "number"]);
         self.each(here, object, &["spec", "rules"], |finder, here, rule| {
             finder.each(here, rule, &["http", "paths"], |finder, here, path| {
-                backend(finder, here, path, &["backend", "service", "port", "number"]);
+                finder.backend_port(here, path, &["backend", "service", "port", "number"]);
             });
         });
+    }
+
+    /// Checks the port number under `keys`, if there is one.
+    fn backend_port(&mut self, here: &ValueCursor<'_>, holder: &Map<'_>, keys: &[&str]) {
+        if let Some(node) = at(holder, keys)
+            && let Some(what) = number_of_a_port(node, 1)
+        {
+            self.wrong(&here.step(ValuePathSegment::Keys(keys)), node.at, what);
+        }
     }
 
     /// Checks the `resources` of the value under `keys`.
@@ -386,9 +387,9 @@ const TARGET_PORT: &str = "is neither a port name nor a port number: a name has 
 fn number_of_a_port(node: &Node<'_>, least: i64) -> Option<&'static str> {
     match &node.value {
         Value::Number(text) => {
-            let is_none =
+            let is_out_of_range =
                 text.parse::<i64>().is_ok_and(|number| !(least..=65_535).contains(&number));
-            is_none.then_some("is not a valid port: use 1 to 65535")
+            is_out_of_range.then_some("is not a valid port: use 1 to 65535")
         }
         Value::String(_) => Some("is a string; write the number without quotes"),
         _ => None,
@@ -397,9 +398,10 @@ fn number_of_a_port(node: &Node<'_>, least: i64) -> Option<&'static str> {
 
 /// Reports whether a text is a valid port name (RFC 6335 section 5.1, in lower case).
 fn is_port_name(name: &str) -> bool {
-    let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     (1..=15).contains(&name.len())
-        && name.bytes().all(fits)
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
         && name.bytes().any(|byte| byte.is_ascii_lowercase())
         && !name.starts_with('-')
         && !name.ends_with('-')
@@ -429,13 +431,14 @@ fn is_quantity(text: &str) -> bool {
     let (number, suffix) = text.split_at(end);
     let is_number =
         number.bytes().any(|byte| byte.is_ascii_digit()) && number.matches('.').count() <= 1;
-    let is_exponent = || {
-        let exponent = suffix.strip_prefix(['e', 'E']);
-        exponent.is_some_and(|exponent| exponent.parse::<i32>().is_ok())
-    };
+
     let units =
         ["", "n", "u", "m", "k", "M", "G", "T", "P", "E", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
-    is_number && (units.contains(&suffix) || is_exponent())
+    is_number && (units.contains(&suffix) || is_exponent(suffix))
+}
+
+fn is_exponent(suffix: &str) -> bool {
+    suffix.strip_prefix(['e', 'E']).is_some_and(|exponent| exponent.parse::<i32>().is_ok())
 }
 
 #[cfg(test)]

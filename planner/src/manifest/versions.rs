@@ -10,10 +10,10 @@ pub fn instead_of(api_version: &str) -> Option<&'static [&'static str]> {
     if group.is_empty() && version == "v1" || version.contains("alpha") {
         return None;
     }
-    of_group(group).filter(|known| !known.contains(&version))
+    of_group(group).filter(|versions| !versions.contains(&version))
 }
 
-/// Reports whether the group of an apiVersion is none of Kubernetes' own.
+/// Reports whether the group of an apiVersion is not one of Kubernetes' own.
 pub(crate) fn is_custom(api_version: &str) -> bool {
     api_version.rsplit_once('/').is_some_and(|(group, _)| of_group(group).is_none())
 }

@@ -1,5 +1,5 @@
 //! Checks each component by itself: whether it is a drawing, how it is carried out, and whether it
-//! can be an object.
+//! can become a Kubernetes object.
 
 use std::borrow::Cow;
 use std::collections::hash_map::Entry;
@@ -44,16 +44,18 @@ pub(super) struct Draft<'t, 'r> {
     pub(super) left_out: Vec<String>,
 }
 
-/// What dependencies of other components need to know of a drawing.
+/// A drawing, as far as it is needed to resolve the dependencies that name it.
 pub(super) struct Drawing {
     pub(super) position: Option<String>,
 }
 
-/// A component that a patch has dropped. Others may still name it, and do not wait for it.
+/// A component that a patch has dropped. Other components may still depend on it, but do not wait
+/// for it.
 pub(super) struct Dropped {
     pub(super) id: String,
     pub(super) name: String,
-    /// What dependencies call it besides its name.
+    /// A second name by which dependencies can refer to it: the id of a manifest, or the key in a
+    /// legacy file.
     pub(super) key: Option<String>,
 }
 
@@ -65,10 +67,10 @@ pub(super) struct Drafts<'t, 'r> {
     /// Parallel to `set_aside`.
     pub(super) drawings: Vec<Drawing>,
     pub(super) dropped: Vec<Dropped>,
-    /// Ids of identical copies, each with that of the component that remains.
+    /// The ids of identical copies, each with the id of the component that remains.
     pub(super) copies: Vec<(String, String)>,
-    /// Keys of identical copies in a legacy file, each with the id of the component that remains.
-    /// Dependencies refer to them.
+    /// The keys of identical copies in a legacy file, each with the id of the component that
+    /// remains. Dependencies can still refer to these keys.
     pub(super) keys_of_copies: Vec<(String, String)>,
     /// Whether every typo is a problem.
     pub(super) strict: bool,
@@ -104,15 +106,18 @@ impl<'t, 'r> Drafts<'t, 'r> {
         budget: &Budget,
     ) -> Result<(), Spent> {
         budget.spend(components.left().saturating_mul(ENTRY))?;
+
         let mut near = registries.near_misses();
         let mut told = Told::default();
         let mut ids: HashMap<Cow<'t, str>, (Cow<'t, str>, At)> =
             HashMap::with_capacity(components.left());
-        // Reported once it is known which of them are copies.
+        // Problems of duplicate ids are held back until the end, because they do not count for
+        // components that turn out to be identical copies.
         let mut twins: Vec<(usize, Problem)> = Vec::new();
         let variant = self.variant.take();
         let mut changes = variant.as_ref().map(Variant::changes).unwrap_or_default();
         self.report(components.typos(), None, problems, warnings);
+
         while let Some(mut component) = components.next(problems) {
             let mut twin = None;
             match ids.entry(component.id.text()) {
@@ -135,16 +140,19 @@ impl<'t, 'r> Drafts<'t, 'r> {
                     );
                 }
             }
+
             let Component { model, model_version: version, kind, api_version, .. } = &component;
-            let (found, model_warning) = match component.is_manifest() {
-                true => (Found { model: None, registrant: Some(&DIRECT) }, None),
-                false => registries.choose(Wanted {
+            let (found, model_warning) = if component.is_manifest() {
+                (Found { model: None, registrant: Some(&DIRECT) }, None)
+            } else {
+                registries.choose(Wanted {
                     model,
                     version,
                     kind,
                     api_version: api_version.trim_start_matches('/'),
-                }),
+                })
             };
+
             if component.annotation || found.model.is_some_and(|model| model.is_annotation) {
                 budget.spend(DRAWING)?;
                 twin.into_iter().for_each(|problem| problems.push(problem));
@@ -157,6 +165,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 });
                 continue;
             }
+
             self.report(components.typos(), Some(&component), problems, warnings);
             if component.change(&mut changes, default_namespace, problems, budget)? == Fate::Dropped
             {
@@ -170,6 +179,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 self.dropped.push(Dropped { id, name: component.name.to_string(), key });
                 continue;
             }
+
             self.check_wave(&component, problems, warnings);
             twins.extend(twin.map(|problem| (self.semantic.len(), problem)));
             let chart = found.model.and_then(|model| model.chart.as_ref());
@@ -179,14 +189,17 @@ impl<'t, 'r> Drafts<'t, 'r> {
             if self.installs_charts && chart.is_none_or(|chart| chart.url.is_empty()) {
                 told.of_chart(&component, found, warnings);
             }
-            let named =
+
+            let repeated_bytes =
                 found.registrant.map_or(0, Registrant::bytes) + chart.map_or(0, Chart::bytes);
-            budget.spend(COMPONENT + component.depends_on.len() * DEPENDENCY + 2 * named)?;
+            budget
+                .spend(COMPONENT + component.depends_on.len() * DEPENDENCY + 2 * repeated_bytes)?;
             if self.semantic.capacity() == 0 {
-                // Reserved exactly, so that nothing is moved later, and only once there is room for
-                // at least one.
+                // The list is reserved in full, so that nothing is moved later, but only after the
+                // budget has had room for the first component.
                 self.semantic.reserve_exact(components.left() + 1);
             }
+
             let displayed = !component.name.is_empty();
             let mut check = ComponentChecker {
                 component: &mut component,
@@ -197,10 +210,11 @@ impl<'t, 'r> Drafts<'t, 'r> {
             let (name, namespace, route) = check.draft(found, default_namespace);
             let registrant = found.registrant;
             if route == Route::Direct {
-                // Only adapters receive the rest of the entry. It is most of a design, so it is
-                // freed at once.
+                // Only adapters receive the rest of the entry. That rest makes up most of a
+                // design's memory, so it is freed at once.
                 component.rest = Map::default();
             }
+
             self.semantic.push(Draft {
                 component,
                 displayed,
@@ -213,6 +227,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 left_out: Vec::new(),
             });
         }
+
         for problem in changes.finish(problems) {
             if self.strict {
                 problems.push(problem);
@@ -224,6 +239,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 });
             }
         }
+
         drop(ids);
         self.scopes();
         let copies = self.same_objects(problems, warnings);
@@ -236,22 +252,22 @@ impl<'t, 'r> Drafts<'t, 'r> {
     fn report(
         &self,
         typos: Vec<Typo>,
-        of: Option<&Component<'_>>,
+        owner: Option<&Component<'_>>,
         problems: &mut Problems,
         warnings: &mut Warnings,
     ) {
         for Typo { field, at, message, impact } in typos {
             let field = String::from(
-                of.map_or(Path::root(), |of| of.position.path()).join(&field.to_string()),
+                owner.map_or(Path::root(), |owner| owner.position.path()).join(&field.to_string()),
             );
             if self.strict || impact == TypoImpact::Empties {
-                let component = of.map(Component::subject);
+                let component = owner.map(Component::subject);
                 problems.push(Problem {
                     component,
                     ..Problem::new(Kind::NotADesign, field, at, message)
                 });
             } else if impact == TypoImpact::Loses {
-                let component = of.map(|of| of.id.to_string()).unwrap_or_default();
+                let component = owner.map(|owner| owner.id.to_string()).unwrap_or_default();
                 warnings.add(|| Warning {
                     at,
                     place: None,
@@ -264,8 +280,8 @@ impl<'t, 'r> Drafts<'t, 'r> {
         }
     }
 
-    /// Reports a wave that is no number. Argo CD takes it for 0, so the object may be applied much
-    /// earlier than meant.
+    /// Reports a sync wave that is not a whole number. Argo CD takes such a wave for 0, so the
+    /// object may be applied much earlier than meant.
     fn check_wave(
         &self,
         component: &Component<'_>,
@@ -276,6 +292,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
         if !component.is_manifest() || wave.parse::<i32>().is_ok() {
             return;
         }
+
         let position = &component.position;
         let path = position.field(position.layout().annotations).key(SYNC_WAVE);
         let why = format!(
@@ -311,7 +328,10 @@ impl<'t, 'r> Drafts<'t, 'r> {
             HashMap::with_capacity(self.semantic.len());
         let mut copies = HashSet::new();
         for (index, draft) in self.semantic.iter().enumerate() {
-            let Some(identity) = draft.identity().filter(|_| !draft.is_hook()) else { continue };
+            let Some(identity) = draft.identity() else { continue };
+            if draft.is_hook() {
+                continue;
+            }
             let mut entry = match seen.entry(identity) {
                 Entry::Vacant(entry) => {
                     entry.insert(draft);
@@ -319,6 +339,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 }
                 Entry::Occupied(entry) => entry,
             };
+
             let first = *entry.get_mut();
             if draft.is_copy_of(first, self.installs_charts) {
                 copies.insert(index);
@@ -331,6 +352,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 problems.add(|| draft.same_object_as(&first.component, entry.key()));
             }
         }
+
         drop(seen);
         if !copies.is_empty() {
             let mut index = 0..;
@@ -341,7 +363,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
 
     /// Returns the invalid addresses, one for each model that needs one.
     pub(super) fn bad_addresses(&self) -> Vec<BadAddress> {
-        // More would not be read, and would not fit into a status.
+        // Nobody would read more addresses, and they would not fit into a status.
         const MOST: usize = 1_000;
         let mut bad = BTreeMap::new();
         for draft in &self.semantic {
@@ -349,6 +371,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 bad.entry((&*draft.component.model, &**why)).or_insert(());
             }
         }
+
         let addresses = bad.into_keys().take(MOST);
         addresses
             .map(|(model, unusable)| BadAddress {
@@ -386,8 +409,12 @@ impl<'t, 'r> Drafts<'t, 'r> {
         let mut wanted: HashMap<&str, BTreeMap<&str, &str>> = HashMap::new();
         for draft in &self.semantic {
             // A namespace set for the chart itself is the same for all components.
-            let is_relevant = |chart: &&Chart| chart.namespace.is_empty() || chart.url.is_empty();
-            let Some(chart) = draft.chart.filter(is_relevant) else { continue };
+            let Some(chart) =
+                draft.chart.filter(|chart| chart.namespace.is_empty() || chart.url.is_empty())
+            else {
+                continue;
+            };
+
             let namespace = draft.namespace.as_deref().unwrap_or(default);
             if chart.url.is_empty() {
                 warnings.add(|| {
@@ -404,6 +431,7 @@ impl<'t, 'r> Drafts<'t, 'r> {
                 });
                 continue;
             }
+
             let wanted = wanted.entry(&chart.url).or_default();
             if wanted.contains_key(namespace) {
                 continue;
@@ -434,7 +462,8 @@ impl<'t, 'r> Drafts<'t, 'r> {
 
 impl Draft<'_, '_> {
     pub(super) fn is_hook(&self) -> bool {
-        // Most ids have no colon, which is faster to see than the annotations.
+        // The id of every hook has a colon. Most other ids have none, and looking for it is faster
+        // than reading the annotations.
         self.component.id.contains(':') && manifests::role(&self.component).hook().is_some()
     }
 
@@ -448,32 +477,32 @@ impl Draft<'_, '_> {
         let other = &first.component;
         let names = depends_on.iter().map(|d| &d.name);
         let others = other.depends_on.iter().map(|d| &d.name);
+
         // An adapter also receives the rest of the entry, in which a copy has its own id and its
         // own place in the drawing.
-        const OWN: [&str; 2] = ["id", "styles"];
+        const OF_EACH_COPY: [&str; 2] = ["id", "styles"];
         let is_direct = self.route == Route::Direct;
         // A design that puts a cluster-scoped object into two namespaces was meant to have two
         // objects.
         let namespaces = manifest::namespace(&self.component).zip(manifest::namespace(other));
+
         self.route == first.route
             && (other.is_manifest() || namespaces.is_none_or(|(one, other)| one == other))
             && (!with_charts || self.chart == first.chart)
             && *self.component.model == *other.model
             && (is_direct
                 || (self.component.model_version == other.model_version
-                    && self.component.rest.same_except(&other.rest, &OWN)))
+                    && self.component.rest.same_except(&other.rest, &OF_EACH_COPY)))
             && texts(&self.component) == texts(other)
             && names.eq(others)
             && is_same_object(configuration, &other.configuration)
     }
 
     fn copy_of(&self, first: &Component<'_>) -> Warning {
-        let message = match first.is_manifest() {
-            true => format!(
-                "{} is written twice, with the same content; the two become one step",
-                first.id
-            ),
-            false => format!("is identical to component {}; the two become one step", first.id),
+        let message = if first.is_manifest() {
+            format!("{} is written twice, with the same content; the two become one step", first.id)
+        } else {
+            format!("is identical to component {}; the two become one step", first.id)
         };
         self.component.warning(self.component.name.location, Code::IdenticalCopy, message)
     }
@@ -488,19 +517,22 @@ impl Draft<'_, '_> {
         } else {
             format!("{} in namespace {}", quoted(name), quoted(namespace))
         };
+
         let kind = shortened(kind);
-        let message = match first.is_manifest() {
-            true => format!(
+        let message = if first.is_manifest() {
+            format!(
                 "{kind} {place} is written twice, with different content; remove or rename one of \
                  the two"
-            ),
-            false => format!(
+            )
+        } else {
+            format!(
                 "is the same Kubernetes object as component {} ({}): {kind} {place}; give one of \
                  the two a different name or namespace",
                 quoted(&first.name),
                 first.id,
-            ),
+            )
         };
+
         let problem =
             self.component.problem(Kind::DuplicateObject, self.component.name.location, message);
         problem.repeats(first.at(first.name.location))
@@ -512,11 +544,12 @@ impl Draft<'_, '_> {
         // Types of adapters have no apiVersion and are not objects. A component that lacks its
         // apiVersion by mistake still counts as an object, so that duplicates are reported now and
         // not only after that mistake is fixed.
-        let object =
+        let is_object =
             !api_version.is_empty() || (self.registrant.is_some() && self.route == Route::Direct);
-        if !object || kind.is_empty() || self.name.is_empty() {
+        if !is_object || kind.is_empty() || self.name.is_empty() {
             return None;
         }
+
         Some(Identity {
             group: if api_version.is_empty() { "?" } else { manifest::group(api_version) },
             kind,
@@ -537,6 +570,7 @@ impl<'t> Component<'t> {
         if changes.is_empty() {
             return Ok(Fate::Kept);
         }
+
         let (configured, rule) = self.naming();
         let name = manifest::choose(&self.name, &configured, &rule)
             .map(|chosen| chosen.name().to_owned())
@@ -554,6 +588,7 @@ impl<'t> Component<'t> {
             Some(Value::String(name)) => name.clone(),
             _ => Cow::Borrowed(""),
         };
+
         let rule = Rule::of(manifest::group(&self.api_version), &self.kind, |keys| {
             let text = self.configuration.get("spec")?.get(keys).and_then(Node::as_str);
             text.filter(|text| !text.is_empty()).map(str::to_owned)
@@ -600,6 +635,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         if self.component.kind.is_missing() {
             self.missing(Kind::KindMissing, self.component.kind.location, "has no kind");
         }
+
         let route = match found.registrant {
             Some(registrant) => Route::to(registrant),
             None => {
@@ -612,9 +648,11 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                 Route::Direct
             }
         };
+
         // A component without a registrant may have been meant for an adapter, which needs no
         // apiVersion.
         let direct = found.registrant.is_some() && route == Route::Direct;
+
         self.renamed();
         self.metadata_types();
         self.api_version(direct);
@@ -626,6 +664,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         if let Some(Protocol::Auto | Protocol::ProcessOam) = route.protocol() {
             self.beside_spec();
         }
+
         let name = self.name(direct);
         let namespace = self.namespace(default_namespace, direct);
         (name, namespace, route)
@@ -647,10 +686,11 @@ impl<'t> ComponentChecker<'t, '_, '_> {
     fn renamed(&mut self) {
         let Renamed { first, count } = std::mem::take(&mut self.component.renamed);
         let Some((path, _)) = first.first() else { return };
-        let pair = |(path, key): &(Path, String)| {
-            format!("{} → `{}`", quoted(key), shortened(&path.to_string()))
-        };
-        let named: Vec<_> = first.iter().map(pair).collect();
+
+        let named: Vec<_> = first
+            .iter()
+            .map(|(path, key)| format!("{} → `{}`", quoted(key), shortened(&path.to_string())))
+            .collect();
         let more = count - first.len();
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         let message = format!(
@@ -665,34 +705,37 @@ impl<'t> ComponentChecker<'t, '_, '_> {
     /// and the name are strings.
     fn metadata_types(&mut self) {
         let metadata = self.component.configuration.get("metadata");
-        let layout = self.component.position.layout();
+        let position = &self.component.position;
+        let layout = position.layout();
         let mut wrong: Vec<(Path, At, &'static str, &'static str)> = Vec::new();
-        let path = |field| self.component.position.field(field);
+
         if let Some(node) = metadata.filter(|node| !is_map_or_nothing(Some(node))) {
             wrong.push((
-                path(layout.configuration).key("metadata"),
+                position.field(layout.configuration).key("metadata"),
                 node.at,
                 node.value.type_name(),
                 "a map",
             ));
         }
-        let inner = |key: &str| metadata.and_then(|metadata| metadata.get(&[key]));
         for (key, field) in [("labels", layout.labels), ("annotations", layout.annotations)] {
-            if let Some(node) = inner(key).filter(|node| !is_map_or_nothing(Some(node))) {
-                wrong.push((path(field), node.at, node.value.type_name(), "a map"));
+            let node = metadata.and_then(|metadata| metadata.get(&[key]));
+            if let Some(node) = node.filter(|node| !is_map_or_nothing(Some(node))) {
+                wrong.push((position.field(field), node.at, node.value.type_name(), "a map"));
             }
         }
         for key in ["namespace", "name"] {
-            let node: Option<&Node<'_>> =
-                inner(key).filter(|node| !matches!(node.value, Value::String(_) | Value::Null));
-            if let Some(node) = node {
+            let node = metadata.and_then(|metadata| metadata.get(&[key]));
+            if let Some(node) =
+                node.filter(|node| !matches!(node.value, Value::String(_) | Value::Null))
+            {
                 let field = match key {
-                    "namespace" => path(layout.namespace),
-                    _ => path(layout.configuration).keys(&["metadata", key]),
+                    "namespace" => position.field(layout.namespace),
+                    _ => position.field(layout.configuration).keys(&["metadata", key]),
                 };
                 wrong.push((field, node.at, node.value.type_name(), "a string; put it in quotes"));
             }
         }
+
         for (path, at, found, wanted) in wrong {
             let message = format!("`{path}` is {found}; it must be {wanted}");
             self.problems.push(
@@ -710,9 +753,11 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             self.warn(self.component.api_version.location, Code::ValueSuspicious, message);
             self.component.api_version.set(bare.into());
         }
+
         if !direct {
             return;
         }
+
         let version = &self.component.api_version;
         if version.starts_with("core.oam.dev/") && !self.component.is_manifest() {
             let message = format!(
@@ -724,6 +769,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             self.warn(version.location, Code::ValueSuspicious, message);
             return;
         }
+
         if version.is_missing() {
             self.missing(
                 Kind::ApiVersionMissing,
@@ -737,12 +783,12 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                 quoted(version)
             );
             self.report(Kind::ApiVersionInvalid, version.location, message);
-        } else if let Some(known) = manifest::instead_of(version) {
+        } else if let Some(versions) = manifest::instead_of(version) {
             let message = format!(
                 "{} was never served by any Kubernetes up to 1.37; the versions of its group are \
                  {}",
                 quoted(version),
-                known.join(", ")
+                versions.join(", ")
             );
             self.warn(version.location, Code::ValueSuspicious, message);
         }
@@ -751,9 +797,10 @@ impl<'t> ComponentChecker<'t, '_, '_> {
     fn refuse_list(&mut self) {
         let Component { kind, api_version, .. } = &*self.component;
         if manifest::is_list(manifest::group(api_version), kind) {
-            let advice = match self.component.is_manifest() {
-                true => "put the objects under `items`",
-                false => "make each item a component of its own",
+            let advice = if self.component.is_manifest() {
+                "put the objects under `items`"
+            } else {
+                "make each item a component of its own"
             };
             let message = format!(
                 "{} is a list of objects, which cannot be applied; {advice}",
@@ -781,6 +828,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         let Component { configuration, api_version, kind, .. } = &mut *self.component;
         let manifest::Cleaned { server_fields, generate_name, suspicious, more } =
             clean(configuration, api_version, kind);
+
         if !server_fields.is_empty() {
             let message =
                 format!("dropped fields that the API server sets: {}", server_fields.join(", "));
@@ -798,6 +846,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                 message.into(),
             );
         }
+
         for manifest::Suspicion { path, at, message } in suspicious {
             let path = match (&self.component.position, path.to_string().strip_prefix("metadata."))
             {
@@ -813,12 +862,13 @@ impl<'t> ComponentChecker<'t, '_, '_> {
             };
             // Values that were added while reading have no position.
             let at = if at == At::START { self.component.at } else { at };
-            let warning = |component: &Component<'_>| {
-                component.warning_at(path, Code::ValueSuspicious, message)
-            };
-            self.warnings.add(|| Warning { at, ..warning(self.component) });
+            self.warnings.add(|| Warning {
+                at,
+                ..self.component.warning_at(path, Code::ValueSuspicious, message)
+            });
         }
         self.warnings.leave_out(more);
+
         if self.component.is_manifest() {
             self.repair();
         }
@@ -826,8 +876,8 @@ impl<'t> ComponentChecker<'t, '_, '_> {
 
     fn repair(&mut self) {
         let Component { configuration, api_version, kind, .. } = &mut *self.component;
-        for found in manifest::repair::repair(configuration, api_version, kind) {
-            let manifest::repair::RepairFinding { path, at, message, conflicts_with } = found;
+        for finding in manifest::repair::repair(configuration, api_version, kind) {
+            let manifest::repair::RepairFinding { path, at, message, conflicts_with } = finding;
             match conflicts_with {
                 Some(earlier) => self.problems.push(
                     Problem::new(Kind::DuplicateKey, path, at, message)
@@ -843,17 +893,18 @@ impl<'t> ComponentChecker<'t, '_, '_> {
     }
 
     /// Warns of fields that an adapter loses. An adapter called with ProcessOAM builds the object
-    /// from `metadata` and `spec` and drops the fields next to them. Without a `spec` it uses the
-    /// whole configuration as one, which loses nothing if the kind has a `spec`; the planner knows
-    /// that only of Kubernetes' own kinds.
+    /// from `metadata` and `spec`, and drops the fields next to them. If the configuration has no
+    /// `spec`, the adapter uses all of it as the `spec`, which loses nothing if the kind has such a
+    /// field. The planner can judge that only for Kubernetes' own kinds.
     fn beside_spec(&mut self) {
         let Component { configuration, api_version, kind, .. } = &*self.component;
         let group = manifest::group(api_version);
-        let is_own =
+        let is_built_in =
             !api_version.is_empty() && (!group.contains('.') || group.ends_with(".k8s.io"));
-        if configuration.get("spec").is_none() && !is_own {
+        if configuration.get("spec").is_none() && !is_built_in {
             return;
         }
+
         let passed_on = ["apiVersion", "kind", "metadata", "name", "namespace", "spec", "status"];
         let keys = configuration
             .iter()
@@ -884,17 +935,17 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                     .configuration
                     .get("metadata")
                     .and_then(|metadata| metadata.get(&["generateName"]));
-                let what = match generated.filter(|_| self.component.is_manifest()) {
-                    Some(_) => {
-                        "has only `generateName`, but an object needs a fixed name to be applied \
-                         and found again"
-                    }
-                    None => "has no name",
+                let what = if generated.is_some() && self.component.is_manifest() {
+                    "has only `generateName`, but an object needs a fixed name to be applied \
+                     and found again"
+                } else {
+                    "has no name"
                 };
                 self.missing(Kind::NameMissing, self.component.name.location, what);
             }
             return Cow::Borrowed("");
         };
+
         let warning = match chosen {
             Chosen::Plain(_) => None,
             Chosen::Over(name, other) => Some((
@@ -916,12 +967,13 @@ impl<'t> ComponentChecker<'t, '_, '_> {
                 ),
             )),
         };
+
         let name = if chosen.name() == &*self.component.name {
             self.component.name.text()
         } else {
             configured.clone()
         };
-        if let Some((code, message)) = warning.filter(|_| direct) {
+        if direct && let Some((code, message)) = warning {
             self.warn(self.component.name.location, code, message);
         }
         if self.component.name.is_empty() {
@@ -935,6 +987,7 @@ impl<'t> ComponentChecker<'t, '_, '_> {
         if manifest::is_cluster_scoped(manifest::group(api_version), kind) {
             return None;
         }
+
         let given = manifest::namespace(self.component);
         if let Some(namespace) =
             given.as_deref().filter(|namespace| direct && !manifest::is_label(namespace))
@@ -950,12 +1003,12 @@ impl<'t> ComponentChecker<'t, '_, '_> {
 }
 
 fn is_api_version(text: &str) -> bool {
-    let part = |part: &str| {
-        !part.is_empty()
-            && part.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.'))
-    };
     match text.split_once('/') {
-        Some((group, version)) => part(group) && part(version),
-        None => part(text),
+        Some((group, version)) => is_group_or_version(group) && is_group_or_version(version),
+        None => is_group_or_version(text),
     }
+}
+
+fn is_group_or_version(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.'))
 }

@@ -35,6 +35,7 @@ fn is_description(
     if !crate::archive::is_description(&file.name) {
         return Ok(false);
     }
+
     let mut stream = Stream::default();
     stream.read(text, file.range.clone(), foreign::is_manifest, limits, budget)?;
     Ok(!stream.documents.iter().any(foreign::is_manifest))
@@ -81,9 +82,11 @@ impl<'t> ParsedInput<'t> {
         if text.len() > limits.bytes {
             return Ok(Self::of_design(text, Origins::default(), limits, budget));
         }
+
         let before = budget.checkpoint();
         let mut stream = Stream::default();
         stream.read(text, 0..text.len(), foreign::is_manifest, limits, budget)?;
+
         let is_blank = stream.documents.is_empty() && stream.problems.is_empty();
         if stream.documents.iter().any(foreign::is_manifest)
             || (is_blank && !options.name.is_empty())
@@ -93,7 +96,8 @@ impl<'t> ParsedInput<'t> {
         Ok(Self::design_in(stream, text, Origins::default(), before, limits, budget))
     }
 
-    /// Reads files. They are a design if only one of them has content, and that is no manifest.
+    /// Reads files. They are a design if only one file has content, and that content is not a
+    /// manifest.
     pub(super) fn of_files(
         joined: &'t mut Joined,
         limits: &Limits,
@@ -105,28 +109,32 @@ impl<'t> ParsedInput<'t> {
         let mut stream =
             Stream { problems: std::mem::take(&mut joined.problems), ..Stream::default() };
         let are_decoded = stream.problems.is_empty();
+
         let mut filled = Vec::new();
         for file in origins.files() {
-            let found = (stream.documents.len(), stream.problems.count());
+            let counts = (stream.documents.len(), stream.problems.count());
             if origins.files().len() > 1 && is_description(text, file, limits, budget)? {
                 continue;
             }
             stream.is_rendered = file.handling.is_rendered;
             stream.read(text, file.range.clone(), foreign::is_manifest, limits, budget)?;
-            filled.extend(
-                Some(file).filter(|_| found != (stream.documents.len(), stream.problems.count())),
-            );
-        }
-        if let ([file], true) = (filled.as_slice(), are_decoded) {
-            let is_of_tool = |node: &Node<'_>| {
-                !foreign::is_design(node) && foreign::of_other_tool(node, &file.name).is_some()
-            };
-            if !stream.documents.iter().any(|node| foreign::is_manifest(node) || is_of_tool(node)) {
-                let text = &text[file.range.clone()];
-                let origins = Origins::one(file.name.clone());
-                return Ok(Self::design_in(stream, text, origins, before, limits, budget));
+            if counts != (stream.documents.len(), stream.problems.count()) {
+                filled.push(file);
             }
         }
+
+        if are_decoded
+            && let [file] = filled.as_slice()
+            && !stream
+                .documents
+                .iter()
+                .any(|node| foreign::is_manifest(node) || is_of_other_tool(node, &file.name))
+        {
+            let text = &text[file.range.clone()];
+            let origins = Origins::one(file.name.clone());
+            return Ok(Self::design_in(stream, text, origins, before, limits, budget));
+        }
+
         Ok(Self::of_stream(stream, InputContent::Manifests, text, origins))
     }
 
@@ -148,6 +156,7 @@ impl<'t> ParsedInput<'t> {
                 origins,
             );
         }
+
         drop(stream);
         budget.rewind(before);
         Self::of_design(text, origins, limits, budget)
@@ -172,12 +181,14 @@ impl<'t> ParsedInput<'t> {
         if node.get(&["components"]).is_some() || node.get(&["services"]).is_some() {
             return None;
         }
+
         let node = match foreign::search_results(node) {
             Some([only]) => only,
             _ => node,
         };
         let (keys, text) =
             foreign::WRAPPERS.iter().find_map(|keys| Some((keys, node.get(keys)?.as_str()?)))?;
+
         let beside = node.get(&keys[..keys.len() - 1])?;
         let mut ids = ["id", "pattern_id", "patternId"]
             .into_iter()
@@ -187,9 +198,14 @@ impl<'t> ParsedInput<'t> {
     }
 }
 
+/// Reports whether a document belongs to another tool, and is not a design.
+fn is_of_other_tool(node: &Node<'_>, file_name: &str) -> bool {
+    !foreign::is_design(node) && foreign::of_other_tool(node, file_name).is_some()
+}
+
 /// Reads manifests as a design. Input without objects is refused, because its plan would prune
-/// everything; only a request without any file asks for that, and a chart whose values turn
-/// everything off.
+/// everything. There are two exceptions, in which that is meant: a request without any file, and a
+/// chart whose values turn everything off.
 pub(super) fn of_manifests<'t>(
     documents: Vec<Node<'t>>,
     mut reader: manifests::ManifestReader<'_, 't>,
@@ -197,27 +213,32 @@ pub(super) fn of_manifests<'t>(
     warnings: &mut Warnings,
 ) -> Result<Option<Design<'t>>, Spent> {
     let (design, manifests::LeftOut { hooks, repeated }) = reader.read(documents, &options.name)?;
+
     let deploys = options.operation == Operation::Deploy && !options.tests;
     let has_objects =
         design.components.manifests().iter().any(|object| match manifests::role(object) {
             Role::Hook(hook) if deploys => hook.events[0].phase() <= Phase::Post,
             _ => true,
         });
+
     if has_objects && options.name.is_empty() {
         let message = Subcode::NameMissing
             .message("set `name` in the request (`--name` on the command line)");
         reader.problems.push(Problem::new(Kind::NotADesign, "", At::START, message));
         return Ok(None);
     }
+
     let is_rendered = reader.origins.files().iter().any(|file| file.handling.is_rendered);
     if !has_objects && !options.is_name_alone && !is_rendered && reader.problems.is_empty() {
-        let found = match hooks.is_empty() && design.components.left() == 0 {
-            true => "the input has no objects, only comments, empty documents or empty lists",
-            false => "the input has no objects apart from hooks that a deployment does not run",
+        let reason = if hooks.is_empty() && design.components.left() == 0 {
+            "the input has no objects, only comments, empty documents or empty lists"
+        } else {
+            "the input has no objects apart from hooks that a deployment does not run"
         };
-        let message = format!("{found}; check the files, or the command that wrote them");
+        let message = format!("{reason}; check the files, or the command that wrote them");
         reader.problems.push(Problem::new(Kind::NotADesign, "", At::START, message));
     }
+
     for object in repeated {
         warnings.add(|| -> Warning {
             let message = format!(
@@ -229,6 +250,7 @@ pub(super) fn of_manifests<'t>(
             object.warning(&["metadata", "name"][..], Code::ComponentsIgnored, message)
         });
     }
+
     for hook in hooks {
         warnings.add(|| -> Warning {
             let [of_helm, of_argo_cd] = manifests::HOOKS;
@@ -248,5 +270,6 @@ pub(super) fn of_manifests<'t>(
             hook.warning(keys, Code::ComponentsIgnored, message)
         });
     }
+
     Ok(Some(design))
 }

@@ -1,5 +1,5 @@
-//! Warns where the registry has no entry or no chart for exactly what a component names, once for
-//! all components that name the same.
+//! Warns where the registry has no entry or no chart for exactly what a component names. Components
+//! that would get the same warning share one.
 
 use std::collections::HashSet;
 
@@ -15,7 +15,7 @@ use crate::registry::{Address, EntrySource, Found, KUBERNETES, ModelWarning};
 /// Longest URL that is repeated from a design, in bytes.
 const MAX_URL: usize = 1_024;
 
-/// The messages so far.
+/// The messages of the warnings so far, so that none is repeated.
 #[derive(Default)]
 pub(super) struct Told(HashSet<String>);
 
@@ -33,6 +33,7 @@ impl Told {
         let (name, address) = found
             .registrant
             .map_or(("", &Address::None), |registrant| (&registrant.name, &registrant.address));
+
         let rest = match model_warning {
             ModelWarning::OtherVersion if component.model_version.is_empty() => {
                 format!(
@@ -65,11 +66,12 @@ impl Told {
                 )
             }
         };
+
         self.add(component, Code::ValueSuspicious, Subcode::ModelChosen.message(rest), warnings);
     }
 
-    /// A design cannot choose what is installed, so its chart is only offered to whoever keeps the
-    /// registry.
+    /// Warns that the design names a chart which the registry does not have. A design cannot choose
+    /// what is installed, so the warning only offers a line to whoever keeps the registry.
     pub(super) fn of_chart(
         &mut self,
         component: &Component<'_>,
@@ -80,15 +82,14 @@ impl Told {
         let mut urls = [of_model, component.rest.get("metadata")]
             .into_iter()
             .filter_map(|metadata| metadata?.get(&["source_uri"]).and_then(Node::as_str));
-        let is_plain = |url: &&str| {
-            url.len() + component.model.len() <= MAX_URL
-                && url.bytes().all(|byte| byte.is_ascii_graphic())
-        };
-        let Some((url, registrant)) =
-            urls.find(|url| is_chart(url)).filter(is_plain).zip(found.registrant)
-        else {
+        let Some(url) = urls.find(|url| is_chart(url)) else { return };
+        let Some(registrant) = found.registrant else { return };
+        if url.len() + component.model.len() > MAX_URL
+            || !url.bytes().all(|byte| byte.is_ascii_graphic())
+        {
             return;
-        };
+        }
+
         let (place, version, registrant) = match found
             .model
             .filter(|model| model.source == EntrySource::Configured)
@@ -98,9 +99,10 @@ impl Told {
             }
             None if registrant.address == Address::None => ("under `models`", "", KUBERNETES),
             None if found.model.is_none() => ("under `models`", "", registrant.name.as_str()),
-            // The line would take the model from the adapter that has registered it.
+            // The offered line would take the model away from the adapter that has registered it.
             None => return,
         };
+
         let version = if version.is_empty() {
             String::new()
         } else {
@@ -109,6 +111,7 @@ impl Told {
         let [name, registrant, url] =
             [&*component.model, registrant, &switchyard_proto::presentable(url)]
                 .map(|text| json!(text));
+
         let message = format!(
             "the registry has no chart for model {}, so none is installed. The design names one; \
              if you trust it, put this line into the registry {place}: - {{name: {name}{version}, \

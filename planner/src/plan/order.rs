@@ -6,7 +6,7 @@ use super::draft::{Draft, Drafts};
 use super::{Code, Warning, Warnings};
 use crate::budget::{Budget, Spent};
 use crate::design::Component;
-use crate::document::{At, Node};
+use crate::document::{At, Map, Node};
 use crate::graph::{self, Candidate, Cycle, Graph, Names, NearMisses, Resolution};
 use crate::manifest;
 use crate::problem::{Kind, Problem, Problems, quoted, shortened};
@@ -19,8 +19,8 @@ pub(super) struct Edges {
     pub(super) implicit: Graph,
 }
 
-/// Maximum number of cycles reported; more are only counted. A knot of a few hundred components has
-/// tens of thousands.
+/// Maximum number of cycles reported; more are only counted. A few hundred components that depend
+/// on each other can have tens of thousands of cycles.
 const MOST_CYCLES: usize = 1_000;
 
 /// Determines the order, and reports problems in the declared dependencies.
@@ -32,6 +32,7 @@ pub(super) fn edges(
 ) -> Result<Edges, Spent> {
     let names = names(drafts);
     let declared = declared(&drafts.semantic, &names, problems, budget)?;
+
     let (cycles, more) = declared.cycles(MOST_CYCLES);
     if let Some(last) = cycles.last().map(|cycle| cycle.from) {
         let mut declarations =
@@ -47,15 +48,18 @@ pub(super) fn edges(
             problems.push(last.problem(Kind::DependencyCycle, field, message));
         }
     }
+
     // A refused design needs no undeclared order.
     if !problems.is_empty() {
         return Ok(Edges { implicit: Graph::new(declared.len(), []), declared });
     }
+
     let candidates = candidates(&drafts.semantic, &declared);
     let kept = graph::accept(&declared, &candidates);
     for (candidate, _) in candidates.iter().zip(&kept).filter(|(_, kept)| !**kept) {
         warnings.add(|| not_kept(&drafts.semantic, *candidate));
     }
+
     let implicit =
         candidates.iter().zip(kept).filter(|(_, kept)| *kept).map(|(c, _)| (c.before, c.after));
     Ok(Edges { implicit: Graph::new(declared.len(), implicit), declared })
@@ -70,6 +74,7 @@ pub(super) fn names<'d>(drafts: &'d Drafts<'_, '_>) -> Names<'d> {
         let id = Some(&*draft.component.id).filter(|_| draft.component.is_manifest());
         names.add(name, id.or(draft.component.position.key()), Some(number));
     }
+
     if !drafts.keys_of_copies.is_empty() {
         let numbers: HashMap<&str, u32> =
             drafts.semantic.iter().map(|draft| &*draft.component.id).zip(0..).collect();
@@ -77,12 +82,14 @@ pub(super) fn names<'d>(drafts: &'d Drafts<'_, '_>) -> Names<'d> {
             names.add("", Some(key), numbers.get(id.as_str()).copied());
         }
     }
+
     for (drawing, set_aside) in drafts.drawings.iter().zip(&drafts.set_aside) {
         names.add(&set_aside.name, drawing.position.as_deref(), None);
     }
     for dropped in &drafts.dropped {
         names.add(&dropped.name, dropped.key.as_deref(), None);
     }
+
     names
 }
 
@@ -104,6 +111,7 @@ fn declared(
             if component.depends_on.len() > 1 && !seen.insert(dependency.name.as_ref()) {
                 continue;
             }
+
             let resolution = names.resolve(&dependency.name);
             match resolution {
                 Resolution::Edge(before) => {
@@ -113,6 +121,7 @@ fn declared(
                 Resolution::Satisfied => continue,
                 Resolution::Unknown | Resolution::Ambiguous(_) => {}
             }
+
             problems.add(|| {
                 let (kind, message) = match resolution {
                     Resolution::Ambiguous(several) => {
@@ -126,6 +135,7 @@ fn declared(
             });
         }
     }
+
     Ok(Graph::new(semantic.len(), edges))
 }
 
@@ -160,36 +170,40 @@ fn ambiguous(name: &str, several: &[u32], semantic: &[Draft<'_, '_>]) -> String 
     )
 }
 
-/// Returns the problem for a cycle. It starts at the component whose name sorts first, so that a
-/// cycle reads the same wherever it starts in the document. Long cycles start where they were
-/// found.
+/// Returns the problem for a cycle. The message starts at the component whose name sorts first, so
+/// that a cycle reads the same wherever it starts in the document. A cycle that is too long to be
+/// shown whole starts where it was found.
 fn on_cycle<'d>(declarations: &mut Declarations<'d, '_, '_>, cycle: Cycle) -> Problem {
-    let Cycle { mut shown, left_out, from, to } = cycle;
+    let Cycle { mut shown, left_out, mut from, mut to } = cycle;
     let semantic = declarations.semantic;
-    let component = |number: u32| &semantic[number as usize].component;
-    let mut from = from;
-    let mut to = to;
     if left_out == 0 {
         let first = (0..shown.len())
-            .min_by_key(|&index| &*component(shown[index]).name)
+            .min_by_key(|&index| name_of(semantic, shown[index]))
             .unwrap_or_default();
         shown.rotate_left(first);
         from = shown[0];
         to = *shown.get(1).unwrap_or(&from);
     }
+
     let mut path: Vec<String> =
-        shown.iter().map(|&number| shortened(&component(number).name)).collect();
+        shown.iter().map(|&number| shortened(name_of(semantic, number))).collect();
     if left_out > 0 {
         path.insert(Cycle::HEAD, format!("… ({left_out} more)"));
     }
-    path.push(shortened(&component(shown[0]).name));
+    path.push(shortened(name_of(semantic, shown[0])));
     let message = if shown.len() == 1 {
         format!("depends on itself: {}; remove the entry", path.join(" → "))
     } else {
         format!("its dependencies form a cycle: {}; remove one of them", path.join(" → "))
     };
+
     let (field, at) = declarations.find(from, to);
-    Problem::new(Kind::DependencyCycle, field, at, message).of(component(from).subject())
+    let subject = semantic[from as usize].component.subject();
+    Problem::new(Kind::DependencyCycle, field, at, message).of(subject)
+}
+
+fn name_of<'d>(semantic: &'d [Draft<'_, '_>], number: u32) -> &'d str {
+    &semantic[number as usize].component.name
 }
 
 /// Finds the entries that declare dependencies. Each list is read once, however many cycles it is
@@ -205,7 +219,7 @@ impl Declarations<'_, '_, '_> {
     fn find(&mut self, from: u32, on: u32) -> (String, At) {
         let component = &self.semantic[from as usize].component;
         let path = component.path(component.position.layout().depends_on);
-        let known = self.known.entry(from).or_insert_with(|| {
+        let positions = self.known.entry(from).or_insert_with(|| {
             // In reverse, so that the first of several entries is kept.
             let entries = component.depends_on.iter().rev().filter_map(|entry| {
                 match self.names.resolve(&entry.name) {
@@ -215,15 +229,16 @@ impl Declarations<'_, '_, '_> {
             });
             entries.collect()
         });
-        match known.get(&on) {
+
+        match positions.get(&on) {
             Some(&(index, at)) => (path.index(index).into(), at),
             None => (path.into(), component.at),
         }
     }
 }
 
-/// Returns undeclared edges from the components that define a kind or a namespace to those that use
-/// it.
+/// Returns the undeclared edges from each component that defines a kind or a namespace to the
+/// components that use that kind or namespace.
 fn candidates(semantic: &[Draft<'_, '_>], declared: &Graph) -> Vec<Candidate> {
     // If several components define the same thing, such as two CRDs of one group and kind, the
     // first counts.
@@ -235,18 +250,18 @@ fn candidates(semantic: &[Draft<'_, '_>], declared: &Graph) -> Vec<Candidate> {
         match (manifest::group(api_version), &**kind) {
             _ if draft.is_hook() => {}
             ("apiextensions.k8s.io", "CustomResourceDefinition") => {
-                let text =
-                    |keys: &[&str]| configuration.get("spec")?.get(keys).and_then(Node::as_str);
-                if let (Some(group), Some(kind)) = (text(&["group"]), text(&["names", "kind"])) {
+                if let Some(group) = read_spec_text(configuration, &["group"])
+                    && let Some(kind) = read_spec_text(configuration, &["names", "kind"])
+                {
                     kinds.entry((group, kind)).or_insert(number);
                 }
             }
-            // Among manifests it comes last, so the objects that it serves must come later still.
+            // Among manifests an APIService is in the last phase, so the objects that it serves
+            // must come later still.
             ("apiregistration.k8s.io", "APIService") if draft.component.is_manifest() => {
-                let text =
-                    |keys: &[&str]| configuration.get("spec")?.get(keys).and_then(Node::as_str);
-                if let (Some(group), Some(version), Some(_)) =
-                    (text(&["group"]), text(&["version"]), text(&["service", "name"]))
+                if let Some(group) = read_spec_text(configuration, &["group"])
+                    && let Some(version) = read_spec_text(configuration, &["version"])
+                    && read_spec_text(configuration, &["service", "name"]).is_some()
                 {
                     apis.entry(format!("{group}/{version}")).or_insert(number);
                 }
@@ -260,6 +275,7 @@ fn candidates(semantic: &[Draft<'_, '_>], declared: &Graph) -> Vec<Candidate> {
     if kinds.is_empty() && namespaces.is_empty() && apis.is_empty() {
         return Vec::new();
     }
+
     let mut candidates = Vec::new();
     for (draft, after) in semantic.iter().zip(0..) {
         let Component { kind, api_version, .. } = &draft.component;
@@ -274,7 +290,12 @@ fn candidates(semantic: &[Draft<'_, '_>], declared: &Graph) -> Vec<Candidate> {
             }
         }
     }
+
     candidates
+}
+
+fn read_spec_text<'c>(configuration: &'c Map<'_>, keys: &[&str]) -> Option<&'c str> {
+    configuration.get("spec")?.get(keys).and_then(Node::as_str)
 }
 
 fn not_kept(semantic: &[Draft<'_, '_>], Candidate { before, after }: Candidate) -> Warning {

@@ -64,11 +64,13 @@ impl Selection {
         if self.is_everything() {
             return Ok(None);
         }
+
         budget.spend(2 * ENTRY * drafts.semantic.len())?;
         let names = names(drafts);
         let mut table = Table::new(drafts, &names);
         let only = table.numbers(&self.only, "only", problems);
         let except = table.numbers(&self.except, "except", problems);
+
         let mut placed = HashMap::new();
         for (index, Placement { components, clusters }) in self.placements.iter().enumerate() {
             let field = format!("placements[{index}].components");
@@ -88,6 +90,7 @@ impl Selection {
                 }
             }
         }
+
         let mut kept = vec![self.only.is_empty(); drafts.semantic.len()];
         let only: Vec<_> = only.into_iter().map(|(_, number)| number).collect();
         only.iter().for_each(|&number| kept[number as usize] = true);
@@ -98,6 +101,7 @@ impl Selection {
             add_before(&[&edges.declared.reversed(), &edges.implicit.reversed()], &only, &mut kept);
         }
         except.into_iter().for_each(|(_, number)| kept[number as usize] = false);
+
         Ok(Some(ResolvedSelection { kept, placed }))
     }
 }
@@ -133,12 +137,14 @@ impl<'a> Table<'a> {
         let drawings = drafts.set_aside.iter().map(|drawing| (drawing.id.as_str(), None));
         let dropped = drafts.dropped.iter().map(|dropped| (dropped.id.as_str(), None));
         let mut ids: HashMap<_, _> = drawings.chain(dropped).chain(semantic).collect();
+
         // An identical copy became one step with the component that it copies.
         for (copy, first) in &drafts.copies {
             if let Some(&number) = ids.get(first.as_str()) {
                 ids.entry(copy).or_insert(number);
             }
         }
+
         Self { ids, names, semantic: &drafts.semantic, slips: None }
     }
 
@@ -171,6 +177,7 @@ impl<'a> Table<'a> {
         if let Some(number) = self.ids.get(entry) {
             return Ok(*number);
         }
+
         match self.names.resolve(entry) {
             Resolution::Edge(number) => Ok(Some(number)),
             Resolution::Satisfied => Ok(None),
@@ -189,10 +196,10 @@ impl<'a> Table<'a> {
                 ))
             }
             Resolution::Unknown => {
-                let names = || {
+                let slips = self.slips.get_or_insert_with(|| {
                     Slips::new(self.semantic.iter().map(|draft| &*draft.component.name).collect())
-                };
-                let meant = self.slips.get_or_insert_with(names).find(entry);
+                });
+                let meant = slips.find(entry);
                 let meant = meant
                     .map(|meant| format!("; did you mean {}?", quoted(meant)))
                     .unwrap_or_default();
@@ -222,6 +229,7 @@ impl ResolvedSelection {
         if kept.iter().all(|kept| *kept) {
             return false;
         }
+
         warn(&drafts.semantic, edges, &kept, operation, warnings);
         for number in (0..kept.len() as u32).filter(|&number| kept[number as usize]) {
             let left_out =
@@ -231,6 +239,7 @@ impl ResolvedSelection {
                 .collect();
             drafts.semantic[number as usize].left_out = ids;
         }
+
         edges.declared = edges.declared.within(&kept);
         edges.implicit = edges.implicit.within(&kept);
         let mut kept = kept.into_iter();
@@ -239,8 +248,8 @@ impl ResolvedSelection {
     }
 }
 
-/// Warns of each component in the plan that needs one which is left out or, in an undeploy, that
-/// one which is left out needs.
+/// Warns of each component in the plan that needs a component which is left out. In an undeploy,
+/// warns of each component in the plan that a left-out component needs.
 fn warn(
     semantic: &[Draft<'_, '_>],
     edges: &Edges,
@@ -249,15 +258,16 @@ fn warn(
     warnings: &mut Warnings,
 ) {
     let deploys = operation == Operation::Deploy;
-    let mut known = vec![false; kept.len()];
+    let mut warned = vec![false; kept.len()];
     for (needed, user) in edges.declared.edges().chain(edges.implicit.edges()) {
         let (stays, other) = if deploys { (user, needed) } else { (needed, user) };
         if !kept[stays as usize]
             || kept[other as usize]
-            || std::mem::replace(&mut known[stays as usize], true)
+            || std::mem::replace(&mut warned[stays as usize], true)
         {
             continue;
         }
+
         warnings.add(|| {
             let other = quoted(&semantic[other as usize].component.name);
             let message = if deploys {

@@ -5,7 +5,7 @@
 //! policy or an aggregated API that is registered before its backend exists makes the API server
 //! refuse the rest, the backend included.
 //!
-//! Objects with Argo CD's `sync-wave` are ordered by that first, and each wave has the three
+//! Objects with Argo CD's `sync-wave` are ordered by their waves first, and each wave has the three
 //! phases.
 
 use switchyard_proto::hooks;
@@ -29,13 +29,30 @@ const FEW: usize = 4;
 /// The wave of a component, and its phase there.
 type WavePhase = (i64, ApplyPhase);
 
-/// Adds the undeclared edges between waves and between phases. What is `early` comes before all
-/// waves.
+/// Adds the undeclared edges between waves and between phases. The components for which `early` is
+/// true come before all waves.
 pub(super) fn add(semantic: &[Draft<'_, '_>], early: &[bool], edges: &mut Edges) {
-    let phase = |Draft { component, .. }: &Draft<'_, '_>| match (
-        manifest::group(&component.api_version),
-        &*component.kind,
-    ) {
+    let has_waves = semantic.iter().any(|draft| wave_of(draft).is_some_and(|wave| wave != 0));
+    let places =
+        semantic.iter().zip(early).map(|(draft, &is_early)| place_of(draft, is_early, has_waves));
+    edges.implicit = with_phases(places.collect(), edges);
+}
+
+fn place_of(draft: &Draft<'_, '_>, is_early: bool, has_waves: bool) -> WavePhase {
+    match (wave_of(draft), phase_of(draft)) {
+        (_, phase) if is_early => (i64::MIN, phase),
+        // A Namespace or CRD without a wave must not come after the objects of negative waves.
+        (None, ApplyPhase::First) if has_waves => (i64::MIN + 1, ApplyPhase::First),
+        (wave, phase) => (wave.unwrap_or_default(), phase),
+    }
+}
+
+fn wave_of(draft: &Draft<'_, '_>) -> Option<i64> {
+    hooks::wave(|key| annotation(&draft.component, key)).map(i64::from)
+}
+
+fn phase_of(Draft { component, .. }: &Draft<'_, '_>) -> ApplyPhase {
+    match (manifest::group(&component.api_version), &*component.kind) {
         ("", "Namespace") | ("apiextensions.k8s.io", "CustomResourceDefinition") => {
             ApplyPhase::First
         }
@@ -46,26 +63,16 @@ pub(super) fn add(semantic: &[Draft<'_, '_>], early: &[bool], edges: &mut Edges)
             ApplyPhase::Last
         }
         _ => ApplyPhase::Main,
-    };
-    let wave =
-        |draft: &Draft<'_, '_>| hooks::wave(|key| annotation(&draft.component, key)).map(i64::from);
-    let has_waves = semantic.iter().any(|draft| wave(draft).is_some_and(|wave| wave != 0));
-    let place = |(draft, is_early): (&Draft<'_, '_>, &bool)| match (wave(draft), phase(draft)) {
-        (_, phase) if *is_early => (i64::MIN, phase),
-        // A Namespace or CRD without a wave must not hold up objects of negative ones.
-        (None, ApplyPhase::First) if has_waves => (i64::MIN + 1, ApplyPhase::First),
-        (wave, phase) => (wave.unwrap_or_default(), phase),
-    };
-    edges.implicit = with_phases(semantic.iter().zip(early).map(place).collect(), edges);
+    }
 }
 
-/// Returns the undeclared edges with those between the phases. The existing order takes precedence:
-/// a component moves to the wave and phase of the latest one before it.
+/// Returns the undeclared edges together with the edges between the phases. The existing order
+/// takes precedence: a component moves to the latest wave and phase of the components before it.
 ///
 /// Between large phases, one component is the link: it follows all others of the earlier phase and
-/// precedes all others of the later one. That keeps the number of edges linear. The link is never
-/// in the main phase, where others may need it to get ready. Between waves, it is the first of the
-/// later one.
+/// precedes all others of the later phase. That keeps the number of edges linear. The link is never
+/// in the main phase, where other components may need it to get ready. Between waves, the link is
+/// the first component of the later wave.
 fn with_phases(mut places: Vec<WavePhase>, Edges { declared, implicit }: &Edges) -> Graph {
     let all = Graph::new(declared.len(), declared.edges().chain(implicit.edges()));
     let mut order = graph::order(&all.waves());
@@ -74,42 +81,51 @@ fn with_phases(mut places: Vec<WavePhase>, Edges { declared, implicit }: &Edges)
         places[number as usize] =
             places[number as usize].max(latest.unwrap_or((i64::MIN, ApplyPhase::First)));
     }
-    let place = |number: &u32| places[*number as usize];
-    order.sort_by_key(place);
+
+    order.sort_by_key(|&number| places[number as usize]);
+
     let mut added = Vec::new();
-    // The members are in an order that respects all edges, so either end of a group can be the
-    // link.
-    let mut connect =
-        |earlier: &[u32], later: &[u32], link: u32| match earlier.len().min(later.len()) <= FEW {
-            true => added.extend(
-                earlier.iter().flat_map(|&before| later.iter().map(move |&after| (before, after))),
-            ),
-            false => added.extend(
-                earlier
-                    .iter()
-                    .map(|&before| (before, link))
-                    .chain(later.iter().map(|&after| (link, after))),
-            ),
-        };
-    let waves: Vec<_> = order.chunk_by(|one, other| place(one).0 == place(other).0).collect();
-    waves.windows(2).for_each(|pair| connect(pair[0], pair[1], pair[1][0]));
+    // The members of a wave or phase are in an order that respects all edges, so either end of it
+    // can be the link.
+    let waves: Vec<_> =
+        order.chunk_by(|&one, &other| places[one as usize].0 == places[other as usize].0).collect();
+    waves.windows(2).for_each(|pair| connect(&mut added, pair[0], pair[1], pair[1][0]));
     for wave in waves {
-        let phases: Vec<_> = wave.chunk_by(|one, other| place(one) == place(other)).collect();
+        let phases: Vec<_> =
+            wave.chunk_by(|&one, &other| places[one as usize] == places[other as usize]).collect();
         for pair in phases.windows(2) {
             let earlier = pair[0];
             let later = pair[1];
-            let link = if place(&earlier[0]).1 == ApplyPhase::First {
+            let link = if places[earlier[0] as usize].1 == ApplyPhase::First {
                 earlier[earlier.len() - 1]
             } else {
                 later[0]
             };
-            connect(earlier, later, link);
+            connect(&mut added, earlier, later, link);
         }
     }
+
     added.retain(|&(before, after)| {
         before != after && declared.before(after).binary_search(&before).is_err()
     });
     Graph::new(declared.len(), implicit.edges().chain(added))
+}
+
+/// Adds edges that put all of `earlier` before all of `later`: one for each pair if a side is
+/// small, and otherwise by way of `link`.
+fn connect(edges: &mut Vec<(u32, u32)>, earlier: &[u32], later: &[u32], link: u32) {
+    if earlier.len().min(later.len()) <= FEW {
+        edges.extend(
+            earlier.iter().flat_map(|&before| later.iter().map(move |&after| (before, after))),
+        );
+    } else {
+        edges.extend(
+            earlier
+                .iter()
+                .map(|&before| (before, link))
+                .chain(later.iter().map(|&after| (link, after))),
+        );
+    }
 }
 
 #[cfg(test)]

@@ -10,12 +10,14 @@ use crate::manifest::schema::{SchemaFinding, Schemas};
 use crate::problem::{Kind, Problem, Problems, Subcode};
 use crate::route::Route;
 
-/// Checks the objects that the executor applies itself. What an adapter makes of a component is its
-/// own matter. The findings are warnings, or problems if the request is `strict`.
+/// Checks the objects that the executor applies itself. Components of adapters are not checked,
+/// because only the adapter knows what it makes of them. The findings are warnings, or problems if
+/// the request is `strict`.
 pub(super) fn check(
     drafts: &[Draft<'_, '_>],
     strict: bool,
-    (problems, warnings): (&mut Problems, &mut Warnings),
+    problems: &mut Problems,
+    warnings: &mut Warnings,
     budget: &Budget,
 ) -> Result<(), Spent> {
     let mut schemas = Schemas::default();
@@ -26,15 +28,17 @@ pub(super) fn check(
             schemas.add(&component.configuration);
         }
     }
-    // Other checks have better advice for the fields that they know.
+
+    // Fields that other checks have reported are skipped, because those checks have better advice.
     let of_problems = problems.kept().iter().filter_map(|problem| {
         Some((problem.component.as_ref()?.id.clone(), problem.field.clone()))
     });
     let of_warnings =
         warnings.kept().iter().filter(|warning| !strict && warning.code == Code::ValueSuspicious);
-    let known: HashSet<_> = of_problems
+    let reported: HashSet<_> = of_problems
         .chain(of_warnings.map(|warning| (warning.component.clone(), warning.field.clone())))
         .collect();
+
     for Draft { component, .. } in drafts.iter().filter(|draft| draft.route == Route::Direct) {
         budget.check()?;
         for SchemaFinding { path, at, message } in
@@ -54,28 +58,29 @@ pub(super) fn check(
             let field = String::from(field);
             // Values that were added while reading have no position.
             let at = if at == At::START { component.at } else { at };
-            if known.contains(&(id.clone(), field.clone())) {
+            if reported.contains(&(id.clone(), field.clone())) {
                 continue;
             }
+
             let kind = if Subcode::of(&message) == Some(Subcode::UnknownKey) {
                 Kind::NotADesign
             } else {
                 Kind::WrongType
             };
-            match strict {
-                true => {
-                    problems.add(|| Problem::new(kind, field, at, message).of(component.subject()))
-                }
-                false => warnings.add(|| Warning {
+            if strict {
+                problems.add(|| Problem::new(kind, field, at, message).of(component.subject()));
+            } else {
+                warnings.add(|| Warning {
                     at,
                     place: None,
                     component: id,
                     field,
                     code: Code::ValueSuspicious,
                     message,
-                }),
+                });
             }
         }
     }
+
     Ok(())
 }

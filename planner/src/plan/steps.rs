@@ -1,5 +1,7 @@
 //! Orders the drafts and turns them into steps.
 
+use std::borrow::Cow;
+
 use super::draft::{Draft, Drafts};
 use super::order::Edges;
 use super::{Object, Operation, Payload, Step};
@@ -30,9 +32,11 @@ pub(super) fn build<'t>(
     budget: &Budget,
 ) -> Result<Vec<Step>, Spent> {
     let StepOptions { operation, charts, clusters } = options;
-    // Each step has its own list once it is a message.
+
+    // Each step gets its own copy of the list of clusters once it is a message.
     let clusters: usize = clusters.iter().map(|cluster| TEXT + cluster.len()).sum();
     budget.spend(clusters.saturating_mul(drafts.semantic.len()))?;
+
     let Edges { declared, implicit } = match operation {
         Operation::Deploy => edges,
         Operation::Undeploy => {
@@ -42,10 +46,8 @@ pub(super) fn build<'t>(
     let all = Graph::new(declared.len(), declared.edges().chain(implicit.edges()));
     let waves = all.waves();
     drop(all);
+
     let ids: Vec<_> = drafts.semantic.iter().map(|draft| draft.component.id.text()).collect();
-    let named = |numbers: &[u32]| {
-        numbers.iter().map(|&number| ids[number as usize].to_string()).collect::<Vec<_>>()
-    };
     let mut drafts: Vec<Option<Draft<'_, '_>>> = drafts.semantic.into_iter().map(Some).collect();
     let order = graph::order(&waves);
     let steps = order.into_iter().map(|number| {
@@ -56,11 +58,16 @@ pub(super) fn build<'t>(
         budget.spend(
             before.iter().chain(earlier).map(|&number| TEXT + ids[number as usize].len()).sum(),
         )?;
-        let depends_on = named(before);
-        let runs_after = named(earlier);
+
+        let depends_on = look_up_ids(&ids, before);
+        let runs_after = look_up_ids(&ids, earlier);
         step(draft, depends_on, runs_after, waves[index], marks, charts, budget)
     });
     steps.collect()
+}
+
+fn look_up_ids(ids: &[Cow<'_, str>], numbers: &[u32]) -> Vec<String> {
+    numbers.iter().map(|&number| ids[number as usize].to_string()).collect()
 }
 
 fn step<'t>(
@@ -72,11 +79,10 @@ fn step<'t>(
     charts: bool,
     budget: &Budget,
 ) -> Result<Step, Spent> {
-    let object = |Identity { namespace, name, .. }: Identity<'_>| Object {
+    let object = draft.identity().map(|Identity { namespace, name, .. }| Object {
         namespace: namespace.into(),
         name: name.into(),
-    };
-    let object = draft.identity().map(object);
+    });
     let Draft {
         component,
         name: object_name,
@@ -89,16 +95,19 @@ fn step<'t>(
         ..
     } = draft;
     let registrant = registrant.expect("a component without a registrant is refused before");
+
     let Component { id, name, kind, api_version, model, model_version, .. } = &component;
     let [id, name, kind, api_version, model] =
         [id, name, kind, api_version, model].map(|field| String::from(&**field));
     let model_version = model_version.to_string();
+
     let payload = match route {
         Route::Direct => manifest::object(component, object_name, namespace, marks, budget)?,
         Route::Adapter { .. } | Route::Unusable { .. } => {
             manifest::declaration(component, object_name, namespace, marks, budget)?
         }
     };
+
     Ok(Step {
         id,
         name,

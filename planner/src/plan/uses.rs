@@ -34,6 +34,7 @@ pub(super) fn add(semantic: &[Draft<'_, '_>], edges: &mut Edges) {
     if candidates.is_empty() {
         return;
     }
+
     let all = Graph::new(semantic.len(), edges.declared.edges().chain(edges.implicit.edges()));
     let kept =
         candidates.iter().zip(graph::accept(&all, &candidates)).filter(|(_, is_kept)| *is_kept);
@@ -49,13 +50,15 @@ pub(super) fn add(semantic: &[Draft<'_, '_>], edges: &mut Edges) {
 fn candidates(semantic: &[Draft<'_, '_>]) -> Vec<Candidate> {
     let mut named = HashMap::new();
     let mut used = Vec::new();
-    // By namespace, and by the account if they are bindings.
+    // The groups by namespace and, for bindings, by the ServiceAccount that they give rights to.
     let mut groups = BTreeMap::<(&str, Option<&str>), WorkloadGroup>::new();
+
     for (draft, number) in semantic.iter().zip(0..) {
         let group = manifest::group(&draft.component.api_version);
         let kind = &*draft.component.kind;
         let object = &draft.component.configuration;
         let namespace = draft.namespace.as_deref().unwrap_or_default();
+
         if let Some(kind) = Kind::of(group, kind) {
             named.entry((kind, kind.namespace(namespace), &*draft.name)).or_insert(number);
         }
@@ -65,14 +68,17 @@ fn candidates(semantic: &[Draft<'_, '_>]) -> Vec<Candidate> {
         ) {
             groups.entry((namespace, None)).or_default().rules.push(number);
         }
-        let subjects = object.get("subjects").filter(|_| references::is_binding(group, kind));
-        for subject in
-            subjects.into_iter().flat_map(|subjects| references::subjects(subjects, namespace))
+
+        if references::is_binding(group, kind)
+            && let Some(subjects) = object.get("subjects")
         {
-            if let Subject::Account(namespace, name) = subject {
-                groups.entry((namespace, Some(name))).or_default().rules.push(number);
+            for subject in references::subjects(subjects, namespace) {
+                if let Subject::Account(namespace, name) = subject {
+                    groups.entry((namespace, Some(name))).or_default().rules.push(number);
+                }
             }
         }
+
         let uses = references::of(group, kind, |key| object.get(key));
         used.extend(uses.references.iter().map(|reference| {
             ((reference.kind, reference.kind.namespace(namespace), reference.name), number)
@@ -85,6 +91,7 @@ fn candidates(semantic: &[Draft<'_, '_>]) -> Vec<Candidate> {
             }
         }
     }
+
     let by_name = used
         .into_iter()
         .filter_map(|(key, after)| Some(Candidate { before: *named.get(&key)?, after }));
@@ -97,14 +104,16 @@ impl WorkloadGroup {
     fn edges(&self) -> Vec<Candidate> {
         let is_large = self.rules.len().min(self.workloads.len()) > FEW;
         let (others, last) = self.rules.split_at(if is_large { self.rules.len() - 1 } else { 0 });
-        let pairs = |earlier: &[u32], later: &[u32]| -> Vec<_> {
-            earlier
-                .iter()
-                .flat_map(|&before| later.iter().map(move |&after| Candidate { before, after }))
-                .collect()
-        };
-        [pairs(others, last), pairs(last, &self.workloads)].concat()
+        [connect_all(others, last), connect_all(last, &self.workloads)].concat()
     }
+}
+
+/// Returns an edge from each of `earlier` to each of `later`.
+fn connect_all(earlier: &[u32], later: &[u32]) -> Vec<Candidate> {
+    earlier
+        .iter()
+        .flat_map(|&before| later.iter().map(move |&after| Candidate { before, after }))
+        .collect()
 }
 
 impl Tree for Node<'_> {

@@ -1,4 +1,4 @@
-//! A bounded list of warnings. They all travel in one message, the header.
+//! A list of warnings, which is bounded because all warnings travel in one message, the header.
 
 use super::{Code, Warning};
 use crate::document::Text;
@@ -22,6 +22,7 @@ impl Warnings {
             self.left_out += 1;
             return;
         }
+
         let warning = warning();
         self.bytes += warning.component.len() + warning.field.len() + warning.message.len();
         self.kept.push(warning);
@@ -41,12 +42,14 @@ impl Warnings {
     pub(super) fn into_sorted(self, text: Option<&Text<'_>>, origins: &Origins) -> Vec<Warning> {
         let Self { kept: mut warnings, left_out, .. } = self;
         warnings.sort_by_key(|warning| warning.at);
+
         if let Some(text) = text {
             let mut places = text.places();
             for warning in warnings.iter_mut().filter(|warning| warning.has_position()) {
                 warning.place = origins.within_file(warning.at, Some(places.find(warning.at)));
             }
         }
+
         if left_out > 0 {
             let message = format!("{left_out} more warnings are not listed");
             warnings.push(Warning::of_design("", Code::MoreWarnings, message));

@@ -43,7 +43,8 @@ pub(super) fn store(folder: &Path, sent: &Sent) -> Result<(), Declined> {
     };
     let now = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
     let mut new = StoredModel::new(
-        (model, version),
+        model,
+        version,
         EntrySource::Registration,
         Some(registrant),
         &now,
@@ -134,7 +135,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path();
         let kinds = (0..MAX_KINDS).map(kind).collect::<Vec<_>>();
-        let full = StoredModel::new(("../m", "1"), EntrySource::Registration, None, "", &kinds);
+        let full = StoredModel::new("../m", "1", EntrySource::Registration, None, "", &kinds);
         export::write(&folder.join(file_name("../m", "1")), &[full]).unwrap();
         assert!(stored(folder, "1", MAX_KINDS, 1).unwrap_err().contains("500 kinds"));
         (2..MAX_VERSIONS)

@@ -59,21 +59,25 @@ impl Address {
             }
             Port::Other => None,
         };
-        let host_shown = without_credentials(host);
-        let unusable =
-            |why| Self::Unusable { given: shown(&host_shown, port), host: host_shown.clone(), why };
-        let port = match number {
-            None => return unusable("the port is not a number"),
-            Some(0) => return unusable("port 0 is not a valid port"),
-            Some(port) => match u16::try_from(port) {
-                Ok(port) => port,
-                Err(_) => return unusable("the port is above 65535"),
+
+        let port_number = match number {
+            None => return Self::unusable(host, port, "the port is not a number"),
+            Some(0) => return Self::unusable(host, port, "port 0 is not a valid port"),
+            Some(number) => match u16::try_from(number) {
+                Ok(number) => number,
+                Err(_) => return Self::unusable(host, port, "the port is above 65535"),
             },
         };
+
         match host_name(host) {
-            Ok(host) => Self::At { host, port },
-            Err(why) => unusable(why),
+            Ok(host) => Self::At { host, port: port_number },
+            Err(why) => Self::unusable(host, port, why),
         }
+    }
+
+    fn unusable(host: &str, port: &Port, why: &'static str) -> Self {
+        let host = without_credentials(host);
+        Self::Unusable { given: shown(&host, port), host, why }
     }
 }
 
@@ -109,10 +113,12 @@ fn host_name(host: &str) -> Result<String, &'static str> {
     if host.contains('@') {
         return Err("the host contains credentials; write only the host name");
     }
+
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     if bare.parse::<Ipv6Addr>().is_ok() {
         return Ok(bare.to_owned());
     }
+
     if host.contains(':') {
         return Err("the host contains a port; write only the host name");
     }

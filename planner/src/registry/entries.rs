@@ -18,7 +18,7 @@ pub struct Model {
     pub chart: Option<Chart>,
     /// Whether it contains only drawings.
     pub is_annotation: bool,
-    /// Sorted. Empty for all.
+    /// The kinds that the entry covers, sorted. Empty if it covers all kinds.
     pub(crate) kinds: Box<[ModelKind]>,
     pub(crate) source: EntrySource,
     pub(crate) file: FileName,
@@ -57,7 +57,7 @@ impl PartialEq for FileName {
     }
 }
 
-/// What a component says of itself. Each text may be empty.
+/// The model, version and kind that a component names. Each text may be empty.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Wanted<'a> {
     pub(crate) model: &'a str,
@@ -66,25 +66,27 @@ pub(crate) struct Wanted<'a> {
     pub(crate) api_version: &'a str,
 }
 
-/// Why the entry that a component gets may not be the one that its author meant.
+/// Why the entry that a component gets may not be the entry that its author meant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ModelWarning<'r> {
     OtherVersion,
-    /// It is an adapter's, which has registered only other kinds.
+    /// The entry belongs to an adapter that has registered only other kinds.
     OtherKinds,
-    /// This adapter has registered the same, but yields to the installation's files.
+    /// The adapter at this address has registered the same kind, but the installation's files take
+    /// precedence.
     Overrides(&'r Address),
-    /// It is that of a cluster that serves the kind.
+    /// The model is not listed, and the registrant is a cluster that serves the kind.
     OtherModel,
 }
 
-/// Sorted by version, so that a request with many versions and components takes no quadratic time.
+/// The entries of one model. They are sorted by version, so that a request with many versions and
+/// components takes no quadratic time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ModelEntries {
     pub(super) all: Vec<Model>,
-    /// Whether they lead to different addresses.
+    /// Whether the entries lead to different addresses.
     divided: bool,
-    /// Whether one of them is an adapter's and names kinds.
+    /// Whether an entry belongs to an adapter and names kinds.
     by_kind: bool,
 }
 
@@ -117,7 +119,8 @@ impl Model {
         self.address(registrants).is_some_and(|address| *address != Address::None)
     }
 
-    /// Reports whether it names the kind. Old designs leave the apiVersion out.
+    /// Reports whether the entry names a kind. An empty apiVersion matches any, because old designs
+    /// leave it out.
     pub(super) fn names(&self, kind: &str, api_version: &str) -> bool {
         let from = self.kinds.partition_point(|listed| listed.kind.as_str() < kind);
         let mut same = self.kinds[from..].iter().take_while(|listed| listed.kind == kind);
@@ -130,7 +133,7 @@ impl Model {
 }
 
 impl ModelEntries {
-    /// Of the entries of one version, the earlier takes precedence.
+    /// Sorts the entries. Among those of one version, the earlier entry in `all` takes precedence.
     pub(super) fn new(mut all: Vec<Model>, registrants: &[Registrant]) -> Self {
         all.sort_by(|one, other| (one.order, &one.version).cmp(&(other.order, &other.version)));
         let divided =
@@ -141,46 +144,27 @@ impl ModelEntries {
         Self { all, divided, by_kind }
     }
 
-    /// Returns `None` if the installation has given versions to different addresses by hand, and
-    /// says nothing of this one.
+    /// Returns the entry for a component. Returns `None` if the installation has configured
+    /// different addresses for different versions, but no entry for the wanted version.
     pub(super) fn choose<'r>(
         &'r self,
         wanted: Wanted<'_>,
         registrants: &'r [Registrant],
     ) -> Option<(&'r Model, Option<ModelWarning<'r>>)> {
-        let Wanted { version, kind, api_version, .. } = wanted;
+        let Wanted { version, kind, .. } = wanted;
         if let [only] = &self.all[..]
             && !self.by_kind
             && only.version.is_empty()
         {
             return Some((only, None));
         }
+
         let (model, model_warning) = if self.by_kind && !kind.is_empty() {
-            let first = self.of_kind(wanted, registrants)?;
-            let is_same = |other_model: &Model| {
-                other_model.address(registrants) == first.address(registrants)
-                    && other_model.source == first.source
-            };
-            let is_rival = |other_model: &Model| {
-                other_model.source == EntrySource::Registration
-                    && other_model.names(kind, api_version)
-                    && other_model.address(registrants) != first.address(registrants)
-            };
-            let rival = [version, &first.version].into_iter().find_map(|rival_version| {
-                self.exact(rival_version, &is_rival)?.address(registrants)
-            });
-            let is_foreign =
-                first.has_adapter(registrants) && !first.kinds.is_empty() && !first.names(kind, "");
-            let model_warning = rival
-                .filter(|_| first.source != EntrySource::Registration)
-                .map(ModelWarning::Overrides);
-            (
-                self.exact(version, &is_same).unwrap_or(first),
-                model_warning.or(is_foreign.then_some(ModelWarning::OtherKinds)),
-            )
+            self.choose_by_kind(wanted, registrants)?
         } else {
             (self.of_version(version, &|_| true)?, None)
         };
+
         let is_meant = model.version == version
             || model.version.is_empty()
             || (version.is_empty()
@@ -188,26 +172,64 @@ impl ModelEntries {
         if !is_meant && self.divided && model.source == EntrySource::Configured {
             return None;
         }
+
         Some((model, model_warning.or((!is_meant).then_some(ModelWarning::OtherVersion))))
     }
 
-    /// Chooses among the entries that name the kind, as Meshery does. Where Meshery would find
-    /// none, it widens the search.
+    /// Returns the entry for a component if adapters have named kinds, with a warning if another
+    /// adapter has registered the same kind, or if the chosen adapter has not registered it.
+    fn choose_by_kind<'r>(
+        &'r self,
+        wanted: Wanted<'_>,
+        registrants: &'r [Registrant],
+    ) -> Option<(&'r Model, Option<ModelWarning<'r>>)> {
+        let Wanted { version, kind, api_version, .. } = wanted;
+        let first = self.of_kind(wanted, registrants)?;
+        let address = first.address(registrants);
+
+        let rival = [version, &first.version].into_iter().find_map(|rival_version| {
+            let rival = self.exact(rival_version, &|model| {
+                model.source == EntrySource::Registration
+                    && model.names(kind, api_version)
+                    && model.address(registrants) != address
+            });
+            rival?.address(registrants)
+        });
+        let is_foreign =
+            first.has_adapter(registrants) && !first.kinds.is_empty() && !first.names(kind, "");
+        let model_warning = match rival {
+            Some(rival) if first.source != EntrySource::Registration => {
+                Some(ModelWarning::Overrides(rival))
+            }
+            _ => is_foreign.then_some(ModelWarning::OtherKinds),
+        };
+
+        let of_wanted_version = self.exact(version, &|model| {
+            model.address(registrants) == address && model.source == first.source
+        });
+        Some((of_wanted_version.unwrap_or(first), model_warning))
+    }
+
+    /// Chooses among the entries that name the kind, as Meshery does. Where Meshery would find no
+    /// entry, the search is widened step by step.
     fn of_kind(
         &self,
         Wanted { version, kind, api_version, .. }: Wanted<'_>,
         registrants: &[Registrant],
     ) -> Option<&Model> {
-        let adapts = |model: &Model| model.has_adapter(registrants);
-        let is_of_adapter =
-            self.all.iter().any(|model| adapts(model) && model.names(kind, api_version));
+        let is_of_adapter = self
+            .all
+            .iter()
+            .any(|model| model.has_adapter(registrants) && model.names(kind, api_version));
+
         let searches: [&dyn Fn(&Model) -> bool; 4] = [
             &|model| {
                 model.names(kind, api_version)
-                    || (model.kinds.is_empty() && (adapts(model) || !is_of_adapter))
+                    || (model.kinds.is_empty()
+                        && (model.has_adapter(registrants) || !is_of_adapter))
             },
             &|model| model.names(kind, ""),
-            &|model| !adapts(model),
+            &|model| !model.has_adapter(registrants),
             &|_| true,
         ];
         searches.into_iter().find_map(|fits| self.of_version(version, fits))
@@ -229,12 +251,14 @@ impl ModelEntries {
             .find(|model| fits(model))
     }
 
-    /// A version without a number gets the newest release.
+    /// Returns the entry whose version is nearest. A version without a number gets the newest
+    /// release.
     fn nearest(&self, version: &str, fits: &dyn Fn(&Model) -> bool) -> Option<&Model> {
         let wanted = Order::of(version);
         if wanted.class == Class::NoNumber {
             return self.all.iter().rfind(|model| fits(model));
         }
+
         let neighbours = [Class::Release, Class::PreRelease].into_iter().flat_map(|class| {
             let (below, above) = self.all.split_at(
                 self.all.partition_point(|model| model.order < Order { class, ..wanted }),

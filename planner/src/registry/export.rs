@@ -31,7 +31,8 @@ pub(crate) struct StoredComponent {
 
 impl StoredModel {
     pub(crate) fn new(
-        (name, version): (&str, &str),
+        name: &str,
+        version: &str,
         source: EntrySource,
         registrant: Option<&Registrant>,
         updated: &str,
@@ -45,6 +46,7 @@ impl StoredModel {
                 "metadata": address(&registrant.address),
             })
         });
+
         let components =
             kinds.iter().map(|kind| StoredComponent { component: kind.clone() }).collect();
         let model = json!({"version": version});
@@ -73,7 +75,8 @@ pub(crate) fn of_meshery(registry: &Registry) -> Vec<StoredModel> {
             registry.entries(&name).filter(|(model, ..)| model.source == EntrySource::Meshery)
         {
             let mut document = StoredModel::new(
-                (&name, &entry.version),
+                &name,
+                &entry.version,
                 entry.source,
                 registrant,
                 &entry.updated,
@@ -91,7 +94,7 @@ pub(crate) fn of_meshery(registry: &Registry) -> Vec<StoredModel> {
     all
 }
 
-/// Reads a file that [`write`](fn@write) has written. One that does not exist is empty.
+/// Reads a file that [`write`](fn@write) has written. A file that does not exist counts as empty.
 pub(crate) fn read(path: &Path) -> io::Result<Vec<StoredModel>> {
     match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -110,7 +113,8 @@ pub(crate) fn text(documents: &[StoredModel]) -> String {
     format!("[\n{}\n]\n", lines.join(",\n"))
 }
 
-/// Replaces a file, so that a planner reads either version whole, also after a power cut.
+/// Replaces a file atomically, so that a planner reads either the old or the new version whole,
+/// also after a power cut.
 pub(crate) fn write(path: &Path, documents: &[StoredModel]) -> io::Result<()> {
     // A registry skips names that start with a dot.
     let draft = path.with_file_name(format!(".{}", uuid::Uuid::new_v4()));
@@ -119,6 +123,7 @@ pub(crate) fn write(path: &Path, documents: &[StoredModel]) -> io::Result<()> {
         file.sync_all()?;
         fs::rename(&draft, path)
     });
+
     written.inspect_err(|_| _ = fs::remove_file(&draft))?;
     File::open(path.with_file_name("."))?.sync_all()
 }

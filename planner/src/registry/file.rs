@@ -106,7 +106,8 @@ pub fn read(path: &Path) -> Result<Read, Error> {
 pub(crate) struct Paths {
     /// `None` stands for the built-in entries.
     pub(crate) registry: Option<PathBuf>,
-    /// The folder of what adapters have sent. It may lie within the registry.
+    /// The folder in which the registrations of adapters are stored. It may lie within the
+    /// registry.
     pub(crate) registrations: Option<PathBuf>,
 }
 
@@ -136,7 +137,8 @@ impl Paths {
         Ok(all)
     }
 
-    /// Callers see this name, and need not know the planner's disk.
+    /// Returns the name of a file relative to its root. Callers see this name, and need not know
+    /// the paths on the planner's disk.
     fn name_of(&self, file: &Path) -> FileName {
         let within = self
             .roots()
@@ -155,18 +157,22 @@ pub(super) fn read_all(paths: &Paths) -> Result<Read, Error> {
         entries.whole = Form::builtin();
         entries.files = vec![FileName::default()];
     }
+
     for file in paths.files()? {
-        let folder = file != path;
+        let in_folder = file != path;
         entries.gathering.file = paths.name_of(&file);
         let bytes = switchyard_service::file::bytes(&file, LIMITS.bytes)
             .map_err(|source| Error::Read { path: file.clone(), source })?;
+
         let taken = match archive::unpack(&bytes, LIMITS.bytes) {
             Ok(None) => entries.take(&file, &bytes)?,
-            Ok(Some(documents)) => entries.take_archive(&file, &documents, folder)?,
-            // Other archives may lie beside the registry. A damaged or oversized one may be a
-            // model, and is an error.
+            Ok(Some(documents)) => entries.take_archive(&file, &documents, in_folder)?,
+            // Archives of other things may lie in the registry's folder, and are skipped. A damaged
+            // or oversized archive may be a model, so it is an error.
             Err(error)
-                if folder && !error.is_limit() && !matches!(error, archive::Error::Damaged(_)) =>
+                if in_folder
+                    && !error.is_limit()
+                    && !matches!(error, archive::Error::Damaged(_)) =>
             {
                 tracing::warn!(
                     file = %file.display(),
@@ -181,9 +187,11 @@ pub(super) fn read_all(paths: &Paths) -> Result<Read, Error> {
             skipped.push(file);
         }
     }
+
     if skipped.iter().any(|file| file == path) {
         return Err(Error::NoRegistry { path: path.into() });
     }
+
     let LoadedEntries { whole, files, values, gathering } = entries;
     let registry = Registry::from_files(whole, None, &files)
         .map_err(|source| Error::Together { path: path.into(), source })?;
@@ -227,19 +235,22 @@ impl LoadedEntries {
     /// Reads a JSON or YAML file. Returns false if it is not part of a registry.
     fn take(&mut self, file: &Path, bytes: &[u8]) -> Result<bool, Error> {
         let Self { whole, files, values, gathering } = self;
-        let syntax = |message: String| Error::Syntax { path: file.into(), message };
-        let decoded = encoding::decode(bytes).map_err(|error| syntax(error.to_string()))?;
+        let decoded = encoding::decode(bytes).map_err(|error| syntax_error(file, &error))?;
         let text = Text::new(&decoded);
         let (node, mut problems) = document::read(text, &LIMITS);
         crate::problem::settle(&mut problems, Some(&text));
         if let Some(problem) = problems.first() {
-            return Err(syntax(problem.to_string()));
+            return Err(syntax_error(file, problem));
         }
+
         match &node {
             Some(root @ Node { value: Value::Map(map), .. }) if is_form(map) => {
-                let entry = |source| Error::Entry { path: file.into(), source };
-                let form = form::read_except_values(map).map_err(entry)?;
-                values.add_file(&decoded, root, &form.models, &LIMITS).map_err(entry)?;
+                let form = form::read_except_values(map)
+                    .map_err(|source| Error::Entry { path: file.into(), source })?;
+                values
+                    .add_file(&decoded, root, &form.models, &LIMITS)
+                    .map_err(|source| Error::Entry { path: file.into(), source })?;
+
                 whole.registrants.extend(form.registrants);
                 whole.models.extend(form.models);
                 files.resize(whole.models.len(), gathering.file.clone());
@@ -265,6 +276,10 @@ impl LoadedEntries {
     }
 }
 
+fn syntax_error(file: &Path, mistake: &dyn std::fmt::Display) -> Error {
+    Error::Syntax { path: file.into(), message: mistake.to_string() }
+}
+
 /// Returns the stamp of the current version at `path`.
 pub fn stamp(path: &Path) -> Result<Stamp, Error> {
     stamp_all(&Paths::of(path))
@@ -288,23 +303,21 @@ pub(super) fn stamp_all(paths: &Paths) -> Result<Stamp, Error> {
 /// Names that start with a dot are skipped: a mounted ConfigMap has such folders, and links to the
 /// files in them.
 fn files(path: &Path) -> Result<Vec<PathBuf>, Error> {
-    let fail = |path: &Path| {
-        let path = path.to_owned();
-        move |source| Error::Read { path, source }
-    };
-    if !fs::metadata(path).map_err(fail(path))?.is_dir() {
+    if !fs::metadata(path).map_err(|source| read_error(path, source))?.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
+
     let mut files = Vec::new();
     let mut folders = vec![path.to_owned()];
     while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).map_err(fail(&folder))? {
-            let path = entry.map_err(fail(&folder))?.path();
+        for entry in fs::read_dir(&folder).map_err(|source| read_error(&folder, source))? {
+            let path = entry.map_err(|source| read_error(&folder, source))?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             if name.starts_with('.') {
                 continue;
             }
-            let data = fs::metadata(&path).map_err(fail(&path))?;
+
+            let data = fs::metadata(&path).map_err(|source| read_error(&path, source))?;
             let link = fs::symlink_metadata(&path).is_ok_and(|data| data.is_symlink());
             if data.is_dir() && !link {
                 folders.push(path);
@@ -318,35 +331,52 @@ fn files(path: &Path) -> Result<Vec<PathBuf>, Error> {
     Ok(files)
 }
 
+fn read_error(path: &Path, source: io::Error) -> Error {
+    Error::Read { path: path.to_owned(), source }
+}
+
 /// Reports whether a document is meant to be in the JSON form, and not a list from Meshery's REST
 /// API. The latter has page numbers, or entries with values that only Meshery's entries have. The
 /// values decide and not the keys, because a stray key in the JSON form is a mistake that must be
 /// reported.
 fn is_form(map: &Map<'_>) -> bool {
-    let has = |key: &str| map.get(key).is_some();
     let form = ["registrants", "models", "default_registrant", "defaultRegistrant"]
         .iter()
-        .any(|key| has(key));
-    let paged =
-        ["page", "pageSize", "page_size", "totalCount", "total_count"].iter().any(|key| has(key));
+        .any(|key| map.get(key).is_some());
+    let paged = ["page", "pageSize", "page_size", "totalCount", "total_count"]
+        .iter()
+        .any(|key| map.get(key).is_some());
     let entries =
         ["registrants", "models"].iter().filter_map(|key| map.get(key)?.as_list()).flatten();
     form && !paged && !entries.filter_map(Node::as_map).any(is_mesherys)
 }
 
 fn is_mesherys(entry: &Map<'_>) -> bool {
-    let text = |key: &str| entry.get(key).and_then(Node::as_str).unwrap_or_default();
-    let is_map = |key: &str| entry.get(key).is_some_and(|node| node.as_map().is_some());
-    let described = !text("status").is_empty() || is_map("metadata") || is_map("summary");
-    is_map("registrant")
-        || text("schemaVersion").contains(".meshery.io/")
-        || (!text("id").is_empty() && described)
+    let described = !read_text(entry, "status").is_empty()
+        || has_map(entry, "metadata")
+        || has_map(entry, "summary");
+    has_map(entry, "registrant")
+        || read_text(entry, "schemaVersion").contains(".meshery.io/")
+        || (!read_text(entry, "id").is_empty() && described)
+}
+
+fn read_text<'n>(entry: &'n Map<'_>, key: &str) -> &'n str {
+    entry.get(key).and_then(Node::as_str).unwrap_or_default()
+}
+
+fn has_map(entry: &Map<'_>, key: &str) -> bool {
+    entry.get(key).is_some_and(|node| node.as_map().is_some())
 }
 
 /// Reports whether a document lists any entries.
 fn holds_entries(node: &Node<'_>) -> bool {
-    let list = |node: &Node<'_>| node.as_list().is_some_and(|list| !list.is_empty());
     let lists = ["registrants", "models", "components"];
-    list(node)
-        || node.as_map().is_some_and(|map| lists.iter().any(|key| map.get(key).is_some_and(list)))
+    has_items(node)
+        || node
+            .as_map()
+            .is_some_and(|map| lists.iter().any(|key| map.get(key).is_some_and(has_items)))
+}
+
+fn has_items(node: &Node<'_>) -> bool {
+    node.as_list().is_some_and(|list| !list.is_empty())
 }

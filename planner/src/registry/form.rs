@@ -57,6 +57,7 @@ fn entries(map: &Map<'_>, of_chart: &[&str]) -> Result<Form, Error> {
     let mut form = Form::default();
     let root = Fields { map, path: Path::root() };
     root.known(&["registrants", "models", "default_registrant"])?;
+
     for fields in root.maps("registrants")? {
         form.registrants.push(registrant(&fields)?);
     }
@@ -69,12 +70,14 @@ fn entries(map: &Map<'_>, of_chart: &[&str]) -> Result<Form, Error> {
 
 fn registrant(fields: &Fields<'_, '_>) -> Result<Registrant, Error> {
     fields.known(&["name", "kind", "host", "port", "protocol"])?;
+
     let port = match fields.get("port").map(|node| &node.value) {
         None | Some(Value::Null) => Port::Absent,
         Some(Value::Number(text)) => Port::Number(text.to_string()),
         Some(Value::String(text)) => Port::Text(text.to_string()),
         Some(_) => Port::Other,
     };
+
     let protocol = match fields.text("protocol")?.as_str() {
         "" | "ADAPTER_PROTOCOL_UNSPECIFIED" | "ADAPTER_PROTOCOL_AUTO" => Protocol::Auto,
         "ADAPTER_PROTOCOL_PROVISION" => Protocol::Provision,
@@ -88,12 +91,14 @@ fn registrant(fields: &Fields<'_, '_>) -> Result<Registrant, Error> {
             return Err(Error { field: fields.path.clone().key("protocol").into(), message });
         }
     };
+
     let address = Address::new(&fields.text("host")?, &port);
     Ok(Registrant { name: fields.text("name")?, kind: fields.text("kind")?, address, protocol })
 }
 
 fn model(fields: &Fields<'_, '_>, of_chart: &[&str]) -> Result<Model, Error> {
     fields.known(&["name", "version", "registrant", "chart", "is_annotation"])?;
+
     let chart = match fields.map("chart")? {
         None => None,
         Some(chart) => {
@@ -104,6 +109,7 @@ fn model(fields: &Fields<'_, '_>, of_chart: &[&str]) -> Result<Model, Error> {
             Some(Chart { url, version, namespace })
         }
     };
+
     Ok(Model {
         name: fields.text("name")?,
         version: fields.text("version")?,
@@ -177,6 +183,7 @@ impl<'n, 't> Fields<'n, 't> {
             Some((_, Value::List(list))) => list,
             Some((node, _)) => return Err(self.wrong(name, node, "a list")),
         };
+
         let mut maps = Vec::with_capacity(list.len());
         for (index, node) in list.iter().enumerate() {
             let path = self.path.clone().key(name).index(index);

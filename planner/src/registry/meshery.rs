@@ -15,7 +15,7 @@ use super::{Address, EntrySource, FileName, ModelKind, Port, Protocol, Registran
 use crate::document::{self, Limits, Map, Node, Text, Value};
 use crate::problem::quoted;
 
-/// The key by which a model that Switchyard has written says where it comes from.
+/// The key under which a model that Switchyard has written records its [`EntrySource`].
 pub(crate) const SOURCE: &str = "switchyard.dev/source";
 
 /// Entries read so far. Connections and models refer to each other by id, so all are collected
@@ -55,7 +55,8 @@ pub(crate) struct ExportedModel {
     kinds: Vec<ModelKind>,
     registrant_id: String,
     updated: String,
-    /// The `source_uri` of the model, and that of a component, as far as they are charts.
+    /// The `source_uri` of the model and the `source_uri` of a component, each only if it is a
+    /// chart.
     charts: [Option<String>; 2],
     is_annotation: bool,
     /// `None` unless Switchyard has written the document.
@@ -83,11 +84,14 @@ impl Gathering {
             self.take_registration(map).ok();
             return true;
         }
-        // They have a kind and a model too, often without its version.
+
+        // Relationships have a kind and a model too, often without the model's version, and must
+        // not be taken for components.
         if text(map, &["schemaVersion"]).starts_with("relationships.meshery.io/") {
             self.understood += 1;
             return true;
         }
+
         if is_model(map) {
             let components = map.get("components").and_then(Node::as_list).unwrap_or_default();
             self.take_model(
@@ -97,12 +101,14 @@ impl Gathering {
             );
             return true;
         }
-        if let (Some(model), true) =
-            (model_of(map), map.get("component").is_some() || map.get("kind").is_some())
+
+        if let Some(model) = model_of(map)
+            && (map.get("component").is_some() || map.get("kind").is_some())
         {
             self.take_model(model, &[map], None);
             return true;
         }
+
         let mut any = false;
         for key in ["registrants", "models", "components"] {
             if let Some(list) = map.get(key).filter(|node| node.as_list().is_some()) {
@@ -112,18 +118,19 @@ impl Gathering {
         if any {
             return true;
         }
-        let connection = text(map, &["schemaVersion"]).starts_with("connections.meshery.io/")
+
+        let is_connection = text(map, &["schemaVersion"]).starts_with("connections.meshery.io/")
             || (map.get("kind").is_some()
                 && map.get("metadata").is_some()
                 && map.get("status").is_some());
-        if connection {
+        if is_connection {
             let registrant = registrant(map);
             self.understood += usize::from(registrant.is_some() || is_off(map));
             if let Some(registrant) = registrant {
                 self.connections.insert(id(map, &["id"]), registrant);
             }
         }
-        connection
+        is_connection
     }
 
     /// Reads what an adapter sends to register a component: its own connection, and the component
@@ -136,11 +143,13 @@ impl Gathering {
         let bytes = bytes
             .filter(|entity| !entity.is_empty())
             .ok_or("`entity` must be the definition of a component, as JSON in base64")?;
+
         let (entity, _) = document::read(Text::new(&bytes), &Limits::default());
         let entity = entity
             .as_ref()
             .and_then(Node::as_map)
             .ok_or("`entity` does not decode to a JSON object")?;
+
         self.take_model(
             model_of(entity).ok_or("the component in `entity` has no `model` with a `name`")?,
             &[entity],
@@ -149,7 +158,7 @@ impl Gathering {
         Ok(())
     }
 
-    fn take_model(&mut self, map: &Map<'_>, components: &[&Map<'_>], who: Option<Registrant>) {
+    fn take_model(&mut self, map: &Map<'_>, components: &[&Map<'_>], sender: Option<Registrant>) {
         let name = text(map, &["name"]);
         if name.is_empty() {
             return;
@@ -158,21 +167,21 @@ impl Gathering {
         if matches!(text(map, &["status"]).as_str(), "ignored" | "duplicate") {
             return;
         }
+
         let version = match text(map, &["model", "version"]) {
             // In the format of old adapters, the model's own `version` is that of the software.
             version if version.is_empty() && map.get("model").is_none() => text(map, &["version"]),
             version => version,
         };
+
         let embedded = ["registrant", "connection"].iter().find_map(|key| map.get(key)?.as_map());
-        let registrant = who.or_else(|| embedded.and_then(registrant));
+        let registrant = sender.or_else(|| embedded.and_then(registrant));
         let registrant_id =
             ["connection_id", "connectionId", "registrantId"].iter().map(|key| id(map, &[key]));
         let updated = ["updated_at", "updatedAt"]
             .iter()
             .map(|key| embedded.map_or(String::new(), |e| text(e, &[key])));
-        let chart = |map: &Map<'_>| {
-            Some(text(map, &["metadata", "source_uri"])).filter(|url| is_chart(url))
-        };
+
         self.models.push(ExportedModel {
             name,
             version,
@@ -180,7 +189,10 @@ impl Gathering {
             registrant_id: registrant_id.into_iter().find(|id| !id.is_empty()).unwrap_or_default(),
             updated: updated.into_iter().find(|time| !time.is_empty()).unwrap_or_default(),
             kinds: components.iter().filter_map(|component| kind(component)).collect(),
-            charts: [chart(map), components.iter().find_map(|component| chart(component))],
+            charts: [
+                read_chart_url(map),
+                components.iter().find_map(|component| read_chart_url(component)),
+            ],
             source: serde_json::from_value(text(map, &[SOURCE]).into())
                 .ok()
                 .filter(|source| *source != EntrySource::Configured),
@@ -191,6 +203,11 @@ impl Gathering {
                 .is_some_and(|flag| flag.value == Value::Bool(true)),
         });
     }
+}
+
+/// Returns the `source_uri` of a model or component, if it is a chart.
+fn read_chart_url(map: &Map<'_>) -> Option<String> {
+    Some(text(map, &["metadata", "source_uri"])).filter(|url| is_chart(url))
 }
 
 /// Returns the adapter that sends a registration.
@@ -240,17 +257,20 @@ fn is_off(map: &Map<'_>) -> bool {
     matches!(text(map, &["status"]).as_str(), "deleted" | "ignored")
 }
 
-/// Reads a registrant in the format of a connection or of the old host row. Returns `None` for one
-/// without a name and kind.
+/// Reads a registrant in the format of a connection or of the old host row. Returns `None` if it is
+/// disabled, or has neither a name nor a kind.
 fn registrant(map: &Map<'_>) -> Option<Registrant> {
     let kind = text(map, &["kind"]);
     let hostname = text(map, &["Hostname"]);
     if is_off(map) {
         return None;
     }
+
     let metadata = map.get("metadata").and_then(Node::as_map);
-    let places = || metadata.into_iter().chain([map]);
-    let port = places()
+    let places = [metadata, Some(map)];
+    let port = places
+        .iter()
+        .flatten()
         .find_map(|map| map.get("port").or_else(|| map.get("Port")))
         .map(|node| &node.value);
     let port = match port {
@@ -261,9 +281,12 @@ fn registrant(map: &Map<'_>) -> Option<Registrant> {
         Some(Value::String(text)) => Port::Text(text.to_string()),
         Some(_) => Port::Other,
     };
+
     let host = ["host_name", "hostname", "host", "Hostname"];
-    let host = places().find_map(|map| host.iter().find_map(|key| map.get(key)?.as_str()));
+    let host =
+        places.iter().flatten().find_map(|map| host.iter().find_map(|key| map.get(key)?.as_str()));
     let address = Address::new(host.unwrap_or_default(), &port);
+
     let name = [text(map, &["name"]), text(map, &["hostname"]), hostname, kind.clone()];
     let name = name.into_iter().find(|name| !name.is_empty())?;
     let kind = if kind.is_empty() { name.clone() } else { kind };

@@ -33,7 +33,7 @@ impl ModelValues {
         self.0.entry(model.to_owned()).or_default().insert(version.to_owned(), json);
     }
 
-    /// Adds the values of the `models` of a registry file. `root` is what `text` was read as.
+    /// Adds the values of the `models` of a registry file. `root` is the parsed form of `text`.
     pub(super) fn add_file(
         &mut self,
         text: &str,
@@ -44,11 +44,13 @@ impl ModelValues {
         if of_models(root).all(|values| values.is_none()) {
             return Ok(());
         }
+
         // The file is read again, because `enabled: no` is a text in the registry's own fields, and
         // false to helm.
         let budget = Budget::unlimited();
         let root = as_helm(text, limits, &budget)
             .map_err(|message| Error { field: "models".into(), message })?;
+
         for (index, (values, model)) in root.iter().flat_map(of_models).zip(models).enumerate() {
             let json = match values {
                 None => continue,
@@ -63,6 +65,7 @@ impl ModelValues {
                 self.insert(&model.name, &model.version, json);
             }
         }
+
         Ok(())
     }
 }
@@ -92,6 +95,7 @@ fn as_helm<'t>(
     stream
         .read(text, 0..text.len(), |_| true, limits, budget)
         .map_err(|spent| spent.to_string())?;
+
     if let Some(problem) = stream.problems.kept().first() {
         let place = Text::new(text).places().find(problem.at);
         return Err(format!(
@@ -102,6 +106,7 @@ fn as_helm<'t>(
     if stream.documents.len() > 1 {
         return Err(format!("must be one document, not {}; merge them", stream.documents.len()));
     }
+
     Ok(stream.documents.pop())
 }
 
@@ -112,6 +117,7 @@ fn json(node: &Node<'_>, budget: &Budget) -> Result<Arc<str>, String> {
             node.value.type_name()
         ));
     };
+
     let json = document::entries_to_json(map.iter(), budget).map_err(|spent| spent.to_string())?;
     if json.len() > MAX_CHART_VALUES { Err(too_large(json.len())) } else { Ok(json.into()) }
 }

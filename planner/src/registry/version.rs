@@ -23,12 +23,14 @@ impl Order {
         let text = version.trim_start_matches(|c: char| !c.is_ascii_digit());
         let (core, rest) = text
             .split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
+
         let mut numbers = [0; 4];
         for (number, part) in
             numbers.iter_mut().zip(core.split('.').filter(|part| !part.is_empty()))
         {
             *number = part.parse().unwrap_or(u32::MAX);
         }
+
         let class = match rest.chars().next() {
             _ if core.is_empty() => Class::NoNumber,
             None | Some('+') => Class::Release,
@@ -37,9 +39,9 @@ impl Order {
         Self { class, numbers }
     }
 
-    /// Returns a key that is least for the `listed` version that suits this one best. The first
-    /// number that differs decides. Of two that are equally near, the newer one has all fields that
-    /// the design may use.
+    /// Returns a key that is least for the `listed` version that suits this version best. The first
+    /// number that differs decides. Of two versions that are equally near, the newer is preferred,
+    /// because it has all fields that the design may use.
     pub(super) fn distance(self, listed: Self) -> impl Ord {
         let same = self
             .numbers
@@ -49,6 +51,7 @@ impl Order {
             .count();
         let apart =
             self.numbers.get(same).map_or(0, |number| number.abs_diff(listed.numbers[same]));
+
         (
             listed.class == Class::NoNumber,
             Reverse(same),

@@ -42,7 +42,8 @@ pub struct Watch {
     shared: Shared,
     /// The version that was last read.
     seen: Option<Stamp>,
-    /// The version at the last check, and the number of checks in a row that have found a new one.
+    /// The version at the last check, and the number of checks in a row that have found a new
+    /// version.
     checked: (Option<Stamp>, u32),
 }
 
@@ -58,7 +59,7 @@ impl Watch {
         paths: Paths,
         default_registrant: Option<String>,
     ) -> Result<Self, Error> {
-        // Taken before the content is read, so that a change in between is noticed.
+        // The stamp is taken before the content is read, so that a change in between is noticed.
         let seen = Some(file::stamp_all(&paths)?);
         let registry = load(&paths, default_registrant.as_deref())?;
         Ok(Self {
@@ -100,7 +101,8 @@ impl Watch {
         self.reload(file::stamp_all(&self.paths));
     }
 
-    /// Reads the first of a series of changes at once, and the others when they have ended.
+    /// Reloads at the first of a series of changes, then once in [`WHILE_BUSY`] checks, and again
+    /// when the changes have ended.
     fn check(&mut self) {
         let stamp = file::stamp_all(&self.paths);
         let (last, changes) = &mut self.checked;
@@ -110,6 +112,7 @@ impl Watch {
             *last = stamp.as_ref().ok().cloned();
             *changes = *changes % WHILE_BUSY + 1;
         }
+
         if *changes <= 1 {
             self.reload(stamp);
         }
@@ -126,7 +129,8 @@ impl Watch {
                 return;
             }
         };
-        // Taken before the content is read, so that a change in between is noticed.
+
+        // The stamp was taken before the content is read, so that a change in between is noticed.
         self.seen = Some(stamp);
         match load(&self.paths, self.default_registrant.as_deref()) {
             Ok(registry) => self.shared.replace(registry),
@@ -149,6 +153,7 @@ fn load(paths: &Paths, default_registrant: Option<&str>) -> Result<Registry, Err
             .set_default(name)
             .map_err(|source| Error::Together { path: path.into(), source })?;
     }
+
     let (registrants, models) = registry.size();
     tracing::info!(path = %path.display(), registrants, models, "registry loaded");
     if let Some(first) = skipped.first() {
@@ -156,7 +161,9 @@ fn load(paths: &Paths, default_registrant: Option<&str>) -> Result<Registry, Err
         let first = first.display().to_string();
         tracing::warn!(files, first, "files in the registry folder contain no registry entries");
     }
-    // Not an error: a mounted folder may be filled later, and requests may bring their own models.
+
+    // An empty registry is not an error: a mounted folder may be filled later, and requests may
+    // bring their own models.
     if registry.routes_nothing() {
         tracing::warn!(
             path = %path.display(),

@@ -23,6 +23,7 @@ impl Gathering {
         models.sort_by_key(|model| {
             (model.source() == EntrySource::Registration, model.registrant.is_none())
         });
+
         let mut named = registry.registrants.len();
         let mut all: BTreeMap<(String, bool), BTreeMap<String, Vec<EntryDocuments>>> =
             BTreeMap::new();
@@ -34,6 +35,7 @@ impl Gathering {
                 named = registry.registrants.len();
                 registry.is_configured(&model.name)
             };
+
             let groups = all
                 .entry((model.name.clone(), is_overridden))
                 .or_default()
@@ -47,6 +49,7 @@ impl Gathering {
             }
         }
         registry.self_named = named..registry.registrants.len();
+
         for ((name, is_overridden), versions) in all {
             let mut entries = Vec::new();
             for groups in versions.into_values() {
@@ -62,6 +65,7 @@ impl Gathering {
                     .then(|| (name, ModelEntries::new(entries, &registry.registrants))),
             );
         }
+
         Ok(registry)
     }
 }
@@ -71,13 +75,15 @@ impl ExportedModel {
         self.source.unwrap_or(EntrySource::Meshery)
     }
 
-    /// The components in the folder of a model often leave its registrant out.
+    /// Reports whether this document belongs to the same entry as `first`. A document without a
+    /// registrant fits any entry of its source, because the components in the folder of a model
+    /// often leave the registrant out.
     fn belongs_to(&self, first: &Self) -> bool {
         self.source() == first.source()
-            && self.registrant.as_ref().is_none_or(|own| {
-                first.registrant.as_ref().is_some_and(|its| {
-                    own.address == its.address
-                        && (self.source() != EntrySource::Cluster || own == its)
+            && self.registrant.as_ref().is_none_or(|registrant| {
+                first.registrant.as_ref().is_some_and(|other| {
+                    registrant.address == other.address
+                        && (self.source() != EntrySource::Cluster || registrant == other)
                 })
             })
     }
@@ -85,77 +91,105 @@ impl ExportedModel {
 
 fn entry(group: &EntryDocuments) -> Model {
     let (first, index) = &group[0];
-    let all = || group.iter().map(|(model, _)| model);
-    // For other registrants, `source_uri` is only where the model was generated from. An import has
-    // decided that already.
-    let has_charts = |model: &&ExportedModel| match model.source {
-        Some(source) => source == EntrySource::Meshery,
-        None => model
-            .registrant
-            .as_ref()
-            .or(first.registrant.as_ref())
-            .is_some_and(|registrant| registrant.kind == "artifacthub"),
-    };
-    let url = [0, 1]
-        .into_iter()
-        .find_map(|place| all().filter(has_charts).find_map(|model| model.charts[place].clone()));
+    let documents = group.iter().map(|(model, _)| model);
+    let url = [0, 1].into_iter().find_map(|place| {
+        let mut with_charts = documents.clone().filter(|model| has_charts(model, first));
+        with_charts.find_map(|model| model.charts[place].clone())
+    });
+
     let mut entry = Model::new(
         first.version.clone(),
         *index,
         url.map(|url| Chart { url, ..Chart::default() }),
         first.is_annotation,
     );
-    entry.kinds = all()
+
+    entry.kinds = documents
+        .clone()
         .flat_map(|model| &model.kinds)
         .collect::<BTreeSet<_>>()
         .into_iter()
         .cloned()
         .collect();
-    entry.updated = all().map(|model| model.updated.as_str()).max().unwrap_or_default().into();
+    entry.updated = documents.map(|model| model.updated.as_str()).max().unwrap_or_default().into();
     entry.source = first.source();
     entry.file = first.file.clone();
     entry
 }
 
-/// Files come before what adapters have sent, and an adapter that names its kinds before the direct
-/// path. Registering with Meshery again leaves the old address in place, so the newer comes first.
+/// Reports whether the `source_uri` of a document is a chart to install. That is so only for the
+/// registrant `artifacthub`: for others, it is only where the model was generated from. An import
+/// has made this decision already. `first` is the first document of the same entry.
+fn has_charts(model: &ExportedModel, first: &ExportedModel) -> bool {
+    match model.source {
+        Some(source) => source == EntrySource::Meshery,
+        None => model
+            .registrant
+            .as_ref()
+            .or(first.registrant.as_ref())
+            .is_some_and(|registrant| registrant.kind == "artifacthub"),
+    }
+}
+
+/// Sorts the entries of one version. Files come before registrations, and an adapter that names its
+/// kinds before the direct path. Then the newer entry comes first, because registering with Meshery
+/// again leaves the old address in place. Fails if two entries from files tie for the first place
+/// with different addresses and overlapping kinds.
 fn by_precedence(
     name: &str,
     mut entries: Vec<Model>,
     registrants: &[Registrant],
 ) -> Result<Vec<Model>, Conflict> {
-    let is_sent = |model: &Model| model.source == EntrySource::Registration;
-    let has_kinds = entries
-        .iter()
-        .any(|model| !is_sent(model) && model.has_adapter(registrants) && !model.kinds.is_empty());
-    let rank = |model: &Model| {
-        (
-            is_sent(model),
-            has_kinds && !model.has_adapter(registrants),
-            Reverse(model.updated.clone()),
-        )
+    let has_kinds = entries.iter().any(|model| {
+        !is_registration(model) && model.has_adapter(registrants) && !model.kinds.is_empty()
+    });
+    entries.sort_by_key(|model| rank(model, has_kinds, registrants));
+
+    let Some(first) = entries.first().filter(|model| !is_registration(model)) else {
+        return Ok(entries);
     };
-    entries.sort_by_key(rank);
-    let Some(first) = entries.first().filter(|model| !is_sent(model)) else { return Ok(entries) };
-    let overlaps = |model: &Model| {
-        first.kinds.is_empty()
-            || model.kinds.is_empty()
-            || model.kinds.iter().any(|kind| first.kinds.contains(kind))
-    };
-    let is_tie = |model: &&Model| {
-        rank(model) == rank(first)
+    let tied = entries.iter().find(|model| {
+        rank(model, has_kinds, registrants) == rank(first, has_kinds, registrants)
             && model.address(registrants) != first.address(registrants)
-            && overlaps(model)
-    };
-    let Some(second) = entries.iter().find(is_tie) else { return Ok(entries) };
-    let named = |model: &Model| match model.registrant.map(|index| &registrants[index]) {
-        Some(Registrant { name, address, .. }) => format!("{name} ({address})"),
-        None => "none".into(),
-    };
+            && kinds_overlap(first, model)
+    });
+    let Some(second) = tied else { return Ok(entries) };
+
     Err(Conflict {
         model: name.into(),
         version: first.version.clone(),
-        first: named(first),
-        second: named(second),
+        first: describe_registrant(first, registrants),
+        second: describe_registrant(second, registrants),
     })
+}
+
+fn is_registration(model: &Model) -> bool {
+    model.source == EntrySource::Registration
+}
+
+/// Returns a key that is least for the entry that takes precedence. `has_kinds` says whether a file
+/// has an entry of an adapter that names its kinds.
+fn rank(
+    model: &Model,
+    has_kinds: bool,
+    registrants: &[Registrant],
+) -> (bool, bool, Reverse<Box<str>>) {
+    (
+        is_registration(model),
+        has_kinds && !model.has_adapter(registrants),
+        Reverse(model.updated.clone()),
+    )
+}
+
+fn kinds_overlap(first: &Model, other: &Model) -> bool {
+    first.kinds.is_empty()
+        || other.kinds.is_empty()
+        || other.kinds.iter().any(|kind| first.kinds.contains(kind))
+}
+
+fn describe_registrant(model: &Model, registrants: &[Registrant]) -> String {
+    match model.registrant.map(|index| &registrants[index]) {
+        Some(Registrant { name, address, .. }) => format!("{name} ({address})"),
+        None => "none".into(),
+    }
 }
