@@ -47,7 +47,7 @@ pub(crate) struct Args {
 
 /// Parses the arguments of the process. The error may be the help.
 pub(crate) fn parse(line: &[OsString]) -> Result<clap::ArgMatches, clap::Error> {
-    // The help is arranged only if it may be shown, since every command would pay for it.
+    // The help is arranged only if it may be shown, since arranging it would slow every command.
     Args::command().try_get_matches_from(line).or_else(|_| {
         let wants_short_help = line.len() < 2 || line.iter().any(|word| word == "-h");
         let arrange = if wants_short_help { help::short } else { help::full };
@@ -784,6 +784,7 @@ impl Filters {
             Some(VerdictFilter::Failed) => v1::Verdict::Failed,
             Some(VerdictFilter::Cancelled) => v1::Verdict::Cancelled,
         };
+
         v1::ListRunsRequest {
             labels: self.selector.iter().cloned().collect(),
             cluster: self.context.clone().unwrap_or_default(),
@@ -795,7 +796,8 @@ impl Filters {
     }
 }
 
-/// The services refuse a timeout that is too long, and name the limit.
+/// Converts a timeout, and saturates if it is too long. The services refuse such a timeout with a
+/// message that names the limit.
 pub(crate) fn step_timeout(timeout: Duration) -> prost_types::Duration {
     timeout.try_into().unwrap_or(prost_types::Duration { seconds: i64::MAX, nanos: 0 })
 }
@@ -806,8 +808,8 @@ impl Rollback {
         self.to.as_deref().or(self.revision.as_deref())
     }
 
-    /// Returns the part for a run. That an earlier run was allowed to prune, force or recreate does
-    /// not allow it to this one.
+    /// Returns the request to run the stored plan again. Permission to prune, force or recreate is
+    /// never inherited from the earlier run.
     pub(crate) fn stored(&self, run_id: String) -> v1::StoredPlan {
         v1::StoredPlan {
             run_id,
@@ -849,17 +851,15 @@ fn given_flags(matches: &clap::ArgMatches) -> (&str, Vec<clap::Arg>) {
     let Some((verb, given)) = matches.subcommand() else { return ("", Vec::new()) };
     let all = Args::command();
     let arguments = all.find_subcommand(verb).into_iter().flat_map(clap::Command::get_arguments);
-    let is_given = |argument: &&clap::Arg| {
-        given.value_source(argument.get_id().as_str()) == Some(ValueSource::CommandLine)
-    };
-    (
-        verb,
-        arguments
-            .filter(is_given)
-            .filter(|argument| argument.get_long().is_some())
-            .cloned()
-            .collect(),
-    )
+
+    let flags = arguments
+        .filter(|argument| {
+            given.value_source(argument.get_id().as_str()) == Some(ValueSource::CommandLine)
+        })
+        .filter(|argument| argument.get_long().is_some())
+        .cloned()
+        .collect();
+    (verb, flags)
 }
 
 impl Command {
@@ -923,11 +923,17 @@ impl Input {
 
     /// Returns a request to deploy with the default options. It has no files yet.
     pub(crate) fn request(&self, clusters: Vec<String>, namespace: String) -> PlanRequest {
-        let list = |text: &str| text.split(',').map(str::to_owned).collect();
         let placements = self.placement.iter();
         let is_direct = self.registry.is_none() && self.planner.is_none();
-        let with_default =
-            |default_registrant| v1::Registry { default_registrant, ..v1::Registry::default() };
+        let registry = self
+            .default_registrant
+            .clone()
+            .map(|default_registrant| v1::Registry {
+                default_registrant,
+                ..v1::Registry::default()
+            })
+            .or_else(|| is_direct.then(all_direct));
+
         PlanRequest {
             design: Some(v1::Design {
                 source: Some(v1::design::Source::Files(v1::Files::default())),
@@ -936,11 +942,7 @@ impl Input {
             dry_run: false,
             clusters,
             include_dependencies: false,
-            registry: self
-                .default_registrant
-                .clone()
-                .map(with_default)
-                .or_else(|| is_direct.then(all_direct)),
+            registry,
             options: Some(RunOptions { default_namespace: namespace, ..RunOptions::default() }),
             encoded: true,
             problems_as_parts: true,
@@ -950,8 +952,8 @@ impl Input {
             with_dependents: self.with_dependents,
             placements: placements
                 .map(|(components, clusters)| v1::Placement {
-                    components: list(components),
-                    clusters: list(clusters),
+                    components: split_at_commas(components),
+                    clusters: split_at_commas(clusters),
                 })
                 .collect(),
             instance: self.instance.clone().unwrap_or_default(),
@@ -964,6 +966,10 @@ impl Input {
             images: Vec::new(),
         }
     }
+}
+
+fn split_at_commas(text: &str) -> Vec<String> {
+    text.split(',').map(str::to_owned).collect()
 }
 
 /// Model and registrant that the planner knows without a registry. The executor applies their
@@ -1011,6 +1017,7 @@ impl RunArgs {
     ) {
         // Without files, everything that was deployed under the name is a left-over.
         let is_by_name = has_no_files && request.operation() != v1::Operation::Test;
+
         let existing = match self.existing {
             _ if apply.take_ownership => v1::Existing::TakeOver,
             Existing::Refuse => v1::Existing::Refuse,
@@ -1030,6 +1037,7 @@ impl RunArgs {
             (false, true) => v1::Prune::Never,
             (false, false) => v1::Prune::Report,
         };
+
         request.include_dependencies = apply.include_dependencies || remove.remove_dependencies;
         request.options = Some(RunOptions {
             step_timeout: self.timeout.map(step_timeout),
@@ -1063,7 +1071,7 @@ impl RunArgs {
             report_diff: false,
             logs: v1::Logs::Unspecified.into(),
             history_max: apply.history_max.unwrap_or_default(),
-            // Set once it is known that the executor takes it.
+            // The name is set later, once the executor is known to support the option.
             fleet_name: String::new(),
             app_version: apply.app_version.clone().unwrap_or_default(),
         });

@@ -50,7 +50,7 @@ const WAS_THREE: &str = "helm-3";
 /// A chart that is at hand, with its values.
 pub(crate) struct Chart {
     helm: Helm,
-    /// As the user has named it, without credentials.
+    /// The reference as the user has given it, without credentials.
     shown: String,
     fetched: Fetched,
     flags: args::ChartArgs,
@@ -68,9 +68,9 @@ pub(crate) struct Release {
     pub(crate) is_upgrade: bool,
     /// The values of an earlier deployment, beneath those of the command.
     pub(crate) reused: Option<Argument>,
-    /// The values of its cluster, above those of `--values`.
+    /// The values for the release's cluster, which take precedence over `--values`.
     pub(crate) overrides: Vec<Argument>,
-    /// What other deployments will have added to its cluster.
+    /// The APIs that other deployments will have added to the cluster.
     pub(crate) provided_apis: BTreeSet<Api>,
 }
 
@@ -99,7 +99,7 @@ pub(crate) struct Rendering {
 /// The cluster as a chart is to see it once its CRDs are installed.
 pub(crate) struct WithCrds {
     proxy: Proxy,
-    /// Those of the chart's own CRDs.
+    /// The APIs that the chart's own CRDs define.
     apis: BTreeSet<Api>,
     /// For helm's cache of discovery, which would otherwise stay in the user's home folder.
     cache: tempfile::TempDir,
@@ -108,20 +108,20 @@ pub(crate) struct WithCrds {
 /// Returns the chart that the input names: that of `--chart`, or a chart's folder after `-f`.
 pub(crate) fn named(input: &args::Input) -> Result<Option<&Path>, Error> {
     let folder = input.files.iter().find(|path| path.join("Chart.yaml").is_file());
-    let usage = |text: &str| Err(Error::Usage(text.into()));
-    match (&input.chart.reference, folder) {
+    let problem = match (&input.chart.reference, folder) {
         (Some(_), _) if !input.files.is_empty() => {
-            usage("-f names manifests; the values of --chart go after --values")
+            "-f names manifests; the values of --chart go after --values".into()
         }
-        (None, Some(folder)) if input.files.len() + input.kustomize.len() > 1 => usage(&format!(
+        (None, Some(folder)) if input.files.len() + input.kustomize.len() > 1 => format!(
             "{0} is a chart, which is a deployment of its own; use --chart {0} --values FILE",
             folder.display()
-        )),
+        ),
         (None, None) if input.chart.has_options() => {
-            usage("values and the other flags for charts need --chart")
+            "values and the other flags for charts need --chart".into()
         }
-        (reference, folder) => Ok(reference.as_ref().or(folder).map(PathBuf::as_path)),
-    }
+        (reference, folder) => return Ok(reference.as_ref().or(folder).map(PathBuf::as_path)),
+    };
+    Err(Error::Usage(problem))
 }
 
 impl Chart {
@@ -139,10 +139,11 @@ impl Chart {
 
     pub(crate) async fn contents(&self) -> &Contents {
         let path = self.fetched.path.clone();
-        let read = async || {
-            tokio::task::spawn_blocking(move || Contents::read(&path)).await.unwrap_or_default()
-        };
-        self.contents.get_or_init(read).await
+        self.contents
+            .get_or_init(async || {
+                tokio::task::spawn_blocking(move || Contents::read(&path)).await.unwrap_or_default()
+            })
+            .await
     }
 
     /// Reports whether a `crds` folder may have something to deploy.
@@ -153,9 +154,7 @@ impl Chart {
     /// Reports whether the result may depend on `.Release.Revision`. Values count too, since a
     /// chart may render them with `tpl`.
     pub(crate) async fn may_use_revision(&self, release: &Release) -> bool {
-        let has_revision =
-            |argument: &Argument| memchr::memmem::find(argument.content(), b".Revision").is_some();
-        self.contents().await.has_revision || self.arguments(release).any(has_revision)
+        self.contents().await.has_revision || mention(self.arguments(release), b".Revision")
     }
 
     /// Returns what the chart may ask a cluster. `values` count too, since a chart may render them
@@ -165,27 +164,26 @@ impl Chart {
         values: impl Iterator<Item = &'a Argument> + Clone,
     ) -> Questions {
         let contents = self.contents().await;
-        let values_have = |word: &[u8]| {
-            values.clone().any(|file| memchr::memmem::find(file.content(), word).is_some())
-        };
         Questions {
-            for_apis: contents.asks_for_apis || values_have(b"APIVersions"),
-            for_objects: contents.has_lookup || values_have(b"lookup"),
+            for_apis: contents.asks_for_apis || mention(values.clone(), b"APIVersions"),
+            for_objects: contents.has_lookup || mention(values, b"lookup"),
         }
     }
 
-    /// Returns the digest of the chart and the values of the command; `None` if some of that cannot
-    /// be read here.
+    /// Returns the digest of the chart and the values of the command. Returns `None` if the chart
+    /// cannot be read, or if only a plugin of helm can read the values.
     pub(crate) async fn digest(&self) -> Option<Digest> {
         if self.values.are_from_a_plugin() {
             return None;
         }
+
         let folder = fetch::private_folder().ok()?;
         let path = &self.fetched.path;
         let archive =
             if path.is_dir() { self.pack(folder.path()).await.ok()? } else { path.clone() };
         let files =
             tokio::task::spawn_blocking(move || files::digest(&archive)).await.ok()?.ok()?;
+
         let args::ChartArgs { skip_crds, reuse_values, post_renderer, post_renderer_args, .. } =
             &self.flags;
         let flags = format!("{skip_crds} {reuse_values} {post_renderer:?} {post_renderer_args:?}");
@@ -222,6 +220,7 @@ impl Chart {
         for api in self.own_apis(None).await.union(&release.provided_apis) {
             apis.extend([format!("{}/{}", api.api_version(), api.kind), api.api_version()]);
         }
+
         let mut flags: Vec<_> = offline
             .kube_version
             .iter()
@@ -240,23 +239,20 @@ impl Chart {
         cluster: Option<&WithCrds>,
     ) -> Result<Manifests, Error> {
         // Helm 3 needs `--validate` to ask the cluster for its APIs, and Helm 4 refuses that flag
-        // here. It gets one that Helm 3 refuses, so output proves that the guess was right: asking
-        // for the version takes as long as rendering a small chart.
-        let flags = |is_three| {
-            ["--dry-run=server", if is_three { "--validate" } else { "--force-conflicts=false" }]
-                .map(String::from)
-        };
+        // here. Helm 4 gets a flag that Helm 3 refuses, so any output proves that the version was
+        // guessed correctly. Asking helm for its version takes as long as rendering a small chart.
         let marker_file = store::state_folder().ok().map(|folder| folder.join(WAS_THREE));
         let was_three = marker_file.as_ref().is_some_and(|marker_file| marker_file.exists());
-        let guessed = self.template_with(release, &flags(was_three), cluster).await;
+        let guessed = self.template_with(release, &template_flags(was_three), cluster).await;
         if guessed.is_ok() || self.helm.is_three().await? == was_three {
             return guessed;
         }
+
         if let Some(marker_file) = marker_file {
             // Without the file, the next command only guesses wrongly again.
             if was_three { fs::remove_file(marker_file) } else { fs::write(marker_file, "") }.ok();
         }
-        self.template_with(release, &flags(!was_three), cluster).await
+        self.template_with(release, &template_flags(!was_three), cluster).await
     }
 
     /// Renders the chart for a cluster. An install always has revision 1.
@@ -274,18 +270,21 @@ impl Chart {
             "info": {"status": "deployed"},
             "chart": {"metadata": {}},
         });
+
         let arguments =
             [if *is_upgrade { "upgrade" } else { "install" }, "--dry-run=server", "--output=json"];
         let printed =
             self.dry_run(release, &arguments, is_upgrade.then_some(earlier), cluster).await;
-        let unknown =
-            |_| Error::Usage(format!("helm has printed no release for the chart {}", self.shown));
-        let stored =
-            printed.and_then(|json| serde_json::from_slice::<Stored>(&json).map_err(unknown));
+        let stored = printed.and_then(|json| {
+            serde_json::from_slice::<Stored>(&json).map_err(|_| {
+                Error::Usage(format!("helm has printed no release for the chart {}", self.shown))
+            })
+        });
         if stored.is_err() {
             self.helm.is_three().await?;
         }
         let stored = stored?;
+
         let templates = self.templates(&stored.manifests()).await?;
         Ok(Rendering { templates, values: stored.values(), notes: stored.info.notes })
     }
@@ -302,6 +301,7 @@ impl Chart {
         if apis.is_empty() && release.provided_apis.is_empty() {
             return Ok(None);
         }
+
         let proxy = Proxy::start(client.clone(), &apis | &release.provided_apis)
             .await
             .map_err(Error::System)?;
@@ -329,6 +329,7 @@ impl Chart {
         ];
         let flags = flags.iter().map(String::as_str).chain(more.into_iter().flatten());
         let arguments: Vec<_> = ["template"].into_iter().chain(flags).collect();
+
         let (printed, contents) =
             tokio::join!(self.dry_run(release, &arguments, None, cluster), self.contents());
         let printed = self.text(printed?)?;
@@ -347,7 +348,8 @@ impl Chart {
         Ok(files)
     }
 
-    /// helm is not asked to do that, because Helm 3 takes a program and Helm 4 a plugin.
+    /// Runs the post-renderer. This is not left to helm, because Helm 3 takes a program and Helm 4
+    /// a plugin.
     async fn post_render(&self, program: &Path, rendered: &str) -> Result<String, Error> {
         let mut pipes = Pipes::default();
         pipes.stdin = Some(rendered.to_owned().into());
@@ -364,6 +366,7 @@ impl Chart {
                 said: self.values.masked(&said),
             },
         })?)?;
+
         // A chart may render nothing, but a script whose pipeline has failed must not make
         // left-overs of all objects.
         if printed.trim().is_empty() && !rendered.trim().is_empty() {
@@ -391,7 +394,8 @@ impl Chart {
             .chain(self.values.settings())
     }
 
-    /// `earlier` is the release that helm finds.
+    /// Runs helm on the chart and returns its output. `earlier` is the release that helm finds in
+    /// its storage.
     async fn dry_run(
         &self,
         release: &Release,
@@ -405,6 +409,7 @@ impl Chart {
             helm.env_remove("HELM_KUBECONTEXT").env("KUBECONFIG", cache.path().join("none"));
             helm.env("HELM_KUBEAPISERVER", &proxy.url).env("KUBECACHEDIR", cache.path());
         }
+
         let mut pipes = Pipes::default();
         let releases = pipes
             .file(Value::from_iter(earlier).to_string().into(), "releases")
@@ -412,11 +417,13 @@ impl Chart {
         helm.env("HELM_NAMESPACE", namespace)
             .env("HELM_DRIVER", "memory")
             .env("HELM_MEMORY_DRIVER_DATA", releases);
+
         helm.args(arguments);
         for argument in self.arguments(release) {
             helm.arg(argument.pass(&mut pipes).map_err(Error::System)?);
         }
         helm.args(["--", name]).arg(&self.fetched.path);
+
         let on =
             context.as_ref().map(|context| format!(" for cluster {context}")).unwrap_or_default();
         let printed =
@@ -432,8 +439,20 @@ impl Chart {
     }
 }
 
+/// Reports whether one of the arguments contains `word`.
+fn mention<'a>(mut arguments: impl Iterator<Item = &'a Argument>, word: &[u8]) -> bool {
+    arguments.any(|argument| memchr::memmem::find(argument.content(), word).is_some())
+}
+
+/// Returns the flags with which `helm template` asks the cluster, for Helm 3 or Helm 4.
+fn template_flags(is_three: bool) -> [String; 2] {
+    ["--dry-run=server", if is_three { "--validate" } else { "--force-conflicts=false" }]
+        .map(String::from)
+}
+
 impl WithCrds {
-    /// Reports whether these files define all that it adds to the cluster.
+    /// Reports whether these files define exactly the APIs that this view adds for the chart's
+    /// CRDs.
     pub(crate) fn has_only(&self, crds: &[File]) -> bool {
         self.apis == output::defined_apis(crds.iter().map(|file| &file.content[..]))
     }

@@ -1,8 +1,8 @@
 //! A deployment as its user describes it, and the request for the planner that follows from it.
 //!
-//! The subcommands make a [`Deployment`] of their flags, and that its [`Inputs`]; a project makes
-//! those of its file. What differs between manifests, a chart and a mere name is decided here and
-//! in [`origin`].
+//! A subcommand makes a [`Deployment`] of its flags, and the deployment is turned into [`Inputs`].
+//! A project makes the inputs from its file. What differs between manifests, a chart and a mere
+//! name is decided here and in [`origin`].
 
 mod calls;
 mod chart;
@@ -62,7 +62,7 @@ pub(crate) struct Deployment<'a> {
     pub(crate) fleet: Option<Fleet<'a>>,
     /// Name, clusters, operation and options, without the files of the source.
     pub(crate) request: PlanRequest,
-    /// Has decrypted the source and the patches.
+    /// The decrypter, which holds the secret values of the source and the patches.
     pub(crate) sops: Sops<'a>,
 }
 
@@ -70,7 +70,7 @@ pub(crate) struct Deployment<'a> {
 #[derive(Clone)]
 pub(crate) struct Inputs {
     pub(crate) source: DeploymentSource,
-    /// Without the files of the source.
+    /// The request, without the files of the source.
     pub(crate) request: PlanRequest,
     pub(crate) groups: Vec<ClusterGroup>,
 }
@@ -79,12 +79,12 @@ pub(crate) struct Inputs {
 #[derive(Clone, Default)]
 pub(crate) struct ClusterGroup {
     pub(crate) clusters: Vec<String>,
-    /// Those beside the files of the source.
+    /// The files that these clusters get in addition to the files of the source.
     pub(crate) files: Vec<v1::File>,
     pub(crate) overrides: Vec<Argument>,
-    /// What was encrypted in their own input, and in all that the clusters have in common.
+    /// The decrypted values of the group's own input, and of the input that all clusters share.
     pub(crate) secret_values: Vec<String>,
-    /// The digest of the patches and images that a project has for them; `None` if it has none.
+    /// The digest of the patches and images that a project has for these clusters, if it has any.
     pub(crate) changes: Option<Digest>,
 }
 
@@ -94,8 +94,8 @@ pub(crate) enum DeploymentSource {
     /// Manifests, a design, or what kustomize has built.
     Files {
         files: Vec<v1::File>,
-        /// What the user has named a namespace with, such as `--namespace`, if kustomize has built
-        /// all of them.
+        /// The setting with which the user has named a namespace, such as `--namespace`. It is set
+        /// only if kustomize has built all of the files.
         namespace_setting: Option<&'static str>,
     },
     Chart(Box<ChartSource>),
@@ -109,7 +109,7 @@ pub(crate) struct ChartSource {
     reference: PathBuf,
     flags: args::ChartArgs,
     values: values::Values,
-    /// Clones share it, so that a chart that is rendered again has the same version.
+    /// Clones share the fetched chart, so that a chart that is rendered again has the same version.
     fetched: Arc<OnceCell<Arc<Chart>>>,
     /// The values of `--helm` and `--kubeconfig`.
     pub(crate) helm: Option<PathBuf>,
@@ -119,7 +119,7 @@ pub(crate) struct ChartSource {
     pub(crate) gives_version: bool,
     /// By cluster, the APIs that other deployments will have added when this one runs.
     pub(crate) provided_apis: HashMap<String, BTreeSet<Api>>,
-    /// What its clusters record of the deployment, if that has been read already.
+    /// What the clusters record of the deployment, if the records have been read already.
     pub(crate) records: Option<Vec<v1::ListDeploymentsResponse>>,
 }
 
@@ -149,16 +149,13 @@ impl ChartSource {
     }
 
     pub(crate) async fn fetch(&self) -> Result<Arc<Chart>, Error> {
-        let fetch = async || {
-            let helm = Helm::new(
-                self.helm.as_deref(),
-                connect::find_kubeconfig(self.kubeconfig.as_deref())?,
-            );
-            Chart::fetch(helm, &self.reference, &self.flags, self.values.clone())
-                .await
-                .map(Arc::new)
-        };
-        self.fetched.get_or_try_init(fetch).await.cloned()
+        self.fetched.get_or_try_init(|| self.fetch_uncached()).await.cloned()
+    }
+
+    async fn fetch_uncached(&self) -> Result<Arc<Chart>, Error> {
+        let helm =
+            Helm::new(self.helm.as_deref(), connect::find_kubeconfig(self.kubeconfig.as_deref())?);
+        Chart::fetch(helm, &self.reference, &self.flags, self.values.clone()).await.map(Arc::new)
     }
 
     fn apis_provided_on(&self, cluster: &str) -> BTreeSet<Api> {
@@ -173,11 +170,13 @@ impl DeploymentSource {
             let advice = "name the input with -f FILE, -f FOLDER, -f -, -k FOLDER or --chart CHART";
             return Err(Error::Usage(advice.into()));
         }
+
         let (folders, paths): (Vec<_>, Vec<_>) =
             input.files.iter().cloned().partition(|path| kustomize::is_kustomization(path));
         let mut files = read_manifests(paths, &input.chart.tls, sops).await?;
         let namespace_setting =
             if files.is_empty() && input.namespace.is_some() { Some("--namespace") } else { None };
+
         for folder in folders.iter().chain(&input.kustomize) {
             files.push(kustomize::build(folder, sops).await?);
         }
@@ -198,6 +197,7 @@ pub(crate) async fn read_manifests(
     for url in urls {
         files.push(input::file_or_url(&url, tls).await?);
     }
+
     for file in &mut files {
         file.content = sops.plain(&file.name, file.content.clone()).await?;
     }
@@ -226,6 +226,7 @@ impl Deployment<'_> {
     ) -> Result<Plan, Error> {
         let PlannerRequest { message: mut request, sources, .. } =
             self.inputs().await?.rendered_offline(planner, offline).await?;
+
         let mut planned = plan::plan(planner, request.clone()).await;
         if let Err(Refusal::Problems(problems)) = &planned
             && problems.iter().any(|problem| problem.code == "DESIGN_NAME_MISSING")
@@ -233,11 +234,12 @@ impl Deployment<'_> {
             request.name = PLACEHOLDER.into();
             planned = plan::plan(planner, request.clone()).await;
         }
+
         Ok(Plan { sources, ..problems::show_findings(planned, &request, is_json, screen)? })
     }
 
-    /// Adds the fleet to the request, and groups its clusters by the values that these give a
-    /// chart.
+    /// Adds the fleet to the request, and groups the fleet's clusters by the values that they give
+    /// a chart.
     async fn inputs(self) -> Result<Inputs, Error> {
         let Self { source, fleet, request, mut sops } = self;
         let common = sops.take_secret_values();
@@ -249,10 +251,12 @@ impl Deployment<'_> {
             };
             return Ok(Inputs { source, request, groups: vec![all] });
         };
+
         let mut groups = Vec::new();
         for ClusterValueFiles { clusters, files } in fleet.values(&request.clusters)? {
             let mut overrides = Vec::new();
-            // A deployment by its name has no chart, and so needs no key.
+            // Only a chart needs the values. Reading them for a deployment by name would ask for a
+            // decryption key needlessly.
             for path in
                 if matches!(source, DeploymentSource::Chart(_)) { files } else { Vec::new() }
             {
@@ -266,6 +270,7 @@ impl Deployment<'_> {
                 ..ClusterGroup::default()
             });
         }
+
         Ok(Inputs {
             source,
             request: PlanRequest { fleet: Some(fleet.input()), one_plan: true, ..request },
@@ -290,7 +295,7 @@ impl Inputs {
         })
     }
 
-    /// Does the same without a cluster, for a plan that is only shown.
+    /// Returns the origin without contacting a cluster, for a plan that is only shown.
     pub(crate) async fn offline_origin<'a>(
         self,
         planner: &'a Planner,
@@ -299,7 +304,7 @@ impl Inputs {
         self.rendered_offline(planner, offline).await.map(Origin::Files)
     }
 
-    /// Leaves out the clusters that are not among these.
+    /// Leaves out the clusters that are not among `clusters`.
     pub(crate) fn narrow(&mut self, clusters: &[String]) {
         self.request.clusters.retain(|cluster| clusters.contains(cluster));
         for group in &mut self.groups {
@@ -310,18 +315,8 @@ impl Inputs {
 
     /// Returns the digest of all but a chart and the paths of the files.
     pub(crate) fn digest(&self) -> Digest {
-        let of_group = |group: &ClusterGroup| {
-            let files = digest::of(group.files.iter().map(|file| &file.content));
-            let values = values::digest(group.overrides.iter());
-            digest::of([
-                digest::of(&group.clusters),
-                files,
-                values,
-                group.changes.unwrap_or_default(),
-            ])
-        };
         let request = digest::of([self.request.encode_to_vec()]);
-        digest::of([request].into_iter().chain(self.groups.iter().map(of_group)))
+        digest::of([request].into_iter().chain(self.groups.iter().map(ClusterGroup::digest)))
     }
 
     /// Returns the request with the files of the source, unless that is a chart.
@@ -333,14 +328,16 @@ impl Inputs {
             sources,
             namespace_setting: None,
         };
+
         if let DeploymentSource::Files { files, namespace_setting } = &self.source {
-            let of_group = |group: &ClusterGroup| OfClusters {
+            let files_by_group = self.groups.iter().map(|group| OfClusters {
                 clusters: group.clusters.clone(),
                 files: [&files[..], &group.files].concat(),
-            };
-            request.message.design =
-                Some(files::design(self.groups.iter().map(of_group).collect()));
-            // What an earlier release has deployed like that can still be removed.
+            });
+            request.message.design = Some(files::design(files_by_group.collect()));
+
+            // Only a deployment checks the namespace setting, so that objects that an earlier
+            // release has deployed in conflict with it can still be removed.
             request.namespace_setting =
                 namespace_setting.filter(|_| self.request.operation() == v1::Operation::Deploy);
         }
@@ -356,6 +353,7 @@ impl Inputs {
         let DeploymentSource::Chart(mut source) = self.source else { return Ok(request) };
         source.helm.clone_from(&offline.helm);
         let chart = source.fetch().await?;
+
         let mut rendered = Vec::new();
         for ClusterGroup { clusters, overrides, .. } in self.groups {
             let provided_apis = source.apis_provided_on(&clusters[0]);
@@ -364,24 +362,39 @@ impl Inputs {
             let manifests = chart.render_offline(&release, offline).await?;
             rendered.push(OfClusters { clusters, files: manifests.into_files() });
         }
+
         request.message.design = Some(files::design(rendered));
         Ok(request)
     }
 }
 
+impl ClusterGroup {
+    fn digest(&self) -> Digest {
+        let files = digest::of(self.files.iter().map(|file| &file.content));
+        let values = values::digest(self.overrides.iter());
+        digest::of([digest::of(&self.clusters), files, values, self.changes.unwrap_or_default()])
+    }
+}
+
 /// Returns the sources of a plan that has no chart. There are none unless something was encrypted.
 fn sources_of_files(groups: &[ClusterGroup]) -> Vec<v1::PlanSource> {
-    let source = |group: &ClusterGroup| v1::PlanSource {
-        clusters: group.clusters.clone(),
-        secret_values: group.secret_values.clone(),
-        ..v1::PlanSource::default()
-    };
-    groups.iter().filter(|group| !group.secret_values.is_empty()).map(source).collect()
+    groups
+        .iter()
+        .filter(|group| !group.secret_values.is_empty())
+        .map(|group| v1::PlanSource {
+            clusters: group.clusters.clone(),
+            secret_values: group.secret_values.clone(),
+            ..v1::PlanSource::default()
+        })
+        .collect()
 }
 
 fn release_without_cluster(request: &PlanRequest, overrides: Vec<Argument>) -> Release {
-    let or_placeholder = |text: &str| if text.is_empty() { PLACEHOLDER } else { text }.to_owned();
     let name = or_placeholder(&request.name);
     let namespace = or_placeholder(plan::default_namespace(request));
     Release { name, namespace, overrides, ..Release::default() }
+}
+
+fn or_placeholder(text: &str) -> String {
+    if text.is_empty() { PLACEHOLDER } else { text }.to_owned()
 }

@@ -42,12 +42,12 @@ const KEYS: &[&str] = &["name", "vars", "environments", "defaults", "deployments
 /// A project in one of its environments.
 pub(crate) struct Project<'a> {
     pub(crate) name: String,
-    /// Those of the environment, each after its needs.
+    /// The deployments of the environment, each after its needs.
     pub(crate) deployments: Vec<Declared>,
     environment: Environment<'a>,
     variables: Variables,
-    /// The names of `--var` that the file neither declares nor has, and that no other file has used
-    /// so far.
+    /// The names given with `--var` that the project file neither declares nor uses, and that no
+    /// other file has used so far.
     unused: RefCell<HashSet<String>>,
 }
 
@@ -63,7 +63,7 @@ pub(crate) enum Extent {
 pub(crate) struct SelectedDeployment<'p> {
     pub(crate) declared: &'p Declared,
     pub(crate) clusters: Vec<String>,
-    /// Positions among the chosen ones.
+    /// The positions of its needs among the selected deployments.
     pub(crate) needs: Vec<usize>,
 }
 
@@ -79,19 +79,20 @@ impl<'a> Project<'a> {
         let mut reader = ProjectReader::new(map, &variables, ClusterVariables::None);
         let outline = outline(&mut reader, &root);
         let (name, fields) = reader.finish(outline).map_err(|problems| files.show(&problems))?;
+
         let environments =
             fields.get("environments").and_then(Node::as_map).cloned().unwrap_or_default();
         let chosen = environment::choose(&environments, flags.environment.as_deref())?;
 
         variables.environment = chosen.key.to_string();
-        let is_text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
-            name.into_string().ok().zip(value.into_string().ok())
-        };
-        variables.of_process = env::vars_os().filter_map(is_text).collect();
+        variables.of_process = env::vars_os()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
+            .collect();
         let mut unused: HashSet<_> = flags.vars.iter().map(|(name, _)| name.clone()).collect();
         for vars in [fields.get("vars"), chosen.node.get(&["vars"])].into_iter().flatten() {
             vars::add(&mut variables, vars, &flags.vars, files).await?;
         }
+
         unused.retain(|name| {
             !variables.declared.contains_key(name)
                 && !environment::any_declares(&environments, name)
@@ -107,6 +108,7 @@ impl<'a> Project<'a> {
         let environment =
             Environment::read(&chosen.node, &deployments, &variables, extent, files).await?;
         unused.retain(|name| !environment.used.contains(name));
+
         let project = Self { name, deployments, environment, variables, unused: unused.into() };
         if extent == Extent::All {
             warn(&warnings, files);
@@ -127,8 +129,8 @@ impl<'a> Project<'a> {
         if self.environment.overrides.is_empty() { None } else { self.fleet().name() }
     }
 
-    /// Shows what is valid in its selectors, and most likely not meant. With `is_strict`, that is a
-    /// problem.
+    /// Warns of selectors that are valid but most likely not meant. With `is_strict`, fails
+    /// instead.
     pub(crate) fn check_selectors(
         &self,
         is_strict: bool,
@@ -142,15 +144,17 @@ impl<'a> Project<'a> {
         Ok(())
     }
 
-    /// Fails if `--var` has named a variable that nothing has, once all files have been read.
+    /// Fails if `--var` has named a variable that no file declares or uses. Call this after all
+    /// files have been read.
     pub(crate) fn check_vars(&self) -> Result<(), Error> {
         let unused = self.unused.borrow();
         let Some(name) = unused.iter().min() else { return Ok(()) };
+
         let declared = self
             .variables
             .declared
             .keys()
-            .filter(|known| !unused.contains(*known))
+            .filter(|candidate| !unused.contains(*candidate))
             .map(String::as_str);
         let advice = suggestion(name, declared)
             .unwrap_or_else(|| "declare it in `vars`, or leave the flag out".into());
@@ -182,28 +186,30 @@ impl<'a> Project<'a> {
             let advice = advice.unwrap_or_else(|| "`switchyard plan` lists its deployments".into());
             Error::Usage(format!("{place} has no deployment {name}; {advice}"))
         })?;
-        let clusters_of = |position: usize| self.clusters_of(&self.deployments[position], clusters);
-        let part: Vec<_> =
-            chosen.into_iter().filter(|&position| !clusters_of(position).is_empty()).collect();
+
+        let part: Vec<_> = chosen
+            .into_iter()
+            .filter(|&position| !self.clusters_of(&self.deployments[position], clusters).is_empty())
+            .collect();
         if part.is_empty() {
             return Err(Error::Usage(format!(
                 "no deployment of {place} is left by --only, --except and --context"
             )));
         }
-        let with_needs = part.iter().zip(order::within(&needs, &part));
-        let chosen = |(&position, needs)| SelectedDeployment {
-            declared: &self.deployments[position],
-            clusters: clusters_of(position),
-            needs,
-        };
-        Ok(with_needs.map(chosen).collect())
+
+        let selected = part.iter().zip(order::within(&needs, &part)).map(|(&position, needs)| {
+            let declared = &self.deployments[position];
+            SelectedDeployment { declared, clusters: self.clusters_of(declared, clusters), needs }
+        });
+        Ok(selected.collect())
     }
 }
 
 /// Checks all that needs no variable, and returns the name of the project and its keys.
 fn outline(reader: &mut ProjectReader<'_>, root: &Node<'static>) -> Option<(String, Map<'static>)> {
     let fields = reader.fields(root, "a project", &[KEYS])?;
-    // What is missing may be the key that is misspelled.
+
+    // A missing key is not reported beside an unknown one, which may be its misspelling.
     let may_lack_keys = reader.problems.is_empty();
     for (key, example) in [
         ("name", "name: platform"),
@@ -214,10 +220,12 @@ fn outline(reader: &mut ProjectReader<'_>, root: &Node<'static>) -> Option<(Stri
             reader.refuse::<()>(root.at, format!("a project needs `{key}`, as in `{example}`"));
         }
     }
+
     if let Some(environments) = field(&fields, "environments") {
         environment::check_all(reader, environments);
     }
     deployments::check_all(reader, &fields);
+
     let name = field(&fields, "name")?;
     let text = reader.plain_text(name)?;
     if !is_word(&text) {

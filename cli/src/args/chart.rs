@@ -1,6 +1,9 @@
 //! The flags that name a Helm chart and its values.
 
-use std::{fmt, path::PathBuf};
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+};
 
 #[derive(Clone, Default, PartialEq, Eq, clap::Args)]
 #[group(id = "chart-flags")]
@@ -135,21 +138,27 @@ impl ChartArgs {
         if self.password_stdin { Some("-".into()) } else { self.password_file.clone() }
     }
 
-    /// Returns the files and URLs of `--values`. Commas separate several, unless a file or a URL
-    /// has one.
+    /// Returns the files and URLs of `--values`. Commas separate several, unless the comma is part
+    /// of a file's name or of a URL.
     pub(crate) fn values_files(&self) -> Vec<PathBuf> {
-        let is_source =
-            |text: &str| text == "-" || text.contains("://") || std::path::Path::new(text).exists();
-        let split = |path: &PathBuf| match path.to_str() {
-            Some(list)
-                if !path.exists() && (!list.contains("://") || list.split(',').all(is_source)) =>
-            {
-                list.split(',').map(PathBuf::from).collect()
-            }
-            _ => vec![path.clone()],
-        };
-        self.values.iter().flat_map(split).collect()
+        self.values.iter().flat_map(|path| split_sources(path)).collect()
     }
+}
+
+/// Splits one argument of `--values` into its files and URLs.
+fn split_sources(path: &Path) -> Vec<PathBuf> {
+    match path.to_str() {
+        Some(list)
+            if !path.exists() && (!list.contains("://") || list.split(',').all(is_source)) =>
+        {
+            list.split(',').map(PathBuf::from).collect()
+        }
+        _ => vec![path.to_owned()],
+    }
+}
+
+fn is_source(text: &str) -> bool {
+    text == "-" || text.contains("://") || Path::new(text).exists()
 }
 
 impl Offline {

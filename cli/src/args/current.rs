@@ -8,8 +8,8 @@ use super::{Apply, Command, OnFailureArg, RunArgs, given_flags, pair, step_timeo
 /// The ids of the flags that name files or a chart.
 const INPUT: [&str; 3] = ["files", "kustomize", "reference"];
 
-/// The flags that mean something for a revision. Any other one would be ignored, and its user has
-/// probably forgotten the files.
+/// The flags that mean something for a revision. Any other flag would be ignored, and whoever gives
+/// one has probably forgotten the files.
 const FOR_A_REVISION: &str = "name instance namespace context kubeconfig all all-contexts selector \
                               executor planner token-file tls-ca tls-cert tls-key lock-namespace \
                               run-lock helm health-rules adapter-allow adapter-ca store \
@@ -43,9 +43,10 @@ pub(super) fn check_flags_without_files(
         Command::Deploy { run, .. } if run.input.is_only_a_name() => false,
         _ => return Ok(()),
     };
+
     let (verb, given) = given_flags(matches);
     for flag in given.iter().filter_map(clap::Arg::get_long) {
-        let has_meaning = FOR_A_REVISION.split(' ').any(|known| known == flag)
+        let has_meaning = FOR_A_REVISION.split(' ').any(|listed| listed == flag)
             || (takes_fleet && flag == "fleet");
         if !has_meaning {
             return Err(format!(
@@ -58,8 +59,8 @@ pub(super) fn check_flags_without_files(
 }
 
 impl RunArgs {
-    /// Returns the options for a run of a revision. It `is_repair` if the revision has been
-    /// deployed in full; if not, the run goes on where the last one has failed, with its hooks.
+    /// Returns the options for a run of a revision. `is_repair` says that the revision has been
+    /// deployed in full. Otherwise the run continues where the last run failed, and runs the hooks.
     pub(crate) fn for_current_revision(&self, apply: &Apply, is_repair: bool) -> v1::StoredPlan {
         let hooks = if is_repair { v1::Hooks::Never } else { v1::Hooks::OnChange };
         v1::StoredPlan {

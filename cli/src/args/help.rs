@@ -111,6 +111,7 @@ fn with_grouped_subcommands(command: Command) -> Command {
     let heading = *command.get_styles().get_header();
     let literal = *command.get_styles().get_literal();
     let mut template = String::from("{about}\n\n{usage-heading} {usage}\n\n");
+
     for (group, names) in SUBCOMMANDS {
         _ = writeln!(template, "{heading}{group}:{heading:#}");
         for subcommand in names.split(' ').filter_map(|name| command.find_subcommand(name)) {
@@ -122,6 +123,7 @@ fn with_grouped_subcommands(command: Command) -> Command {
             );
         }
     }
+
     _ = write!(template, "{heading}Options:{heading:#}\n{{options}}{{after-help}}");
     command.help_template(template)
 }
@@ -138,26 +140,31 @@ fn with_grouped_flags(mut command: Command) -> Command {
                 command.mut_arg(id, |argument| argument.help_heading(group).display_order(order));
         }
     }
+
     command.mut_subcommands(with_grouped_flags)
 }
 
 fn with_usual_flags(command: Command) -> Command {
-    let shorten = |argument: Arg| {
-        let flag = argument.get_long().unwrap_or_default();
-        let is_own = group_of(flag).is_none();
-        let order = position(USUAL, flag);
-        let help = summary(argument.get_help());
-        let is_hidden = argument.is_hide_set() || (!is_own && order.is_none());
-        let argument = argument.help(help).hide(is_hidden);
-        argument.display_order(order.map_or(0, |order| order + 1))
-    };
     let example = command
         .get_after_help()
         .and_then(|examples| Some(examples.to_string().lines().nth(1)?.trim().to_owned()));
     let example = example.map(|line| format!("Example: {line}\n")).unwrap_or_default();
+
     let about = summary(command.get_about());
     let command = command.about(about).after_help(format!("{example}--help shows all flags."));
-    command.mut_args(shorten).mut_subcommands(with_usual_flags)
+    command.mut_args(shorten_help).mut_subcommands(with_usual_flags)
+}
+
+/// Reduces the help of a flag to its summary, and hides the flag if `-h` does not show it.
+fn shorten_help(argument: Arg) -> Arg {
+    let flag = argument.get_long().unwrap_or_default();
+    let is_ungrouped = group_of(flag).is_none();
+    let order = position(USUAL, flag);
+    let help = summary(argument.get_help());
+    let is_hidden = argument.is_hide_set() || (!is_ungrouped && order.is_none());
+
+    let argument = argument.help(help).hide(is_hidden);
+    argument.display_order(order.map_or(0, |order| order + 1))
 }
 
 #[cfg(test)]

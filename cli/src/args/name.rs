@@ -19,7 +19,8 @@ impl Name {
         self.deployment.as_deref().or(self.name.as_deref())
     }
 
-    /// Returns the name for a filter, in which an empty one would match every deployment.
+    /// Returns the name for a filter. An empty name is refused, since it would match every
+    /// deployment.
     pub(crate) fn not_empty(&self) -> Result<&str, Error> {
         self.get()
             .filter(|name| !name.is_empty())
@@ -27,8 +28,8 @@ impl Name {
     }
 }
 
-/// Refuses what was most likely meant for the flag before it. With `-f *.yaml`, the second file
-/// would otherwise name a deployment of the first.
+/// Refuses a name that was most likely meant as a value of the preceding flag. With `-f *.yaml`,
+/// the second file would otherwise become the name of a deployment of the first file.
 fn positional(text: &str) -> Result<String, &'static str> {
     let is_file =
         [".yaml", ".yml", ".json", ".tgz"].iter().any(|extension| text.ends_with(extension));

@@ -7,7 +7,8 @@ use super::{Command, Input, Render, given_flags, help, pair};
 /// The project that a command without other input takes.
 const FILE: &str = "switchyard.yaml";
 
-/// The flags for what the file says of each deployment, beside those for charts.
+/// The flags that the project file replaces, each with its key there. The flags for charts are not
+/// listed.
 const IN_THE_FILE: [(&str, &str); 6] = [
     ("namespace", "namespace"),
     ("patch", "patches"),
@@ -74,7 +75,8 @@ impl Selection {
 }
 
 impl Input {
-    /// Beside a flag of a project, a name stands for one of its deployments.
+    /// Returns the selected deployments of a project. The name argument selects one, as `--only`
+    /// does.
     pub(crate) fn selection(&self) -> Selection {
         Selection {
             only: self.name.get().map(str::to_owned).into_iter().chain(self.only.clone()).collect(),
@@ -83,24 +85,28 @@ impl Input {
             with_dependents: self.with_dependents,
         }
     }
+
+    fn names_nothing(&self) -> bool {
+        self.is_empty() && !self.has_name()
+    }
 }
 
 impl Command {
     pub(crate) fn is_for_a_project(&self) -> bool {
-        let names_nothing = |input: &Input| input.is_empty() && !input.has_name();
         let (project, has_no_input) = match self {
             Self::Validate { input, project, .. }
             | Self::Plan { input, project, .. }
-            | Self::Render(Render { input, project, .. }) => (project, names_nothing(input)),
+            | Self::Render(Render { input, project, .. }) => (project, input.names_nothing()),
             Self::Diff { run, project, drift, .. } => {
-                (project, names_nothing(&run.input) && !drift.all)
+                (project, run.input.names_nothing() && !drift.all)
             }
             Self::Deploy { run, project, .. } | Self::Undeploy { run, project, .. } => {
-                (project, names_nothing(&run.input))
+                (project, run.input.names_nothing())
             }
             Self::Status { named, project, .. } => (project, named.name().is_empty()),
             _ => return false,
         };
+
         project.is_given() || (has_no_input && project.file().exists())
     }
 }
@@ -110,7 +116,7 @@ pub(super) fn check_flags(matches: &clap::ArgMatches) -> Result<(), String> {
     for argument in given_flags(matches).1 {
         let flag = argument.get_long().unwrap_or_default();
         let is_for_charts = matches!(help::group_of(flag), Some(help::CHARTS | help::DOWNLOADS));
-        if let Some((_, key)) = IN_THE_FILE.iter().find(|(known, _)| *known == flag) {
+        if let Some((_, key)) = IN_THE_FILE.iter().find(|(listed, _)| *listed == flag) {
             return Err(format!(
                 "--{flag} cannot be used with a project; its file says that, with the key `{key}`"
             ));

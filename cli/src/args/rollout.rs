@@ -136,7 +136,7 @@ pub(crate) struct Webhooks {
 
 impl Webhooks {
     pub(crate) fn file(&self) -> Option<PathBuf> {
-        // Not read by clap, for which the variable would conflict with --executor.
+        // clap does not read the variable, because it would then report a conflict with --executor.
         let variable = env::var_os("SWITCHYARD_WEBHOOKS").filter(|path| !path.is_empty());
         self.flag.clone().or(variable.map(PathBuf::from))
     }

@@ -37,6 +37,7 @@ pub(super) fn with_own_tips(mut error: clap::Error) -> clap::Error {
     else {
         return error;
     };
+
     let tip = match TIPS.iter().find(|(flags, _)| flags.contains(&flag.as_str())) {
         Some((_, tip)) => Some(*tip),
         None if !flag.starts_with('-') => {
@@ -44,6 +45,7 @@ pub(super) fn with_own_tips(mut error: clap::Error) -> clap::Error {
         }
         None => None,
     };
+
     error.remove(ContextKind::Suggested);
     if let Some(tip) = tip {
         error.remove(ContextKind::SuggestedArg);

@@ -31,11 +31,11 @@ struct Dependency {
 }
 
 fn declared(chart: &Path) -> Vec<Dependency> {
-    let read =
-        |name| read_as_helm::<ChartDependencies>(&fs::read_to_string(chart.join(name)).ok()?);
     ["Chart.yaml", "requirements.yaml"]
         .into_iter()
-        .filter_map(read)
+        .filter_map(|name| {
+            read_as_helm::<ChartDependencies>(&fs::read_to_string(chart.join(name)).ok()?)
+        })
         .flat_map(|file| file.dependencies)
         .collect()
 }
@@ -47,18 +47,21 @@ fn entries(folder: &Path) -> Vec<OsString> {
 /// Reports whether the folder `charts` lacks a dependency. Only then does helm update them.
 pub(super) fn are_missing(chart: &Path) -> bool {
     let present = entries(&chart.join("charts"));
-    let is_present = |dependency: &Dependency| {
-        let mut rests =
-            present.iter().filter_map(|name| name.to_str()?.strip_prefix(&dependency.name));
-        let is_version = |text: &str| {
-            text.trim_start_matches('v').starts_with(|first: char| first.is_ascii_digit())
-        };
-        rests.any(|rest| rest.is_empty() || rest.strip_prefix('-').is_some_and(is_version))
-    };
-    !declared(chart).iter().all(is_present)
+    !declared(chart).iter().all(|dependency| is_present(dependency, &present))
 }
 
-/// Returns the copy, which is within the folder `into`.
+/// Reports whether an entry has the name of the dependency, with or without a version.
+fn is_present(dependency: &Dependency, entries: &[OsString]) -> bool {
+    let mut rests = entries.iter().filter_map(|name| name.to_str()?.strip_prefix(&dependency.name));
+    rests.any(|rest| rest.is_empty() || rest.strip_prefix('-').is_some_and(is_version))
+}
+
+fn is_version(text: &str) -> bool {
+    text.trim_start_matches('v').starts_with(|first: char| first.is_ascii_digit())
+}
+
+/// Copies the chart into the folder `into`, downloads its dependencies there, and returns the path
+/// of the copy.
 pub(super) async fn update(
     helm: &Helm,
     chart: &Path,
@@ -67,6 +70,7 @@ pub(super) async fn update(
 ) -> Result<PathBuf, Error> {
     let copy =
         link(chart, into).map_err(|source| Error::Unreadable { path: chart.to_owned(), source })?;
+
     let mut update = helm.command();
     update
         .args(["dependency", "update"])
@@ -82,20 +86,21 @@ pub(super) async fn update(
     Ok(copy)
 }
 
-/// Makes the copy of links. A dependency such as `file://../library` needs the folders around the
-/// chart too.
+/// Copies the chart as symbolic links. The folders around the chart are linked too, since a
+/// dependency such as `file://../library` needs them.
 fn link(chart: &Path, into: &Path) -> io::Result<PathBuf> {
     let chart = chart.canonicalize()?;
     let levels =
         declared(&chart).iter().map(|dependency| dependency.repository.matches("..").count()).max();
     let mut folders: Vec<_> = chart.ancestors().take(levels.unwrap_or_default() + 1).collect();
     let mut copy = into.to_owned();
+
     while let Some(folder) = folders.pop() {
         let next = folders.last().and_then(|next| next.file_name());
-        let is_linked = |name: &OsString| {
+        let linked = entries(folder).into_iter().filter(|name| {
             next.map_or_else(|| WRITTEN.iter().all(|written| name != written), |next| name != next)
-        };
-        for name in entries(folder).into_iter().filter(is_linked) {
+        });
+        for name in linked {
             symlink(folder.join(&name), copy.join(&name))?;
         }
         if let Some(next) = next {
@@ -103,6 +108,7 @@ fn link(chart: &Path, into: &Path) -> io::Result<PathBuf> {
             fs::create_dir(&copy)?;
         }
     }
+
     fs::create_dir(copy.join("charts"))?;
     for name in entries(&chart.join("charts")) {
         symlink(chart.join("charts").join(&name), copy.join("charts").join(&name))?;

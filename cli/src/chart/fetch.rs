@@ -33,9 +33,9 @@ pub(super) struct Fetched {
 struct Download<'a> {
     helm: &'a Helm,
     flags: &'a args::ChartArgs,
-    /// As the user has given it.
+    /// The reference of the chart as the user has given it.
     reference: String,
-    /// Follows "helm cannot".
+    /// The words that follow "helm cannot" in an error.
     purpose: String,
     login: Option<Login>,
     into: &'a Path,
@@ -56,12 +56,14 @@ pub(super) async fn fetch(
         let path = dependencies::update(helm, reference, flags, folder.path()).await?;
         return Ok(Fetched { path, _folder: Some(folder) });
     }
+
     if flags.repo.is_none()
         && (reference.is_absolute() || shown.starts_with('.') || !shown.contains('/'))
     {
         let forms = "name a folder, an archive, a URL, oci://REGISTRY/NAME or REPOSITORY/NAME";
         return Err(Error::Usage(format!("the chart {shown} does not exist; {forms}")));
     }
+
     let reference = reference.to_string_lossy().into_owned();
     let login =
         login(flags).await?.or_else(|| Login::in_url(flags.repo.as_ref().unwrap_or(&reference)));
@@ -75,15 +77,15 @@ pub(super) async fn fetch(
 /// Returns the login of the flags.
 async fn login(flags: &args::ChartArgs) -> Result<Option<Login>, Error> {
     let Some(user) = flags.username.clone() else { return Ok(None) };
-    let missing = || {
-        Error::Usage(format!(
-            "--username needs a password; give it with --password-file, --password-stdin or \
-             {PASSWORD}"
-        ))
-    };
+
     let password = match flags.password_file() {
         Some(path) => String::from_utf8_lossy(&input::one_file(&path).await?.content).into_owned(),
-        None => flags.password.clone().or_else(|| env::var(PASSWORD).ok()).ok_or_else(missing)?,
+        None => flags.password.clone().or_else(|| env::var(PASSWORD).ok()).ok_or_else(|| {
+            Error::Usage(format!(
+                "--username needs a password; give it with --password-file, --password-stdin or \
+                     {PASSWORD}"
+            ))
+        })?,
     };
     Ok(Some(Login { user, password: password.trim_end_matches(['\r', '\n']).to_owned() }))
 }
@@ -108,7 +110,8 @@ impl Download<'_> {
         let Self { flags, reference, login, .. } = self;
         let mut pull = self.helm.command();
         pull.arg("pull");
-        // It holds the password, and goes as soon as the chart is there.
+
+        // This folder holds the password, and is deleted as soon as the chart has been downloaded.
         let settings = private_folder()?;
         let name = match (&flags.repo, login) {
             (Some(url), _) if login.is_some() || url.contains('?') => {
@@ -145,6 +148,7 @@ impl Download<'_> {
             }
             (None, None) => reference.clone(),
         };
+
         self.pull(pull, &name).await
     }
 
@@ -168,10 +172,12 @@ impl Download<'_> {
             "pass_credentials_all": self.flags.pass_credentials,
         });
         let file = write(settings, "repositories.yaml", &json!({"repositories": [repository]}))?;
+
         let mut update = self.helm.command();
         for command in [&mut update, pull] {
             command.env("HELM_REPOSITORY_CONFIG", &file).env("HELM_REPOSITORY_CACHE", settings);
         }
+
         let said =
             self.helm.run(update.args(["repo", "update"]), Pipes::default(), &self.purpose).await;
         // helm prints the cause on standard output, and some versions succeed all the same.
@@ -198,6 +204,7 @@ impl Download<'_> {
         ] {
             pull.args(is_given.then_some(flag));
         }
+
         let files = [
             ("--keyring", keyring),
             ("--ca-file", &tls.ca_file),
@@ -205,6 +212,7 @@ impl Download<'_> {
             ("--key-file", &tls.key_file),
         ];
         pull.args(files.into_iter().filter_map(|(flag, path)| path_flag(flag, path)));
+
         self.helm.run(pull.args(["--", name]), Pipes::default(), &self.purpose).await.map(drop)
     }
 

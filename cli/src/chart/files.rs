@@ -1,4 +1,4 @@
-//! Reads the files of a chart, for what helm does not tell or only in a call of its own.
+//! Reads the files of a chart, for facts that helm does not report, or only in an extra call.
 
 use std::{
     collections::BTreeMap,
@@ -24,8 +24,8 @@ const FILE: &str = "Chart.yaml";
 /// Levels of archives within archives that are read.
 const DEEPEST: usize = 10;
 
-/// What is known of a chart and its subcharts, also of those that the values turn off. What cannot
-/// be read is left out: helm reports it.
+/// What is known of a chart and its subcharts, including subcharts that the values turn off. A file
+/// that cannot be read is left out, since helm reports it.
 #[derive(Default)]
 pub(crate) struct Contents {
     pub(crate) name: String,
@@ -58,6 +58,7 @@ impl Contents {
             }
             return contents;
         }
+
         // The folder may hold much else, such as a whole repository.
         for name in [FILE, "values.yaml", "templates", "crds", "charts"] {
             let files = WalkDir::new(chart.join(name)).follow_links(true).into_iter().flatten();
@@ -76,8 +77,8 @@ impl Contents {
         self.has_crd_template || !self.crds.is_empty()
     }
 
-    /// Reports whether the chart may ask if an object is its own, and leave it out if it lacks
-    /// Helm's annotations.
+    /// Reports whether the chart may look up an object, and leave the object out if it lacks Helm's
+    /// ownership annotations.
     pub(super) fn looks_for_helm_annotations(&self) -> bool {
         self.has_lookup && self.has_helm_annotation
     }
@@ -97,21 +98,22 @@ impl Contents {
             }
             return;
         }
+
         let Ok(text) =
             io::read_to_string(file.take(MAX_BYTES.saturating_sub(self.bytes_read) as u64))
         else {
             return;
         };
         self.bytes_read += text.len();
-        let has = |word: &str| memmem::find(text.as_bytes(), word.as_bytes()).is_some();
+
         if is_in_crds(path) {
             self.crds.push(text.trim_start_matches('\u{feff}').to_owned());
         } else if path.contains("/templates/") || path.ends_with("/values.yaml") {
-            self.has_revision |= has(".Revision");
-            self.asks_for_apis |= has("APIVersions");
-            self.has_crd_template |= has("kind: CustomResourceDefinition");
-            self.has_lookup |= has("lookup");
-            self.has_helm_annotation |= has("meta.helm.sh/release-");
+            self.has_revision |= contains(&text, ".Revision");
+            self.asks_for_apis |= contains(&text, "APIVersions");
+            self.has_crd_template |= contains(&text, "kind: CustomResourceDefinition");
+            self.has_lookup |= contains(&text, "lookup");
+            self.has_helm_annotation |= contains(&text, "meta.helm.sh/release-");
         } else if depth == 0 && path.split_once('/').is_some_and(|(_, rest)| rest == FILE) {
             let ChartFileMetadata { name, version } =
                 switchyard_executor::embedded::read_as_helm(&text).unwrap_or_default();
@@ -121,6 +123,10 @@ impl Contents {
             }
         }
     }
+}
+
+fn contains(text: &str, word: &str) -> bool {
+    memmem::find(text.as_bytes(), word.as_bytes()).is_some()
 }
 
 /// Returns the digest of the names and contents in an archive. Their times and their order differ

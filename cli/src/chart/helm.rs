@@ -67,6 +67,7 @@ impl Helm {
     pub(super) fn command_for(&self, context: Option<&str>) -> Command {
         let mut helm = self.command();
         helm.envs(self.kubeconfig.iter().map(|paths| ("KUBECONFIG", paths)));
+
         // Without a kubeconfig, helm finds the cluster of its pod as well.
         let has_contexts =
             self.kubeconfig.iter().flat_map(std::env::split_paths).any(|path| path.exists());
@@ -78,21 +79,18 @@ impl Helm {
         helm
     }
 
-    /// Fails if helm is too old.
+    /// Reports whether helm has version 3. Fails if helm is too old.
     pub(super) async fn is_three(&self) -> Result<bool, Error> {
-        let ask = async || {
-            let version = self
-                .run(
-                    self.command().args(["version", "--short"]),
-                    Pipes::default(),
-                    "tell its version",
-                )
-                .await?;
-            embedded::is_helm_three(&String::from_utf8_lossy(&version)).ok_or_else(|| {
-                Error::Usage(format!("{} is too old; {INSTALL}", self.program.display()))
-            })
-        };
-        self.is_three.get_or_try_init(ask).await.copied()
+        self.is_three.get_or_try_init(|| self.ask_is_three()).await.copied()
+    }
+
+    async fn ask_is_three(&self) -> Result<bool, Error> {
+        let version = self
+            .run(self.command().args(["version", "--short"]), Pipes::default(), "tell its version")
+            .await?;
+        embedded::is_helm_three(&String::from_utf8_lossy(&version)).ok_or_else(|| {
+            Error::Usage(format!("{} is too old; {INSTALL}", self.program.display()))
+        })
     }
 
     /// Returns the standard output. `purpose` follows "helm cannot" in an error.

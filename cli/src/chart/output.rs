@@ -24,22 +24,20 @@ pub(crate) struct Api {
 }
 
 /// Splits the output of `helm template` into the files of the `crds` folders, which come first, and
-/// the rest. `known` are the contents of such files: one that `helm template` has written has
-/// comments that look like the beginning of a template.
-pub(super) fn split_crds<'a>(output: &'a str, known: &[String]) -> (Vec<File>, &'a str) {
+/// the rest. `contents` are the contents of those files. They are needed to find where a file ends,
+/// since a file that `helm template` has generated has comments that look like the start of a
+/// template.
+pub(super) fn split_crds<'a>(output: &'a str, contents: &[String]) -> (Vec<File>, &'a str) {
     let mut crds = Vec::new();
     let mut rest = output;
     while let Some((source, body)) =
         rest.strip_prefix(SOURCE).and_then(|part| part.split_once('\n'))
         && is_in_crds(source)
     {
-        let is_whole = |content: &&String| {
-            let behind =
-                body.strip_prefix(content.as_str()).and_then(|behind| behind.strip_prefix('\n'));
-            behind.is_some_and(|behind| behind.starts_with(SOURCE) || behind.trim().is_empty())
-        };
-        let length = known.iter().filter(is_whole).map(|content| content.len() + 1).max();
+        let whole = contents.iter().filter(|content| is_whole_file(content, body));
+        let length = whole.map(|content| content.len() + 1).max();
         let length = length.or_else(|| starts(body).next()).unwrap_or(body.len());
+
         let content = body[..length].to_owned().into();
         crds.push(File {
             name: source.into(),
@@ -53,13 +51,19 @@ pub(super) fn split_crds<'a>(output: &'a str, known: &[String]) -> (Vec<File>, &
     (crds, rest)
 }
 
+/// Reports whether `body` begins with `content`, followed by the next file or by nothing.
+fn is_whole_file(content: &str, body: &str) -> bool {
+    let behind = body.strip_prefix(content).and_then(|behind| behind.strip_prefix('\n'));
+    behind.is_some_and(|behind| behind.starts_with(SOURCE) || behind.trim().is_empty())
+}
+
 /// Returns the positions at which the output of a template begins.
 fn starts(output: &str) -> impl Iterator<Item = usize> {
     memmem::find_iter(output.as_bytes(), SOURCE).filter(|&at| output[..at].ends_with('\n'))
 }
 
-/// Returns one file for each template, so that problems name it. There is always a file, since none
-/// would ask to remove everything.
+/// Returns one file for each template, so that problems name the template. There is always at least
+/// one file, since a request without files would ask to remove everything.
 pub(crate) fn templates(output: &str) -> Vec<File> {
     let bounds: Vec<_> = [0].into_iter().chain(starts(output)).chain([output.len()]).collect();
     let mut sources: Vec<(&str, String)> = Vec::new();
@@ -68,17 +72,20 @@ pub(crate) fn templates(output: &str) -> Vec<File> {
         let source =
             part.strip_prefix(SOURCE).and_then(|rest| rest.lines().next()).unwrap_or("chart");
         match *positions.entry(source).or_insert(sources.len()) {
-            known if known < sources.len() => sources[known].1.push_str(part),
+            position if position < sources.len() => sources[position].1.push_str(part),
             _ => sources.push((source, part.to_owned())),
         }
     }
-    let file = |(source, text): (&str, String)| File {
-        name: format!("{source} (rendered)"),
-        content: text.into(),
-        rendered: true,
-        ..File::default()
-    };
-    sources.into_iter().map(file).collect()
+
+    sources
+        .into_iter()
+        .map(|(source, text)| File {
+            name: format!("{source} (rendered)"),
+            content: text.into(),
+            rendered: true,
+            ..File::default()
+        })
+        .collect()
 }
 
 /// Returns the hooks of a release as `helm template` prints them. Takes the path and the manifest
@@ -89,18 +96,18 @@ pub(super) fn hooks<'a>(hooks: impl Iterator<Item = (&'a str, &'a str)>) -> Stri
         .collect()
 }
 
-/// Returns the digest of the objects in the files. Their order does not count, and neither do the
-/// comments and quotes of a small one.
+/// Returns the digest of the objects in the files. The order of the objects does not count, and
+/// neither do the comments and quotes in a small object.
 pub(crate) fn digest(files: &[File]) -> Digest {
     // Parsing the CRDs among a chart's templates would take a tenth of an unchanged deployment.
     const LARGEST_PARSED: usize = 16 * 1024;
-    let is_filler =
-        |line: &&str| line.trim().is_empty() || line.starts_with('#') || line.trim_end() == "---";
+
     let mut objects = BTreeSet::new();
     for part in
         files.iter().flat_map(|file| yaml::parts(str::from_utf8(&file.content).unwrap_or_default()))
     {
-        let start: usize = part.split_inclusive('\n').take_while(is_filler).map(str::len).sum();
+        let start: usize =
+            part.split_inclusive('\n').take_while(|line| is_filler(line)).map(str::len).sum();
         let text = part[start..].trim();
         let parsed = if text.len() <= LARGEST_PARSED { yaml::as_json(part) } else { None };
         if !text.is_empty() {
@@ -108,6 +115,10 @@ pub(crate) fn digest(files: &[File]) -> Digest {
         }
     }
     digest::of(objects)
+}
+
+fn is_filler(line: &str) -> bool {
+    line.trim().is_empty() || line.starts_with('#') || line.trim_end() == "---"
 }
 
 /// Reports whether a path such as `shop/charts/db/crds/a.yaml` is in the `crds` folder of a chart
@@ -118,7 +129,6 @@ pub(super) fn is_in_crds(source: &str) -> bool {
 
 /// Returns what the CRDs in some files define.
 pub(super) fn defined_apis<'a>(files: impl Iterator<Item = &'a [u8]>) -> BTreeSet<Api> {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let mut apis = BTreeSet::new();
     for crd in files
         .flat_map(yaml::documents)
@@ -132,15 +142,19 @@ pub(super) fn defined_apis<'a>(files: impl Iterator<Item = &'a [u8]>) -> BTreeSe
             .filter(|version| version["served"] != false)
         {
             apis.insert(Api {
-                group: text(&spec["group"]),
-                version: text(&version["name"]),
-                kind: text(&spec["names"]["kind"]),
-                plural: text(&spec["names"]["plural"]),
+                group: text_of(&spec["group"]),
+                version: text_of(&version["name"]),
+                kind: text_of(&spec["names"]["kind"]),
+                plural: text_of(&spec["names"]["plural"]),
                 is_namespaced: spec["scope"] == "Namespaced",
             });
         }
     }
     apis
+}
+
+fn text_of(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
 }
 
 impl Api {

@@ -37,6 +37,7 @@ impl Proxy {
         let prefix = format!("/{}", uuid::Uuid::new_v4().simple());
         let url = format!("http://{}{prefix}", listener.local_addr()?);
         let cluster = Arc::new(ProxiedCluster { client, apis, prefix });
+
         let server = tokio::spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
@@ -80,6 +81,7 @@ impl ProxiedCluster {
             }
             _ => (StatusCode::FORBIDDEN, Bytes::new()),
         };
+
         Response::builder()
             .status(status)
             .header(header::CONTENT_TYPE, "application/json")
@@ -94,30 +96,36 @@ impl ProxiedCluster {
         let response = self.client.send(request.map_err(kube::Error::HttpError)?).await?;
         let status = response.status();
         let body = response.into_body().collect_bytes().await?;
+
         let path = target.split('?').next().unwrap_or_default();
-        let found = || match status {
-            StatusCode::OK => serde_json::from_slice(&body).ok(),
-            StatusCode::NOT_FOUND if path != "/apis" => {
-                Some(json!({"kind": "APIResourceList", "apiVersion": "v1"}))
-            }
-            _ => None,
-        };
-        Ok(match with_apis(&self.apis, path, found) {
+        Ok(match with_apis(&self.apis, path, || discovery_document(path, status, &body)) {
             Some(document) => (StatusCode::OK, document.to_string().into()),
             None => (status, body),
         })
     }
 }
 
-/// Returns the document of discovery at a path with these APIs in it; `None` if the path has
-/// nothing to do with them.
+/// Returns the discovery document in a response. An API version that the cluster does not serve
+/// gets an empty document.
+fn discovery_document(path: &str, status: StatusCode, body: &[u8]) -> Option<Value> {
+    match status {
+        StatusCode::OK => serde_json::from_slice(body).ok(),
+        StatusCode::NOT_FOUND if path != "/apis" => {
+            Some(json!({"kind": "APIResourceList", "apiVersion": "v1"}))
+        }
+        _ => None,
+    }
+}
+
+/// Returns the discovery document of a path with these APIs added. Returns `None` if the path has
+/// nothing to do with the APIs.
 fn with_apis(
     apis: &BTreeSet<Api>,
     path: &str,
-    found: impl FnOnce() -> Option<Value>,
+    read_document: impl FnOnce() -> Option<Value>,
 ) -> Option<Value> {
     if path == "/apis" {
-        let mut document = found().filter(Value::is_object)?;
+        let mut document = read_document().filter(Value::is_object)?;
         for api in apis {
             let version = json!({"groupVersion": api.api_version(), "version": api.version});
             let group = item(
@@ -129,12 +137,13 @@ fn with_apis(
         }
         return Some(document);
     }
+
     let api_version = path.strip_prefix("/apis/")?;
-    let own: Vec<_> = apis.iter().filter(|api| api.api_version() == api_version).collect();
-    own.first()?;
-    let mut document = found().filter(Value::is_object)?;
+    let added: Vec<_> = apis.iter().filter(|api| api.api_version() == api_version).collect();
+    added.first()?;
+    let mut document = read_document().filter(Value::is_object)?;
     document["groupVersion"] = api_version.into();
-    for Api { kind, plural, is_namespaced, .. } in own {
+    for Api { kind, plural, is_namespaced, .. } in added {
         let resource = json!({
             "name": plural,
             "singularName": "",
@@ -150,7 +159,7 @@ fn with_apis(
 /// Returns the item of a list that has the same `key` as `new`, which is added if there is none.
 fn item<'a>(list: &'a mut Value, key: &str, new: Value) -> &'a mut Value {
     let mut items = if let Value::Array(items) = list.take() { items } else { Vec::new() };
-    let position = items.iter().position(|known| known[key] == new[key]).unwrap_or(items.len());
+    let position = items.iter().position(|other| other[key] == new[key]).unwrap_or(items.len());
     if position == items.len() {
         items.push(new);
     }

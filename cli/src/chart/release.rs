@@ -16,7 +16,7 @@ use super::output;
 use crate::{limits::MAX_BYTES, yaml};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// What a request accepts.
+// The values of the `Accept` header.
 const WHOLE: &str = "application/json";
 const METADATA: &str =
     "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
@@ -114,6 +114,16 @@ struct Revision {
     object: String,
 }
 
+impl Revision {
+    /// Reads a revision from the metadata of its Secret or ConfigMap.
+    fn from_metadata(metadata: &Value) -> Option<Self> {
+        let labels = &metadata["labels"];
+        let number = labels["version"].as_str()?.parse().ok()?;
+        let status = labels["status"].as_str()?.to_owned();
+        Some(Self { number, status, object: metadata["name"].as_str()?.to_owned() })
+    }
+}
+
 impl ReleaseRecord {
     /// Returns `None` if there is no such release, or it was uninstalled. The planner must have
     /// accepted both names, since they go into a URL.
@@ -135,14 +145,11 @@ impl ReleaseRecord {
             format!("{collection}?labelSelector=owner%3Dhelm,name%3D{name}"),
         )
         .await?;
-        let revision = |item: &Value| {
-            let metadata = &item["metadata"];
-            let labels = &item["metadata"]["labels"];
-            let number = labels["version"].as_str()?.parse().ok()?;
-            let status = labels["status"].as_str()?.to_owned();
-            Some(Revision { number, status, object: metadata["name"].as_str()?.to_owned() })
-        };
-        let mut revisions: Vec<_> = items(&list)?.iter().filter_map(revision).collect();
+
+        let mut revisions: Vec<_> = items(&list)?
+            .iter()
+            .filter_map(|item| Revision::from_metadata(&item["metadata"]))
+            .collect();
         revisions.sort_by_key(|revision| revision.number);
         let is_there = revisions.last().is_some_and(|revision| revision.status != "uninstalled");
         Ok(is_there.then_some(Self { client: client.clone(), collection, revisions }))
@@ -156,8 +163,8 @@ impl ReleaseRecord {
             .filter(|status| status.starts_with("pending") || *status == "uninstalling")
     }
 
-    /// Returns the revision from which `helm upgrade` would go on, and after it those that have
-    /// failed since.
+    /// Returns the revision from which `helm upgrade` would go on, followed by the revisions that
+    /// have failed since.
     pub(crate) async fn current(&self) -> Result<Vec<Stored>, Error> {
         let deployed = self.revisions.iter().rposition(|revision| revision.status == "deployed");
         // If none has succeeded, each may have left objects, and the newest has the values.
@@ -165,18 +172,15 @@ impl ReleaseRecord {
         if deployed.is_none() {
             wanted.reverse();
         }
-        let read = async |revision: &Revision| {
-            let object = send(
-                &self.client,
-                Method::GET,
-                WHOLE,
-                format!("{}/{}", self.collection, revision.object),
-            )
-            .await?;
-            Stored::decode(&object)
-                .ok_or_else(|| Error::Failed(format!("{} is damaged", revision.object)))
-        };
-        try_join_all(wanted.into_iter().map(read)).await
+
+        try_join_all(wanted.into_iter().map(|revision| self.read_revision(revision))).await
+    }
+
+    async fn read_revision(&self, revision: &Revision) -> Result<Stored, Error> {
+        let path = format!("{}/{}", self.collection, revision.object);
+        let object = send(&self.client, Method::GET, WHOLE, path).await?;
+        Stored::decode(&object)
+            .ok_or_else(|| Error::Failed(format!("{} is damaged", revision.object)))
     }
 
     /// Reports whether its last revision has succeeded.
@@ -212,17 +216,11 @@ pub(crate) async fn has_labelled(
     design: &str,
 ) -> Option<bool> {
     let query = format!("labelSelector=design.meshery.io/id%3D{design}&resourceVersion=0");
-    let list = |kind| {
-        send(
-            client,
-            Method::GET,
-            METADATA_LIST,
-            format!("/api/v1/namespaces/{namespace}/{kind}?{query}"),
-        )
-    };
-    let lists = try_join_all(["configmaps", "secrets", "serviceaccounts", "services"].map(list))
-        .await
-        .ok()?;
+    let requests = ["configmaps", "secrets", "serviceaccounts", "services"].map(|kind| {
+        let path = format!("/api/v1/namespaces/{namespace}/{kind}?{query}");
+        send(client, Method::GET, METADATA_LIST, path)
+    });
+    let lists = try_join_all(requests).await.ok()?;
     lists.iter().try_fold(false, |has, list| Some(has || !items(list).ok()?.is_empty()))
 }
 
@@ -233,39 +231,42 @@ pub(crate) async fn has_unowned_workload(
     namespace: &str,
     files: &[File],
 ) -> bool {
-    let path = |object: Value| {
-        let metadata = &object["metadata"];
-        let plural = match object["kind"].as_str()? {
-            _ if metadata["annotations"]["helm.sh/hook"].is_string() => return None,
-            "Deployment" => "deployments",
-            "StatefulSet" => "statefulsets",
-            "DaemonSet" => "daemonsets",
-            _ => return None,
-        };
-        let namespace = utf8_percent_encode(
-            metadata["namespace"].as_str().unwrap_or(namespace),
-            NON_ALPHANUMERIC,
-        );
-        let name = utf8_percent_encode(metadata["name"].as_str()?, NON_ALPHANUMERIC);
-        Some(format!("/apis/apps/v1/namespaces/{namespace}/{plural}/{name}"))
-    };
-    let is_unowned = |object: Value| {
-        let metadata = &object["metadata"];
-        let has_owner = metadata["labels"]["design.meshery.io/id"].is_string()
-            || metadata["annotations"]["meta.helm.sh/release-name"].is_string();
-        !has_owner && metadata["deletionTimestamp"].is_null()
-    };
-    let may_have_one = |file: &&File| memchr::memmem::find(&file.content, b"apps/v1").is_some();
     let paths = files
         .iter()
-        .filter(may_have_one)
+        .filter(|file| memchr::memmem::find(&file.content, b"apps/v1").is_some())
         .flat_map(|file| yaml::documents(&file.content))
-        .filter_map(path);
+        .filter_map(|object| workload_path(&object, namespace));
     join_all(paths.map(|path| send(client, Method::GET, METADATA, path)))
         .await
         .into_iter()
         .flatten()
-        .any(is_unowned)
+        .any(|object| is_unowned(&object))
+}
+
+/// Returns the API path of a workload. Returns `None` for hooks and for other kinds.
+fn workload_path(object: &Value, default_namespace: &str) -> Option<String> {
+    let metadata = &object["metadata"];
+    let plural = match object["kind"].as_str()? {
+        _ if metadata["annotations"]["helm.sh/hook"].is_string() => return None,
+        "Deployment" => "deployments",
+        "StatefulSet" => "statefulsets",
+        "DaemonSet" => "daemonsets",
+        _ => return None,
+    };
+
+    let namespace = utf8_percent_encode(
+        metadata["namespace"].as_str().unwrap_or(default_namespace),
+        NON_ALPHANUMERIC,
+    );
+    let name = utf8_percent_encode(metadata["name"].as_str()?, NON_ALPHANUMERIC);
+    Some(format!("/apis/apps/v1/namespaces/{namespace}/{plural}/{name}"))
+}
+
+fn is_unowned(object: &Value) -> bool {
+    let metadata = &object["metadata"];
+    let has_owner = metadata["labels"]["design.meshery.io/id"].is_string()
+        || metadata["annotations"]["meta.helm.sh/release-name"].is_string();
+    !has_owner && metadata["deletionTimestamp"].is_null()
 }
 
 fn items(list: &Value) -> Result<&[Value], Error> {
@@ -276,7 +277,7 @@ fn items(list: &Value) -> Result<&[Value], Error> {
     }
 }
 
-/// Deleting what is gone already is no error.
+/// Sends a request. Deleting an object that is gone already is not an error.
 async fn send(
     client: &kube::Client,
     method: Method,

@@ -17,16 +17,16 @@ use crate::{
     sops::Sops,
 };
 
-/// helm's errors may quote a value. A shorter one than this is not masked, since it also occurs in
-/// harmless words.
+/// helm's errors may quote a value, so values are masked in them. A value that is shorter than this
+/// is not masked, since it also occurs in harmless words.
 const SHORTEST_MASKED: usize = 6;
 
 /// The values of a command. They are read once, since a chart is rendered several times and
-/// standard input cannot be.
+/// standard input can be read only once.
 #[derive(Clone, Default)]
 pub(crate) struct Values {
     files: Vec<Argument>,
-    /// With their keys.
+    /// The arguments for `--set` and its variants, each with its key.
     settings: Vec<(String, Argument)>,
 }
 
@@ -102,9 +102,11 @@ impl Values {
         for path in flags.values_files() {
             values.files.push(Argument::read(&path, &flags.tls, sops).await?);
         }
+
         for line in &flags.set_json {
             values.add_json_line(line)?;
         }
+
         for (flag, lines) in [
             ("--set", &flags.set),
             ("--set-string", &flags.set_string),
@@ -124,6 +126,7 @@ impl Values {
                 }
             }
         }
+
         for line in &flags.set_literal {
             let (key, text) = line
                 .split_once('=')
@@ -159,20 +162,16 @@ impl Values {
 
     /// Adds `a=1,b={"c":2}`, or one JSON object.
     fn add_json_line(&mut self, line: &str) -> Result<(), Error> {
-        let wrong = || {
-            Error::Usage(
-                "--set-json takes KEY=JSON, with commas between several, or one JSON object".into(),
-            )
-        };
         if line.trim_start().starts_with('{') {
-            serde_json::from_str::<Value>(line).map_err(|_| wrong())?;
+            serde_json::from_str::<Value>(line).map_err(|_| invalid_json_line())?;
             self.files.push(Argument::values("--set-json", line.to_owned().into()));
             return Ok(());
         }
+
         let mut rest = line;
         while !rest.is_empty() {
-            let (key, after) = key_of(rest).ok_or_else(wrong)?;
-            let (value, after) = json_at_start(after).ok_or_else(wrong)?;
+            let (key, after) = key_of(rest).ok_or_else(invalid_json_line)?;
+            let (value, after) = json_at_start(after).ok_or_else(invalid_json_line)?;
             self.add_json(key, value);
             rest = after;
         }
@@ -213,8 +212,8 @@ impl Values {
         self.add(Argument { text: format!("--set-file={key}="), file: Some(file) }, key);
     }
 
-    /// helm applies all of `--set` before all of `--set-file`, so an earlier value could win.
-    /// Values that this one replaces are dropped.
+    /// Adds a setting, and drops the earlier settings that it replaces. These could otherwise win,
+    /// since helm applies all of `--set` before all of `--set-file`.
     fn add(&mut self, argument: Argument, key: String) {
         self.settings.retain(|(earlier, _)| {
             earlier
@@ -225,21 +224,30 @@ impl Values {
     }
 }
 
+fn invalid_json_line() -> Error {
+    Error::Usage(
+        "--set-json takes KEY=JSON, with commas between several, or one JSON object".into(),
+    )
+}
+
 fn escaped(text: &str, special: &[char]) -> String {
     text.chars()
         .flat_map(|letter| special.contains(&letter).then_some('\\').into_iter().chain([letter]))
         .collect()
 }
 
-/// Returns the JSON value with which a text begins, and what follows its comma. Nothing counts as
-/// null.
+/// Returns the JSON value with which a text begins, and what follows its comma. An empty value
+/// counts as null.
 fn json_at_start(text: &str) -> Option<(Value, &str)> {
     // The value ends at the first comma at which it is complete.
     let mut ends = text.match_indices(',').map(|(at, _)| at).chain([text.len()]);
-    let parse = |json: &str| {
-        if json.trim().is_empty() { Some(Value::Null) } else { serde_json::from_str(json).ok() }
-    };
-    ends.find_map(|end| Some((parse(&text[..end])?, text.get(end + 1..).unwrap_or_default())))
+    ends.find_map(|end| {
+        Some((parse_or_null(&text[..end])?, text.get(end + 1..).unwrap_or_default()))
+    })
+}
+
+fn parse_or_null(json: &str) -> Option<Value> {
+    if json.trim().is_empty() { Some(Value::Null) } else { serde_json::from_str(json).ok() }
 }
 
 /// Returns the key with which a text begins as it is written, and what follows its `=`.
@@ -250,21 +258,21 @@ fn key_of(text: &str) -> Option<(String, &str)> {
 
 /// Returns the assignments of all uses of a flag.
 fn assignments_of(flag: &str, lines: &[String]) -> Result<Vec<Assignment>, Error> {
-    let wrong = || {
-        Error::Usage(format!(
-            "{flag} takes KEY=VALUE, with commas between several; write a comma in a value as \
-             `\\,`"
-        ))
-    };
     let mut all = Vec::new();
     for line in lines {
-        all.extend(assignments(line).ok_or_else(wrong)?);
+        let parsed = assignments(line).ok_or_else(|| {
+            Error::Usage(format!(
+                "{flag} takes KEY=VALUE, with commas between several; write a comma in a value as \
+                 `\\,`"
+            ))
+        })?;
+        all.extend(parsed);
     }
     Ok(all)
 }
 
-/// Reports whether helm takes a value of `--set` for a boolean, null or an integer. A file could
-/// only give it a string.
+/// Reports whether helm takes a value of `--set` for a boolean, null or an integer. Such a value
+/// cannot go through a pipe, since `--set-file` always gives a string.
 fn is_typed(text: &str) -> bool {
     ["true", "false", "null", "0"].iter().any(|word| text.eq_ignore_ascii_case(word))
         || (!text.starts_with('0') && text.parse::<i64>().is_ok())
@@ -272,21 +280,22 @@ fn is_typed(text: &str) -> bool {
 
 /// Splits `a=1,b={x,y}`. Returns `None` if a key has no value, or a list no end.
 fn assignments(line: &str) -> Option<Vec<Assignment>> {
-    let mut found = Vec::new();
+    let mut parsed = Vec::new();
     let mut rest = line;
     while !rest.is_empty() {
         let (key, after) = key_of(rest)?;
         let Some(list) = after.strip_prefix('{') else {
             let (text, _, after) = until(after, &[',']);
-            found.push(Assignment::Value { key, text });
+            parsed.push(Assignment::Value { key, text });
             rest = after;
             continue;
         };
-        found.push(Assignment::EmptyList { key: key.clone() });
+
+        parsed.push(Assignment::EmptyList { key: key.clone() });
         rest = list;
         for index in 0.. {
             let (text, end, after) = until(rest, &[',', '}']);
-            found.push(Assignment::Value { key: format!("{key}[{index}]"), text });
+            parsed.push(Assignment::Value { key: format!("{key}[{index}]"), text });
             rest = after;
             if end? == '}' {
                 break;
@@ -294,7 +303,7 @@ fn assignments(line: &str) -> Option<Vec<Assignment>> {
         }
         rest = rest.strip_prefix(',').unwrap_or(rest);
     }
-    Some(found)
+    Some(parsed)
 }
 
 /// Returns the text before the first of `ends` that no backslash escapes, that character, and what

@@ -1,8 +1,8 @@
-//! The subcommands for a project. Each of its deployments is an ordinary one, and these only order
-//! them and show them together.
+//! The subcommands for a project. Each deployment of a project is an ordinary deployment, and these
+//! subcommands only order the deployments and show them together.
 //!
-//! [`task`] reads the input of each, and [`prepare`] renders and plans all before anything is
-//! written. [`run`](mod@run) then leads from the preview to the summary.
+//! [`task`] reads the input of each deployment, and [`prepare`] renders and plans all of them
+//! before anything is written. [`run`](mod@run) then leads from the preview to the summary.
 
 mod apply;
 mod drive;
@@ -31,37 +31,35 @@ pub(super) async fn run(
     screen: &Screen,
     stop: &CancellationToken,
 ) -> Result<Exit, Error> {
-    let run_subcommand = async |project, verb, flags, apply, remove| {
-        Box::pin(run::run(&Subcommand { verb, flags, apply, remove }, &project, screen, stop)).await
-    };
-    match command {
+    let (project, subcommand) = match command {
         Command::Validate { input, project, offline, output } => {
-            interruptible(stop, offline::validate(&input, &project, &offline, output, screen)).await
+            return interruptible(
+                stop,
+                offline::validate(&input, &project, &offline, output, screen),
+            )
+            .await;
         }
         Command::Plan { input, project, offline, output } => {
-            interruptible(stop, offline::plan(&input, &project, &offline, output, screen)).await
+            return interruptible(stop, offline::plan(&input, &project, &offline, output, screen))
+                .await;
         }
-        Command::Render(flags) => offline::render(&flags, screen, stop).await,
+        Command::Render(flags) => return offline::render(&flags, screen, stop).await,
         Command::Status { named, project, watch } => {
-            status::run(&named, &project, watch, screen, stop).await
+            return status::run(&named, &project, watch, screen, stop).await;
         }
         Command::Diff { run, project, apply, .. } => {
-            run_subcommand(project, DeployVerb::Diff, run, apply, Remove::default()).await
+            let verb = DeployVerb::Diff;
+            (project, Subcommand { verb, flags: run, apply, remove: Remove::default() })
         }
         Command::Deploy { run, project, apply, approval, webhooks } => {
-            run_subcommand(
-                project,
-                DeployVerb::Deploy(approval, webhooks),
-                run,
-                apply,
-                Remove::default(),
-            )
-            .await
+            let verb = DeployVerb::Deploy(approval, webhooks);
+            (project, Subcommand { verb, flags: run, apply, remove: Remove::default() })
         }
         Command::Undeploy { run, project, remove, approval } => {
-            run_subcommand(project, DeployVerb::Undeploy(approval), run, Apply::default(), remove)
-                .await
+            let verb = DeployVerb::Undeploy(approval);
+            (project, Subcommand { verb, flags: run, apply: Apply::default(), remove })
         }
         other => unreachable!("{other:?} has no flags for a project"),
-    }
+    };
+    Box::pin(run::run(&subcommand, &project, screen, stop)).await
 }

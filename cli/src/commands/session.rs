@@ -103,19 +103,19 @@ impl Session<'_> {
     }
 
     pub(super) async fn recording(&self, has_report: bool, mode: &Mode) -> Recording {
-        // Without a preview, a report or a page of Markdown has no other source for its diffs than
-        // the run itself. The executor of an earlier release would refuse a plan that asks for
-        // them.
+        // Without a preview, a report or a page of Markdown can get its diffs only from the run
+        // itself. The executor of an earlier release would refuse a plan that asks for diffs.
         let wants_diff =
             matches!(mode, Mode::Run) && (has_report || self.format == Format::Markdown);
         let diffs = self.shows_diff
             || (wants_diff && self.executor.has_feature("report_diff").await.unwrap_or(false));
+
         let is_watched = self.format == Format::Text && std::io::stderr().is_terminal();
         let logs = if mode.only_shows() { None } else { self.logs(is_watched).await };
         Recording { diffs, logs }
     }
 
-    /// Returns the first plan, unless the executor is too old for it.
+    /// Returns the first plan, or fails if the executor is too old to run it.
     pub(super) async fn plan(&self, origin: &mut Origin<'_>, dry_run: bool) -> Result<Plan, Error> {
         let plan = interruptible(
             self.stop,
@@ -126,8 +126,8 @@ impl Session<'_> {
         Ok(plan)
     }
 
-    /// Returns what the run shows of the output of hooks and Jobs; `None` for an executor of an
-    /// earlier release, which would refuse a plan that says anything about it.
+    /// Returns what the run shows of the output of hooks and Jobs. Returns `None` for an executor
+    /// of an earlier release, which would refuse a plan that has this option.
     pub(super) async fn logs(&self, is_watched: bool) -> Option<Logs> {
         if self.executor.is_server() && !self.executor.has_feature("logs").await.unwrap_or(false) {
             if self.logs.logs == Some(true) {
@@ -138,6 +138,7 @@ impl Session<'_> {
             }
             return None;
         }
+
         Some(match self.logs.logs {
             Some(true) => Logs::Follow,
             Some(false) => Logs::Never,
@@ -157,9 +158,11 @@ impl Session<'_> {
         let events = self.preview(plan, method, self.format).await?;
         let run = Run::read(&plan.steps, &events);
         render::conclude(self.screen, self.format, &run);
+
         if let Some(report) = report {
             report.write(&run, &Run::default())?;
         }
+
         Ok(match method {
             Method::Compare => MergedChanges::of(&run).exit(),
             Method::Execute => origin.after_dry_run(&run, self.screen),
@@ -179,11 +182,13 @@ impl Session<'_> {
             interruptible(self.stop, terminal.ask(&render::question(&plan.header), self.screen))
                 .await?;
         }
+
         self.check_deletions(plan, preview).await?;
         origin.approved(preview).await
     }
 
-    /// Nobody may be asked about a preview that went into a file.
+    /// Shows a preview where the user sees it. If standard output is a file or a pipe, the preview
+    /// goes to standard error, so that nobody approves changes unseen.
     pub(super) fn show_before_question(&self, preview: &str) {
         if self.format == Format::Text && std::io::stdout().is_terminal() {
             self.screen.result(preview);
@@ -199,6 +204,7 @@ impl Session<'_> {
         if shown.is_empty() && plan.header.operation() != Operation::Undeploy {
             return Ok(());
         }
+
         let again = self.preview(plan, Method::Execute, Format::Text).await?;
         if approval::deletions(&Run::read(&[], &again)).is_subset(&shown) {
             Ok(())
@@ -220,7 +226,8 @@ impl Session<'_> {
         if self.stop.is_cancelled() { Err(Error::Interrupted) } else { Ok(live.finish()) }
     }
 
-    /// `preview` has the events of the dry run that was approved, if any.
+    /// Runs an approved plan and reports the result. `preview` has the events of the dry run that
+    /// was approved, if any.
     async fn execute(
         &self,
         origin: &Origin<'_>,
@@ -232,24 +239,27 @@ impl Session<'_> {
         let plan = &approved.plan;
         let Ran { events, followed } = self.run(origin, plan, &preview).await;
         let run = Run::read(&plan.steps, &events);
+
         // The summary of a run without any test would say that it has succeeded.
         let has_tested_nothing =
             plan.header.operation() == Operation::Test && run.results().next().is_none();
         if followed.is_ok() && !(has_tested_nothing && run.exit(false) == Exit::Done) {
             render::conclude(self.screen, self.format, &run);
         }
+
         // The report is written also for a run whose stream was lost, but that loss is the more
         // important error.
         let written = match report {
             Some(report) if !events.is_empty() => report.write(&run, &preview),
             _ => Ok(()),
         };
+
         followed?;
         written?;
         Ok(self.end(origin, &approved, &run).await)
     }
 
-    /// Carries a plan out, and holds it to the states that a preview has seen.
+    /// Carries a plan out, on the condition that the objects are still as the preview saw them.
     pub(super) async fn run(&self, origin: &Origin<'_>, plan: &Plan, preview: &Run<'_>) -> Ran {
         let mut live =
             Live::new(&plan.steps, self.screen).format(self.format).diffs(self.shows_diff);
@@ -275,6 +285,7 @@ impl Session<'_> {
         let exit = run.exit(self.stop.is_cancelled());
         let exit =
             origin.after_run(run, &approved.plan.header, exit, self.format, self.screen).await;
+
         if approved.withholds_prune && exit == Exit::Done {
             self.screen
                 .say("nothing was pruned, because the preview could not; run the command again");
@@ -307,6 +318,7 @@ pub(super) async fn refuse_old_executor(executor: &Executor, plan: &Plan) -> Res
                 .into(),
         ));
     }
+
     if !plan.sources.is_empty() && executor.is_server() && !executor.has_feature("source").await? {
         return Err(Error::Usage(
             "the server of --executor is too old to mask the values that were encrypted; upgrade \

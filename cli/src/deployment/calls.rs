@@ -45,6 +45,7 @@ impl Calls<'_> {
             expectations: Vec::new(),
             sources,
         };
+
         let mut events = Vec::new();
         run::follow(
             self.executor,
@@ -53,6 +54,7 @@ impl Calls<'_> {
             |event| events.push(event),
         )
         .await?;
+
         // A run that writes has to be judged by its events, also if it was interrupted.
         let only_reads = method == Method::Compare || request.dry_run;
         if self.stop.is_cancelled() && only_reads { Err(Error::Interrupted) } else { Ok(events) }

@@ -50,7 +50,7 @@ struct Renderer<'a> {
     chart: &'a Chart,
     source: &'a ChartSource,
     request: &'a PlanRequest,
-    /// By cluster, once it is known.
+    /// The history of the deployment by cluster, once it has been read.
     histories: &'a SetOnce<HashMap<String, DeploymentHistory>>,
 }
 
@@ -66,9 +66,10 @@ pub(super) async fn request<'a>(
     let search = history::search_of(message);
     // Before any name goes to helm or into a URL, the planner has to accept it.
     let id = calls.plan(&search).await?.header.design.unwrap_or_default().id;
+
     let histories = SetOnce::new();
     let reading = async {
-        let found = history::read(
+        let by_cluster = history::read(
             calls,
             search,
             &id,
@@ -77,20 +78,23 @@ pub(super) async fn request<'a>(
         )
         .await?;
         calls.executor.connect(&message.clusters);
+
         // An API server takes long to list CRDs, and has nothing to do while helm renders.
         if message.operation() == Operation::Deploy
             && source.from_helm == FromHelm::No
             && chart.contents().await.may_have_crds()
         {
             let installed =
-                found.iter().filter(|(_, history)| history.stage == InstallStage::Installed);
+                by_cluster.iter().filter(|(_, history)| history.stage == InstallStage::Installed);
             calls
                 .executor
                 .list_crds(&id, &installed.map(|(cluster, _)| cluster.clone()).collect::<Vec<_>>());
         }
-        histories.set(found).ok();
+
+        histories.set(by_cluster).ok();
         Ok(())
     };
+
     let renderer =
         Renderer { calls, chart: &chart, source, request: message, histories: &histories };
     let mut renderings = Vec::new();
@@ -99,13 +103,17 @@ pub(super) async fn request<'a>(
     }
     let rendering = stream::iter(renderings).buffered(AT_ONCE).try_collect::<(Vec<_>, Vec<_>)>();
     let ((), (rendered, clusters)) = tokio::try_join!(reading, rendering)?;
-    let asks_for_annotations =
-        rendered.iter().flat_map(|own: &OfClusters| &own.files).any(|file| file.helm_release);
+
+    let asks_for_annotations = rendered
+        .iter()
+        .flat_map(|rendering: &OfClusters| &rendering.files)
+        .any(|file| file.helm_release);
     if asks_for_annotations && !calls.planner.has_feature("rendered").await? {
         let why = "the chart looks for Helm's annotations on its objects, and the server of \
                    --planner is too old to add them";
         return Err(Error::Usage(format!("{why}; upgrade it, or leave --planner out")));
     }
+
     let rendered_chart = Rendered { calls, chart, clusters };
     let message = &mut request.message;
     message.design = Some(files::design(rendered));
@@ -116,6 +124,7 @@ pub(super) async fn request<'a>(
     if message.operation() == Operation::Deploy {
         rendered_chart.guard_omitted_values(message.options.get_or_insert_default());
     }
+
     request.sources = rendered_chart.sources();
     Ok((request, rendered_chart))
 }
@@ -140,12 +149,14 @@ impl Renderer<'_> {
         let (client, template) = tokio::try_join!(self.connect(context), async {
             Ok(self.render_ahead(&release, context).await)
         })?;
+
         let mut history = self.history(context).await.clone();
         let mut takeover = None;
         if source.from_helm != FromHelm::No {
             takeover =
                 Takeover::begin(&client, &release, &mut history, flags, source.from_helm).await?;
         }
+
         release.is_upgrade = history.stage == InstallStage::Installed;
         let reuses = flags.reuse_values
             || (takeover.is_some() && !flags.has_values() && !flags.reset_values);
@@ -158,9 +169,11 @@ impl Renderer<'_> {
                 ))
             })?;
         release.reused = earlier.argument();
+
         let secret_values = secret_values(group, &history, &earlier);
         calls.screen.hide(&secret_values[group.secret_values.len()..]);
-        let work = ClusterRenderer {
+
+        let renderer = ClusterRenderer {
             calls,
             chart,
             request,
@@ -168,10 +181,11 @@ impl Renderer<'_> {
             history: &history,
             changes: group.changes,
         };
-        let (files, mut record) = work.render(&mut release, template).await?;
+        let (files, mut record) = renderer.render(&mut release, template).await?;
         record.omitted_values =
             if let Earlier::Omitted(values) = &earlier { values.clone() } else { String::new() };
-        let mut own = PlanSource {
+
+        let mut plan_source = PlanSource {
             clusters: vec![context.to_owned()],
             chart: Some(record),
             secret_values,
@@ -181,10 +195,12 @@ impl Renderer<'_> {
         if let Some(takeover) = &mut takeover {
             let new = on_cluster(request, &files, context);
             let helm_release = files.iter().any(|file| file.helm_release);
-            own.replaces = Some(takeover.as_revision(calls, &new, helm_release).await?);
-            takeover.find_dropped(calls, new, &own, &history.objects).await?;
+            plan_source.replaces = Some(takeover.as_revision(calls, &new, helm_release).await?);
+            takeover.find_dropped(calls, new, &plan_source, &history.objects).await?;
         }
-        let on_cluster = OnCluster { context: context.to_owned(), source: own, earlier, takeover };
+
+        let on_cluster =
+            OnCluster { context: context.to_owned(), source: plan_source, earlier, takeover };
         Ok((OfClusters { clusters: vec![context.to_owned()], files }, on_cluster))
     }
 
@@ -203,33 +219,38 @@ impl Renderer<'_> {
         Ok(client)
     }
 
-    /// Renders an upgrade while the history is read, since most runs are upgrades. Stops if there
-    /// is no deployment.
+    /// Renders an upgrade while the history is read, since most runs are upgrades. Stops if the
+    /// cluster has no deployment.
     async fn render_ahead(&self, release: &Release, context: &str) -> Option<Manifests> {
-        let is_upgrade = async || self.history(context).await.stage == InstallStage::Installed;
         // The values of the last deployment are not known yet.
         if self.source.from_helm != FromHelm::No || self.source.flags.reuse_values {
             return None;
         }
-        // The cluster itself lacks these APIs.
+        // helm would ask the cluster for its APIs, and the cluster does not have these yet.
         if !release.provided_apis.is_empty() {
             return None;
         }
-        // With records that are at hand, helm would only be started to be stopped.
+        // The records already show that this is an install, so helm would be started only to be
+        // stopped.
         if self.source.records.as_ref().is_some_and(Vec::is_empty) {
             return None;
         }
         // helm and the command must not both ask a person to log in.
-        if self.calls.executor.may_ask_for_login(context) && !is_upgrade().await {
+        if self.calls.executor.may_ask_for_login(context) && !self.is_upgrade(context).await {
             return None;
         }
+
         let template = tokio::select! {
             // Rendering the revision reports the same error, unless the chart only lacks its own
             // CRDs.
             template = self.chart.template(release, None) => template.ok(),
-            false = is_upgrade() => None,
+            false = self.is_upgrade(context) => None,
         };
-        if is_upgrade().await { template } else { None }
+        if self.is_upgrade(context).await { template } else { None }
+    }
+
+    async fn is_upgrade(&self, context: &str) -> bool {
+        self.history(context).await.stage == InstallStage::Installed
     }
 }
 
@@ -240,21 +261,21 @@ fn secret_values(
     history: &DeploymentHistory,
     earlier: &Earlier,
 ) -> Vec<String> {
-    let mut all = group.secret_values.clone();
+    let mut secrets = group.secret_values.clone();
     if let (Last::Known { secret_values, .. }, Earlier::Reused(values) | Earlier::Omitted(values)) =
         (&history.last, earlier)
     {
-        let is_kept = |secret: &&String| {
+        let kept = secret_values.iter().filter(|secret| {
             let quoted = serde_json::Value::from(secret.as_str()).to_string();
             values.contains(&quoted[1..quoted.len() - 1]) && !group.secret_values.contains(secret)
-        };
-        all.extend(secret_values.iter().filter(is_kept).cloned());
+        });
+        secrets.extend(kept.cloned());
     }
-    all
+    secrets
 }
 
 impl Rendered<'_> {
-    /// Returns the source of each cluster. Equal ones stand once.
+    /// Returns the sources of the plan. Clusters with equal sources share one entry.
     fn sources(&self) -> Vec<PlanSource> {
         let mut sources = Vec::<PlanSource>::new();
         let mut positions = HashMap::new();
@@ -270,25 +291,29 @@ impl Rendered<'_> {
         sources
     }
 
-    /// Warns of a deployment without the values that it had, and keeps it from deleting what these
-    /// have turned on, such as a claim.
+    /// Warns if the values of an earlier deployment are omitted, and turns pruning off. Otherwise
+    /// the run would delete objects that those values have enabled, such as a
+    /// PersistentVolumeClaim.
     fn guard_omitted_values(&self, options: &mut v1::RunOptions) {
         let prunes = options.prune() == v1::Prune::Delete;
-        let warning = |OnCluster { context, earlier, .. }: &OnCluster| match earlier {
-            Earlier::Omitted(_) => {
-                Some(format!("an earlier deployment to cluster {context} had values"))
-            }
-            Earlier::MayBeOmitted(why) if prunes => {
-                Some(format!("the values on cluster {context} cannot be read ({why})"))
-            }
-            _ => None,
-        };
-        let Some(cause) = self.clusters.iter().find_map(warning) else { return };
+        let cause =
+            self.clusters.iter().find_map(|OnCluster { context, earlier, .. }| match earlier {
+                Earlier::Omitted(_) => {
+                    Some(format!("an earlier deployment to cluster {context} had values"))
+                }
+                Earlier::MayBeOmitted(why) if prunes => {
+                    Some(format!("the values on cluster {context} cannot be read ({why})"))
+                }
+                _ => None,
+            });
+        let Some(cause) = cause else { return };
+
         self.calls.screen.note(&render::caution(&format!(
             "{cause}, and this command gives none, so the chart's defaults apply{}; give the \
              values, or keep them with --reuse-values, or confirm the defaults with --reset-values",
             if prunes { " and nothing is pruned" } else { "" }
         )));
+
         if prunes {
             only_report_left_overs(options);
         }
@@ -317,8 +342,8 @@ impl Rendered<'_> {
     /// Ends a deployment that has not succeeded.
     pub(super) async fn after_failure(&self, run: &Run<'_>) {
         for left in run.summary.iter().flat_map(|summary| &summary.clusters) {
-            let own = self.clusters.iter().find(|cluster| cluster.context == left.cluster);
-            if let Some(takeover) = own.and_then(|own| own.takeover.as_ref())
+            let cluster = self.clusters.iter().find(|cluster| cluster.context == left.cluster);
+            if let Some(takeover) = cluster.and_then(|cluster| cluster.takeover.as_ref())
                 && matches!(
                     left.state(),
                     v1::DeploymentState::Untouched | v1::DeploymentState::RolledBack
@@ -334,12 +359,14 @@ impl Rendered<'_> {
         let screen = self.calls.screen;
         let changed = run.results().filter(|result| result.change() != v1::Change::Unchanged);
         let changed: HashSet<_> = changed.map(target_name).collect();
+
         let mut exit = Exit::Done;
         let mut shown = HashSet::new();
         for OnCluster { context, source, takeover, .. } in &self.clusters {
             if let Some(takeover) = takeover {
                 exit = exit.max(takeover.end(self.calls).await);
             }
+
             let notes = source.chart.as_ref().map_or("", |chart| &chart.notes);
             let is_news = source.is_install() || changed.contains(context.as_str());
             if is_news && !notes.trim().is_empty() && shown.insert(notes) {
@@ -348,8 +375,8 @@ impl Rendered<'_> {
                     render::remark(context),
                     render::quotation(&screen.masked(notes))
                 );
-                // Notes often have a password, and the other formats are for programs and pull
-                // requests.
+                // Notes often contain a password. The other formats are for programs and pull
+                // requests, so there the notes go to standard error.
                 if format == Format::Text { screen.result(&text) } else { screen.note(&text) }
             }
         }

@@ -1,5 +1,4 @@
-//! Puts the files of several clusters into one request, in which those that are equal stand once.
-//! Pure.
+//! Puts the files of several clusters into one request, which holds equal files only once. Pure.
 
 use std::collections::{HashMap, HashSet};
 
@@ -7,32 +6,34 @@ use switchyard_proto::v1::{self, File, FileGroup, design::Source};
 
 /// The files of some clusters.
 pub(super) struct OfClusters {
-    /// At least one.
+    /// Never empty.
     pub(super) clusters: Vec<String>,
     pub(super) files: Vec<File>,
 }
 
 /// Returns the design that gives each cluster its files, in their order.
-pub(super) fn design(mut all: Vec<OfClusters>) -> v1::Design {
-    if all.iter().all(|own| own.files == all[0].files) {
-        let files = all.pop().map(|only| only.files).unwrap_or_default();
+pub(super) fn design(mut sets: Vec<OfClusters>) -> v1::Design {
+    if sets.iter().all(|set| set.files == sets[0].files) {
+        let files = sets.pop().map(|only| only.files).unwrap_or_default();
         return v1::Design { source: Some(Source::Files(v1::Files { files })) };
     }
+
     let mut groups = Vec::<FileGroup>::new();
-    let most_files = all.iter().map(|own| own.files.len()).max().unwrap_or_default();
+    let most_files = sets.iter().map(|set| set.files.len()).max().unwrap_or_default();
     for position in 0..most_files {
-        let mut known = HashMap::new();
-        for OfClusters { clusters, files } in &all {
+        let mut group_of_file = HashMap::new();
+        for OfClusters { clusters, files } in &sets {
             let Some(file) = files.get(position) else { continue };
-            let group = *known.entry(file).or_insert(groups.len());
+            let group = *group_of_file.entry(file).or_insert(groups.len());
             if group == groups.len() {
                 groups.push(FileGroup { clusters: Vec::new(), files: vec![file.clone()] });
             }
             groups[group].clusters.extend_from_slice(clusters);
         }
     }
+
     name_by_cluster(&mut groups);
-    let cluster_count: usize = all.iter().map(|own| own.clusters.len()).sum();
+    let cluster_count: usize = sets.iter().map(|set| set.clusters.len()).sum();
     for group in groups.iter_mut().filter(|group| group.clusters.len() == cluster_count) {
         group.clusters.clear();
     }
@@ -49,6 +50,7 @@ fn name_by_cluster(groups: &mut [FileGroup]) {
             differing.insert(file.name.clone());
         }
     }
+
     for FileGroup { clusters, files } in groups {
         for file in files.iter_mut().filter(|file| differing.contains(&file.name)) {
             file.name = format!("{} for {}", file.name, clusters[0]);

@@ -36,8 +36,8 @@ pub(crate) struct Fleet<'a> {
     fleet: fleet::Fleet,
     file: v1::File,
     path: PathBuf,
-    /// Whether the fleet may have `values`: the command passes them to its chart, or has no files
-    /// to which they could apply.
+    /// Whether the fleet may have `values`. It may if the command passes them to its chart, or has
+    /// no files to which they could apply.
     takes_values: bool,
     is_json: bool,
     screen: &'a Screen,
@@ -61,12 +61,13 @@ impl<'a> Fleet<'a> {
                     .into(),
             ));
         }
+
         let file = input::one_file(path).await?;
         let takes_values = input.is_empty() || crate::chart::named(input)?.is_some();
         Ok(Some(Self { takes_values, ..Self::of(file, path, is_json, screen)? }))
     }
 
-    /// `path` is where the user has written what `file` has.
+    /// Parses the fleet in `file`. `path` is the file in which the user has written that content.
     pub(crate) fn of(
         file: v1::File,
         path: &Path,
@@ -98,7 +99,7 @@ impl<'a> Fleet<'a> {
         self.fleet.groups(clusters, true).map(drop).map_err(|invalid| self.show(invalid))
     }
 
-    /// Returns what stands for the clusters where no kubeconfig is read.
+    /// Returns the names that stand for the clusters when no kubeconfig is read.
     pub(crate) fn names(&self) -> Vec<String> {
         self.fleet.names()
     }
@@ -107,7 +108,7 @@ impl<'a> Fleet<'a> {
         self.members(executor.all_contexts().await?).map_err(|invalid| self.show(invalid))
     }
 
-    /// Returns those of all `contexts` that are in the fleet.
+    /// Returns the members of the fleet among `contexts`.
     pub(crate) fn members(&self, mut contexts: Vec<String>) -> Result<Vec<String>, Invalid> {
         // An executor with contexts does not list its own cluster, so that no pattern deploys to it
         // by accident.
@@ -118,14 +119,14 @@ impl<'a> Fleet<'a> {
         self.fleet.members(&contexts)
     }
 
-    /// Returns what the clusters record of the fleet; `None` if leaving it out would change no
-    /// object.
+    /// Returns the name of the fleet that the clusters record. Returns `None` if deploying without
+    /// the fleet would change no object.
     pub(crate) fn recorded_name(&self) -> Option<String> {
         if self.fleet.has_overrides() { self.name() } else { None }
     }
 
-    /// Without its folder, the name is the same in every job, so that a repeated `deploy` still
-    /// joins its rollout.
+    /// Returns the name of the fleet's file. The folder is left out, so that the name is the same
+    /// in every CI job and a repeated `deploy` still joins its rollout.
     pub(crate) fn name(&self) -> Option<String> {
         let name = self.path.file_name()?.to_string_lossy();
         Some(name[..name.floor_char_boundary(MAX_FLEET_NAME)].to_owned())
@@ -149,24 +150,31 @@ impl<'a> Fleet<'a> {
 
     /// Groups clusters by their values. Fails if one of them is not in the fleet.
     pub(super) fn values(&self, clusters: &[String]) -> Result<Vec<ClusterValueFiles>, Error> {
-        let readable = |name: &str| {
-            let path = self.path_of(name);
-            let read = fs::File::open(&path).and_then(|mut file| file.read(&mut [0]));
-            read.map_err(|error| format!("cannot read {}: {error}", path.display())).map(|_| path)
-        };
-        let mut all = Vec::<ClusterValueFiles>::new();
+        let mut groups_by_values = Vec::<ClusterValueFiles>::new();
         let mut positions = HashMap::new();
         for clusters in
             self.fleet.groups(clusters, self.takes_values).map_err(|invalid| self.show(invalid))?
         {
-            let files =
-                self.fleet.values(&clusters[0], readable).map_err(|invalid| self.show(invalid))?;
-            match *positions.entry(files.clone()).or_insert(all.len()) {
-                position if position < all.len() => all[position].clusters.extend(clusters),
-                _ => all.push(ClusterValueFiles { clusters, files }),
+            let files = self
+                .fleet
+                .values(&clusters[0], |name| self.readable_path(name))
+                .map_err(|invalid| self.show(invalid))?;
+            match *positions.entry(files.clone()).or_insert(groups_by_values.len()) {
+                position if position < groups_by_values.len() => {
+                    groups_by_values[position].clusters.extend(clusters)
+                }
+                _ => groups_by_values.push(ClusterValueFiles { clusters, files }),
             }
         }
-        Ok(all)
+
+        Ok(groups_by_values)
+    }
+
+    /// Returns the path of a file with values, or why the file cannot be read.
+    fn readable_path(&self, name: &str) -> Result<PathBuf, String> {
+        let path = self.path_of(name);
+        let read = fs::File::open(&path).and_then(|mut file| file.read(&mut [0]));
+        read.map_err(|error| format!("cannot read {}: {error}", path.display())).map(|_| path)
     }
 
     /// Returns the digest of the file and of the values that it names. A missing file is reported
@@ -179,8 +187,8 @@ impl<'a> Fleet<'a> {
         digest::of([self.file.content.to_vec()].into_iter().chain(values))
     }
 
-    /// Returns the path of a file with values. With `./` before it, helm takes no name for a URL or
-    /// for its standard input.
+    /// Returns the path of a file with values. The leading `./` keeps helm from taking the name for
+    /// a URL or for its standard input.
     fn path_of(&self, name: &str) -> PathBuf {
         Path::new(".").join(&self.path).with_file_name(name)
     }

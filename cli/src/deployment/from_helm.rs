@@ -36,7 +36,7 @@ use crate::{
     store, yaml,
 };
 
-/// Who has deployed the revision that a release becomes.
+/// The caller that is recorded for the revision that is made from a Helm release.
 const HELM: &str = "helm";
 
 pub(super) struct Takeover {
@@ -46,12 +46,12 @@ pub(super) struct Takeover {
     label: String,
     /// The revision that Helm has deployed, and then those that have failed since.
     revisions: Vec<Stored>,
-    /// Whether the deployment has to have the release as a revision before Helm's record goes.
+    /// Whether the release must be stored as a revision before Helm's record is removed.
     keeps_revisions: bool,
-    /// Each deploys objects that the new version lacks as the release has them, which makes them
-    /// those of the deployment.
+    /// The requests that adopt the objects that the new version lacks. Each deploys such objects as
+    /// the release has them, which makes the deployment their owner.
     dropped: Vec<PlanRequest>,
-    /// That of those runs.
+    /// The source of the runs of `dropped`.
     source: PlanSource,
 }
 
@@ -68,10 +68,10 @@ pub(crate) async fn refuse_releases(
     request: &PlanRequest,
     contexts: &[String],
 ) -> Result<(), Error> {
-    let check = async |context: &String| {
+    let checks = contexts.iter().map(async |context| {
         refuse_release(&client(executor, context).await?, request, context).await
-    };
-    try_join_all(contexts.iter().map(check)).await.map(drop)
+    });
+    try_join_all(checks).await.map(drop)
 }
 
 /// Fails if Helm has a release with the deployment's name. Deploying over it would replace its
@@ -89,6 +89,7 @@ pub(super) async fn refuse_release(
     {
         return Ok(());
     }
+
     let advice = match request.operation() {
         Operation::Undeploy => {
             "`helm uninstall` removes it, and `switchyard undeploy --keep-objects` leaves it to \
@@ -124,8 +125,8 @@ fn chart_of(stored: &Stored) -> v1::RenderedChart {
     }
 }
 
-/// Returns the request for the objects of a release as Helm has written them, also one that a patch
-/// now drops.
+/// Returns the request for the objects of a release as Helm has written them, including objects
+/// that a patch now drops.
 fn as_written(new: &PlanRequest, files: Vec<File>, options: RunOptions) -> PlanRequest {
     PlanRequest {
         options: Some(RunOptions {
@@ -143,8 +144,8 @@ fn as_written(new: &PlanRequest, files: Vec<File>, options: RunOptions) -> PlanR
 }
 
 impl Takeover {
-    /// Reads the release, and makes it the deployment's history. Returns `None` if it has been
-    /// taken over already.
+    /// Reads the release, and makes it the deployment's history. Returns `None` if the release has
+    /// been taken over already.
     pub(super) async fn begin(
         client: &kube::Client,
         release: &Release,
@@ -157,9 +158,12 @@ impl Takeover {
             "Helm release {namespace}/{name} on cluster {}",
             release.context.as_deref().unwrap_or_default()
         );
-        let unread = |why| Error::Cluster(format!("the {label} cannot be read: {why}"));
+
         let names_values = flags.has_values() || flags.reuse_values || flags.reset_values;
-        let record = match ReleaseRecord::read(client, namespace, name).await.map_err(unread)? {
+        let record = match ReleaseRecord::read(client, namespace, name)
+            .await
+            .map_err(|why| unreadable(&label, why))?
+        {
             Some(record) => record,
             None if from_helm == FromHelm::IfPresent => return Ok(None),
             None if history.stage == InstallStage::Installed && names_values => return Ok(None),
@@ -177,13 +181,15 @@ impl Takeover {
                 )));
             }
         };
+
         if let Some(status) = record.unfinished() {
             return Err(Error::Cluster(format!(
                 "the {label} is {status}; wait for helm, or run `helm rollback` if it was \
                  interrupted"
             )));
         }
-        let revisions = record.current().await.map_err(unread)?;
+        let revisions = record.current().await.map_err(|why| unreadable(&label, why))?;
+
         // A takeover that has failed has used up a number too.
         let is_in_place = record.is_deployed() && history.next_revision <= record.last_number() + 1;
         history.stage = InstallStage::Installed;
@@ -193,6 +199,7 @@ impl Takeover {
             secret_values: Vec::new(),
             is_in_place,
         };
+
         let release = release.clone();
         Ok(Some(Self {
             record,
@@ -206,7 +213,7 @@ impl Takeover {
     }
 
     /// Returns the release as the first revision of the deployment that `new` makes. `helm_release`
-    /// is as for the files of that.
+    /// must be the value of that field in the files of `new`.
     pub(super) async fn as_revision(
         &mut self,
         calls: Calls<'_>,
@@ -217,8 +224,9 @@ impl Takeover {
         let chart = chart_of(stored);
         let RunOptions { history_max, step_timeout, require_ready, .. } =
             new.options.clone().unwrap_or_default();
-        // With room for one revision, that is the new one.
+        // If only one revision is kept, it is the new version and not the release.
         self.keeps_revisions = history_max > 1;
+
         let options = RunOptions {
             app_version: chart.version.clone(),
             history_max,
@@ -226,6 +234,7 @@ impl Takeover {
             require_ready,
             ..RunOptions::default()
         };
+
         let files = output::templates(&stored.manifests())
             .into_iter()
             .map(|file| File { helm_release, ..file })
@@ -254,6 +263,7 @@ impl Takeover {
             hooks: v1::Hooks::Never.into(),
             ..RunOptions::default()
         };
+
         let staying: HashSet<_> =
             calls.plan(&new).await?.steps.into_iter().map(|step| step.id).collect();
         let mut adopted = HashSet::new();
@@ -271,6 +281,7 @@ impl Takeover {
             {
                 continue;
             }
+
             let tried = calls
                 .events(
                     &PlanRequest { dry_run: true, ..old.clone() },
@@ -283,8 +294,8 @@ impl Takeover {
             dropped.retain(|result| adopted.insert(result.step_id.clone()));
             if !dropped.is_empty() {
                 names.extend(dropped.iter().map(|result| object_label(result.object.as_ref())));
-                // A run prunes only what an earlier one has deployed together with one of its own
-                // objects.
+                // A run prunes only objects that were deployed together with one of its own, so the
+                // adoption includes an object that stays.
                 old.only = dropped
                     .into_iter()
                     .chain(common)
@@ -293,6 +304,7 @@ impl Takeover {
                 requests.push(old);
             }
         }
+
         if !names.is_empty() {
             calls.screen.note(&render::remark(&format!(
                 "the {} has objects that this version lacks; they become left-overs, which \
@@ -305,26 +317,24 @@ impl Takeover {
         Ok(())
     }
 
-    /// Takes the dry run of a revision. Returns the objects to adopt, and one that is `staying`.
+    /// Sorts the results of a revision's dry run. Returns the objects to adopt, and one object that
+    /// is `staying`.
     fn sort<'r>(
         &self,
         results: &[&'r TargetResult],
         staying: &HashSet<String>,
         ours: &[ObjectRef],
     ) -> Result<(Vec<&'r TargetResult>, Option<&'r TargetResult>), Error> {
-        // An earlier attempt may have written a newer version of such an object.
-        let is_ours = |object: &ObjectRef| {
-            ours.iter().any(|own| {
-                (&own.kind, &own.namespace, &own.name)
-                    == (&object.kind, &object.namespace, &object.name)
-            })
-        };
         let mut dropped = Vec::new();
         let mut common = None;
         for &result in results {
-            if result.object.as_ref().is_some_and(is_ours) || result.change() == Change::Created {
+            // An earlier attempt may have written a newer version of an object that is ours
+            // already.
+            let is_ours = result.object.as_ref().is_some_and(|object| is_among(object, ours));
+            if is_ours || result.change() == Change::Created {
                 continue;
             }
+
             let has_succeeded = result.outcome() == Outcome::Succeeded;
             let reason = result.error.as_ref().map_or("", |error| &error.reason);
             // Another release may have taken the object since.
@@ -369,16 +379,16 @@ impl Takeover {
         let calls = Calls { stop: &CancellationToken::new(), ..calls };
         // An older planner would drop the option, and its plan would delete the objects.
         let can_keep = calls.planner.has_feature("keep_objects").await.unwrap_or(false);
+
         for adoption in &self.dropped {
             let mut request =
                 PlanRequest { operation: Operation::Undeploy.into(), ..adoption.clone() };
             request.options.get_or_insert_default().keep_objects = true;
-            let has_succeeded = |events: Vec<_>| Run::read(&[], &events).exit(false) == Exit::Done;
             let is_disowned = can_keep
                 && calls
                     .events(&request, Vec::new(), Method::Execute)
                     .await
-                    .is_ok_and(has_succeeded);
+                    .is_ok_and(|events| Run::read(&[], &events).exit(false) == Exit::Done);
             if !is_disowned {
                 return calls.screen.note(&render::caution(&format!(
                     "objects of the {} keep the deployment's label; repeat the takeover, or \
@@ -412,6 +422,7 @@ impl Takeover {
                             ask for"
                     .to_owned());
             }
+
             // Values that are kept encrypted must not reach a disk in plain text.
             let is_encrypted = !self.source.secret_values.is_empty();
             if let Ok(values) = serde_json::from_str(&self.revisions[0].values())
@@ -426,8 +437,10 @@ impl Takeover {
                     path.display()
                 )));
             }
+
             self.record.remove().await.map_err(|error| error.to_string())
         };
+
         let (text, exit) = match removed.await {
             Ok(()) => (
                 render::remark(&format!(
@@ -456,11 +469,12 @@ impl Takeover {
             namespace: self.release.namespace.clone(),
             ..v1::DeploymentFilter::default()
         };
+
         let listed = records::list(calls.executor, filter).await.unwrap_or_default();
         let mut revisions = listed
             .iter()
             .filter_map(|response| response.deployment.as_ref())
-            .flat_map(|found| &found.revisions);
+            .flat_map(|deployment| &deployment.revisions);
         revisions.any(|revision| revision.caller == HELM)
     }
 
@@ -473,4 +487,16 @@ impl Takeover {
             tempfile::Builder::new().prefix(&prefix).suffix(".yaml").tempfile_in(folder)?.keep()?;
         file.write_all(values).and_then(|()| file.sync_all()).map(|()| path)
     }
+}
+
+fn unreadable(label: &str, why: release::Error) -> Error {
+    Error::Cluster(format!("the {label} cannot be read: {why}"))
+}
+
+/// Reports whether `objects` has one with the same kind, namespace and name as `object`.
+fn is_among(object: &ObjectRef, objects: &[ObjectRef]) -> bool {
+    objects.iter().any(|other| {
+        (&other.kind, &other.namespace, &other.name)
+            == (&object.kind, &object.namespace, &object.name)
+    })
 }

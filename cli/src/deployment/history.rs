@@ -1,5 +1,5 @@
-//! What a cluster has of the earlier deployments of a chart. Its record says that; only without one
-//! do its objects.
+//! The history of a chart's deployment on a cluster. It is read from the cluster's record, and
+//! inferred from the objects only if there is no record.
 
 use std::collections::HashMap;
 
@@ -46,9 +46,9 @@ pub(super) enum InstallStage {
 pub(super) enum Last {
     #[default]
     None,
-    /// An earlier release has stored it, without its chart.
+    /// An earlier release of Switchyard has stored the revision, without its chart.
     WithoutChart,
-    /// With the reason.
+    /// The revision cannot be read, for this reason.
     Unreadable(String),
     Known {
         chart: Box<v1::RenderedChart>,
@@ -83,8 +83,8 @@ pub(super) fn search_of(request: &PlanRequest) -> PlanRequest {
 }
 
 /// Returns the history of the design with this `id` on each cluster of a search. With
-/// `needs_objects`, these are searched for in any case. Its `records` are read unless they are
-/// given.
+/// `needs_objects`, the objects are searched for even where a record exists. The `records` are read
+/// unless they are given.
 pub(super) async fn read(
     calls: Calls<'_>,
     mut search: PlanRequest,
@@ -102,17 +102,19 @@ pub(super) async fn read(
         Some(listed) => listed,
         None => records::list(calls.executor, filter).await?,
     };
+
     let mut deployments = HashMap::new();
     for response in &listed {
         // Copies in other namespaces may have had this default namespace too.
         match &response.deployment {
-            Some(found) if found.default_namespace == default_namespace(&search) => {
-                _ = deployments.insert(&response.cluster, found)
+            Some(deployment) if deployment.default_namespace == default_namespace(&search) => {
+                _ = deployments.insert(&response.cluster, deployment)
             }
-            Some(found) => _ = deployments.entry(&response.cluster).or_insert(found),
+            Some(deployment) => _ = deployments.entry(&response.cluster).or_insert(deployment),
             None => {}
         }
     }
+
     let reads = search.clusters.iter().map(async |cluster| {
         let recorded = match deployments.get(cluster) {
             Some(deployment) if deployment.state() != State::Undeployed => {
@@ -122,26 +124,30 @@ pub(super) async fn read(
         };
         (cluster.clone(), recorded)
     });
-    let mut all: HashMap<_, _> = stream::iter(reads).buffer_unordered(AT_ONCE).collect().await;
-    search
-        .clusters
-        .retain(|cluster| needs_objects || all[cluster].history.stage == InstallStage::Nothing);
+    let mut histories: HashMap<_, _> =
+        stream::iter(reads).buffer_unordered(AT_ONCE).collect().await;
+
+    search.clusters.retain(|cluster| {
+        needs_objects || histories[cluster].history.stage == InstallStage::Nothing
+    });
     if !search.clusters.is_empty() {
-        for found in objects(calls, search, id).await? {
-            let Some(RecordedHistory { history, has_lost_namespace }) = all.get_mut(&found.cluster)
+        for left_over in objects(calls, search, id).await? {
+            let Some(RecordedHistory { history, has_lost_namespace }) =
+                histories.get_mut(&left_over.cluster)
             else {
                 continue;
             };
             if history.stage == InstallStage::Nothing
-                && shows_deployment(&found, *has_lost_namespace)
+                && shows_deployment(&left_over, *has_lost_namespace)
             {
                 history.stage = InstallStage::Installed;
             }
-            history.objects.extend(found.object);
+            history.objects.extend(left_over.object);
         }
     }
-    // Credentials that may not list Leases have no record. After any other failure there may be
-    // one, with values.
+
+    // Credentials that may not list Leases have no record. After any other failure, a record may
+    // exist, and going on would lose the values of its revisions.
     if let Some(failed) =
         listed.iter().find(|response| !response.error.is_empty() && !response.forbidden)
     {
@@ -150,10 +156,12 @@ pub(super) async fn read(
             failed.cluster, failed.error
         )));
     }
-    Ok(all.into_iter().map(|(cluster, recorded)| (cluster, recorded.history)).collect())
+
+    Ok(histories.into_iter().map(|(cluster, recorded)| (cluster, recorded.history)).collect())
 }
 
-/// What the record alone says. If it does not tell the stage, that is [`InstallStage::Nothing`].
+/// The history according to the record alone. If the record does not tell the stage, the stage is
+/// [`InstallStage::Nothing`].
 #[derive(Default)]
 struct RecordedHistory {
     history: DeploymentHistory,
@@ -166,6 +174,7 @@ async fn recorded(calls: Calls<'_>, cluster: &str, deployment: &v1::Deployment) 
     let stage =
         if deployment.installing { InstallStage::Installing } else { InstallStage::Nothing };
     let mut history = DeploymentHistory { stage, next_revision, ..DeploymentHistory::default() };
+
     let Some(revision) = with_values(deployment) else {
         return RecordedHistory { history, has_lost_namespace: false };
     };
@@ -178,6 +187,7 @@ async fn recorded(calls: Calls<'_>, cluster: &str, deployment: &v1::Deployment) 
             has_lost_namespace: false,
         };
     }
+
     let request = v1::GetRevisionRequest {
         revision: Some(records::stored_revision(
             deployment,
@@ -211,19 +221,20 @@ async fn recorded(calls: Calls<'_>, cluster: &str, deployment: &v1::Deployment) 
         }
         Err(status) => Last::Unreadable(status.message().to_owned()),
     };
+
     if !deployment.installing {
         history.stage = InstallStage::Installed;
     }
     RecordedHistory { history, has_lost_namespace: false }
 }
 
-/// Returns the revision whose values count, as with Helm: the current one if it has succeeded, else
-/// the last that has, else the last.
+/// Returns the revision whose values count, as with Helm: the current revision if it has succeeded,
+/// else the latest successful revision, else the latest revision.
 fn with_values(deployment: &v1::Deployment) -> Option<&v1::Revision> {
-    let succeeded =
-        || deployment.revisions.iter().rev().filter(|revision| revision.state() == State::Deployed);
-    let current = succeeded().find(|revision| revision.number == deployment.revision);
-    current.or(succeeded().next()).or(deployment.revisions.last())
+    let mut succeeded =
+        deployment.revisions.iter().rev().filter(|revision| revision.state() == State::Deployed);
+    let current = succeeded.clone().find(|revision| revision.number == deployment.revision);
+    current.or(succeeded.next()).or(deployment.revisions.last())
 }
 
 /// Returns the objects that the deployment with this id has.
@@ -234,17 +245,18 @@ async fn objects(
 ) -> Result<Vec<v1::LeftOver>, Error> {
     let events = calls.events(&search, Vec::new(), Method::Compare).await?;
     let run = Run::read(&[], &events);
-    let mut found: Vec<_> = run.left_overs.iter().copied().cloned().collect();
-    // That search has only looked at the kinds in the Lease, which may be lost or unreadable.
+    let mut left_overs: Vec<_> = run.left_overs.iter().copied().cloned().collect();
+
+    // The first search has only looked at the kinds in the Lease, which may be lost or unreadable.
     // Searching all kinds takes longer than most installs, so it needs a sign that there is
     // something to find.
     let is_incomplete = run.summary.is_some_and(|summary| !summary.warnings.is_empty());
-    let has_deployment = |context: &str| {
-        found.iter().any(|object| object.cluster == context && shows_deployment(object, false))
-    };
     let namespace = default_namespace(&search);
-    let clusters_to_search =
-        search.clusters.iter().filter(|context| !has_deployment(context)).map(async |context| {
+    let clusters_to_search = search
+        .clusters
+        .iter()
+        .filter(|context| !has_deployment(&left_overs, context))
+        .map(async |context| {
             let is_labelled = async {
                 release::has_labelled(&calls.executor.cluster(context).await.ok()?, namespace, id)
                     .await
@@ -252,21 +264,27 @@ async fn objects(
             (is_incomplete || is_labelled.await.unwrap_or(true)).then(|| context.clone())
         });
     search.clusters = join_all(clusters_to_search).await.into_iter().flatten().collect();
+
     if !search.clusters.is_empty() {
         let options = search.options.get_or_insert_default();
         options.set_prune(v1::Prune::Delete);
         options.allow_prune_all = true;
         let events = calls.events(&search, Vec::new(), Method::Compare).await?;
-        found.extend(Run::read(&[], &events).left_overs.into_iter().cloned());
+        left_overs.extend(Run::read(&[], &events).left_overs.into_iter().cloned());
     }
-    Ok(found)
+
+    Ok(left_overs)
+}
+
+fn has_deployment(left_overs: &[v1::LeftOver], context: &str) -> bool {
+    left_overs.iter().any(|object| object.cluster == context && shows_deployment(object, false))
 }
 
 /// Reports whether an object makes the run an upgrade: an undeploy, a failed hook or the deletion
 /// of the namespace would not have left it behind.
-fn shows_deployment(found: &v1::LeftOver, has_lost_namespace: bool) -> bool {
-    let reason = found.kept.as_ref().map_or("", |kept| &kept.reason);
-    let Some(object) = &found.object else { return false };
+fn shows_deployment(left_over: &v1::LeftOver, has_lost_namespace: bool) -> bool {
+    let reason = left_over.kept.as_ref().map_or("", |kept| &kept.reason);
+    let Some(object) = &left_over.object else { return false };
     let outlives = matches!(object.kind.as_str(), "Namespace" | "CustomResourceDefinition")
         || matches!(reason, "KEEP_ANNOTATION" | "OTHER_INSTANCE" | "COPY" | "HELM_RELEASE")
         || (has_lost_namespace && object.namespace.is_empty());

@@ -34,7 +34,7 @@ pub(crate) struct Approved {
 }
 
 impl Origin<'_> {
-    /// Has the run record the fields that it changes.
+    /// Makes the run record the fields that it changes.
     pub(crate) fn record_diff(&mut self) {
         match self {
             Self::Files(request) | Self::Name(request) | Self::Chart(request, _) => {
@@ -75,7 +75,7 @@ impl Origin<'_> {
         }
     }
 
-    /// Has the run only report its left-overs. Reports whether it would have deleted them.
+    /// Makes the run only report its left-overs. Reports whether it would have deleted them.
     pub(crate) fn withhold_prune(&mut self) -> bool {
         let (Self::Files(request) | Self::Chart(request, _)) = self else { return false };
         let options = request.message.options.get_or_insert_default();
@@ -117,6 +117,7 @@ impl Origin<'_> {
                 let withholds_prune =
                     approval::limit_prune(message.options.get_or_insert_default(), preview);
                 message.dry_run = false;
+
                 match plan::plan(request.planner, message).await {
                     Ok(plan) => Ok(Approved {
                         plan: Plan { sources: request.sources.clone(), ..plan },
@@ -133,6 +134,7 @@ impl Origin<'_> {
                     ..RunOptions::default()
                 };
                 let withholds_prune = approval::limit_prune(&mut options, preview);
+
                 stored.prune = options.prune;
                 stored.prune_at_most = Some(options.prune_at_most);
                 Ok(Approved { plan: Plan::stored(stored.clone(), header.clone()), withholds_prune })
@@ -140,8 +142,8 @@ impl Origin<'_> {
         }
     }
 
-    /// Returns the digest of a chart with its values; `None` for other sources, and if it cannot be
-    /// told.
+    /// Returns the digest of a chart with its values. Returns `None` for other sources, and if the
+    /// digest cannot be computed.
     pub(crate) async fn digest_of_chart(&self) -> Option<Digest> {
         let Self::Chart(_, rendered) = self else { return None };
         rendered.chart.digest().await
@@ -201,7 +203,8 @@ impl Origin<'_> {
         }
     }
 
-    /// Judges a test, which would succeed just as well if the name or the namespace were wrong.
+    /// Fails a test run that has found no test. It would otherwise succeed even with a wrong name
+    /// or namespace.
     fn tested(&self, run: &Run<'_>, header: &PlanHeader, screen: &Screen) -> Exit {
         let mut untested = header.clusters.clone();
         if matches!(self, Self::Name(_)) {
@@ -213,14 +216,15 @@ impl Origin<'_> {
         if untested.is_empty() {
             return Exit::Done;
         }
+
         let advice = "check --name and --namespace, or give the manifests with -f";
         screen.say(&format!("no test hook was found on {}; {advice}", untested.join(", ")));
         Exit::Failed
     }
 }
 
-/// Fails if objects have namespaces and none of them has the one that the user has named, who then
-/// expects them elsewhere.
+/// Fails if there are namespaced objects and none is in the namespace that the user has named. They
+/// would otherwise be deployed where the user does not expect them.
 fn check_namespace(plan: &Plan, setting: &str, named: &str) -> Result<(), Error> {
     let namespaces =
         plan.steps.iter().filter_map(|step| Some(step.object.as_ref()?.namespace.as_str()));
@@ -249,8 +253,8 @@ fn note_left_overs(run: &Run<'_>, screen: &Screen) {
     }
 }
 
-/// Judges an undeploy without files, which succeeds just as well if the name or the namespace is
-/// wrong.
+/// Returns the exit code of an undeploy without files. The run itself succeeds even with a wrong
+/// name or namespace, so the user is told if nothing was found.
 fn removed_by_name(run: &Run<'_>, screen: &Screen) -> Exit {
     if run.left_overs.is_empty() {
         if run.results().next().is_none() {
@@ -258,6 +262,7 @@ fn removed_by_name(run: &Run<'_>, screen: &Screen) -> Exit {
         }
         return Exit::Done;
     }
+
     let are_of_another_copy = run
         .left_overs
         .iter()

@@ -6,7 +6,7 @@ use switchyard_proto::v1::{File, PlanRequest};
 
 use crate::{args, connect::Planner, error::Error, input, sops::Sops};
 
-/// Adds them to a request.
+/// Adds the patches and images of the flags to a request.
 pub(crate) async fn add(
     request: &mut PlanRequest,
     flags: &args::Input,
@@ -21,6 +21,7 @@ pub(crate) async fn add(
                    --planner out";
         return Err(Error::Usage(why.into()));
     }
+
     for path in &flags.patches {
         if path == Path::new("-") {
             return Err(Error::Usage("--patch takes a file, not standard input".into()));

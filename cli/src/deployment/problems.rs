@@ -26,6 +26,7 @@ pub(super) fn show_findings(
             return Err(show_problems(&problems, files, is_json, screen));
         }
     };
+
     for warning in &plan.header.warnings {
         let warning = v1::Warning {
             message: screen.masked(&warning.message),
@@ -33,6 +34,7 @@ pub(super) fn show_findings(
         };
         screen.note_once(render::warning(&warning, files));
     }
+
     if let Some(id) = plan.with_ciphertext.first()
         && request.operation() == v1::Operation::Deploy
     {
@@ -43,6 +45,7 @@ pub(super) fn show_findings(
              \"true\"`"
         )));
     }
+
     let mut components = plan.steps.iter().filter_map(|step| step.component.as_ref());
     if request.registry == Some(args::all_direct())
         && components.any(|component| component.model != args::DIRECT)
@@ -90,6 +93,7 @@ fn files_of(request: &PlanRequest, screen: &Screen) -> Vec<v1::File> {
         files.push(file.clone());
     }
     files.extend_from_slice(&request.patches);
+
     [masked(files, screen), originals(screen)].concat()
 }
 

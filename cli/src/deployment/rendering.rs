@@ -1,5 +1,5 @@
-//! Renders a chart for one cluster, with the values and the revision that follow from its history
-//! there.
+//! Renders a chart for one cluster, with the values and the revision that follow from the
+//! deployment's history there.
 
 use prost::Message as _;
 use switchyard_proto::v1::{self, File, Operation, PlanRequest};
@@ -32,17 +32,18 @@ pub(super) struct ClusterRenderer<'a> {
 /// What becomes of the values of the last deployment.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Earlier {
-    /// There are none, or the user has said what counts in their place.
+    /// There are no earlier values, or the user has said what counts in their place.
     Replaced,
     Reused(String),
-    /// The user has given none, perhaps by mistake.
+    /// The user has given no values, perhaps by mistake.
     Omitted(String),
-    /// The same, and it is not known whether there were any, for this reason.
+    /// The user has given no values, and the earlier ones cannot be read, for this reason.
     MayBeOmitted(String),
 }
 
 impl Earlier {
-    /// `reuses` says whether they are asked for. The error says why they cannot be had.
+    /// `reuses` says whether the earlier values are asked for. The error says why they are not
+    /// available.
     pub(super) fn of(
         history: &DeploymentHistory,
         flags: &args::ChartArgs,
@@ -98,8 +99,8 @@ pub(super) fn on_cluster(all: &PlanRequest, files: &[File], cluster: &str) -> Pl
 }
 
 impl ClusterRenderer<'_> {
-    /// Returns the files, and what a revision keeps of them. `template` is the release as revision
-    /// 1, if that is at hand.
+    /// Returns the files, and what a revision keeps of them. `template` is the release rendered as
+    /// revision 1, if that has been done already.
     pub(super) async fn render(
         &self,
         release: &mut Release,
@@ -112,6 +113,7 @@ impl ClusterRenderer<'_> {
         {
             return Ok((template.clone().into_files(), last.clone()));
         }
+
         let (crds, mut revision, mut rendering) =
             self.with_crds(release, template.map(|template| template.crds)).await?;
         if self.history.stage == InstallStage::Nothing
@@ -121,6 +123,7 @@ impl ClusterRenderer<'_> {
             release.is_upgrade = true;
             (_, revision, rendering) = self.with_crds(release, Some(crds.clone())).await?;
         }
+
         let Rendering { templates, values, notes } = rendering;
         let contents = self.chart.contents().await;
         let record = v1::RenderedChart {
@@ -136,8 +139,8 @@ impl ClusterRenderer<'_> {
         Ok((Manifests { crds, templates }.into_files(), record))
     }
 
-    /// Returns the last revision, unless a run has failed since. Its Jobs then have to run again,
-    /// under new names.
+    /// Returns the chart of the last revision, unless a run has failed since. After a failure, the
+    /// chart's Jobs have to run again under new names.
     fn in_place(&self) -> Option<&v1::RenderedChart> {
         if let Last::Known { chart, is_in_place: true, .. } = &self.history.last {
             Some(chart)
@@ -163,16 +166,16 @@ impl ClusterRenderer<'_> {
         ])
     }
 
-    /// Returns the files of the `crds` folders, which may be `known`, and the number and the
-    /// rendering of the revision.
+    /// Returns the files of the `crds` folders, and the number and the rendering of the revision.
+    /// `known_crds` are those files, if the caller has them already.
     async fn with_crds(
         &self,
         release: &Release,
-        known: Option<Vec<File>>,
+        known_crds: Option<Vec<File>>,
     ) -> Result<(Vec<File>, u32, Rendering), Error> {
         let Self { chart, client, .. } = self;
-        let mut cluster = chart.with_crds(client, release, known.as_deref()).await?;
-        let crds = match known {
+        let mut cluster = chart.with_crds(client, release, known_crds.as_deref()).await?;
+        let crds = match known_crds {
             Some(crds) => crds,
             None if !chart.has_crds().await => Vec::new(),
             None => {
@@ -189,6 +192,7 @@ impl ClusterRenderer<'_> {
                 crds
             }
         };
+
         let (revision, rendering) = self.revision(release, cluster.as_ref()).await?;
         Ok((crds, revision, rendering))
     }
@@ -200,35 +204,46 @@ impl ClusterRenderer<'_> {
         cluster: Option<&WithCrds>,
     ) -> Result<(u32, Rendering), Error> {
         let Self { chart, history, request, .. } = self;
-        let render =
-            async |revision| Ok((revision, chart.render(release, revision, cluster).await?));
         if !release.is_upgrade {
-            return render(1).await;
+            return self.render_as(1, release, cluster).await;
         }
+
         let next = history.next_revision.max(1);
         // Earlier releases of Switchyard have rendered every revision as the first.
         let current =
             if let Last::Known { chart, .. } = &history.last { chart.revision.max(1) } else { 1 };
         if request.operation() != Operation::Deploy {
-            return render(current).await;
+            return self.render_as(current, release, cluster).await;
         }
+
         let may_be_unchanged =
             self.in_place().is_some() || matches!(history.last, Last::WithoutChart);
         if may_be_unchanged && chart.may_use_revision(release).await {
-            let as_current: Result<_, Error> = render(current).await;
+            let as_current = self.render_as(current, release, cluster).await;
             if let Ok((_, rendering)) = &as_current
                 && self.is_unchanged(release, &rendering.templates).await?
             {
                 return as_current;
             }
         }
-        render(next).await
+
+        self.render_as(next, release, cluster).await
+    }
+
+    async fn render_as(
+        &self,
+        revision: u32,
+        release: &Release,
+        cluster: Option<&WithCrds>,
+    ) -> Result<(u32, Rendering), Error> {
+        Ok((revision, self.chart.render(release, revision, cluster).await?))
     }
 
     async fn is_unchanged(&self, release: &Release, templates: &[File]) -> Result<bool, Error> {
         if let Some(last) = self.in_place() {
             return Ok(last.output_digest == self.output_digest(templates));
         }
+
         let mut request =
             on_cluster(self.request, templates, release.context.as_deref().unwrap_or_default());
         request.options.get_or_insert_default().set_prune(v1::Prune::Never);

@@ -8,7 +8,7 @@ pub(crate) struct PlannerRequest<'a> {
     pub(super) planner: &'a Planner,
     pub(super) message: PlanRequest,
     pub(super) sources: Vec<PlanSource>,
-    /// What the user has named the default namespace with, if that is for a kustomization, which
-    /// may set another one for all objects.
+    /// The setting with which the user has named the default namespace. It is set only for a
+    /// kustomization, which may put all objects into another namespace.
     pub(super) namespace_setting: Option<&'static str>,
 }

@@ -1,7 +1,7 @@
 //! The patches and images of a project's deployment, as the overrides of a fleet for the planner.
 //!
-//! The overrides of an environment are for all its deployments, so each of them may hit nothing in
-//! this one.
+//! The overrides of an environment apply to all its deployments, so an override need not match
+//! anything in a particular deployment.
 
 use switchyard_planner::document::{self, At, Entry, Map, Node, Value};
 use switchyard_proto::v1::{FleetInput, Problem, fleet_input};
@@ -59,7 +59,7 @@ impl DeploymentOverrides {
         }
     }
 
-    /// Returns where those of the environment are written.
+    /// Returns the positions of the changes that come from the environment.
     pub(crate) fn of_environment(&self) -> impl Iterator<Item = At> {
         self.groups
             .iter()
@@ -83,11 +83,8 @@ impl DeploymentOverrides {
             group.changes.retain(|change| {
                 let path = format!("overrides[{position}].");
                 position += 1;
-                let is_miss = |problem: &&Problem| {
-                    problem.field.starts_with(&path)
-                        && MISSES.iter().any(|start| problem.message.contains(start))
-                };
-                let miss = change.of_environment.zip(problems.iter().find(is_miss).cloned());
+                let problem = problems.iter().find(|problem| is_miss(problem, &path));
+                let miss = change.of_environment.zip(problem.cloned());
                 let is_kept = miss.is_none();
                 misses.extend(miss);
                 is_kept
@@ -98,35 +95,60 @@ impl DeploymentOverrides {
 
     /// Returns `None` if there is no change.
     pub(crate) fn fleet(&self, map: &SourceMap) -> Option<FleetInput> {
-        let text = |text: String| Node::string(self.at, text);
-        let entry = |key: &'static str, node| Entry { key: key.into(), node };
-        let object = |entries| Node::new(self.at, Value::Map(Map(entries)));
-        let list = |items| Node::new(self.at, Value::List(items));
         let mut clusters = Vec::new();
         let mut overrides = Vec::new();
         for (number, group) in self.groups.iter().enumerate() {
             for name in &group.clusters {
-                let labels = object(vec![entry("group", text(number.to_string()))]);
-                clusters
-                    .push(object(vec![entry("name", text(name.clone())), entry("labels", labels)]));
+                let labels = self.object(vec![entry("group", self.text(number.to_string()))]);
+                clusters.push(
+                    self.object(vec![
+                        entry("name", self.text(name.clone())),
+                        entry("labels", labels),
+                    ]),
+                );
             }
             for change in &group.changes {
-                overrides.push(object(vec![
-                    entry("select", text(format!("group={number}"))),
+                overrides.push(self.object(vec![
+                    entry("select", self.text(format!("group={number}"))),
                     change.entry.clone(),
                 ]));
             }
         }
+
         if overrides.is_empty() {
             return None;
         }
+
         // A pattern must not come before a name that it matches.
         clusters.sort_by_key(|cluster| {
             cluster.get(&["name"]).and_then(Node::as_str).is_some_and(|name| name.contains('*'))
         });
-        let fleet =
-            object(vec![entry("clusters", list(clusters)), entry("overrides", list(overrides))]);
+        let fleet = self.object(vec![
+            entry("clusters", self.list(clusters)),
+            entry("overrides", self.list(overrides)),
+        ]);
         let file = map.generate(&format!("the patches and images of {}", self.name), &[fleet]);
         Some(FleetInput { source: Some(fleet_input::Source::File(file)), values_applied: true })
     }
+
+    fn text(&self, text: String) -> Node<'static> {
+        Node::string(self.at, text)
+    }
+
+    fn object(&self, entries: Vec<Entry<'static>>) -> Node<'static> {
+        Node::new(self.at, Value::Map(Map(entries)))
+    }
+
+    fn list(&self, items: Vec<Node<'static>>) -> Node<'static> {
+        Node::new(self.at, Value::List(items))
+    }
+}
+
+/// Reports whether a problem says that the override at `path` has matched nothing.
+fn is_miss(problem: &Problem, path: &str) -> bool {
+    problem.field.starts_with(path) && MISSES.iter().any(|start| problem.message.contains(start))
+}
+
+fn entry(key: &'static str, node: Node<'static>) -> Entry<'static> {
+    Entry { key: key.into(), node }
 }

@@ -14,7 +14,8 @@ use super::{
 
 pub(super) const KEYS: &[&str] = &["name", "needs", "environments", "select", "patches", "images"];
 const MAX_DEPLOYMENTS: usize = 1_000;
-/// It is never that of a context, which differs between the people who deploy a project.
+/// The default is never the namespace of a context, which differs between the people who deploy a
+/// project.
 const DEFAULT_NAMESPACE: &str = "default";
 
 /// A deployment as the file declares it.
@@ -32,7 +33,7 @@ pub(crate) struct Declared {
     pub(super) select: Option<Node<'static>>,
     /// Its own keys, as they are written.
     pub(super) own: Map<'static>,
-    /// The same with the defaults.
+    /// Its own keys merged over the project's `defaults`.
     pub(super) fields: Map<'static>,
 }
 
@@ -52,6 +53,7 @@ pub(super) fn check_all(reader: &mut ProjectReader<'_>, project: &Map<'static>) 
     if let Some(defaults) = project.get("defaults") {
         reader.fields(defaults, "`defaults`", &[options::KEYS]);
     }
+
     let all = field(project, "deployments")?;
     let items = all.node.as_list().or_else(|| reader.wrong(all, "a list"))?;
     if !(1..=MAX_DEPLOYMENTS).contains(&items.len()) {
@@ -61,13 +63,14 @@ pub(super) fn check_all(reader: &mut ProjectReader<'_>, project: &Map<'static>) 
             format!("`deployments` must have 1 to {MAX_DEPLOYMENTS} items; {advice}"),
         );
     }
+
     for item in items {
         check_quotes(reader, item);
-        let known = reader.problems.len();
+        let problems_before = reader.problems.len();
         let keys = [KEYS, source::KEYS_OF_FILES, source::KEYS_OF_A_CHART, options::KEYS];
         let Some(fields) = reader.fields(item, "a deployment", &keys) else { continue };
-        // What is missing may be the key that is misspelled.
-        if reader.problems.len() > known {
+        // A missing key is not reported beside an unknown one, which may be its misspelling.
+        if reader.problems.len() > problems_before {
             continue;
         }
         if fields.get("name").is_none() {
@@ -88,17 +91,18 @@ pub(super) fn read(
 ) -> Option<(Vec<Declared>, Vec<Problem>)> {
     let defaults = project.get("defaults").and_then(Node::as_map).cloned().unwrap_or_default();
     let all = project.get("deployments")?;
+
     let mut deployments = Vec::new();
     let mut elsewhere = Vec::new();
-    for own in all.as_list()?.iter().filter_map(Node::as_map) {
-        if is_in(reader, own, environments, environment) {
-            deployments.extend(declared(reader, own, &defaults));
+    for written in all.as_list()?.iter().filter_map(Node::as_map) {
+        if is_in(reader, written, environments, environment) {
+            deployments.extend(declared(reader, written, &defaults));
         } else {
             // Its name may have a variable that only its own environments set.
             elsewhere.extend(
                 reader
                     .scope
-                    .substitute(own.get("name")?)
+                    .substitute(written.get("name")?)
                     .as_ref()
                     .and_then(Node::as_str)
                     .map(str::to_owned),
@@ -106,6 +110,7 @@ pub(super) fn read(
             reader.scope.mistakes.clear();
         }
     }
+
     // Otherwise a need would be blamed for a mistake in a name.
     if !reader.problems.is_empty() {
         return None;
@@ -118,17 +123,18 @@ pub(super) fn read(
             ),
         );
     }
+
     let warnings = link(reader, &mut deployments, &elsewhere, environment);
     Some((in_order(reader, deployments)?, warnings))
 }
 
 fn is_in(
     reader: &mut ProjectReader<'_>,
-    own: &Map<'static>,
+    written: &Map<'static>,
     environments: &Map<'static>,
     environment: &str,
 ) -> bool {
-    let Some(field) = field(own, "environments") else { return true };
+    let Some(field) = field(written, "environments") else { return true };
     let names = reader.texts(Some(field));
     for (name, at) in names.iter().filter(|(name, _)| environments.get(name).is_none()) {
         let advice = suggestion(name, environments.iter().map(|entry| &*entry.key));
@@ -147,6 +153,7 @@ fn declared(
     for entry in own.iter() {
         fields.set(entry.key.clone(), entry.node.clone());
     }
+
     let name = name(reader, field(own, "name")?, "-.");
     let namespace = match field(&fields, "namespace") {
         Some(field) => self::name(reader, field, "-"),
@@ -154,6 +161,7 @@ fn declared(
     };
     let select = own.get("select").and_then(|select| reader.resolve(select));
     let at = own.get("name")?.at;
+
     Some(Declared {
         name: name?,
         namespace: namespace?,
@@ -170,15 +178,19 @@ fn declared(
 /// Reads a name as Kubernetes has them, in which `signs` may stand between letters and digits.
 fn name(reader: &mut ProjectReader<'_>, field: MappingField<'_>, signs: &str) -> Option<String> {
     let name = reader.text(field)?;
-    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let is_valid = name.chars().all(|c| is_plain(c) || signs.contains(c))
         && name.starts_with(is_plain)
         && name.ends_with(is_plain);
     if is_valid && name.len() <= 63 {
         return Some(name);
     }
+
     let rule = format!("up to 63 lower-case letters and digits, with `{signs}` between them");
     reader.refuse(field.node.at, format!("`{}` is `{name}`; it can have {rule}", field.key))
+}
+
+fn is_plain(c: char) -> bool {
+    c.is_ascii_lowercase() || c.is_ascii_digit()
 }
 
 /// Finds the needs by their names. Returns a warning for each one that is only in other
@@ -203,6 +215,7 @@ fn link(
             reader.add(problem);
         }
     }
+
     let mut warnings = Vec::new();
     for declared in deployments {
         for (name, at) in reader.texts(field(&declared.own, "needs")) {
@@ -251,10 +264,12 @@ fn in_order(reader: &mut ProjectReader<'_>, deployments: Vec<Declared>) -> Optio
             return None;
         }
     };
+
     let places: HashMap<_, _> =
         order.iter().enumerate().map(|(place, &position)| (position, place)).collect();
     let mut placed: Vec<_> = deployments.into_iter().enumerate().collect();
     placed.sort_by_key(|(position, _)| places[position]);
+
     let mut sorted = Vec::<Declared>::new();
     for (_, mut declared) in placed {
         for need in &mut declared.needs {

@@ -57,18 +57,22 @@ impl Project<'_> {
             == Some(true);
         let source = reader.finish(source).map_err(|problems| files.show(&problems))?;
 
-        let mut all = Vec::<(ClusterGroup, Vec<OverrideEntry>)>::new();
-        // The position of the group that has no variable of a cluster, by the overrides that it
-        // gets.
+        let mut groups = Vec::<(ClusterGroup, Vec<OverrideEntry>)>::new();
+        // Clusters with the same overrides share a group, unless its input uses a cluster's
+        // variables. This has the position of each shared group, by the overrides that are
+        // selected.
         let mut common = HashMap::<Vec<bool>, usize>::new();
         let overrides = &self.environment.overrides;
         for cluster in clusters {
-            let selected: Vec<_> =
-                overrides.iter().map(|own| self.fleet().selects(&own.select, cluster)).collect();
+            let selected: Vec<_> = overrides
+                .iter()
+                .map(|candidate| self.fleet().selects(&candidate.select, cluster))
+                .collect();
             if let Some(&position) = common.get(&selected) {
-                all[position].0.clusters.push(cluster.clone());
+                groups[position].0.clusters.push(cluster.clone());
                 continue;
             }
+
             let label = |key: &str| self.fleet().label(cluster, key).map(str::to_owned);
             let name = cluster.replace('*', ANY);
             let reader = ProjectReader::new(
@@ -77,31 +81,34 @@ impl Project<'_> {
                 ClusterVariables::Known { name: &name, label: &label },
             );
             let group = ClusterGroup { clusters: vec![cluster.clone()], ..ClusterGroup::default() };
-            let mut own = ClusterInputReader { reader, files, group, changes: Vec::new() };
-            own.add_deployment(declared, substitutes).await?;
+            let mut input = ClusterInputReader { reader, files, group, changes: Vec::new() };
+            input.add_deployment(declared, substitutes).await?;
             for (Override { fields, .. }, _) in
                 overrides.iter().zip(&selected).filter(|(_, is_selected)| **is_selected)
             {
-                own.add_override(fields, &self.environment.file, declared.has_chart()).await?;
+                input.add_override(fields, &self.environment.file, declared.has_chart()).await?;
             }
-            let ClusterInputReader { reader, mut group, changes, .. } = own;
+
+            let ClusterInputReader { reader, mut group, changes, .. } = input;
             self.unused.borrow_mut().retain(|name| !reader.scope.used.contains(name));
             if !reader.scope.uses_cluster {
-                common.insert(selected, all.len());
+                common.insert(selected, groups.len());
             }
             reader.finish(Some(())).map_err(|problems| files.show(&problems))?;
+
             group.changes = changes::digest_of(&changes);
             group.secret_values.sort();
             group.secret_values.dedup();
-            all.push((group, changes));
+            groups.push((group, changes));
         }
+
         let mut described = Described {
             source,
             groups: Vec::new(),
             changes: DeploymentOverrides::new(&declared.name, declared.at),
             options,
         };
-        for (group, changes) in all {
+        for (group, changes) in groups {
             described.changes.add(&group.clusters, changes);
             described.groups.push(group);
         }
@@ -144,13 +151,15 @@ impl ClusterInputReader<'_, '_> {
                 self.add_manifests(&name, at, key == "kustomize", substitutes).await?;
             }
         }
-        // Every object of the deployment would be a left-over.
+
+        // Without files, every object of the deployment would be a left-over.
         if !declared.has_chart() && self.group.files.is_empty() && self.reader.problems.is_empty() {
             self.reader.refuse::<()>(
                 declared.at,
                 format!("{} has no file; name some in `manifests`", declared.name),
             );
         }
+
         let project = self.files.project().to_owned();
         self.add_values(field(fields, "values"), &project).await?;
         for key in ["patches", "images"] {
@@ -164,7 +173,7 @@ impl ClusterInputReader<'_, '_> {
         Ok(())
     }
 
-    /// `file` has the override.
+    /// Adds the changes of an override. `file` is the file in which the override is written.
     async fn add_override(
         &mut self,
         fields: &Map<'static>,
@@ -174,9 +183,10 @@ impl ClusterInputReader<'_, '_> {
         if has_chart {
             self.add_values(field(fields, "values"), file).await?;
         }
+
         for key in ["patches", "images"] {
             let Some(all) = self.changes_in(fields, key) else { continue };
-            let each = match all.value {
+            let nodes = match all.value {
                 Value::List(items) => items
                     .into_iter()
                     .map(|item| Node::new(item.at, Value::List(vec![item])))
@@ -189,7 +199,7 @@ impl ClusterInputReader<'_, '_> {
                 // The planner says what is wrong with it.
                 other => vec![Node::new(all.at, other)],
             };
-            for node in each {
+            for node in nodes {
                 self.changes.push(OverrideEntry {
                     of_environment: Some(node.at),
                     entry: Entry { key: key.into(), node },
@@ -210,6 +220,7 @@ impl ClusterInputReader<'_, '_> {
         if is_kustomization && !path.exists() && name.starts_with("git@") {
             path = name.into();
         }
+
         let mistake = if path.join("Chart.yaml").is_file() && !is_kustomization {
             Some("is a chart; name it with `chart`")
         } else if is_kustomization && !path.exists() && !name.contains(':') {
@@ -221,6 +232,7 @@ impl ClusterInputReader<'_, '_> {
             self.reader.refuse::<()>(at, format!("{} {mistake}", presentable(name)));
             return Ok(());
         }
+
         let read = self.files.manifests(&path, is_kustomization, at).await?;
         self.group.secret_values.extend_from_slice(&read.secret_values);
         for file in &read.content {
@@ -282,7 +294,8 @@ impl ClusterInputReader<'_, '_> {
         for merge in
             written.as_list().unwrap_or_default().iter().filter_map(|patch| patch.get(&["merge"]))
         {
-            // That text is read as YAML later, so a variable could add keys to it.
+            // A `merge` that is a string is parsed as YAML later, so a variable could add keys to
+            // it.
             if merge.as_str().is_some_and(has_variable)
                 && self.reader.resolve(merge)?.as_str().is_some()
             {
@@ -290,6 +303,7 @@ impl ClusterInputReader<'_, '_> {
                     .refuse::<()>(merge.at, "with a variable, `merge` must be a map and no text");
             }
         }
+
         let resolved = self.reader.resolve(written)?;
         self.add_secret_values_of(to_json(&resolved).as_bytes());
         Some(resolved)
@@ -302,6 +316,7 @@ impl ClusterInputReader<'_, '_> {
         {
             return Ok(file.clone());
         }
+
         let documents = self.files.parsed(file, may_repeat_keys)?;
         let resolved: Vec<_> =
             documents.iter().filter_map(|document| self.reader.resolve(document)).collect();

@@ -30,7 +30,7 @@ pub(super) struct Environment<'a> {
 
 pub(super) struct Override {
     pub(super) select: String,
-    /// As they are written.
+    /// The changes of the override, with their variables not yet replaced.
     pub(super) fields: Map<'static>,
 }
 
@@ -46,6 +46,7 @@ pub(super) fn check_all(
             format!("`environments` must be a map with at least one, as in {example}"),
         );
     };
+
     for Entry { key: name, node } in all.iter() {
         let at = reader.map.start_of_key(name, node.at);
         if !is_word(name) {
@@ -54,7 +55,8 @@ pub(super) fn check_all(
                 "the name of an environment can have up to 63 letters, digits and `-_.`",
             );
         }
-        let known = reader.problems.len();
+
+        let problems_before = reader.problems.len();
         let Some(fields) = reader.fields(node, "an environment", &[OWN_KEYS, KEYS_OF_A_FLEET])
         else {
             continue;
@@ -69,7 +71,7 @@ pub(super) fn check_all(
                 ),
             );
         } else if fields.get("fleet").or(fields.get("clusters")).is_none()
-            && reader.problems.len() == known
+            && reader.problems.len() == problems_before
         {
             let advice = "add `clusters: [{name: CONTEXT}]` or `fleet: FILE`; a project never \
                           uses the current context";
@@ -99,7 +101,8 @@ pub(super) fn choose<'m>(
     }
 }
 
-/// Reports whether some environment declares a variable. One job may give it for all of them.
+/// Reports whether some environment declares a variable. One CI job may pass the same `--var` for
+/// all environments.
 pub(super) fn any_declares(all: &Map<'static>, name: &str) -> bool {
     let vars = all.iter().filter_map(|entry| entry.node.get(&["vars"]));
     vars.flat_map(|vars| vars.as_list().unwrap_or(std::slice::from_ref(vars)))
@@ -120,6 +123,7 @@ impl<'a> Environment<'a> {
         if let Value::Map(fields) = &mut root.value {
             fields.remove("vars");
         }
+
         if let Some(named) = node.as_map().and_then(|fields| field(fields, "fleet")) {
             let mut reader = ProjectReader::new(files.map(), variables, ClusterVariables::None);
             let name = reader.text(named);
@@ -127,9 +131,11 @@ impl<'a> Environment<'a> {
                 .path(Path::new(&reader.finish(name).map_err(|problems| files.show(&problems))?));
             root = files.document(&file, Some(named.node.at)).await?.root;
         }
+
         let used = super::variables::names_in(&switchyard_planner::document::to_json(&root))
             .map(str::to_owned)
             .collect();
+
         let mut reader = ProjectReader::new(files.map(), variables, ClusterVariables::None);
         let mut overrides = Vec::new();
         if let Value::Map(fields) = &mut root.value {
@@ -153,14 +159,15 @@ impl<'a> Environment<'a> {
             }
         }
         reader.finish(Some(())).map_err(|problems| files.show(&problems))?;
+
         let generated = files.map().generate("the environment", &[root]);
         let fleet = Fleet::of(generated, &file, files.is_json(), files.screen())?;
         Ok(Self { fleet, overrides, file, used })
     }
 }
 
-/// Leaves only the selectors and the unknown keys of the overrides in a fleet, which is then
-/// checked without knowing a cluster.
+/// Takes the changes out of the overrides of a fleet. Only selectors and unknown keys stay, so the
+/// fleet can be checked without knowing a cluster.
 fn take_overrides(reader: &mut ProjectReader<'_>, fleet: &mut Map<'static>) -> Vec<Override> {
     let Some(Node { value: Value::List(items), .. }) = fleet.get_mut("overrides") else {
         return Vec::new();
@@ -168,11 +175,11 @@ fn take_overrides(reader: &mut ProjectReader<'_>, fleet: &mut Map<'static>) -> V
     let mut overrides = Vec::new();
     for item in items {
         check_quotes(reader, item);
-        let Value::Map(own) = &mut item.value else { continue };
+        let Value::Map(remaining) = &mut item.value else { continue };
         let mut fields =
-            Map(own.0.extract_if(.., |entry| CHANGES.contains(&&*entry.key)).collect());
+            Map(remaining.0.extract_if(.., |entry| CHANGES.contains(&&*entry.key)).collect());
         fields.0.retain(|entry| !entry.node.is_null());
-        if let Some(select) = own.get_mut("select")
+        if let Some(select) = remaining.get_mut("select")
             && let Some(resolved) = reader.resolve(select)
         {
             overrides.push(Override {
@@ -186,23 +193,25 @@ fn take_overrides(reader: &mut ProjectReader<'_>, fleet: &mut Map<'static>) -> V
 }
 
 fn add_selectors(fleet: &mut Map<'static>, deployments: &[Declared], at: At) {
-    let as_override = |select: &Node<'static>| {
-        Node::new(
-            select.at,
-            Value::Map(Map(vec![Entry { key: "select".into(), node: select.clone() }])),
-        )
-    };
     let mut selectors: Vec<_> = deployments
         .iter()
         .filter_map(|declared| declared.select.as_ref())
-        .map(as_override)
+        .map(override_with)
         .collect();
     match fleet.get_mut("overrides").map(|overrides| &mut overrides.value) {
         Some(Value::List(items)) => items.append(&mut selectors),
         None | Some(Value::Null) => fleet.set("overrides", Node::new(at, Value::List(selectors))),
-        // The fleet is refused for that.
+        // `overrides` is not a list, so the fleet will be refused anyway.
         Some(_) => {}
     }
+}
+
+/// Returns an override that has only this selector.
+fn override_with(select: &Node<'static>) -> Node<'static> {
+    Node::new(
+        select.at,
+        Value::Map(Map(vec![Entry { key: "select".into(), node: select.clone() }])),
+    )
 }
 
 /// Refuses a selector whose `!` YAML has taken for a tag: `! canary` would be read as `canary`, its
@@ -218,6 +227,7 @@ pub(super) fn check_quotes(reader: &mut ProjectReader<'_>, node: &Node<'static>)
         if key != "select" && key != "labelSelector" {
             continue;
         }
+
         let line = reader.map.line_at(node.at);
         let value = line.split_once(&format!("{key}:")).map_or("", |(_, value)| value.trim_start());
         if value.starts_with('!') && !value.starts_with("!!") {

@@ -23,8 +23,8 @@ use crate::{
 pub(crate) struct ProjectFiles<'a> {
     project: PathBuf,
     sops: Sops<'a>,
-    /// What was encrypted in the project, its fleet and its variables. A deployment only gets those
-    /// that it uses.
+    /// The values that were encrypted in the project, its fleet and its variables. A deployment
+    /// gets only the values that it uses.
     secret_values: BTreeSet<String>,
     manifests: HashMap<PathBuf, Rc<DecryptedInput<Vec<File>>>>,
     values: HashMap<PathBuf, Rc<DecryptedInput<Argument>>>,
@@ -83,14 +83,9 @@ impl<'a> ProjectFiles<'a> {
         beside(&self.project, name)
     }
 
-    /// Returns those of the project's own secret values that are part of a text or of its JSON.
+    /// Returns the project's own secret values that occur in a JSON text.
     pub(super) fn secret_values_in(&self, json: &[u8]) -> impl Iterator<Item = String> {
-        let is_in = move |secret: &&String| {
-            let quoted =
-                switchyard_planner::document::to_json(&Node::string(At::START, secret.as_str()));
-            memchr::memmem::find(json, &quoted.as_bytes()[1..quoted.len() - 1]).is_some()
-        };
-        self.secret_values.iter().filter(is_in).cloned()
+        self.secret_values.iter().filter(move |secret| occurs_in(secret, json)).cloned()
     }
 
     /// Reads the project, a fleet or variables. `named_at` is where the project names the file.
@@ -104,6 +99,7 @@ impl<'a> ProjectFiles<'a> {
         let content = self.sops.plain(&file.name, file.content.clone()).await?;
         let is_encrypted = content != file.content;
         self.secret_values.extend(self.sops.take_secret_values());
+
         let file = File { content, ..file };
         let mut documents =
             self.map().parse(&file, false).map_err(|problems| self.show(&problems))?;
@@ -131,10 +127,12 @@ impl<'a> ProjectFiles<'a> {
                 read_manifests(vec![path.to_owned()], &Tls::default(), &mut self.sops).await
             };
             let mut content = read.map_err(|error| self.at_its_name(error, Some(named_at)))?;
+
             let project = self.project.canonicalize().ok();
             content.retain(|file| {
                 project.is_none() || Path::new(&file.name).canonicalize().ok() != project
             });
+
             let secret_values = self.sops.take_secret_values();
             self.manifests
                 .insert(path.to_owned(), Rc::new(DecryptedInput { content, secret_values }));
@@ -180,12 +178,18 @@ impl<'a> ProjectFiles<'a> {
     }
 }
 
+/// Reports whether a JSON text contains a secret, escaped as in a JSON string.
+fn occurs_in(secret: &str, json: &[u8]) -> bool {
+    let quoted = switchyard_planner::document::to_json(&Node::string(At::START, secret));
+    memchr::memmem::find(json, &quoted.as_bytes()[1..quoted.len() - 1]).is_some()
+}
+
 /// Returns the path for a name in a file. A URL stays as it is.
 pub(super) fn beside(file: &Path, name: &Path) -> PathBuf {
     if name.to_string_lossy().contains("://") {
         return name.to_owned();
     }
     let path = file.parent().unwrap_or(Path::new("")).join(name);
-    // That would be standard input.
+    // A bare `-` would be taken for standard input.
     if path == Path::new("-") { Path::new(".").join(path) } else { path }
 }

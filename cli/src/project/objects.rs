@@ -1,5 +1,5 @@
-//! What the plans of a project's deployments have to do with each other: an object that two hold,
-//! and the CRDs and Namespaces that one brings for another. Pure.
+//! How the plans of a project's deployments relate: objects that two deployments hold, and the CRDs
+//! and Namespaces that one deployment provides for another. Pure.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -90,6 +90,10 @@ fn group_of(api_version: &str) -> &str {
     api_version.split_once('/').map_or("", |(group, _)| group)
 }
 
+fn is_crd(step: &PlanStep) -> bool {
+    step.object.as_ref().is_some_and(|object| object.kind == CRD)
+}
+
 impl Provided {
     pub(crate) fn of(plan: &Plan) -> Self {
         let mut provided = Self::default();
@@ -106,11 +110,11 @@ impl Provided {
                 clusters_of(step).iter().map(|cluster| (namespace.clone(), cluster.clone())),
             );
         }
-        let is_crd =
-            |step: &PlanStep| step.object.as_ref().is_some_and(|object| object.kind == CRD);
+
         if !plan.steps.iter().any(is_crd) {
             return provided;
         }
+
         let parts = plan.parts.iter().filter(|part| part.kind() == PlanPartKind::Step);
         for step in parts.filter_map(|part| PlanStep::decode(&*part.bytes).ok()).filter(is_crd) {
             let Some(Route::Direct(v1::DirectRoute { clusters, manifest })) = step.route else {
@@ -142,13 +146,15 @@ impl Provided {
         self.crds.iter().any(|crd| crd.is_used_by(plan))
     }
 
-    /// Adds what a plan uses of it on a cluster to that cluster's source. `deployment` is its name,
-    /// and `changes` reports whether the step with an id would write. A CRD that stays as it is
-    /// would only hide what the cluster itself says of an object.
+    /// Adds the provided CRDs and Namespaces that `plan` uses on a cluster to that cluster's
+    /// source. `deployment` is the name of the providing deployment, and `changes` reports whether
+    /// its step with a given id would write. An unchanged CRD is left out, since it would only hide
+    /// what the cluster itself says of an object.
     pub(crate) fn add_to(
         &self,
         source: &mut v1::PlanSource,
-        (plan, cluster): (&Plan, &str),
+        plan: &Plan,
+        cluster: &str,
         deployment: &str,
         changes: impl Fn(&str) -> bool,
     ) {
@@ -161,11 +167,13 @@ impl Provided {
                 deployment: deployment.to_owned(),
             });
         }
+
         let used: BTreeSet<_> =
             plan.steps.iter().filter_map(|step| Some(&step.object.as_ref()?.namespace)).collect();
-        let is_provided =
-            |name: &&String| self.namespaces.contains(&((*name).clone(), cluster.to_owned()));
-        source.provided_namespaces.extend(used.into_iter().filter(is_provided).cloned());
+        let provided = used
+            .into_iter()
+            .filter(|&name| self.namespaces.contains(&(name.clone(), cluster.to_owned())));
+        source.provided_namespaces.extend(provided.cloned());
     }
 
     fn crds_on(&self, cluster: &str) -> impl Iterator<Item = &Crd> {
@@ -182,12 +190,19 @@ impl Crd {
     }
 }
 
+impl ClusterObjectKey {
+    fn equals_without_namespace(&self, other: &Self) -> bool {
+        (&self.cluster, &self.group, &self.label.kind, &self.label.name)
+            == (&other.cluster, &other.group, &other.label.kind, &other.label.name)
+    }
+}
+
 impl ObjectOwners {
     /// A plan gives every custom resource a namespace, so the scope of its kind is taken from the
     /// CRDs that are `provided`.
     pub(crate) fn new<'p>(provided: impl Iterator<Item = &'p Provided>) -> Self {
         let specs = provided
-            .flat_map(|own| &own.crds)
+            .flat_map(|provided| &provided.crds)
             .map(|crd| &crd.spec)
             .filter(|spec| spec.scope == "Cluster");
         let cluster_scoped =
@@ -195,8 +210,8 @@ impl ObjectOwners {
         Self { by_object: HashMap::new(), cluster_scoped }
     }
 
-    /// Notes the objects of the deployment at a position, and returns those that an earlier one
-    /// holds.
+    /// Records the objects of the deployment at a position, and returns the objects that an earlier
+    /// deployment already holds.
     pub(crate) fn add(&mut self, position: usize, plan: &Plan) -> Vec<Clash> {
         let mut clashes = Vec::new();
         for step in &plan.steps {
@@ -223,15 +238,13 @@ impl ObjectOwners {
         if let Some(&holder) = self.by_object.get(&key) {
             return Some(holder);
         }
-        // Its CRD may not be in the project, and the plan has then given it a namespace.
+
+        // If the object's CRD is not in the project, the plan has given a namespace even to a
+        // cluster-scoped object.
         let is_cluster_scoped = std::mem::take(&mut key.label.namespace).is_empty();
-        let is_same = |other: &ClusterObjectKey| {
-            (&other.cluster, &other.group, &other.label.kind, &other.label.name)
-                == (&key.cluster, &key.group, &key.label.kind, &key.label.name)
-        };
         self.by_object
             .iter()
-            .find(|(other, _)| is_cluster_scoped && is_same(other))
+            .find(|(other, _)| is_cluster_scoped && other.equals_without_namespace(&key))
             .map(|(_, &holder)| holder)
     }
 

@@ -52,8 +52,8 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Reads only those that count for an undeploy, which must not need the variables of the
-    /// others.
+    /// Reads only the options that count for an undeploy, so that an undeploy does not need the
+    /// variables of the other options.
     pub(super) fn for_undeploy(reader: &mut ProjectReader<'_>, fields: &Map<'static>) -> Self {
         Self {
             timeout: field(fields, "timeout")
@@ -65,16 +65,14 @@ impl Options {
 
     pub(super) fn for_deploy(reader: &mut ProjectReader<'_>, fields: &Map<'static>) -> Self {
         let Self { timeout, hooks, .. } = Self::for_undeploy(reader, fields);
-        let mut flag =
-            |key| field(fields, key).and_then(|field| reader.flag(field)).unwrap_or(false);
         Self {
             timeout,
             hooks,
-            create_namespace: flag("createNamespace"),
-            wait: flag("wait"),
-            force_conflicts: flag("forceConflicts"),
-            recreate_immutable: flag("recreateImmutable"),
-            keep_crds_in_use: flag("keepCrdsInUse"),
+            create_namespace: is_on(reader, fields, "createNamespace"),
+            wait: is_on(reader, fields, "wait"),
+            force_conflicts: is_on(reader, fields, "forceConflicts"),
+            recreate_immutable: is_on(reader, fields, "recreateImmutable"),
+            keep_crds_in_use: is_on(reader, fields, "keepCrdsInUse"),
             existing: field(fields, "existing").and_then(|field| reader.choice(field, &EXISTING)),
             take_over_managers: reader
                 .texts(field(fields, "takeOverManagers"))
@@ -87,7 +85,7 @@ impl Options {
         }
     }
 
-    /// Adds them to the options of the flags, which take precedence.
+    /// Adds these options to the options of the flags, which take precedence.
     pub(crate) fn add_to(&self, options: &mut RunOptions) {
         options.step_timeout = options.step_timeout.or(self.timeout.map(step_timeout));
         if options.hooks() == Hooks::Unspecified && !options.keep_objects {
@@ -98,6 +96,7 @@ impl Options {
         {
             options.set_existing(existing);
         }
+
         options.create_namespaces |= self.create_namespace;
         options.require_ready |= self.wait;
         options.force_conflicts |= self.force_conflicts;
@@ -106,4 +105,9 @@ impl Options {
         options.keep_crds_in_use |= self.keep_crds_in_use;
         options.app_version = self.app_version.clone().unwrap_or_default();
     }
+}
+
+/// Reads a boolean option, which is off if it is absent or invalid.
+pub(super) fn is_on(reader: &mut ProjectReader<'_>, fields: &Map<'static>, key: &str) -> bool {
+    field(fields, key).and_then(|field| reader.flag(field)).unwrap_or(false)
 }

@@ -14,6 +14,7 @@ pub(super) fn sorted(needs: &[Vec<usize>]) -> Result<Vec<usize>, Vec<usize>> {
     let mut missing: Vec<_> = needs.iter().map(Vec::len).collect();
     let mut ready: BTreeSet<_> =
         (0..needs.len()).filter(|&position| missing[position] == 0).collect();
+
     let mut order = Vec::new();
     while let Some(next) = ready.pop_first() {
         order.push(next);
@@ -24,7 +25,9 @@ pub(super) fn sorted(needs: &[Vec<usize>]) -> Result<Vec<usize>, Vec<usize>> {
             }
         }
     }
-    // Each deployment that is left needs another that is, so this path comes back to itself.
+
+    // Each remaining deployment needs another remaining one, so following the needs leads to a
+    // cycle.
     let mut path = Vec::new();
     let mut next = (0..needs.len()).find(|&position| missing[position] > 0);
     while let Some(current) = next {
@@ -40,8 +43,8 @@ pub(super) fn sorted(needs: &[Vec<usize>]) -> Result<Vec<usize>, Vec<usize>> {
 /// Returns for each deployment those that need it.
 pub(crate) fn reversed(needs: &[Vec<usize>]) -> Vec<Vec<usize>> {
     let mut dependents = vec![Vec::new(); needs.len()];
-    for (dependent, own) in needs.iter().enumerate() {
-        for &need in own {
+    for (dependent, its_needs) in needs.iter().enumerate() {
+        for &need in its_needs {
             dependents[need].push(dependent);
         }
     }
@@ -50,58 +53,62 @@ pub(crate) fn reversed(needs: &[Vec<usize>]) -> Vec<Vec<usize>> {
 
 /// Returns all deployments that some need, directly or through others.
 pub(crate) fn all_needs(needs: &[Vec<usize>], of: &[usize]) -> BTreeSet<usize> {
-    let mut found = BTreeSet::new();
+    let mut reached = BTreeSet::new();
     let mut open = of.to_vec();
     while let Some(next) = open.pop() {
-        open.extend(needs[next].iter().filter(|&&need| found.insert(need)));
+        open.extend(needs[next].iter().filter(|&&need| reached.insert(need)));
     }
-    found
+    reached
 }
 
-/// Returns the deployments that the flags choose. The error is a name that none has.
+/// Returns the deployments that the flags choose. The error is a name that no deployment has.
 pub(super) fn chosen<'s>(
     names: &[&str],
     needs: &[Vec<usize>],
     selection: &'s Selection,
 ) -> Result<BTreeSet<usize>, &'s str> {
-    let positions = |wanted: &'s [String]| -> Result<Vec<usize>, &'s str> {
-        wanted
-            .iter()
-            .map(|name| names.iter().position(|known| known == name).ok_or(name.as_str()))
-            .collect()
-    };
-    let only = positions(&selection.only)?;
+    let only = positions_of(&selection.only, names)?;
     let mut chosen: BTreeSet<_> =
         if only.is_empty() { (0..names.len()).collect() } else { only.iter().copied().collect() };
+
     if selection.with_dependencies {
         chosen.extend(all_needs(needs, &only));
     }
     if selection.with_dependents {
         chosen.extend(all_needs(&reversed(needs), &only));
     }
-    for position in positions(&selection.except)? {
+    for position in positions_of(&selection.except, names)? {
         chosen.remove(&position);
     }
     Ok(chosen)
 }
 
-/// Returns the needs among some deployments, by their positions in `part`. One that is left out
-/// passes its own needs on.
+/// Returns the positions of the `wanted` names. The error is the first name that is missing.
+fn positions_of<'s>(wanted: &'s [String], names: &[&str]) -> Result<Vec<usize>, &'s str> {
+    wanted
+        .iter()
+        .map(|name| names.iter().position(|candidate| candidate == name).ok_or(name.as_str()))
+        .collect()
+}
+
+/// Returns the needs among some deployments, by their positions in `part`. A need that is not in
+/// `part` is replaced by its own needs.
 pub(super) fn within(needs: &[Vec<usize>], part: &[usize]) -> Vec<Vec<usize>> {
-    let of_one = |&deployment: &usize| {
-        let mut found = BTreeSet::new();
-        let mut seen = BTreeSet::new();
-        let mut open = needs[deployment].clone();
-        while let Some(need) = open.pop() {
-            match part.binary_search(&need) {
-                Ok(position) => _ = found.insert(position),
-                Err(_) if seen.insert(need) => open.extend(&needs[need]),
-                Err(_) => {}
-            }
+    part.iter().map(|&deployment| needs_within(deployment, needs, part)).collect()
+}
+
+fn needs_within(deployment: usize, needs: &[Vec<usize>], part: &[usize]) -> Vec<usize> {
+    let mut positions = BTreeSet::new();
+    let mut seen = BTreeSet::new();
+    let mut open = needs[deployment].clone();
+    while let Some(need) = open.pop() {
+        match part.binary_search(&need) {
+            Ok(position) => _ = positions.insert(position),
+            Err(_) if seen.insert(need) => open.extend(&needs[need]),
+            Err(_) => {}
         }
-        Vec::from_iter(found)
-    };
-    part.iter().map(of_one).collect()
+    }
+    Vec::from_iter(positions)
 }
 
 #[cfg(test)]

@@ -37,8 +37,8 @@ impl<'a> ProjectReader<'a> {
         Self { map, scope: Scope::new(variables, cluster), problems: Vec::new() }
     }
 
-    /// Returns a map that may have only these keys, without the others. `what` is its name in a
-    /// sentence.
+    /// Returns the entries of a map that have one of these keys, and reports any other key as a
+    /// problem. `what` names the map in messages.
     pub(super) fn fields(
         &mut self,
         node: &Node<'static>,
@@ -52,26 +52,29 @@ impl<'a> ProjectReader<'a> {
                 format!("{what} is {}; it must be a map", node.value.type_name()),
             );
         };
-        let mut known = Map::default();
+
+        let mut accepted = Map::default();
         for entry in map.iter() {
             let key = &*entry.key;
-            let at = || self.map.start_of_key(key, entry.node.at);
             if !keys.contains(&key) {
                 let advice = super::suggestion(key, keys.iter().copied());
                 let advice = advice.unwrap_or_else(|| format!("its keys are {}", keys.join(", ")));
                 self.add(self.map.problem(
                     "UNKNOWN_KEY",
-                    at(),
+                    self.map.start_of_key(key, entry.node.at),
                     format!("{what} cannot have the key `{key}`; {advice}"),
                 ));
             } else if entry.node.is_null() {
                 // A file that was cut short must not widen a selection, or drop a need.
-                self.refuse::<()>(at(), format!("`{key}` has no value; give it one, or remove it"));
+                self.refuse::<()>(
+                    self.map.start_of_key(key, entry.node.at),
+                    format!("`{key}` has no value; give it one, or remove it"),
+                );
             } else {
-                known.0.push(entry.clone());
+                accepted.0.push(entry.clone());
             }
         }
-        Some(known)
+        Some(accepted)
     }
 
     /// Returns a value with its variables replaced.
@@ -88,7 +91,7 @@ impl<'a> ProjectReader<'a> {
         self.plain_text(MappingField { node: &node, ..field })
     }
 
-    /// Does the same for a value whose variables have been replaced.
+    /// Returns the text of a value whose variables have been replaced already.
     pub(super) fn plain_text(&mut self, field: MappingField<'_>) -> Option<String> {
         match field.node.as_str() {
             Some("") => self.refuse(
@@ -103,7 +106,7 @@ impl<'a> ProjectReader<'a> {
         }
     }
 
-    /// Takes a number too. The version 1.10 stays as it is written.
+    /// Reads a version, which may be written as a number. The version 1.10 stays as it is written.
     pub(super) fn version(&mut self, field: MappingField<'_>) -> Option<String> {
         if matches!(field.node.value, Value::Number(_))
             && !self.map.written(field.node.at).is_empty()
@@ -116,8 +119,8 @@ impl<'a> ProjectReader<'a> {
         }
     }
 
-    /// Returns the items of a list, with their variables replaced. One value stands for a list of
-    /// it.
+    /// Returns the items of a list, with their variables replaced. A single value counts as a list
+    /// with one item.
     pub(super) fn items(&mut self, field: Option<MappingField<'_>>) -> Vec<Node<'static>> {
         match field.and_then(|field| self.resolve(field.node)) {
             Some(Node { value: Value::List(items), .. }) => items,
@@ -139,7 +142,7 @@ impl<'a> ProjectReader<'a> {
         let node = self.resolve(field.node)?;
         match &node.value {
             Value::Bool(flag) => Some(*flag),
-            // A flag and an environment variable only have text.
+            // `--var` and the process's environment give a boolean as text.
             Value::String(text)
                 if node.value != field.node.value && text.parse::<bool>().is_ok() =>
             {
@@ -210,7 +213,8 @@ impl<'a> ProjectReader<'a> {
         None
     }
 
-    /// A value that is read twice, as a default or a variable is, has its problem once.
+    /// Adds a problem unless it is known already, since a default or a variable is read more than
+    /// once.
     pub(super) fn add(&mut self, problem: Problem) {
         if self.problems.len() < MAX_PROBLEMS && !self.problems.contains(&problem) {
             self.problems.push(problem);
@@ -222,6 +226,9 @@ impl<'a> ProjectReader<'a> {
         self.problems.sort_by_key(|problem| {
             (problem.files.clone(), problem.at.first().map(|at| (at.line, at.column)))
         });
-        read.filter(|_| self.problems.is_empty()).ok_or(self.problems)
+        match read {
+            Some(read) if self.problems.is_empty() => Ok(read),
+            _ => Err(self.problems),
+        }
     }
 }

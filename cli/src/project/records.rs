@@ -10,8 +10,8 @@ use switchyard_proto::{
 const ENVIRONMENT_LABEL: &str = "switchyard.dev/project-environment";
 /// The name in the file. A design with an id is recorded under its own name.
 const NAME_LABEL: &str = "switchyard.dev/project-deployment";
-/// Once a deployment has left the file, only this says whether it has to go before or after
-/// another.
+/// The length of the longest chain of needs. Once a deployment has left the file, only this label
+/// says whether it has to be removed before or after another.
 const DEPTH_LABEL: &str = "switchyard.dev/project-depth";
 
 /// The deployments of some clusters.
@@ -82,10 +82,13 @@ impl NamespacedName<'_> {
     }
 
     fn has_name_of(self, deployment: &v1::Deployment) -> bool {
-        // The first release has recorded only the id.
-        let is_derived =
-            || deployment.name.is_empty() && deployment.design_id == derived::id(self.name, "");
-        deployment.instance.is_empty() && (name_of(deployment) == self.name || is_derived())
+        deployment.instance.is_empty()
+            && (name_of(deployment) == self.name || self.has_id_of(deployment))
+    }
+
+    /// Matches a record of the first release of Switchyard, which has only an id and no name.
+    fn has_id_of(self, deployment: &v1::Deployment) -> bool {
+        deployment.name.is_empty() && deployment.design_id == derived::id(self.name, "")
     }
 }
 
@@ -94,12 +97,13 @@ impl Records {
     pub(crate) fn add(&mut self, responses: Vec<ListDeploymentsResponse>) {
         for ListDeploymentsResponse { cluster, deployment, error, warning, forbidden } in responses
         {
-            if let Some(found) = deployment {
-                let known = self.by_cluster.entry(cluster).or_default();
-                if !known.iter().any(|other| {
-                    other.design_id == found.design_id && other.namespace == found.namespace
+            if let Some(deployment) = deployment {
+                let recorded = self.by_cluster.entry(cluster).or_default();
+                if !recorded.iter().any(|other| {
+                    other.design_id == deployment.design_id
+                        && other.namespace == deployment.namespace
                 }) {
-                    known.push(found);
+                    recorded.push(deployment);
                 }
             } else if !error.is_empty() && !forbidden {
                 self.unread.insert(cluster, error);
@@ -110,10 +114,12 @@ impl Records {
     }
 
     pub(crate) fn find(&self, place: NamespacedName<'_>, cluster: &str) -> Option<&v1::Deployment> {
-        let here = || self.on(cluster).iter().filter(|deployment| place.is_that_of(deployment));
-        here()
+        let mut matching =
+            self.on(cluster).iter().filter(|deployment| place.is_that_of(deployment));
+        matching
+            .clone()
             .find(|deployment| deployment.default_namespace == place.namespace)
-            .or_else(|| here().next())
+            .or_else(|| matching.next())
     }
 
     /// Reports whether the last run of a deployment has deployed it in full.
@@ -122,7 +128,8 @@ impl Records {
             .is_some_and(|deployment| deployment.state() == DeploymentState::Deployed)
     }
 
-    /// Returns what a list of one deployment would return; `None` if only such a list can tell.
+    /// Returns what listing this one deployment would return. Returns `None` if these records are
+    /// not enough to tell.
     pub(crate) fn listed(
         &self,
         place: NamespacedName<'_>,
@@ -133,6 +140,7 @@ impl Records {
             if self.unread.contains_key(cluster) || self.limited.contains_key(cluster) {
                 return None;
             }
+
             let id = derived::id(place.name, "");
             for copy in self.on(cluster).iter().filter(|deployment| deployment.design_id == id) {
                 // An earlier run of this copy may have had the same default namespace.
@@ -156,12 +164,10 @@ impl Records {
         cluster: &str,
     ) -> impl Iterator<Item = &v1::Deployment> {
         // An undeploy leaves a record of the objects that it has to keep.
-        let is_there =
-            |deployment: &&v1::Deployment| deployment.state() != DeploymentState::Undeployed;
         self.on(cluster)
             .iter()
             .filter(move |deployment| Owner::of(deployment) == Some(owner))
-            .filter(is_there)
+            .filter(|deployment| deployment.state() != DeploymentState::Undeployed)
     }
 
     /// Returns the deployments of a project that have left its file. `wanted` returns those that
@@ -175,14 +181,12 @@ impl Records {
         let mut removed = BTreeMap::new();
         for cluster in clusters {
             let wanted = wanted(cluster);
-            let is_wanted = |deployment: &v1::Deployment| {
-                wanted.iter().any(|place| place.is_that_of(deployment))
-            };
             // `--labels` can give any run these labels, but no project has an instance.
-            for deployment in self
-                .of_owner(owner, cluster)
-                .filter(|found| !is_wanted(found) && found.instance.is_empty())
-            {
+            let unwanted = self.of_owner(owner, cluster).filter(|deployment| {
+                !wanted.iter().any(|place| place.is_that_of(deployment))
+                    && deployment.instance.is_empty()
+            });
+            for deployment in unwanted {
                 let name = name_of(deployment).to_owned();
                 let namespace = deployment.default_namespace.clone();
                 let new = Removed {
@@ -192,11 +196,13 @@ impl Records {
                     depth: 0,
                 };
                 let entry = removed.entry((name, namespace)).or_insert(new);
+
                 let depth = deployment.labels.get(DEPTH_LABEL).and_then(|depth| depth.parse().ok());
                 entry.depth = entry.depth.max(depth.unwrap_or_default());
                 entry.clusters.push(cluster.clone());
             }
         }
+
         let mut removed: Vec<_> = removed.into_values().collect();
         removed.sort_by_key(|deployment| deployment.depth);
         removed

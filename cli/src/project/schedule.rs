@@ -40,7 +40,8 @@ pub(crate) enum ScheduleCommand {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Skipped {
-    /// It waits for this one, directly or through others, which has not succeeded.
+    /// The deployment waits for `because`, directly or through others, and `because` has not
+    /// succeeded.
     Withheld { because: usize },
     /// Nothing starts any more.
     Stopped,
@@ -90,6 +91,7 @@ impl Schedule {
             }
             Event::Interrupted => self.stop(&mut commands),
         }
+
         while self.room > 0
             && let Some(next) = self.ready.pop_first()
         {

@@ -7,6 +7,7 @@ use switchyard_proto::presentable;
 
 use super::{
     Declared, ProjectFiles,
+    options::is_on,
     reader::{ProjectReader, field},
 };
 use crate::{
@@ -38,21 +39,23 @@ const REQUIRED: [(&str, &str); 3] =
 
 /// Checks that a deployment has one kind of source, and no key of the other.
 pub(super) fn check_keys(reader: &mut ProjectReader<'_>, fields: &Map<'static>, at: At) {
-    let has = |key: &str| fields.get(key).is_some();
-    if !has("chart") && !has("manifests") && !has("kustomize") {
+    let has_chart = fields.get("chart").is_some();
+    if !has_chart && fields.get("manifests").is_none() && fields.get("kustomize").is_none() {
         reader.refuse::<()>(at, "a deployment needs `manifests`, `kustomize` or `chart`");
         return;
     }
+
     for entry in fields.iter() {
         let key = &*entry.key;
-        let missing =
-            REQUIRED.iter().find(|(dependent, required)| *dependent == key && !has(required));
-        let why = if has("chart") && KEYS_OF_FILES.contains(&key) {
+        let missing = REQUIRED
+            .iter()
+            .find(|(dependent, required)| *dependent == key && fields.get(required).is_none());
+        let why = if has_chart && KEYS_OF_FILES.contains(&key) {
             format!(
                 "a deployment with a `chart` cannot have `{key}`; make a second deployment for \
                  manifests"
             )
-        } else if !has("chart") && KEYS_OF_A_CHART.contains(&key) {
+        } else if !has_chart && KEYS_OF_A_CHART.contains(&key) {
             format!("`{key}` is for a `chart`, and this deployment has none")
         } else if let Some((_, required)) = missing {
             format!("`{key}` needs `{required}`")
@@ -77,29 +80,32 @@ pub(super) fn read(
         let namespace_setting = has_only_kustomize.then_some("the deployment's `namespace`");
         return Some(DeploymentSource::Files { files: Vec::new(), namespace_setting });
     };
+
     let [repo, username, password, keyring, ca_file] =
         ["repo", "username", "password", "keyring", "caFile"]
             .map(|key| reader.text(field(fields, key)?));
     let version = field(fields, "version").and_then(|field| reader.version(field));
-    let mut flag = |key| field(fields, key).and_then(|field| reader.flag(field)).unwrap_or(false);
-    let path = |name: String| files.path(Path::new(&name));
     let flags = args::ChartArgs {
         version,
         repo,
         username,
         password,
-        keyring: keyring.map(path),
-        tls: args::Tls { ca_file: ca_file.map(path), ..args::Tls::default() },
-        skip_crds: flag("skipCrds"),
-        dependency_update: flag("dependencyUpdate"),
-        devel: flag("devel"),
-        verify: flag("verify"),
-        pass_credentials: flag("passCredentials"),
-        plain_http: flag("plainHttp"),
-        // The values of the file are all there are, also if it lists none.
+        keyring: keyring.map(|name| files.path(Path::new(&name))),
+        tls: args::Tls {
+            ca_file: ca_file.map(|name| files.path(Path::new(&name))),
+            ..args::Tls::default()
+        },
+        skip_crds: is_on(reader, fields, "skipCrds"),
+        dependency_update: is_on(reader, fields, "dependencyUpdate"),
+        devel: is_on(reader, fields, "devel"),
+        verify: is_on(reader, fields, "verify"),
+        pass_credentials: is_on(reader, fields, "passCredentials"),
+        plain_http: is_on(reader, fields, "plainHttp"),
+        // `values` replaces the values of the last deployment, even if it is an empty list.
         reset_values: resets_values || fields.get("values").is_some(),
         ..args::ChartArgs::default()
     };
+
     let name = reader.text(chart)?;
     let reference = if flags.repo.is_some() {
         name.into()

@@ -6,7 +6,7 @@ use switchyard_planner::document::{At, Entry, Map, Node, Value};
 
 const OPEN: &str = "${{";
 const CLOSE: &str = "}}";
-/// Maximum length of what stands between these marks.
+/// Maximum length of the text between these delimiters.
 const LONGEST: usize = 400;
 /// Maximum size of all that the variables of one scope expand to, in bytes. Variables that repeat
 /// each other grow exponentially.
@@ -108,20 +108,21 @@ pub(super) fn names_in(text: &str) -> impl Iterator<Item = &str> {
 
 impl<'t> Reference<'t> {
     fn parse(text: &'t str) -> Option<Self> {
-        let is_label = |key: &str| {
-            !key.is_empty() && key.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c))
-        };
         match text.split_once('.') {
             None if text == "environment" => Some(Self::Environment),
             Some(("vars", path)) if path.split('.').all(is_name) => Some(Self::Var(path)),
             Some(("env", name)) if is_name(name) => Some(Self::Env(name)),
             Some(("cluster", "name")) => Some(Self::ClusterName),
             Some(("cluster", rest)) => {
-                rest.strip_prefix("labels.").filter(|key| is_label(key)).map(Self::ClusterLabel)
+                rest.strip_prefix("labels.").filter(|key| is_label_key(key)).map(Self::ClusterLabel)
             }
             _ => None,
         }
     }
+}
+
+fn is_label_key(key: &str) -> bool {
+    !key.is_empty() && key.chars().all(|c| c.is_ascii_alphanumeric() || "-_./".contains(c))
 }
 
 /// Splits a text at its variables. A second `$` before one makes it plain text.
@@ -135,6 +136,7 @@ fn pieces(text: &str) -> Vec<Piece<'_>> {
             continue;
         };
         let Some(reference) = Reference::parse(inner.trim()) else { continue };
+
         let end = start + OPEN.len() + inner.len() + CLOSE.len();
         let written = &text[start..end];
         match text[done..start].strip_suffix('$') {
@@ -145,6 +147,7 @@ fn pieces(text: &str) -> Vec<Piece<'_>> {
         }
         done = end;
     }
+
     if done < text.len() {
         pieces.push(Piece::Text(&text[done..]));
     }
@@ -232,6 +235,7 @@ impl<'a> Scope<'a> {
         if self.bytes > MOST_BYTES {
             return None;
         }
+
         let message = match self.look_up(reference, written) {
             Ok(value) => {
                 self.bytes += bytes(&value);
@@ -243,6 +247,7 @@ impl<'a> Scope<'a> {
             Err(Unset::Because(why)) => why,
             Err(Unset::Reported) => return None,
         };
+
         self.mistakes.push(Mistake { at, written: written.to_owned(), message });
         // A mistake in a variable that others repeat would be found again exponentially often.
         self.bytes += MOST_BYTES / 1_000;
@@ -254,21 +259,21 @@ impl<'a> Scope<'a> {
         reference: Reference<'_>,
         written: &str,
     ) -> Result<Value<'static>, Unset> {
-        let text = |text: &str| Value::String(text.to_owned().into());
         self.uses_cluster |=
             matches!(reference, Reference::ClusterName | Reference::ClusterLabel(_));
+
         match (reference, self.cluster) {
             (Reference::Var(path), _) => self.var(path),
-            (Reference::Environment, _) => Ok(text(&self.variables.environment)),
+            (Reference::Environment, _) => Ok(string(&self.variables.environment)),
             (Reference::Env(name), _) => {
-                self.variables.of_process.get(name).map(|value| text(value)).ok_or_else(|| {
+                self.variables.of_process.get(name).map(|value| string(value)).ok_or_else(|| {
                     Unset::Because(format!(
                         "the environment variable {name} is not set; export it before the command"
                     ))
                 })
             }
             (Reference::ClusterName | Reference::ClusterLabel(_), ClusterVariables::LeftAlone) => {
-                Ok(text(written))
+                Ok(string(written))
             }
             (Reference::ClusterName | Reference::ClusterLabel(_), ClusterVariables::None) => {
                 Err(Unset::Because(format!(
@@ -277,9 +282,9 @@ impl<'a> Scope<'a> {
                      and images"
                 )))
             }
-            (Reference::ClusterName, ClusterVariables::Known { name, .. }) => Ok(text(name)),
+            (Reference::ClusterName, ClusterVariables::Known { name, .. }) => Ok(string(name)),
             (Reference::ClusterLabel(key), ClusterVariables::Known { name, label }) => {
-                label(key).map(|value| text(&value)).ok_or_else(|| {
+                label(key).map(|value| string(&value)).ok_or_else(|| {
                     Unset::Because(format!(
                         "cluster {name} has no label {key}; add it in `clusters`"
                     ))
@@ -292,6 +297,7 @@ impl<'a> Scope<'a> {
         let keys: Vec<_> = path.split('.').collect();
         let name = keys[0];
         self.used.push(name.to_owned());
+
         let variables = self.variables;
         let Some(variable) = variables.declared.get(name) else {
             let advice = super::suggestion(name, variables.declared.keys().map(String::as_str));
@@ -299,12 +305,14 @@ impl<'a> Scope<'a> {
                 .unwrap_or_else(|| format!("add it to `vars`, or give it with --var {name}=VALUE"));
             return Err(Unset::Because(format!("there is no variable {name}; {advice}")));
         };
+
         if self.open.iter().any(|open| open == path) || self.open.len() >= DEEPEST {
             let chain = self.open.join(" → ");
             return Err(Unset::Because(format!(
                 "the variable {path} is part of its own value: {chain} → {path}"
             )));
         }
+
         let node = match variable.value.get(&keys[1..]) {
             Some(node) if !node.is_null() => node,
             _ if keys.len() == 1 => {
@@ -321,11 +329,16 @@ impl<'a> Scope<'a> {
         if variable.is_literal {
             return Ok(node.value.clone());
         }
+
         self.open.push(path.to_owned());
         let substituted = self.substitute(node);
         self.open.pop();
         substituted.map(|node| node.value).ok_or(Unset::Reported)
     }
+}
+
+fn string(text: &str) -> Value<'static> {
+    Value::String(text.to_owned().into())
 }
 
 fn bytes(value: &Value<'_>) -> usize {

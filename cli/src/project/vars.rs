@@ -32,6 +32,7 @@ pub(super) async fn add(
             is_literal = document.is_encrypted;
             map = document.root;
         }
+
         let mut reader = ProjectReader::new(files.map(), variables, ClusterVariables::None);
         let declared = declared(&mut reader, map, is_literal);
         let declared = reader.finish(declared).map_err(|problems| files.show(&problems))?;
@@ -40,8 +41,8 @@ pub(super) async fn add(
     Ok(())
 }
 
-/// Sets the variables of `--var`. They are text, unless they replace a whole number or a boolean
-/// and are one too.
+/// Sets the variables of `--var`. A value is a string, unless it replaces an integer or a boolean
+/// and parses as that type.
 pub(super) fn set(variables: &mut Variables, given: &[(String, String)]) {
     for (name, text) in given {
         let value = match variables.declared.get(name).map(|variable| &variable.value.value) {
@@ -73,21 +74,22 @@ fn declared(
             "a map, a file with one, or a list of these",
         );
     };
+
     let mut declared = Vec::new();
     for entry in map.0 {
-        let at = || reader.map.start_of_key(&entry.key, entry.node.at);
         if entry.key.parse::<bool>().is_ok() {
             reader.refuse::<()>(
-                at(),
+                reader.map.start_of_key(&entry.key, entry.node.at),
                 "YAML reads the name of this variable as a boolean; put it in quotes",
             );
         } else if !is_name(&entry.key) {
             reader.refuse::<()>(
-                at(),
+                reader.map.start_of_key(&entry.key, entry.node.at),
                 "the name of a variable can only have letters, digits, `-` and `_`",
             );
         }
-        // sops has written that file, and a message must not quote its values.
+
+        // A literal value comes from a file that sops has written, and a message must not quote it.
         if !is_literal {
             check_spelling(reader, &entry.node);
         }
@@ -107,6 +109,7 @@ fn check_spelling(reader: &mut ProjectReader<'_>, node: &Node<'static>) {
         Value::Number(number) if is_integer(number) => number.to_string(),
         Value::Number(number) => number.parse::<f64>().unwrap_or_default().to_string(),
     };
+
     let written = reader.map.written(node.at);
     // The position of an alias or of a value with a tag is that of its sign.
     if !written.is_empty() && !written.eq_ignore_ascii_case(&read) {

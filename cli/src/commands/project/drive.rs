@@ -5,9 +5,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::project::schedule::{Event, Schedule, ScheduleCommand, Skipped};
 
-/// Calls `work` for each deployment that the schedule starts; it reports whether those that wait
-/// for it can go on. `skip` gets the others. The work in progress sees `stop` itself, and is waited
-/// for.
+/// Calls `work` for each deployment that the schedule starts, and `skip` for the others. `work`
+/// reports whether the deployments that wait can go on. Work in progress has to watch `stop`
+/// itself, and is always waited for.
 pub(super) async fn drive(
     mut schedule: Schedule,
     stop: &CancellationToken,
@@ -18,6 +18,7 @@ pub(super) async fn drive(
     let mut running = FuturesUnordered::new();
     let mut event = if stop.is_cancelled() { Event::Interrupted } else { Event::Began };
     let mut is_interrupted = false;
+
     loop {
         is_interrupted |= event == Event::Interrupted;
         for command in schedule.handle(event) {
@@ -32,6 +33,7 @@ pub(super) async fn drive(
                 ScheduleCommand::Skip(position, why) => skip(position, why),
             }
         }
+
         event = tokio::select! {
             biased;
             // This comes first, so that no deployment starts after an interrupt.

@@ -67,6 +67,7 @@ pub(super) async fn validate(
     };
     let read = reading.read().await?;
     let plans = reading.plans(&read, RenderTarget::Offline(offline)).await?;
+
     for (task, plan) in read.tasks.iter().zip(&plans) {
         if let Some(strategy) = read.project.fleet().strategy(&task.clusters) {
             plan::check_stages(&strategy, plan, &task.screen)
@@ -76,6 +77,7 @@ pub(super) async fn validate(
             task.screen.result(&json::line("header", &plan.header));
         }
     }
+
     if !is_json {
         screen.result(&render::project::valid(&planned(&read.tasks, &plans), &read.clusters));
     }
@@ -101,9 +103,11 @@ pub(super) async fn plan(
     };
     let read = reading.read().await?;
     let plans = reading.plans(&read, RenderTarget::Offline(offline)).await?;
+
     if let Some(strategy) = read.project.fleet().strategy(&read.clusters) {
         plan::show_stages(strategy, format, screen);
     }
+
     let planned = planned(&read.tasks, &plans);
     match (format, &plans[..]) {
         (PlanFormat::Text, [only]) => {
@@ -141,6 +145,7 @@ pub(super) async fn render(
         screen,
     };
     let read = interruptible(stop, reading.read()).await?;
+
     let has_chart =
         read.tasks.iter().any(|task| matches!(task.inputs.source, DeploymentSource::Chart(_)));
     let plans = if flags.offline || offline.describes_cluster() || !has_chart {
@@ -160,6 +165,7 @@ pub(super) async fn render(
                     "cluster {cluster} cannot be read: {why}; {advice}"
                 )));
             }
+
             let recording = Recording::default();
             let online = Online {
                 executor: &executor,
@@ -174,6 +180,7 @@ pub(super) async fn render(
         let ended = interruptible(stop, rendering).await;
         executor.finish(ended).await?
     };
+
     for (task, plan) in read.tasks.iter().zip(&plans) {
         if !is_json {
             screen.result(&format!("# Deployment: {}", task.name));
@@ -196,11 +203,14 @@ impl<'a> OfflineCommand<'a> {
         let project = Project::read(flags, Extent::All, &mut files).await?;
         project.check_selectors(input.is_strict(), &files)?;
         let clusters = self.clusters(&project).await?;
+
         let reading = Tasks { input, screen, is_json };
         let tasks = reading.read(
             project.choose(&input.selection(), &clusters)?,
             &mut files,
-            async |one, files| project.describe(one.declared, &one.clusters, false, files).await,
+            async |selected, files| {
+                project.describe(selected.declared, &selected.clusters, false, files).await
+            },
             |_, described, request| {
                 request.check_schemas = self.purpose == OfflineVerb::Validate;
                 described.options.add_to(request.options.get_or_insert_default());
@@ -210,18 +220,20 @@ impl<'a> OfflineCommand<'a> {
                 }
             },
         );
+
         let tasks = tasks.await?;
         project.check_vars()?;
         Ok(LoadedProject { project, clusters, tasks })
     }
 
-    /// Returns the clusters of the environment. A pattern stands for its own if the kubeconfig
-    /// lacks them.
+    /// Returns the clusters of the environment. If the kubeconfig cannot resolve the patterns, they
+    /// stand in for their clusters.
     async fn clusters(&self, project: &Project<'_>) -> Result<Vec<String>, Error> {
         let fleet = project.fleet();
         if !self.input.contexts.is_empty() {
             return fleet.check_members(&self.input.contexts).map(|()| self.input.contexts.clone());
         }
+
         let names = fleet.names();
         if !names.iter().any(|name| name.contains('*')) {
             return Ok(names);
@@ -249,6 +261,7 @@ impl<'a> OfflineCommand<'a> {
             is_json: self.is_json,
             screen: self.screen,
         };
+
         let is_whole = self.input.selection().is_whole() && self.input.contexts.is_empty();
         let mut plans = Vec::new();
         for preparation in preparer.all(&read.tasks, |_| None, is_whole).await?.each {
@@ -262,23 +275,31 @@ impl<'a> OfflineCommand<'a> {
 }
 
 fn planned<'t>(tasks: &'t [DeploymentTask], plans: &[Plan]) -> Vec<Planned<'t>> {
-    let one = |(task, plan): (&'t DeploymentTask, &Plan)| Planned {
-        name: &task.name,
-        namespace: &task.namespace,
-        clusters: &task.clusters,
-        needs: task.needs.iter().map(|&need| tasks[need].name.as_str()).collect(),
-        steps: plan.header.step_count,
-    };
-    tasks.iter().zip(plans).map(one).collect()
+    tasks
+        .iter()
+        .zip(plans)
+        .map(|(task, plan)| Planned {
+            name: &task.name,
+            namespace: &task.namespace,
+            clusters: &task.clusters,
+            needs: task.needs.iter().map(|&need| tasks[need].name.as_str()).collect(),
+            steps: plan.header.step_count,
+        })
+        .collect()
 }
 
 /// Returns the deployments as the steps of a picture.
 fn as_steps(planned: &[Planned<'_>]) -> Vec<PlanStep> {
-    let step = |deployment: &Planned<'_>| PlanStep {
-        id: deployment.name.into(),
-        object: Some(ObjectIdentity { name: deployment.name.into(), ..ObjectIdentity::default() }),
-        depends_on: deployment.needs.iter().map(|&need| need.into()).collect(),
-        ..PlanStep::default()
-    };
-    planned.iter().map(step).collect()
+    planned
+        .iter()
+        .map(|deployment| PlanStep {
+            id: deployment.name.into(),
+            object: Some(ObjectIdentity {
+                name: deployment.name.into(),
+                ..ObjectIdentity::default()
+            }),
+            depends_on: deployment.needs.iter().map(|&need| need.into()).collect(),
+            ..PlanStep::default()
+        })
+        .collect()
 }

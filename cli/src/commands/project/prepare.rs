@@ -54,7 +54,7 @@ pub(super) enum RenderTarget<'a> {
 #[derive(Clone, Copy)]
 pub(super) struct Online<'a> {
     pub(super) executor: &'a Executor,
-    /// As they were before the command has written anything.
+    /// The records as they were before the command wrote anything.
     pub(super) records: &'a Records,
     /// Whether the first plan is that of a dry run.
     pub(super) dry_run: bool,
@@ -69,7 +69,7 @@ pub(super) struct Prepared<'a> {
     pub(super) staged: Option<Staged>,
     /// What its chart may ask a cluster.
     pub(super) questions: Questions,
-    /// The patches and images of the environment that hit nothing in it.
+    /// The patches and images of the environment that match nothing in this deployment.
     misses: Vec<(At, Problem)>,
 }
 
@@ -116,37 +116,24 @@ impl<'a> Preparer<'a> {
     ) -> Result<Preparations<'a>, Error> {
         let needs: Vec<_> = tasks.iter().map(|task| task.needs.clone()).collect();
         let provided: Vec<_> = tasks.iter().map(|_| SetOnce::new()).collect();
-        let one = async |(position, task): (usize, &'a DeploymentTask)| {
-            let earlier = all_needs(&needs, &[position])
-                .into_iter()
-                .map(|need| (&tasks[need], &provided[need]));
-            task.screen.show_activity("planning");
-            let preparation = match refusal(task) {
-                Some(error) => Ok(Preparation::Refused(error)),
-                None => self.first(task, earlier.collect()).await,
-            };
-            task.screen.end_activity();
-            let plan = preparation
-                .as_ref()
-                .ok()
-                .and_then(Preparation::ready)
-                .map(|prepared| &prepared.plan);
-            provided[position].set(plan.map(Provided::of).unwrap_or_default()).ok();
-            (position, preparation)
-        };
+
         self.screen.begin_progress(tasks.len() as u64);
-        // They start in their order, so a task that waits for a need never keeps it from starting.
-        let results: BTreeMap<_, _> = stream::iter(tasks.iter().enumerate())
-            .map(one)
+        // Tasks start in their order, so a task that waits for a need never keeps the need from
+        // starting.
+        let results: BTreeMap<_, _> = stream::iter(0..tasks.len())
+            .map(async |position| {
+                (position, self.prepare_task(position, tasks, &needs, &provided, &refusal).await)
+            })
             .buffer_unordered(AT_ONCE)
             .collect()
             .await;
         self.screen.end_progress();
-        let mut each = Vec::new();
+
+        let mut preparations = Vec::new();
         let mut problems = 0;
         for (task, result) in tasks.iter().zip(results.into_values()) {
             match result {
-                Ok(preparation) => each.push(preparation),
+                Ok(preparation) => preparations.push(preparation),
                 Err(Error::Interrupted) => return Err(Error::Interrupted),
                 Err(error) => problems += count_problems(error, &task.screen, self.is_json),
             }
@@ -154,18 +141,47 @@ impl<'a> Preparer<'a> {
         if problems > 0 {
             return Err(Error::Problems(problems));
         }
+
         let provided: Vec<_> =
-            provided.into_iter().map(|own| own.into_inner().unwrap_or_default()).collect();
+            provided.into_iter().map(|cell| cell.into_inner().unwrap_or_default()).collect();
         let mut owners = ObjectOwners::new(provided.iter());
-        let mut problems = self.clashes(tasks, &each, &mut owners);
+        let mut problems = self.clashes(tasks, &preparations, &mut owners);
         if is_whole {
-            problems.extend(missed_by_all(tasks, &each));
+            problems.extend(missed_by_all(tasks, &preparations));
         }
+
         if problems.is_empty() {
-            Ok(Preparations { each, provided, owners })
+            Ok(Preparations { each: preparations, provided, owners })
         } else {
             Err(show_problems(&problems, &[], self.is_json, self.screen))
         }
+    }
+
+    /// Prepares the task at a position, and fills its cell of `provided`, for which the tasks that
+    /// need it may be waiting.
+    async fn prepare_task(
+        &self,
+        position: usize,
+        tasks: &'a [DeploymentTask],
+        needs: &[Vec<usize>],
+        provided: &[SetOnce<Provided>],
+        refusal: impl Fn(&DeploymentTask) -> Option<Error>,
+    ) -> Result<Preparation<'a>, Error> {
+        let task = &tasks[position];
+        let earlier =
+            all_needs(needs, &[position]).into_iter().map(|need| (&tasks[need], &provided[need]));
+
+        task.screen.show_activity("planning");
+        let preparation = match refusal(task) {
+            Some(error) => Ok(Preparation::Refused(error)),
+            None => self.first(task, earlier.collect()).await,
+        };
+        task.screen.end_activity();
+
+        let plan =
+            preparation.as_ref().ok().and_then(Preparation::ready).map(|prepared| &prepared.plan);
+        provided[position].set(plan.map(Provided::of).unwrap_or_default()).ok();
+        preparation
     }
 
     /// Prepares a task before its `needs` have run.
@@ -175,14 +191,14 @@ impl<'a> Preparer<'a> {
         needs: Vec<(&DeploymentTask, &SetOnce<Provided>)>,
     ) -> Result<Preparation<'a>, Error> {
         let questions = questions(&task.inputs).await?;
+
         let mut assumed = Assumed { has_current_records: true, ..Assumed::default() };
         let mut has_new_need = false;
         for (need, provided) in needs {
             for cluster in task.clusters.iter().filter(|cluster| need.clusters.contains(cluster)) {
-                if matches!(
-                    self.target,
-                    RenderTarget::Clusters(online) if online.records.is_deployed(need.place(), cluster),
-                ) {
+                if let RenderTarget::Clusters(online) = self.target
+                    && online.records.is_deployed(need.place(), cluster)
+                {
                     continue;
                 }
                 has_new_need = true;
@@ -195,6 +211,7 @@ impl<'a> Preparer<'a> {
                 }
             }
         }
+
         let may_lack_an_object = has_new_need
             && questions.for_objects
             && matches!(self.target, RenderTarget::Clusters(_));
@@ -216,6 +233,7 @@ impl<'a> Preparer<'a> {
         let map = self.screen.source_map();
         let mut inputs = task.inputs.clone();
         let questions = questions(&inputs).await?;
+
         let mut staged = None;
         if let RenderTarget::Clusters(online) = self.target {
             staged = self.stages(&mut inputs, assumed.unplanned, online)?;
@@ -225,11 +243,13 @@ impl<'a> Preparer<'a> {
                 chart.records = if assumed.has_current_records { listed } else { None };
             }
         }
+
         if let DeploymentSource::Chart(chart) = &mut inputs.source {
             chart.provided_apis = assumed.provided_apis;
         }
         inputs.request.fleet = task.changes.clone().without_environment().fleet(map);
         inputs.request.one_plan = inputs.request.fleet.is_some();
+
         let planner = self.planner;
         let mut origin = match self.target {
             RenderTarget::Offline(offline) => inputs.offline_origin(planner, offline).await?,
@@ -245,11 +265,12 @@ impl<'a> Preparer<'a> {
                     .await?
             }
         };
+
         let misses = self.add_environment(task, &mut origin).await;
         let plan = match self.target {
             RenderTarget::Offline(_) => origin.plan(false, self.is_json, &task.screen).await?,
             RenderTarget::Clusters(online) => {
-                // A rollout decides that for itself.
+                // A rollout decides for itself what its runs record.
                 if staged.is_none() {
                     online.recording.apply(&mut origin);
                 }
@@ -271,15 +292,19 @@ impl<'a> Preparer<'a> {
         if !online.rolls_out || matches!(inputs.source, DeploymentSource::Name) {
             return Ok(None);
         }
+
         let strategy = self.project.fleet().strategy(&inputs.request.clusters).unwrap_or_default();
         // helm needs the cluster to render a chart.
         if matches!(inputs.source, DeploymentSource::Chart(_)) {
             unplanned.extend(unread(online.records));
         }
-        let mut known = BTreeSet::new();
-        let is_staged =
-            |name: &String| strategy.stages.iter().any(|stage| stage.clusters.contains(name));
-        unplanned.retain(|cluster| is_staged(&cluster.name) && known.insert(cluster.name.clone()));
+
+        let mut seen = BTreeSet::new();
+        unplanned.retain(|cluster| {
+            let is_staged =
+                strategy.stages.iter().any(|stage| stage.clusters.contains(&cluster.name));
+            is_staged && seen.insert(cluster.name.clone())
+        });
         Staged::of_inputs(inputs, strategy, unplanned).map(Some)
     }
 
@@ -295,18 +320,20 @@ impl<'a> Preparer<'a> {
         if changes.of_environment().next().is_none() {
             return misses;
         }
+
         loop {
             origin.set_fleet(changes.fleet(self.screen.source_map()));
             if changes.of_environment().next().is_none() {
                 break;
             }
             // The planner stops at the first group of clusters that has a problem.
-            let found = changes.drop_misses(origin.problems().await);
-            if found.is_empty() {
+            let dropped = changes.drop_misses(origin.problems().await);
+            if dropped.is_empty() {
                 break;
             }
-            misses.extend(found);
+            misses.extend(dropped);
         }
+
         misses.retain(|(at, _)| changes.of_environment().all(|kept| kept != *at));
         misses
     }
@@ -315,28 +342,24 @@ impl<'a> Preparer<'a> {
     fn clashes(
         &self,
         tasks: &[DeploymentTask],
-        each: &[Preparation<'_>],
+        preparations: &[Preparation<'_>],
         owners: &mut ObjectOwners,
     ) -> Vec<Problem> {
         const MOST: usize = 20;
         let map = self.screen.source_map();
-        let shares = |task: &DeploymentTask| {
-            task.inputs
-                .request
-                .options
-                .as_ref()
-                .is_some_and(|own| own.existing() == Existing::Share)
-        };
+
         let mut problems = Vec::new();
-        for (position, (task, preparation)) in tasks.iter().zip(each).enumerate() {
+        for (position, (task, preparation)) in tasks.iter().zip(preparations).enumerate() {
             let Some((prepared, at)) = preparation.ready().zip(task.at) else { continue };
             for clash in owners.add(position, &prepared.plan) {
                 let first = &tasks[clash.first];
                 if problems.len() >= MOST
-                    || (shares(task) && (shares(first) || task.needs.contains(&clash.first)))
+                    || (shares_objects(task)
+                        && (shares_objects(first) || task.needs.contains(&clash.first)))
                 {
                     continue;
                 }
+
                 let why = format!(
                     "{} and {} both have {}; remove it from one, or let {1} need {0} and give it \
                      `existing: share`",
@@ -349,6 +372,14 @@ impl<'a> Preparer<'a> {
         }
         problems
     }
+}
+
+fn shares_objects(task: &DeploymentTask) -> bool {
+    task.inputs
+        .request
+        .options
+        .as_ref()
+        .is_some_and(|options| options.existing() == Existing::Share)
 }
 
 /// Returns the clusters whose records cannot be read.
@@ -385,23 +416,25 @@ async fn find_by_name(
     if !matches!(inputs.source, DeploymentSource::Name) {
         return Ok(());
     }
+
     let request = &mut inputs.request;
-    let recorded = || {
-        task.clusters
-            .iter()
-            .filter_map(|cluster| Some((cluster, records.find(task.place(), cluster)?)))
-    };
+    let recorded = task
+        .clusters
+        .iter()
+        .filter_map(|cluster| Some((cluster, records.find(task.place(), cluster)?)));
     if let Some((_, design)) =
-        recorded().find(|(_, found)| found.design_id != derived::id(&task.name, ""))
+        recorded.clone().find(|(_, deployment)| deployment.design_id != derived::id(&task.name, ""))
     {
         request.name.clone_from(&design.design_id);
         records::resolve(executor, request).await?;
     }
+
     if request.operation() != Operation::Undeploy || executor.is_server() {
         return Ok(());
     }
-    let with_chart = recorded()
-        .filter(|(_, found)| found.revisions.iter().any(|revision| !revision.chart.is_empty()));
+    let with_chart = recorded.filter(|(_, deployment)| {
+        deployment.revisions.iter().any(|revision| !revision.chart.is_empty())
+    });
     refuse_releases(
         executor,
         request,
@@ -411,10 +444,11 @@ async fn find_by_name(
 }
 
 /// Returns the problems of the environment's patches and images that hit nothing in any deployment.
-fn missed_by_all(tasks: &[DeploymentTask], each: &[Preparation<'_>]) -> Vec<Problem> {
-    let all = each.iter().filter_map(Preparation::ready).flat_map(|prepared| &prepared.misses);
+fn missed_by_all(tasks: &[DeploymentTask], preparations: &[Preparation<'_>]) -> Vec<Problem> {
+    let all =
+        preparations.iter().filter_map(Preparation::ready).flat_map(|prepared| &prepared.misses);
     let mut missed: BTreeMap<_, _> = all.cloned().collect();
-    for (task, preparation) in tasks.iter().zip(each) {
+    for (task, preparation) in tasks.iter().zip(preparations) {
         let misses = preparation.ready().map_or(&[][..], |prepared| &prepared.misses);
         for at in
             task.changes.of_environment().filter(|at| misses.iter().all(|(missed, _)| missed != at))

@@ -38,66 +38,85 @@ impl ProjectContext<'_> {
         format: Format,
     ) -> Result<(), Error> {
         let written: Vec<_> = self.tasks.iter().map(|_| SetOnce::<Written>::new()).collect();
-        let one = async |position: usize| {
-            let screen = &self.tasks[position].screen;
-            screen.show_activity("previewing");
-            let previewed = self.preview(position, provided, &written, (method, format)).await;
-            screen.end_activity();
-            let results = previewed.iter().flatten().flat_map(|preview| preview.run().targets);
-            let writes = results.filter(|result| would_write(result));
-            written[position]
-                .set(
-                    writes
-                        .map(|result| (result.step_id.clone(), target_name(result).to_owned()))
-                        .collect(),
-                )
-                .ok();
-            match previewed {
-                Ok(Some(mut preview)) => {
-                    self.foresee_other_deployments(position, &mut preview);
-                    self.row(position).set_preview(preview, self.ending_of_a_change(position));
-                }
-                Ok(None) => {}
-                Err(error) => self.row(position).fail(error),
-            }
-        };
+
         self.preparer.screen.begin_progress(self.tasks.len() as u64);
-        // They start in their order, so a preview that waits for that of a need never keeps it from
-        // starting.
-        stream::iter(0..self.tasks.len()).for_each_concurrent(self.at_once, one).await;
+        // Previews start in their order, so a preview that waits for a need never keeps the need's
+        // preview from starting.
+        stream::iter(0..self.tasks.len())
+            .for_each_concurrent(self.at_once, |position| {
+                self.preview_row(position, provided, &written, method, format)
+            })
+            .await;
         self.preparer.screen.end_progress();
+
         if self.online.stop.is_cancelled() { Err(Error::Interrupted) } else { Ok(()) }
     }
 
-    /// Compares the deployments without showing that, only to find the left-overs whose fate
+    /// Previews one deployment, and fills its cell of `written`, for which the previews of its
+    /// dependents may be waiting.
+    async fn preview_row(
+        &self,
+        position: usize,
+        provided: &[Provided],
+        written: &[SetOnce<Written>],
+        method: Method,
+        format: Format,
+    ) {
+        let screen = &self.tasks[position].screen;
+        screen.show_activity("previewing");
+        let previewed = self.preview(position, provided, written, method, format).await;
+        screen.end_activity();
+
+        let results = previewed.iter().flatten().flat_map(|preview| preview.run().targets);
+        let writes = results
+            .filter(|result| would_write(result))
+            .map(|result| (result.step_id.clone(), target_name(result).to_owned()));
+        written[position].set(writes.collect()).ok();
+
+        match previewed {
+            Ok(Some(mut preview)) => {
+                self.foresee_other_deployments(position, &mut preview);
+                self.row(position).set_preview(preview, self.ending_of_a_change(position));
+            }
+            Ok(None) => {}
+            Err(error) => self.row(position).fail(error),
+        }
+    }
+
+    /// Compares the deployments without showing the result, only to find the left-overs whose fate
     /// depends on another deployment.
     pub(super) async fn find_prunes_to_postpone(&self) -> Result<(), Error> {
-        let one = async |position: usize| {
-            let task = &self.tasks[position];
-            if task
-                .clusters
-                .iter()
-                .all(|cluster| self.online.records.find(task.place(), cluster).is_none())
-            {
-                return;
-            }
-            let comparing = async {
-                let plan = self.plan_for_preview(position).await.ok()??;
-                let events = self
-                    .session(position, self.online.stop)
-                    .preview(&plan, Method::Compare, Format::Text)
-                    .await
-                    .ok()?;
-                Some(RecordedRun { steps: Vec::new(), events })
-            };
-            match comparing.await {
-                Some(mut compared) => self.foresee_other_deployments(position, &mut compared),
-                None => self.prunes.borrow_mut()[position] = Prune::Postponed,
-            }
-        };
         let in_file = (0..self.tasks.len()).filter(|&position| !self.undeploys(position));
-        stream::iter(in_file).for_each_concurrent(self.at_once, one).await;
+        stream::iter(in_file)
+            .for_each_concurrent(self.at_once, |position| self.postpone_prune_if_needed(position))
+            .await;
         if self.online.stop.is_cancelled() { Err(Error::Interrupted) } else { Ok(()) }
+    }
+
+    /// Compares one deployment. Its prune is also postponed if the comparison fails.
+    async fn postpone_prune_if_needed(&self, position: usize) {
+        let task = &self.tasks[position];
+        if task
+            .clusters
+            .iter()
+            .all(|cluster| self.online.records.find(task.place(), cluster).is_none())
+        {
+            return;
+        }
+
+        let comparing = async {
+            let plan = self.plan_for_preview(position).await.ok()??;
+            let events = self
+                .session(position, self.online.stop)
+                .preview(&plan, Method::Compare, Format::Text)
+                .await
+                .ok()?;
+            Some(RecordedRun { steps: Vec::new(), events })
+        };
+        match comparing.await {
+            Some(mut compared) => self.foresee_other_deployments(position, &mut compared),
+            None => self.prunes.borrow_mut()[position] = Prune::Postponed,
+        }
     }
 
     fn ending_of_a_change(&self, position: usize) -> Ending {
@@ -120,22 +139,27 @@ impl ProjectContext<'_> {
         position: usize,
         provided: &[Provided],
         written: &[SetOnce<Written>],
-        (method, format): (Method, Format),
+        method: Method,
+        format: Format,
     ) -> Result<Option<RecordedRun>, Error> {
         let Some(mut plan) = self.plan_for_preview(position).await? else { return Ok(None) };
+
         let mut sources = by_cluster(&plan);
         let before = sources.clone();
         for need in self.deployed_before(position) {
-            let own = &provided[need];
-            let written =
-                if own.defines_a_kind_of(&plan) { Some(written[need].wait().await) } else { None };
+            let of_need = &provided[need];
+            let written = if of_need.defines_a_kind_of(&plan) {
+                Some(written[need].wait().await)
+            } else {
+                None
+            };
             for (cluster, source) in &mut sources {
-                let changes = |step: &str| {
-                    written.is_some_and(|all| all.contains(&(step.to_owned(), cluster.clone())))
-                };
-                own.add_to(source, (&plan, cluster), &self.tasks[need].name, changes);
+                of_need.add_to(source, &plan, cluster, &self.tasks[need].name, |step| {
+                    written.is_some_and(|steps| steps.contains(&(step.to_owned(), cluster.clone())))
+                });
             }
         }
+
         if sources != before && self.online.executor.knows("provided").await {
             plan.sources = grouped(sources);
         } else if sources != before {
@@ -143,6 +167,7 @@ impl ProjectContext<'_> {
                        and Namespaces of its needs";
             self.preparer.screen.say_once(why);
         }
+
         let events =
             self.session(position, self.online.stop).preview(&plan, method, format).await?;
         Ok(Some(RecordedRun { steps: plan.steps, events }))
@@ -150,8 +175,9 @@ impl ProjectContext<'_> {
 
     async fn plan_for_preview(&self, position: usize) -> Result<Option<Plan>, Error> {
         let Some(plan) = self.first_plan(position) else { return Ok(None) };
-        // A rollout goes on without a cluster that is down, and one dry run on all clusters would
-        // not.
+
+        // A rollout goes on without a cluster that is down, whereas one dry run on all clusters
+        // would fail. So the plan is made again without such clusters.
         let mut assumed = Assumed::default();
         assumed.unplanned = prepare::unread(self.online.records);
         if assumed.unplanned.iter().any(|down| plan.header.clusters.contains(&down.name)) {
@@ -167,11 +193,13 @@ impl ProjectContext<'_> {
     /// Corrects what a preview says of left-overs whose fate depends on another deployment, and
     /// postpones their prune.
     pub(super) fn foresee_other_deployments(&self, position: usize, preview: &mut RecordedRun) {
-        // These go before it, or before a prune that is postponed.
-        let goes_first =
-            |other: usize| self.tasks[other].at.is_none() || self.needs[other].contains(&position);
-        let others_delete =
-            (0..self.tasks.len()).any(|other| other != position && goes_first(other));
+        // Removed deployments and the dependents of this one delete their objects before this one
+        // does, if need be by postponing its prune.
+        let others_delete = (0..self.tasks.len()).any(|other| {
+            other != position
+                && (self.tasks[other].at.is_none() || self.needs[other].contains(&position))
+        });
+
         for response in &mut preview.events {
             let Some(Event::LeftOver(left_over)) = &mut response.event else { continue };
             let holder = left_over
@@ -199,8 +227,8 @@ fn would_write(result: &TargetResult) -> bool {
         || matches!(result.standing(), Standing::Absent | Standing::Differs)
 }
 
-/// An object that has moved to another deployment must not be deleted on its way there: it may be a
-/// claim with data.
+/// Shows a left-over as kept. An object that has moved to another deployment must not be deleted on
+/// its way there, since it may be a PersistentVolumeClaim with data.
 fn keep_for(left_over: &mut LeftOver, holder: &str) {
     let message =
         format!("it has moved to deployment {holder}, which takes it with --take-ownership");
@@ -209,8 +237,8 @@ fn keep_for(left_over: &mut LeftOver, holder: &str) {
     left_over.set_change(Change::Unspecified);
 }
 
-/// The contents of a Namespace or a CRD may be those of deployments that are undeployed first. Its
-/// own run checks them again.
+/// Shows a Namespace or CRD as deleted, since its contents may belong to deployments that are
+/// undeployed first. The run that deletes it checks the contents again.
 fn delete_once_empty(left_over: &mut LeftOver) {
     let holds = left_over.kept.take().unwrap_or_default().message;
     let holds = holds.split("; ").next().unwrap_or_default();
@@ -222,17 +250,20 @@ fn delete_once_empty(left_over: &mut LeftOver) {
 
 /// Returns the source of each cluster of a plan.
 fn by_cluster(plan: &Plan) -> Vec<(String, PlanSource)> {
-    let of = |cluster: &String| {
-        let source = plan.sources.iter().find(|source| source.clusters.contains(cluster));
-        (
-            cluster.clone(),
-            PlanSource { clusters: Vec::new(), ..source.cloned().unwrap_or_default() },
-        )
-    };
-    plan.header.clusters.iter().map(of).collect()
+    plan.header
+        .clusters
+        .iter()
+        .map(|cluster| {
+            let source = plan.sources.iter().find(|source| source.clusters.contains(cluster));
+            (
+                cluster.clone(),
+                PlanSource { clusters: Vec::new(), ..source.cloned().unwrap_or_default() },
+            )
+        })
+        .collect()
 }
 
-/// Returns equal sources once.
+/// Merges the clusters that have equal sources.
 fn grouped(by_cluster: Vec<(String, PlanSource)>) -> Vec<PlanSource> {
     let mut sources = Vec::<PlanSource>::new();
     let mut positions = HashMap::new();

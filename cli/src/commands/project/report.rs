@@ -7,7 +7,7 @@ use crate::{
     },
     connect::Executor,
     error::Error,
-    model::project::{Outcome, RecordedRun},
+    model::{project::Outcome, run::Run},
     render::Screen,
     report::project::{Link, html},
 };
@@ -20,20 +20,24 @@ pub(super) async fn write(
 ) -> Result<(), Error> {
     let mut links = Vec::new();
     for row in &outcome.rows {
-        let mut own = Vec::new();
+        let mut row_links = Vec::new();
         if let Some(rollout) = &row.rollout {
             let id = &rollout.view.info.rollout_id;
             let (page, url) = Folder::beside(&file.path)?.page("rollout", id)?;
             write_report(executor, screen, id, page).await?;
-            own.push(Link { text: "Rollout", url });
+            row_links.push(Link { text: "Rollout", url });
         }
+
         for (position, recorded) in row.runs.iter().enumerate() {
             let run = recorded.run();
             let is_first = position == 0 && row.rollout.is_none();
-            let preview =
-                row.preview.as_ref().filter(|_| is_first).map(RecordedRun::run).unwrap_or_default();
+            let preview = match &row.preview {
+                Some(preview) if is_first => preview.run(),
+                _ => Run::default(),
+            };
             let (page, url) = Folder::beside(&file.path)?.page("run", &run.started.run_id)?;
             page.write(&run, &preview)?;
+
             let text = if is_first {
                 "Run"
             } else if run.rolls_back() {
@@ -41,9 +45,9 @@ pub(super) async fn write(
             } else {
                 "Prune"
             };
-            own.push(Link { text, url });
+            row_links.push(Link { text, url });
         }
-        links.push(own);
+        links.push(row_links);
     }
     file.write_page(html(outcome, &links))
 }

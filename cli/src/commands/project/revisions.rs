@@ -27,30 +27,17 @@ use crate::{
 };
 
 impl ProjectContext<'_> {
-    /// Takes back what the first `count` tasks have upgraded, each after those that need it.
+    /// Rolls back what the first `count` tasks have upgraded, each after the tasks that need it.
     pub(super) async fn roll_back_all(&self, count: usize) {
-        let has_deployed = |row: &DeploymentRow| {
-            matches!(row.ending, Ending::Installed | Ending::Upgraded | Ending::WithinBudget)
-        };
         if !(0..count).any(|position| has_deployed(&self.row(position))) {
             return;
         }
+
         let records = self.read_records().await;
-        // The interrupt that has caused the rollback must not end it. A second one ends the
+        // The interrupt that has caused the rollback must not end it. A second interrupt ends the
         // process.
         let stop = CancellationToken::new();
-        let work = async |position: usize| {
-            if has_deployed(&self.row(position)) {
-                let rolled_back = match &records {
-                    Ok(records) => self.roll_back(position, records, &stop).await,
-                    Err(error) => Err(Error::Cluster(error.to_string())),
-                };
-                self.set_ending_of_rollback(position, rolled_back);
-            }
-            self.tasks[position].screen.end_activity();
-            // The new version of a need may be the very reason why this one is not ready.
-            true
-        };
+
         self.preparer.screen.begin_progress(count as u64);
         drive(
             Schedule::new(
@@ -59,11 +46,32 @@ impl ProjectContext<'_> {
                 ProjectFailurePolicy::Continue,
             ),
             &stop,
-            work,
+            async |position| {
+                self.roll_back_if_deployed(position, &records, &stop).await;
+                // A need is rolled back even if this has failed, since the need's new version may
+                // be the very reason why this deployment is not ready.
+                true
+            },
             |_, _| {},
         )
         .await;
         self.preparer.screen.end_progress();
+    }
+
+    async fn roll_back_if_deployed(
+        &self,
+        position: usize,
+        records: &Result<Records, Error>,
+        stop: &CancellationToken,
+    ) {
+        if has_deployed(&self.row(position)) {
+            let rolled_back = match records {
+                Ok(records) => self.roll_back(position, records, stop).await,
+                Err(error) => Err(Error::Cluster(error.to_string())),
+            };
+            self.set_ending_of_rollback(position, rolled_back);
+        }
+        self.tasks[position].screen.end_activity();
     }
 
     /// Returns the exit code of the rollback; `None` if there is nothing to go back to.
@@ -88,17 +96,19 @@ impl ProjectContext<'_> {
                 "this command has installed it on {clusters}, where it stays; {advice}"
             ));
         }
-        let mut all = Vec::new();
+
+        let mut former = Vec::new();
         for cluster in upgraded {
-            all.extend(self.former_revision(position, cluster, now)?);
+            former.extend(self.former_revision(position, cluster, now)?);
         }
-        if all.is_empty() {
+        if former.is_empty() {
             return Ok(None);
         }
+
         let mut session = self.subcommand.session(self.online.executor, &task.screen, stop);
-        let numbers: BTreeSet<_> = all.iter().map(|chosen| chosen.revision.number).collect();
+        let numbers: BTreeSet<_> = former.iter().map(|chosen| chosen.revision.number).collect();
         let to = if numbers.len() == 1 {
-            format!("{REVISION} {}", all[0].revision.number)
+            format!("{REVISION} {}", former[0].revision.number)
         } else {
             format!("{REVISION}s")
         };
@@ -107,12 +117,13 @@ impl ProjectContext<'_> {
             if numbers.len() == 1 { &to } else { "the former revisions" }
         ));
         session.labels.push((ROLLBACK_TO.into(), to));
+
         let options = StoredPlan {
             is_rollback: Some(true),
             wait: Some(true),
             ..self.options_for_a_revision(position, false)
         };
-        let (mut stored, header) = revisions::plan(&all, options);
+        let (mut stored, header) = revisions::plan(&former, options);
 
         // Objects that were left over before the upgrade, or that it has adopted, are not for its
         // rollback to delete.
@@ -122,9 +133,10 @@ impl ProjectContext<'_> {
         if deletions.is_empty() || !deletions.is_subset(&self.created_without_data(position)) {
             stored.set_prune(v1::Prune::Report);
         }
+
         let mut origin = Origin::Stored(stored, header);
         let plan = session.plan(&mut origin, false).await?;
-        self.execute(position, &session, (origin, plan), None).await.map(Some)
+        self.execute(position, &session, origin, plan, None).await.map(Some)
     }
 
     /// Returns the revision that a cluster had before this command; `None` if it still has it.
@@ -135,45 +147,53 @@ impl ProjectContext<'_> {
         now: &'r Records,
     ) -> Result<Option<ClusterRevision<'r>>, Error> {
         let place = self.tasks[position].place();
-        let refuse = |why: &str| {
-            Err(Error::Cluster(format!("it keeps the new version: on cluster {cluster}, {why}")))
-        };
         let row = self.row(position);
         let of_rollout = row.rollout.as_ref().and_then(|rollout| rollout.view.cluster(cluster));
-        if row.rollout.is_some() && of_rollout.is_none_or(|own| own.failed || own.skipped) {
+        if row.rollout.is_some()
+            && of_rollout.is_none_or(|progress| progress.failed || progress.skipped)
+        {
             return Ok(None);
         }
         if row.rollout.as_ref().is_some_and(|rollout| rollout.was_open) {
-            return refuse(
+            return cannot_roll_back(
+                cluster,
                 "an earlier command has begun its rollout. `switchyard rollback` goes back",
             );
         }
+
         let Some((before, deployment)) =
             self.online.records.find(place, cluster).zip(now.find(place, cluster))
         else {
-            return refuse("its record cannot be read");
+            return cannot_roll_back(cluster, "its record cannot be read");
         };
         let of_runs = row.runs.iter().map(|recorded| recorded.run().started.run_id);
-        let mut own_runs = of_runs
-            .chain(of_rollout.into_iter().flat_map(|own| &own.runs).map(|run| run.run_id.clone()));
+        let mut own_runs = of_runs.chain(
+            of_rollout
+                .into_iter()
+                .flat_map(|progress| &progress.runs)
+                .map(|run| run.run_id.clone()),
+        );
         if !own_runs.any(|id| id == deployment.run_id) {
-            return refuse("somebody else has deployed it since");
+            return cannot_roll_back(cluster, "somebody else has deployed it since");
         }
-        let is_former = |revision: &&v1::Revision| {
+
+        let former = deployment.revisions.iter().find(|revision| {
             revision.number == before.revision && revision.state() == DeploymentState::Deployed
-        };
-        match deployment.revisions.iter().find(is_former) {
+        });
+        match former {
             Some(_) if deployment.revision == before.revision => Ok(None),
             Some(revision) => Ok(Some(ClusterRevision { cluster, deployment, revision })),
-            None => refuse(
+            None => cannot_roll_back(
+                cluster,
                 "no revision has what was deployed before. `switchyard history` lists the \
                  revisions",
             ),
         }
     }
 
-    /// Returns what the run of a deployment has created, as [`approval::deletions`] names it. A
-    /// claim may have data by now.
+    /// Returns the objects that the run of a deployment has created, as [`approval::deletions`]
+    /// names them. PersistentVolumes and their claims are left out, since they may hold data by
+    /// now.
     fn created_without_data(&self, position: usize) -> BTreeSet<[String; 3]> {
         let row = self.row(position);
         let results = row.runs.iter().flat_map(|recorded| recorded.run().targets);
@@ -208,17 +228,20 @@ impl ProjectContext<'_> {
     /// Returns the options for a run of a revision that deletes its left-overs. It may do what the
     /// run of the deployment was allowed to.
     fn options_for_a_revision(&self, position: usize, is_repair: bool) -> StoredPlan {
-        let own = self.tasks[position].inputs.request.options.clone().unwrap_or_default();
-        let hooks =
-            if is_repair || own.hooks() == Hooks::Never { Hooks::Never } else { Hooks::OnChange };
+        let options = self.tasks[position].inputs.request.options.clone().unwrap_or_default();
+        let hooks = if is_repair || options.hooks() == Hooks::Never {
+            Hooks::Never
+        } else {
+            Hooks::OnChange
+        };
         StoredPlan {
             hooks: hooks.into(),
-            force_conflicts: Some(own.force_conflicts),
-            recreate_immutable: Some(own.recreate_immutable),
+            force_conflicts: Some(options.force_conflicts),
+            recreate_immutable: Some(options.recreate_immutable),
             prune: v1::Prune::Delete.into(),
             on_failure: v1::OnFailure::Continue.into(),
-            history_max: Some(own.history_max),
-            step_timeout: own.step_timeout,
+            history_max: Some(options.history_max),
+            step_timeout: options.step_timeout,
             ..self.subcommand.flags.for_current_revision(&self.subcommand.apply, is_repair)
         }
     }
@@ -242,85 +265,114 @@ impl ProjectContext<'_> {
         }
     }
 
-    /// Deletes the left-overs that the first `count` tasks have only reported, each after those
+    /// Deletes the left-overs that the first `count` tasks have only reported, each after the tasks
     /// that need it.
     pub(super) async fn prune_all(&self, count: usize) -> Result<(), Error> {
         if !(0..count).any(|position| self.has_postponed_prune(position)) {
             return Ok(());
         }
+
         let records = self.read_records().await?;
-        let work = async |position: usize| {
-            if self.has_postponed_prune(position) {
-                let pruned = self.prune(position, &records).await;
-                let mut row = self.row(position);
-                match pruned {
-                    Ok(Exit::Done) if row.ending == Ending::Unchanged && row.has_written() => {
-                        row.ending = Ending::Upgraded
-                    }
-                    Ok(Exit::Done) => {}
-                    Ok(exit) => {
-                        row.ending = Ending::of(exit, Ending::Failed);
-                        row.exit = exit;
-                    }
-                    Err(error) => {
-                        row.fail(error);
-                        row.notes.push("it is deployed, but its left-overs are not deleted".into());
-                    }
-                }
-            }
-            true
-        };
         let schedule = Schedule::new(
             &reversed(&self.needs[..count]),
             self.at_once,
             ProjectFailurePolicy::Continue,
         );
-        drive(schedule, self.online.stop, work, |_, _| {}).await;
+        drive(
+            schedule,
+            self.online.stop,
+            async |position| {
+                self.prune_if_postponed(position, &records).await;
+                true
+            },
+            |_, _| {},
+        )
+        .await;
         Ok(())
+    }
+
+    async fn prune_if_postponed(&self, position: usize, records: &Records) {
+        if !self.has_postponed_prune(position) {
+            return;
+        }
+
+        let pruned = self.prune(position, records).await;
+        let mut row = self.row(position);
+        match pruned {
+            Ok(Exit::Done) if row.ending == Ending::Unchanged && row.has_written() => {
+                row.ending = Ending::Upgraded
+            }
+            Ok(Exit::Done) => {}
+            Ok(exit) => {
+                row.ending = Ending::of(exit, Ending::Failed);
+                row.exit = exit;
+            }
+            Err(error) => {
+                row.fail(error);
+                row.notes.push("it is deployed, but its left-overs are not deleted".into());
+            }
+        }
     }
 
     async fn prune(&self, position: usize, records: &Records) -> Result<Exit, Error> {
         let task = &self.tasks[position];
-        let mut all = Vec::new();
+        let mut current = Vec::new();
         for cluster in
             task.clusters.iter().filter(|cluster| self.has_deployed_on(position, cluster))
         {
-            let refused =
-                |why: &str| Error::Cluster(format!("on cluster {cluster}, {} {why}", task.name));
-            let deployment = records
+            let revision = records
                 .find(task.place(), cluster)
-                .ok_or_else(|| refused("has no record that can be read"))?;
-            all.push(ClusterRevision::current(cluster, deployment).map_err(refused)?);
+                .ok_or("has no record that can be read")
+                .and_then(|deployment| ClusterRevision::current(cluster, deployment))
+                .map_err(|why| {
+                    Error::Cluster(format!("on cluster {cluster}, {} {why}", task.name))
+                })?;
+            current.push(revision);
         }
-        if all.is_empty() {
+        if current.is_empty() {
             return Ok(Exit::Done);
         }
+
         let (stored, header) = revisions::plan(
-            &all,
+            &current,
             StoredPlan { wait: Some(false), ..self.options_for_a_revision(position, true) },
         );
         let session = self.session(position, self.online.stop);
         let mut origin = Origin::Stored(stored, header);
+
         let plan = session.plan(&mut origin, true).await?;
         let preview = self.dry_run(&session, &plan).await?;
         if preview.run().left_overs.is_empty() {
             return Ok(Exit::Done);
         }
+
         self.confirm(position, &session, &preview.run()).await?;
         // Without a question, the run itself says why an object stays.
         if self.asks {
-            return self.execute(position, &session, (origin, plan), Some(&preview)).await;
+            return self.execute(position, &session, origin, plan, Some(&preview)).await;
         }
         let plan = session.plan(&mut origin, false).await?;
-        self.execute(position, &session, (origin, plan), None).await
+        self.execute(position, &session, origin, plan, None).await
     }
 
-    /// A rollout may have passed without some of its clusters.
+    /// Reports whether a task has deployed on a cluster. A rollout may have passed without some of
+    /// its clusters.
     fn has_deployed_on(&self, position: usize, cluster: &str) -> bool {
         let row = self.row(position);
-        let has_passed = |own: &v1::RolloutCluster| !own.failed && !own.unknown && !own.skipped;
         row.rollout
             .as_ref()
             .is_none_or(|rollout| rollout.view.cluster(cluster).is_some_and(has_passed))
     }
+}
+
+fn has_deployed(row: &DeploymentRow) -> bool {
+    matches!(row.ending, Ending::Installed | Ending::Upgraded | Ending::WithinBudget)
+}
+
+fn has_passed(cluster: &v1::RolloutCluster) -> bool {
+    !cluster.failed && !cluster.unknown && !cluster.skipped
+}
+
+fn cannot_roll_back<T>(cluster: &str, why: &str) -> Result<T, Error> {
+    Err(Error::Cluster(format!("it keeps the new version: on cluster {cluster}, {why}")))
 }

@@ -48,7 +48,7 @@ struct ProjectCommand<'a> {
     project: &'a Project<'a>,
     planner: &'a Planner,
     executor: &'a Executor,
-    /// Those of the environment that the command is about.
+    /// The clusters of the environment that the command is about.
     clusters: Vec<String>,
     rolls_out: bool,
     at_once: usize,
@@ -73,6 +73,7 @@ pub(super) async fn run(
     } else {
         (Extent::Names, WithoutKey::UsePlaceholders)
     };
+
     let mut files = ProjectFiles::new(
         flags.file(),
         Sops::new(without_key, screen),
@@ -83,6 +84,7 @@ pub(super) async fn run(
     project.check_selectors(input.is_strict(), &files)?;
     let mode = subcommand.mode()?;
     let report = run.report.as_deref().map(ReportFile::prepare).transpose()?;
+
     let planner = interruptible(stop, connect::planner(input)).await?;
     for (feature, is_needed) in
         [("one_plan", needs_files), ("keep_objects", subcommand.remove.keep_objects)]
@@ -94,10 +96,12 @@ pub(super) async fn run(
             ));
         }
     }
+
     let rolls_out = subcommand.deploys() && project.fleet().has_stages();
     if rolls_out {
         subcommand.check_flags_for_a_rollout(screen)?;
     }
+
     let webhooks = subcommand.webhooks(rolls_out && !mode.only_shows(), screen);
     let need = if mode.only_shows() { Need::Nothing } else { Need::Record };
     let executor = interruptible(
@@ -110,6 +114,7 @@ pub(super) async fn run(
     } else {
         executor.keep_connections_for_writes()
     }
+
     let working = async {
         let clusters =
             interruptible(stop, task::clusters(&project, &input.contexts, &executor)).await?;
@@ -126,6 +131,7 @@ pub(super) async fn run(
             screen,
             stop,
         };
+
         let tasks = interruptible(stop, command.read_tasks(&mut files)).await?;
         let outcome = command.run_tasks(tasks, mode, report.is_some()).await?;
         render::conclude_project(screen, run.output.format, &outcome);
@@ -134,6 +140,7 @@ pub(super) async fn run(
         }
         Ok(outcome.exit())
     };
+
     let ended = Box::pin(working).await;
     executor.send_events(screen).await;
     executor.finish(ended).await
@@ -159,7 +166,7 @@ impl ProjectCommand<'_> {
         let Self { project, executor, .. } = self;
         let input = &self.subcommand.flags.input;
         let chosen = project.choose(&input.selection(), &self.clusters)?;
-        if let Some(chart) = chosen.iter().find(|one| one.declared.has_chart())
+        if let Some(chart) = chosen.iter().find(|selected| selected.declared.has_chart())
             && executor.is_server()
             && !self.undeploys()
         {
@@ -168,42 +175,38 @@ impl ProjectCommand<'_> {
                 chart.declared.name
             )));
         }
-        let describe = async |one: &SelectedDeployment<'_>, files: &mut ProjectFiles<'_>| {
-            if self.undeploys() && !(may_have_adapters(input) && one.declared.has_manifests()) {
-                return project.describe_by_name(one.declared, files);
-            }
-            project.describe(one.declared, &one.clusters, input.chart.reset_values, files).await
-        };
+
         let keeps_revisions = self.subcommand.deploys() && executor.knows("history_max").await;
         let fleet_name = if !self.undeploys() && executor.knows("fleet_name").await {
             project.fleet_name()
         } else {
             None
         };
-        let configure =
-            |declared: &Declared, described: &mut Described, request: &mut PlanRequest| {
-                self.configure(declared, described, request);
-                let options = request.options.get_or_insert_default();
-                options.fleet_name = fleet_name.clone().unwrap_or_default();
-                if keeps_revisions {
-                    options.history_max = self
-                        .subcommand
-                        .apply
-                        .history_max
-                        .or(described.options.history_max)
-                        .unwrap_or(HISTORY_MAX);
-                }
-            };
-        let tasks = self.tasks().read(chosen, files, describe, configure).await?;
+        let tasks = self
+            .tasks()
+            .read(
+                chosen,
+                files,
+                async |selected, files| self.describe(selected, files).await,
+                |declared, described, request| {
+                    self.configure(declared, described, request);
+                    let options = request.options.get_or_insert_default();
+                    options.fleet_name = fleet_name.clone().unwrap_or_default();
+                    if keeps_revisions {
+                        let history_max =
+                            self.subcommand.apply.history_max.or(described.options.history_max);
+                        options.history_max = history_max.unwrap_or(HISTORY_MAX);
+                    }
+                },
+            )
+            .await?;
+
         if !self.undeploys() {
             project.check_vars()?;
         }
-        let has_no_former = |task: &&DeploymentTask| {
-            task.inputs.request.options.as_ref().is_some_and(|options| options.history_max < 2)
-        };
         if self.subcommand.apply.is_atomic()
             && self.subcommand.deploys()
-            && let Some(task) = tasks.iter().find(has_no_former)
+            && let Some(task) = tasks.iter().find(|task| keeps_no_former_revision(task))
         {
             let advice = "set `historyMax` and --history-max to at least 2, or leave them out";
             return Err(Error::Usage(format!(
@@ -214,15 +217,30 @@ impl ProjectCommand<'_> {
         Ok(tasks)
     }
 
+    async fn describe(
+        &self,
+        selected: &SelectedDeployment<'_>,
+        files: &mut ProjectFiles<'_>,
+    ) -> Result<Described, Error> {
+        let input = &self.subcommand.flags.input;
+        let SelectedDeployment { declared, clusters, .. } = selected;
+        if self.undeploys() && !(may_have_adapters(input) && declared.has_manifests()) {
+            return self.project.describe_by_name(declared, files);
+        }
+        self.project.describe(declared, clusters, input.chart.reset_values, files).await
+    }
+
     fn configure(&self, declared: &Declared, described: &mut Described, request: &mut PlanRequest) {
         let Subcommand { flags, apply, remove, .. } = self.subcommand;
         request.set_operation(self.subcommand.operation());
         // A project is undeployed in full, whatever its files have now.
         flags.configure(request, apply, remove, self.undeploys());
+
         let options = request.options.get_or_insert_default();
         described.options.add_to(options);
         options.require_ready |= (declared.is_needed || self.rolls_out) && !self.undeploys();
         options.wait_until_ready &= !options.require_ready;
+
         if let DeploymentSource::Chart(chart) = &mut described.source {
             chart.helm.clone_from(&flags.executor.helm);
             chart.kubeconfig.clone_from(&flags.executor.kubeconfig);
@@ -245,13 +263,17 @@ impl ProjectCommand<'_> {
         {
             interruptible(stop, Staged::check(strategy, &input.contexts, executor)).await?;
         }
+
         let records = interruptible(stop, self.read_records(&tasks, &mode)).await?;
         let mut outcome = self.outcome(&mode);
         let mut removed = self.removed(&records, &mut outcome)?;
         if subcommand.flags.prune {
             let width = tasks.iter().map(|task| task.name.len()).max().unwrap_or_default();
-            tasks.extend(removed.drain(..).map(|one| self.task_of_removed(one, width, &mode)));
+            tasks.extend(
+                removed.drain(..).map(|deployment| self.task_of_removed(deployment, width, &mode)),
+            );
         }
+
         let recording =
             subcommand.session(executor, screen, stop).recording(has_report, &mode).await;
         let dry_run = matches!(mode, Mode::DryRun | Mode::Ask(_));
@@ -270,6 +292,7 @@ impl ProjectCommand<'_> {
             is_json: subcommand.flags.output.is_json(),
             screen,
         };
+
         let is_whole =
             input.selection().is_whole() && input.contexts.is_empty() && !self.undeploys();
         let preparing = preparer.all(&tasks, |task| self.refusal(task, &records), is_whole);
@@ -300,6 +323,7 @@ impl ProjectCommand<'_> {
             outcome.rows.push(row);
         }
         outcome.rows.extend(removed.into_iter().map(row_of_left_over));
+
         let work = ProjectContext {
             subcommand,
             preparer: &preparer,
@@ -313,6 +337,7 @@ impl ProjectCommand<'_> {
             asks: matches!(mode, Mode::Ask(_)),
             at_once: self.at_once,
         };
+
         if dry_run && let Some(strategy) = strategy {
             screen.note(&render::rollout::strategy(&strategy));
         }
@@ -345,11 +370,11 @@ impl ProjectCommand<'_> {
             Mode::Run if flags.prune && !self.undeploys() => work.find_prunes_to_postpone().await?,
             Mode::Run => {}
         }
-        let is_refused = |row: &DeploymentRow| row.ending == Ending::Refused;
+
         if self.undeploys() {
             work.undeploy_all().await;
         } else if self.subcommand.apply.is_atomic()
-            && work.outcome.borrow().rows.iter().any(is_refused)
+            && work.outcome.borrow().rows.iter().any(|row| row.ending == Ending::Refused)
         {
             (0..work.tasks.len())
                 .for_each(|position| work.skip(position, Ending::NotStarted, String::new()));
@@ -357,9 +382,8 @@ impl ProjectCommand<'_> {
             self.screen.note(&render::caution(&format!("nothing more is deleted: {error}")));
             work.outcome.borrow_mut().exit_of_project = Exit::Indeterminate;
         }
+
         let mut outcome = work.outcome.borrow_mut();
-        let is_cut_short =
-            |row: &DeploymentRow| matches!(row.ending, Ending::NotStarted | Ending::RolledBack);
         if self.stop.is_cancelled() && (flags.prune || outcome.rows.iter().any(is_cut_short)) {
             outcome.exit_of_project = Exit::Interrupted;
         }
@@ -374,14 +398,13 @@ impl ProjectCommand<'_> {
             .session(self.executor, self.screen, self.stop)
             .show_before_question(&render::project::text(&outcome));
         outcome.verb = verb;
-        let may_write = |row: &DeploymentRow| {
-            !matches!(
-                row.ending,
-                Ending::Unchanged | Ending::Absent | Ending::LeftOver | Ending::Refused
-            )
-        };
-        let takes_over =
-            work.preparations.borrow().iter().flatten().any(|own| own.origin.takes_over());
+
+        let takes_over = work
+            .preparations
+            .borrow()
+            .iter()
+            .flatten()
+            .any(|prepared| prepared.origin.takes_over());
         let needs_approval = takes_over || outcome.rows.iter().any(may_write);
         needs_approval.then(|| render::project::question(&outcome, verb, &self.clusters))
     }
@@ -391,7 +414,7 @@ impl ProjectCommand<'_> {
         let began = Instant::now();
         loop {
             let records = task::read_records(self.project, &self.clusters, self.executor).await?;
-            let own = tasks.iter().flat_map(|task| {
+            let of_tasks = tasks.iter().flat_map(|task| {
                 task.clusters.iter().filter_map(|cluster| records.find(task.place(), cluster))
             });
             let removed = self
@@ -400,21 +423,23 @@ impl ProjectCommand<'_> {
                 .flat_map(|cluster| records.of_owner(task::owner(self.project), cluster));
             let may_prune =
                 self.subcommand.flags.prune && self.subcommand.flags.input.selection().is_whole();
-            let locked =
-                own.chain(removed.filter(|_| may_prune)).find(|deployment| deployment.in_progress);
-            // A rollout that is in progress is joined.
-            match locked
-                .filter(|_| !mode.only_shows() && !self.rolls_out && began.elapsed() < LOCK_TIMEOUT)
-            {
-                Some(locked) => self.screen.say_once(&format!(
-                    "{} is locked by run {}; waiting up to {} seconds, within which the lock of a \
-                     command that was killed expires",
-                    locked.name,
-                    locked.run_id,
-                    LOCK_TIMEOUT.as_secs()
-                )),
-                None => return Ok(records),
+            let locked = of_tasks
+                .chain(may_prune.then_some(removed).into_iter().flatten())
+                .find(|deployment| deployment.in_progress);
+            let Some(locked) = locked else { return Ok(records) };
+
+            // A rollout does not wait for the lock, since it joins the rollout that is in progress.
+            if mode.only_shows() || self.rolls_out || began.elapsed() >= LOCK_TIMEOUT {
+                return Ok(records);
             }
+
+            self.screen.say_once(&format!(
+                "{} is locked by run {}; waiting up to {} seconds, within which the lock of a \
+                 command that was killed expires",
+                locked.name,
+                locked.run_id,
+                LOCK_TIMEOUT.as_secs()
+            ));
             tokio::time::sleep(LOCK_POLL).await;
         }
     }
@@ -448,6 +473,7 @@ impl ProjectCommand<'_> {
         if !flags.prune {
             return Ok(removed);
         }
+
         for (cluster, why) in records.unread.iter().chain(&records.limited) {
             let text = format!(
                 "on cluster {cluster}, deployments that have left the file may not be found: {why}"
@@ -458,16 +484,15 @@ impl ProjectCommand<'_> {
         if !records.unread.is_empty() && !self.rolls_out {
             outcome.exit_of_project = Exit::Refused;
         }
+
         let owner = task::owner(self.project);
         let recorded: usize =
             self.clusters.iter().map(|cluster| records.of_owner(owner, cluster).count()).sum();
-        let has_name = |one: &Removed| {
-            self.project.deployments.iter().any(|declared| declared.name == one.name)
-        };
-        let keeps_none = recorded == removed.iter().map(|one| one.clusters.len()).sum::<usize>()
-            && !removed.iter().any(has_name);
+        let keeps_none = recorded
+            == removed.iter().map(|deployment| deployment.clusters.len()).sum::<usize>()
+            && !removed.iter().any(|deployment| self.declares(&deployment.name));
         if keeps_none && recorded > 0 && !flags.allow_prune_all && !self.undeploys() {
-            let names: Vec<_> = removed.iter().map(|one| one.name.as_str()).collect();
+            let names: Vec<_> = removed.iter().map(|deployment| deployment.name.as_str()).collect();
             return Err(Error::Cluster(format!(
                 "--prune would undeploy all that project {} has in environment {} ({}), so this \
                  may be the file of another project with that name; if it is not, add \
@@ -480,12 +505,16 @@ impl ProjectCommand<'_> {
         Ok(removed)
     }
 
+    fn declares(&self, name: &str) -> bool {
+        self.project.deployments.iter().any(|declared| declared.name == name)
+    }
+
     fn task_of_removed(&self, removed: Removed, width: usize, mode: &Mode) -> DeploymentTask {
         let Subcommand { flags, remove, .. } = self.subcommand;
         let mut task = self.tasks().removed(removed, width);
         let request = &mut task.inputs.request;
-        // A comparison needs no right to delete. Beside a plan without objects, it finds all to be
-        // left-overs.
+        // A comparison needs no permission to delete, so it is planned as a deployment without
+        // objects, to which all objects are left-overs.
         request.set_operation(if matches!(mode, Mode::Compare) {
             Operation::Deploy
         } else {
@@ -499,19 +528,20 @@ impl ProjectCommand<'_> {
     /// Returns why a deployment is left alone, whatever its plan says.
     fn refusal(&self, task: &DeploymentTask, records: &Records) -> Option<Error> {
         let Subcommand { flags, apply, .. } = self.subcommand;
-        let own = task::owner(self.project);
+        let owner = task::owner(self.project);
         for cluster in &task.clusters {
-            if let Some(why) =
-                records.unread.get(cluster).filter(|_| !self.rolls_out || task.at.is_none())
+            if let Some(why) = records.unread.get(cluster)
+                && (!self.rolls_out || task.at.is_none())
             {
                 return Some(Error::Cluster(format!("cluster {cluster} cannot be read: {why}")));
             }
             let Some(other) = records.find(task.place(), cluster).and_then(Owner::of) else {
                 continue;
             };
-            if other == own || apply.takes_ownership(flags) {
+            if other == owner || apply.takes_ownership(flags) {
                 continue;
             }
+
             let whose = format!(
                 "on cluster {cluster}, it belongs to project {} in environment {}",
                 other.project, other.environment
@@ -523,7 +553,7 @@ impl ProjectCommand<'_> {
                 );
                 return Some(Error::Cluster(format!("{whose}; {advice}")));
             }
-            if other.project != own.project {
+            if other.project != owner.project {
                 return Some(Error::Cluster(format!(
                     "{whose}; rename it, or move it to this project with --take-ownership"
                 )));
@@ -534,6 +564,18 @@ impl ProjectCommand<'_> {
         }
         None
     }
+}
+
+fn keeps_no_former_revision(task: &DeploymentTask) -> bool {
+    task.inputs.request.options.as_ref().is_some_and(|options| options.history_max < 2)
+}
+
+fn is_cut_short(row: &DeploymentRow) -> bool {
+    matches!(row.ending, Ending::NotStarted | Ending::RolledBack)
+}
+
+fn may_write(row: &DeploymentRow) -> bool {
+    !matches!(row.ending, Ending::Unchanged | Ending::Absent | Ending::LeftOver | Ending::Refused)
 }
 
 fn row_of(task: &DeploymentTask) -> DeploymentRow {

@@ -40,6 +40,7 @@ pub(super) async fn run(
         screen,
     );
     let project = interruptible(stop, Project::read(flags, Extent::Names, &mut files)).await?;
+
     let executor = interruptible(stop, Executor::reading(&named.clusters)).await?;
     executor.keep_connections();
     let ended = match interruptible(stop, show(&project, named, watches, &executor, screen)).await {
@@ -61,17 +62,19 @@ async fn show(
     let only = Vec::from_iter(Some(named.name().to_owned()).filter(|name| !name.is_empty()));
     let selection = Selection { only, ..Selection::default() };
     let mut view = StatusView::new(screen, &named.clusters, watches);
+
     loop {
         let began = Instant::now();
-        let all = read(project, &selection, &clusters, executor).await?;
-        let text = match &all[..] {
+        let statuses = read(project, &selection, &clusters, executor).await?;
+        let text = match &statuses[..] {
             [only] if !selection.is_whole() => render::status(&only.name, &only.responses),
-            _ => render::project::status(&all),
+            _ => render::project::status(&statuses),
         };
-        view.show(text, all.iter().map(render::project::status_as_json));
+        view.show(text, statuses.iter().map(render::project::status_as_json));
+
         if !watches {
             return Ok(exit(
-                &all.into_iter().flat_map(|status| status.responses).collect::<Vec<_>>(),
+                &statuses.into_iter().flat_map(|status| status.responses).collect::<Vec<_>>(),
             ));
         }
         tokio::time::sleep(PAUSE.max(began.elapsed() * 2)).await;
@@ -86,22 +89,27 @@ async fn read(
 ) -> Result<Vec<Status>, Error> {
     let chosen = project.choose(selection, clusters)?;
     let records = task::read_records(project, clusters, executor).await?;
-    let reads = stream::iter(&chosen).map(|one| {
-        let place = NamespacedName { name: &one.declared.name, namespace: &one.declared.namespace };
-        of_one(place, &one.clusters, &records, executor)
+
+    let reads = stream::iter(&chosen).map(|selected| {
+        let place = NamespacedName {
+            name: &selected.declared.name,
+            namespace: &selected.declared.namespace,
+        };
+        of_one(place, &selected.clusters, &records, executor)
     });
-    let mut all: Vec<_> = reads.buffered(AT_ONCE).try_collect().await?;
-    for removed in
-        task::removed(project, clusters, &records).into_iter().filter(|_| selection.is_whole())
-    {
-        all.push(Status {
-            name: removed.name,
-            namespace: removed.namespace,
-            has_left_the_file: true,
-            responses: Vec::new(),
-        });
+    let mut statuses: Vec<_> = reads.buffered(AT_ONCE).try_collect().await?;
+
+    if selection.is_whole() {
+        for removed in task::removed(project, clusters, &records) {
+            statuses.push(Status {
+                name: removed.name,
+                namespace: removed.namespace,
+                has_left_the_file: true,
+                responses: Vec::new(),
+            });
+        }
     }
-    Ok(all)
+    Ok(statuses)
 }
 
 async fn of_one(
@@ -114,11 +122,12 @@ async fn of_one(
     // Each further request to a cluster that is down would wait for its timeout again.
     let (down, clusters): (Vec<_>, Vec<_>) =
         clusters.iter().cloned().partition(|name| records.unread.contains_key(name));
+
     let mut responses = Vec::new();
     if !clusters.is_empty() {
         let filter = DeploymentFilter {
             clusters,
-            name: recorded.map_or(place.name, |found| &found.design_id).to_owned(),
+            name: recorded.map_or(place.name, |deployment| &deployment.design_id).to_owned(),
             instance: Some(String::new()),
             namespace: place.namespace.to_owned(),
             ..DeploymentFilter::default()
@@ -130,6 +139,7 @@ async fn of_one(
             .await;
         responses = stream.map_err(refused)?.into_inner().try_collect().await.map_err(refused)?;
     }
+
     for cluster in down {
         let error = records.unread[&cluster].clone();
         responses.push(switchyard_proto::v1::GetStatusResponse {
@@ -138,6 +148,7 @@ async fn of_one(
             ..Default::default()
         });
     }
+
     responses.sort_by(|one, other| one.cluster.cmp(&other.cluster));
     Ok(Status {
         name: place.name.to_owned(),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::future::join_all;
 use switchyard_planner::document::At;
-use switchyard_proto::v1::{DeploymentFilter, PlanRequest};
+use switchyard_proto::v1::{DeploymentFilter, ListDeploymentsResponse, PlanRequest};
 
 use crate::{
     args::Input,
@@ -31,7 +31,7 @@ pub(super) struct DeploymentTask {
     pub(super) at: Option<At>,
     pub(super) inputs: Inputs,
     pub(super) changes: DeploymentOverrides,
-    /// For its own output.
+    /// The screen for the task's own output, which is tagged with its name.
     pub(super) screen: Screen,
 }
 
@@ -61,23 +61,26 @@ impl Tasks<'_> {
         ) -> Result<Described, Error>,
         configure: impl Fn(&Declared, &mut Described, &mut PlanRequest),
     ) -> Result<Vec<DeploymentTask>, Error> {
-        let width = chosen.iter().map(|one| one.declared.name.len()).max().unwrap_or_default();
+        let width =
+            chosen.iter().map(|selected| selected.declared.name.len()).max().unwrap_or_default();
         let mut tasks = Vec::new();
         let mut problems = 0;
-        for one in chosen {
-            let Declared { name, namespace, depth, at, .. } = one.declared;
+        for selected in chosen {
+            let Declared { name, namespace, depth, at, .. } = selected.declared;
             let screen = self.screen.tagged(Tag::new(name, width, self.is_json));
-            let mut described = match describe(&one, files).await {
+            let mut described = match describe(&selected, files).await {
                 Ok(described) => described,
                 Err(error) => {
                     problems += count_problems(error, &screen, self.is_json);
                     continue;
                 }
             };
-            let mut request = self.request(name, namespace, &one.clusters);
-            configure(one.declared, &mut described, &mut request);
+
+            let mut request = self.request(name, namespace, &selected.clusters);
+            configure(selected.declared, &mut described, &mut request);
+
             let Described { source, groups, changes, .. } = described;
-            let SelectedDeployment { clusters, needs, .. } = one;
+            let SelectedDeployment { clusters, needs, .. } = selected;
             let inputs = Inputs { source, request, groups };
             let name = name.clone();
             tasks.push(DeploymentTask {
@@ -119,7 +122,7 @@ impl Tasks<'_> {
     }
 
     fn request(&self, name: &str, namespace: &str, clusters: &[String]) -> PlanRequest {
-        // These flags have chosen deployments, and no components.
+        // With a project, these flags select deployments and not components.
         PlanRequest {
             name: name.to_owned(),
             only: Vec::new(),
@@ -160,23 +163,21 @@ pub(super) async fn read_records(
     clusters: &[String],
     executor: &Executor,
 ) -> Result<Records, Error> {
-    let list = async |clusters: Vec<String>, namespace: &str| {
-        records::list(
-            executor,
-            DeploymentFilter { clusters, namespace: namespace.to_owned(), ..Default::default() },
-        )
-        .await
-    };
     let mut records = Records::default();
-    records.add(list(clusters.to_vec(), "").await?);
+    records.add(list_in_namespace(executor, clusters.to_vec(), "").await?);
+
     // Credentials that may not list the Leases of all namespaces may list those beside their own
     // objects.
     let limited: Vec<_> = records.limited.keys().cloned().collect();
     if !limited.is_empty() {
         let namespaces: BTreeSet<_> =
             project.deployments.iter().map(|declared| &declared.namespace).collect();
-        for listed in
-            join_all(namespaces.into_iter().map(|namespace| list(limited.clone(), namespace))).await
+        for listed in join_all(
+            namespaces
+                .into_iter()
+                .map(|namespace| list_in_namespace(executor, limited.clone(), namespace)),
+        )
+        .await
         {
             records.add(listed?);
         }
@@ -184,20 +185,33 @@ pub(super) async fn read_records(
     Ok(records)
 }
 
+/// Lists the deployments in a namespace, or in all namespaces if `namespace` is empty.
+async fn list_in_namespace(
+    executor: &Executor,
+    clusters: Vec<String>,
+    namespace: &str,
+) -> Result<Vec<ListDeploymentsResponse>, Error> {
+    let filter =
+        DeploymentFilter { clusters, namespace: namespace.to_owned(), ..Default::default() };
+    records::list(executor, filter).await
+}
+
 pub(super) fn owner<'p>(project: &'p Project<'_>) -> Owner<'p> {
     Owner { project: &project.name, environment: project.environment() }
 }
 
-/// Returns the deployments that have left the file, those that others have needed first.
+/// Returns the deployments that have left the file, each before the deployments that may have
+/// needed it.
 pub(super) fn removed(
     project: &Project<'_>,
     clusters: &[String],
     records: &Records,
 ) -> Vec<Removed> {
     records.removed(owner(project), clusters, |cluster| {
-        let is_for_it =
-            |declared: &&Declared| !project.clusters_of(declared, &[cluster.to_owned()]).is_empty();
-        let wanted = project.deployments.iter().filter(is_for_it);
+        let wanted = project
+            .deployments
+            .iter()
+            .filter(|declared| !project.clusters_of(declared, &[cluster.to_owned()]).is_empty());
         wanted.map(|Declared { name, namespace, .. }| NamespacedName { name, namespace }).collect()
     })
 }

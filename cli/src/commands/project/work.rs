@@ -31,11 +31,13 @@ pub(super) struct ProjectContext<'a> {
     pub(super) subcommand: &'a Subcommand,
     pub(super) preparer: &'a Preparer<'a>,
     pub(super) online: Online<'a>,
-    /// Those of the file, and then those that have left it and are to be undeployed.
+    /// The tasks of the file, followed by the deployments that have left the file and are to be
+    /// undeployed.
     pub(super) tasks: &'a [DeploymentTask],
     /// The needs of each task.
     pub(super) needs: Vec<Vec<usize>>,
-    /// A task takes its own when it starts. One that was refused or deferred has none.
+    /// Each task takes its preparation out when it starts. A task that was refused or deferred has
+    /// none.
     pub(super) preparations: RefCell<Vec<Option<Prepared<'a>>>>,
     pub(super) owners: ObjectOwners,
     /// Has a row for each task, in the same position.
@@ -66,13 +68,13 @@ impl<'a> ProjectContext<'a> {
 
     /// Reports whether a cluster had a working version of the deployment before this command.
     pub(super) fn was_installed(&self, position: usize, cluster: &str) -> bool {
-        self.online.records.find(self.tasks[position].place(), cluster).is_some_and(|found| {
-            let has_worked = found
+        self.online.records.find(self.tasks[position].place(), cluster).is_some_and(|deployment| {
+            let has_worked = deployment
                 .revisions
                 .iter()
                 .any(|revision| revision.state() == DeploymentState::Deployed);
-            found.state() == DeploymentState::Deployed
-                || (has_worked && found.state() != DeploymentState::Undeployed)
+            deployment.state() == DeploymentState::Deployed
+                || (has_worked && deployment.state() != DeploymentState::Undeployed)
         })
     }
 
@@ -125,6 +127,7 @@ impl<'a> ProjectContext<'a> {
         if !self.asks || approved.cover(&MergedChanges::of(now)) {
             return Ok(());
         }
+
         let screen = session.screen;
         let asking = async {
             let _turn = screen.turn().await;
@@ -140,12 +143,14 @@ impl<'a> ProjectContext<'a> {
     }
 
     /// Carries a plan out, adds the run to the row of its deployment, and returns its exit code.
-    /// With a `preview`, the plan is made anew, and held to what that has shown.
+    /// With a `preview`, the plan is made again, and the run is limited to what the preview has
+    /// shown.
     pub(super) async fn execute(
         &self,
         position: usize,
         session: &Session<'_>,
-        (mut origin, plan): (Origin<'_>, Plan),
+        mut origin: Origin<'_>,
+        plan: Plan,
         preview: Option<&RecordedRun>,
     ) -> Result<Exit, Error> {
         let seen = preview.map(RecordedRun::run).unwrap_or_default();
@@ -153,12 +158,14 @@ impl<'a> ProjectContext<'a> {
             Some(_) => origin.approved(&seen).await?,
             None => Approved { plan, withholds_prune: false },
         };
+
         let ran = session.run(&origin, &approved.plan, &seen).await;
         let recorded = RecordedRun { steps: approved.plan.steps.clone(), events: ran.events };
         let exit = match ran.followed {
             Ok(()) => Ok(session.end(&origin, &approved, &recorded.run()).await),
             Err(error) => Err(error),
         };
+
         if !recorded.events.is_empty() {
             self.row(position).runs.push(recorded);
         }
