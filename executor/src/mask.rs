@@ -1,6 +1,6 @@
 //! Masks secret values in texts from outside, before they reach a caller, the log or a span.
 //!
-//! API servers, adapters, helm, and whatever answers in their place quote their input. Their texts
+//! API servers, adapters, helm, and whatever responds in their place quote their input. Their texts
 //! arrive as [`Unmasked`], which cannot be printed. [`Secrets::render`] makes them printable: it
 //! first masks the secret values, in whatever notation they appear, and then cuts the text to a
 //! reasonable length.
@@ -28,8 +28,8 @@ use self::{dictionary::Dictionary, values::SecretValues};
 pub(crate) const MASK: &str = "[redacted]";
 /// Maximum length of a text from outside, in bytes.
 const MAX_TEXT: usize = 4096;
-/// Number of bytes that are read beyond the part that is shown. A value that is cut off within them
-/// leaves no trace in the part that is shown.
+/// Number of bytes that are masked beyond the part of a text that is shown. A secret value that is
+/// cut off within this margin leaves no trace in the part that is shown.
 const MARGIN: usize = 1024;
 /// Minimum length, in bytes, of values that are masked because another component's Secret holds
 /// them. Shorter words such as `admin` occur in many Secrets and in many harmless sentences.
@@ -112,7 +112,7 @@ struct FormerSecretValues {
     encrypted: BTreeSet<String>,
     /// The Secrets themselves, by cluster, namespace and name.
     secrets: BTreeMap<[String; 3], Value>,
-    /// These and the planned ones; `None` if there are new values.
+    /// The former and the planned values together; `None` if values have been added since.
     all: Option<Arc<Secrets>>,
 }
 
@@ -138,6 +138,7 @@ impl OfDesign {
     pub(crate) fn add_former(&self, cluster: &str, secret: &Value) {
         let values = Self::values_of(secret);
         let mut former = self.former();
+
         let [namespace, name] =
             ["namespace", "name"].map(|key| secret["metadata"][key].as_str().unwrap_or_default());
         former.secrets.entry([cluster, namespace, name].map(String::from)).or_insert_with(|| {
@@ -149,6 +150,7 @@ impl OfDesign {
                 "data": secret["data"],
             })
         });
+
         for value in values {
             if former.values.insert(value) {
                 former.all = None;
@@ -167,11 +169,15 @@ impl OfDesign {
         if values.is_empty() && encrypted.is_empty() {
             return self.planned().clone();
         }
-        let former = || Secrets {
-            own: Dictionary::new(values.iter().cloned().collect()),
-            ..Secrets::of_encrypted(&*encrypted)
-        };
-        all.get_or_insert_with(|| Arc::new(former().and(Secrets::clone(self.planned())))).clone()
+
+        all.get_or_insert_with(|| {
+            let former = Secrets {
+                own: Dictionary::new(values.iter().cloned().collect()),
+                ..Secrets::of_encrypted(&*encrypted)
+            };
+            Arc::new(former.and(Secrets::clone(self.planned())))
+        })
+        .clone()
     }
 
     fn planned(&self) -> &Arc<Secrets> {
@@ -219,23 +225,23 @@ impl Secrets {
     /// Returns the secret values for a text about `manifest`: its own, and those of the design's
     /// Secrets.
     pub(crate) fn around(manifest: &[u8], design: &OfDesign) -> Self {
-        let own = serde_json::from_slice(manifest)
+        let of_manifest = serde_json::from_slice(manifest)
             .map(|object| Self::of_value(&object))
             .unwrap_or_default();
-        Self { foreign: Some(design.secrets()), ..own }
+        Self { foreign: Some(design.secrets()), ..of_manifest }
     }
 
-    /// Returns the secret values for a text about how `found`, an object in a cluster, differs from
+    /// Returns the secret values for a text about how `live`, an object in a cluster, differs from
     /// `manifest`.
-    pub(crate) fn between(manifest: &[u8], found: &Value, design: &OfDesign) -> Self {
-        Self::around(manifest, design).and(Self::of_value(found))
+    pub(crate) fn between(manifest: &[u8], live: &Value, design: &OfDesign) -> Self {
+        Self::around(manifest, design).and(Self::of_value(live))
     }
 
     /// Like [`Self::between`], without the former values of the design's Secrets. The result is the
     /// same in every run of a plan.
-    pub(crate) fn as_planned(manifest: &[u8], found: &Value, design: &OfDesign) -> Self {
-        let own = Self::between(manifest, found, &OfDesign::default());
-        Self { foreign: Some(design.planned().clone()), ..own }
+    pub(crate) fn as_planned(manifest: &[u8], live: &Value, design: &OfDesign) -> Self {
+        let of_objects = Self::between(manifest, live, &OfDesign::default());
+        Self { foreign: Some(design.planned().clone()), ..of_objects }
     }
 
     /// Collects the secret values of an object.
@@ -260,8 +266,8 @@ impl Secrets {
     }
 
     /// Collects the given values.
-    pub(crate) fn of_values<'a>(each: impl IntoIterator<Item = &'a str>) -> Self {
-        Self::gathered(|values| each.into_iter().for_each(|value| values.value(value)))
+    pub(crate) fn of_values<'a>(texts: impl IntoIterator<Item = &'a str>) -> Self {
+        Self::gathered(|values| texts.into_iter().for_each(|value| values.value(value)))
     }
 
     fn of_encrypted<'a>(values: impl IntoIterator<Item = &'a String>) -> Self {
@@ -272,8 +278,8 @@ impl Secrets {
     }
 
     /// Collects all texts and numbers in the given values, at any depth.
-    pub(crate) fn of_everything<'a>(each: impl IntoIterator<Item = &'a Value>) -> Self {
-        Self::gathered(|values| each.into_iter().for_each(|value| values.everything(value)))
+    pub(crate) fn of_everything<'a>(roots: impl IntoIterator<Item = &'a Value>) -> Self {
+        Self::gathered(|values| roots.into_iter().for_each(|value| values.everything(value)))
     }
 
     /// Collects the credentials in a URL.
@@ -319,6 +325,7 @@ impl Secrets {
         if window.len() == text.len() {
             return switchyard_service::status::capped(&masked, most);
         }
+
         // The text continues, so a secret value may begin at the end of the window.
         let kept =
             &masked[..char_boundary_before(&masked, masked.len().saturating_sub(MARGIN).min(most))];
@@ -335,7 +342,8 @@ impl Secrets {
         replace(text, self.with_foreign().map(|secrets| &secrets.encrypted), mask_in_each_line)
     }
 
-    /// Does the same and keeps the line breaks: a value of several lines gets a mask in each.
+    /// Returns `text` with every secret value masked, and keeps the line breaks: a value of several
+    /// lines gets a mask in each line.
     pub(crate) fn mask_by_line(&self, text: &str) -> String {
         replace(text, self.all(), mask_in_each_line)
     }
@@ -370,17 +378,17 @@ fn places<'a>(text: &str, dictionaries: impl Iterator<Item = &'a Dictionary>) ->
     if dictionaries.is_empty() {
         return places;
     }
+
     views::each(text, |view| {
         for at in 0..view.bytes.len() {
-            let span = |length| {
-                let (start, end) = view.range(at, length);
-                end - start
-            };
-            let found =
-                dictionaries.iter().map(|dictionary| dictionary.find(&view.bytes, at, span)).max();
-            let Some(found) = found.filter(|found| found.length > 0) else { continue };
-            let (start, end) = view.range(at, found.length);
-            let place = SecretSpan { start, end, is_whole: found.is_whole };
+            let longest = dictionaries
+                .iter()
+                .map(|dictionary| dictionary.find(&view.bytes, at, |length| view.span(at, length)))
+                .max();
+            let Some(longest) = longest.filter(|longest| longest.length > 0) else { continue };
+
+            let (start, end) = view.range(at, longest.length);
+            let place = SecretSpan { start, end, is_whole: longest.is_whole };
             if !places.last_mut().is_some_and(|last| last.absorb(place)) {
                 places.push(place);
             }
@@ -404,7 +412,8 @@ struct SecretSpan {
 }
 
 impl SecretSpan {
-    /// Extends the place by another one, if that begins within it or right after it.
+    /// Extends this span by `other` if that begins within this span or right after it, and reports
+    /// whether it did.
     fn absorb(&mut self, other: Self) -> bool {
         let is_within = (self.start..=self.end).contains(&other.start);
         if is_within {
@@ -419,9 +428,9 @@ fn char_boundary_before(text: &str, at: usize) -> usize {
     (0..=at.min(text.len())).rev().find(|&at| text.is_char_boundary(at)).unwrap_or_default()
 }
 
-/// Returns the ranges to mask, in order. Places that overlap share one. What only begins like a
-/// secret value is masked to the end of its word, since it may be an earlier token of the same
-/// issuer.
+/// Returns the ranges to mask, in order. Spans that overlap share a range. Text that only begins
+/// like a secret value is masked to the end of its word, since it may be an earlier token of the
+/// same issuer.
 fn merged(text: &str, mut places: Vec<SecretSpan>) -> Vec<Range<usize>> {
     places.sort_unstable_by_key(|place| place.start);
     let mut ranges = Vec::new();
@@ -431,9 +440,8 @@ fn merged(text: &str, mut places: Vec<SecretSpan>) -> Vec<Range<usize>> {
         loop {
             while places.next_if(|next| place.absorb(*next)).is_some() {}
             let end = text.ceil_char_boundary(place.end);
-            let is_of_word =
-                |c: char| !place.is_whole && !c.is_whitespace() && !"\"'`\\".contains(c);
-            let word = text[end..].split(|c| !is_of_word(c)).next().unwrap_or_default();
+            let word =
+                text[end..].split(|c| place.is_whole || ends_word(c)).next().unwrap_or_default();
             let end = end + word.trim_end_matches(['.', ',', ';', ':', ')', ']', '}', '…']).len();
             if end == place.end {
                 break;
@@ -445,40 +453,52 @@ fn merged(text: &str, mut places: Vec<SecretSpan>) -> Vec<Range<usize>> {
     ranges
 }
 
+fn ends_word(c: char) -> bool {
+    c.is_whitespace() || "\"'`\\".contains(c)
+}
+
 /// Removes the diff that a refusal quotes (kubernetes/kubernetes#8668). It shows the object as it
 /// is in the cluster, whose secret values are unknown here.
 fn without_diff(text: &str) -> std::borrow::Cow<'_, str> {
     let unified = text.find("@@ ").or_else(|| text.find("@@\n"));
-    // The format of Go's cmp package: lines with a sign and a tab.
-    let is_signed = |line: &str| {
-        let rest =
-            line.strip_prefix(['+', '-']).map(|rest| rest.trim_start_matches([' ', '\u{a0}']));
-        rest.is_some_and(|rest| rest.starts_with('\t'))
-    };
-    let compared = || text.lines().skip(1).any(is_signed).then(|| text.find('\n')).flatten();
-    match unified.or_else(compared) {
+    match unified.or_else(|| find_cmp_diff(text)) {
         None => text.into(),
         Some(at) => format!("{} {NO_DIFF}", text[..at].trim_end()).into(),
     }
 }
 
-/// Removes the long values that a refusal quotes for immutable fields. That of a Job is its whole
-/// pod template, as a Go struct.
+/// Returns where a diff in the format of Go's cmp package begins: at the end of the first line, if
+/// a later line has a sign and a tab.
+fn find_cmp_diff(text: &str) -> Option<usize> {
+    let has_diff = text.lines().skip(1).any(|line| {
+        let rest =
+            line.strip_prefix(['+', '-']).map(|rest| rest.trim_start_matches([' ', '\u{a0}']));
+        rest.is_some_and(|rest| rest.starts_with('\t'))
+    });
+    if has_diff { text.find('\n') } else { None }
+}
+
+/// Removes the long values that a refusal quotes for immutable fields. For a Job, that value is its
+/// whole pod template, as a Go struct.
 fn without_dumps(text: &str) -> String {
     const BEFORE: &str = "Invalid value: ";
-    const LONGEST: usize = 160;
-    let shorten = |part: &str| match part.find(": field is immutable") {
-        Some(end) if end > LONGEST => format!("…{}", &part[end..]),
-        _ => part.to_owned(),
-    };
     let mut parts = text.split(BEFORE);
     parts
         .next()
         .map(str::to_owned)
         .into_iter()
-        .chain(parts.map(shorten))
+        .chain(parts.map(shorten_dump))
         .collect::<Vec<_>>()
         .join(BEFORE)
+}
+
+/// Shortens a part of a refusal that begins with the value of a field.
+fn shorten_dump(part: &str) -> String {
+    const LONGEST: usize = 160;
+    match part.find(": field is immutable") {
+        Some(end) if end > LONGEST => format!("…{}", &part[end..]),
+        _ => part.to_owned(),
+    }
 }
 
 #[cfg(test)]

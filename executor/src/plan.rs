@@ -45,8 +45,8 @@ pub(crate) struct Plan {
     pub(crate) design: v1::DesignRef,
     /// Name of the instance; empty if the request named none.
     pub(crate) instance: String,
-    /// Whether the id is that of the response around the design. Releases derived it from the
-    /// design's name instead.
+    /// Whether the design's id comes from the response that wraps the design. Earlier releases
+    /// derived the id from the design's name instead.
     pub(crate) has_outer_id: bool,
     /// Names of the clusters.
     pub(crate) clusters: Clusters<String>,
@@ -103,8 +103,8 @@ pub(crate) struct Options {
     /// Whether a component that is not ready holds back its dependents. Implies `wait_until_ready`.
     pub(crate) require_ready: bool,
     pub(crate) recreate_immutable: bool,
-    /// Those that the request names, and those of Helm if the run takes over a release or its
-    /// objects.
+    /// The field managers that the request names, and Helm's field managers if the run takes over a
+    /// release or its objects.
     pub(crate) take_over_managers: Vec<String>,
     /// Whether the request allows the run to adopt the objects of any Helm release.
     pub(crate) adopts_from_helm: bool,
@@ -145,10 +145,10 @@ pub(crate) struct DirectObject {
     /// controller.
     pub(crate) manifest: Bytes,
     pub(crate) head: ManifestHead,
-    /// Its position among the variants of its step.
+    /// The object's position among the variants of its step.
     pub(crate) variant: u16,
-    /// Ids of the components that it declares to depend on, if its step has those of other clusters
-    /// too.
+    /// Ids of the components that this variant declares to depend on. Set only if the step also has
+    /// the dependencies of variants on other clusters.
     pub(crate) own_dependencies: Option<Box<[String]>>,
     /// Step that defines the kind, if it is part of the design.
     pub(crate) kind_by: Option<StepIx>,
@@ -156,7 +156,8 @@ pub(crate) struct DirectObject {
     pub(crate) namespace_by: Option<StepIx>,
     /// Objects of the design that this one uses.
     pub(crate) refers_to: Vec<Reference>,
-    /// Whether it is a Pod or has a pod template. Only set if `refers_to` could have entries.
+    /// Whether the object is a Pod or has a pod template. Only set if `refers_to` could have
+    /// entries.
     pub(crate) has_pods: bool,
 }
 
@@ -249,6 +250,7 @@ impl DirectObject {
             _ if references::may_use(group, kind) => &[""],
             _ => return None,
         };
+
         let text = str::from_utf8(&self.manifest)
             .ok()
             .filter(|text| signs.iter().any(|sign| text.contains(sign)));
@@ -269,8 +271,8 @@ impl DirectObject {
 /// `RunOptions.step_timeout`). Adapters install whole service meshes, which takes minutes.
 pub(crate) const ON_CLUSTER: Duration = Duration::from_secs(60);
 const THROUGH_ADAPTER: Duration = Duration::from_secs(600);
-/// The most that a workload gets if the plan sets no timeout. Kubernetes gives a Deployment as long
-/// to make progress.
+/// The longest wait for a workload that keeps making progress, if the plan sets no timeout.
+/// Kubernetes gives a Deployment as long to make progress.
 const WHILE_IT_PROGRESSES: Duration = Duration::from_secs(600);
 /// Default time for a hook, as in Helm.
 const OF_HOOK: Duration = Duration::from_secs(300);
@@ -325,15 +327,9 @@ impl Plan {
     }
 
     pub(crate) fn relations(&self, object: &DirectObject) -> Relations {
-        let of = |manifest| {
-            Relations::of(
-                &object.head.api_version,
-                &object.head.kind,
-                self.namespace_of(object),
-                &manifest,
-            )
-        };
-        object.with_relations().map(of).unwrap_or_default()
+        let Some(manifest) = object.with_relations() else { return Relations::default() };
+        let ManifestHead { api_version, kind, .. } = &object.head;
+        Relations::of(api_version, kind, self.namespace_of(object), &manifest)
     }
 
     /// Returns the name by which other objects refer to this one, if they can.
@@ -417,7 +413,8 @@ impl Plan {
         self.options.step_timeout.unwrap_or(ON_CLUSTER)
     }
 
-    /// Returns `None` if the user has set the timeout, which then holds.
+    /// Returns the extension for workloads that make progress; `None` if the user has set a
+    /// timeout, which is never extended.
     pub(crate) fn extension(&self) -> Option<Extension> {
         self.options.step_timeout.is_none().then_some(Extension)
     }
@@ -432,8 +429,8 @@ impl Plan {
         self.options.step_timeout.unwrap_or(THROUGH_ADAPTER)
     }
 
-    /// Returns how long the step with the most variants may take through an adapter, which is
-    /// called for one after the other.
+    /// Returns how long the step with the most variants may take through an adapter. The adapter is
+    /// called for one variant after the other.
     pub(crate) fn time_through_adapter(&self) -> Duration {
         let of_adapters = self.steps.iter().filter(|step| step.first().adapter().is_some());
         let most_calls = of_adapters.map(|step| step.works().len()).max().unwrap_or(1);

@@ -31,7 +31,7 @@ pub(super) struct Dictionary {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SecretMatch {
     pub(super) length: usize,
-    /// False if the text goes on otherwise than the value.
+    /// False if the text has only the beginning of the value.
     pub(super) is_whole: bool,
 }
 
@@ -52,6 +52,7 @@ impl Dictionary {
             pieces.sort_unstable();
             pieces.dedup();
         }
+
         let mut within = Vec::with_capacity(values.len());
         let mut open: Vec<usize> = Vec::new();
         for (ix, value) in values.iter().enumerate() {
@@ -83,7 +84,7 @@ impl Dictionary {
         span: impl Fn(usize) -> usize,
     ) -> SecretMatch {
         let [before, behind] = neighbours(&self.rests, &text[at..]).1;
-        let rest = Some(before.max(behind)).filter(|found| found.length >= OVERLAP);
+        let rest = Some(before.max(behind)).filter(|piece| piece.length >= OVERLAP);
         self.beginning(text, at, span).max(rest.unwrap_or_default())
     }
 
@@ -93,7 +94,9 @@ impl Dictionary {
         if longest.length >= ANYWHERE && span(longest.length) >= BEGINNING {
             return longest;
         }
-        // Every value that the text begins with is also the beginning of the value right before it.
+
+        // Every value that the text begins with is also a prefix of the value that precedes the
+        // text in sort order, so following `within` from there finds them all.
         while let Some(ix) = next {
             let length = self.values[ix].len();
             if length <= before.length && stands_alone(text, at, length) {
@@ -105,27 +108,27 @@ impl Dictionary {
     }
 }
 
-/// Returns the position of the piece before the text in sort order, and what the text has in common
-/// with that one and the next. No other piece has more in common with it.
+/// Returns the position of the piece that precedes the text in sort order, and the prefixes that
+/// the text shares with that piece and the next. No other piece shares a longer prefix with it.
 fn neighbours(pieces: &[Vec<u8>], text: &[u8]) -> (Option<usize>, [SecretMatch; 2]) {
     let behind = pieces.partition_point(|piece| piece.as_slice() <= text);
-    let common = |ix: Option<usize>| {
-        let Some(piece) = ix.and_then(|ix| pieces.get(ix)) else { return SecretMatch::default() };
-        let length = piece.iter().zip(text).take_while(|(a, b)| a == b).count();
-        SecretMatch { length, is_whole: length == piece.len() }
-    };
     let before = behind.checked_sub(1);
-    (before, [before, Some(behind)].map(common))
+    (before, [before, Some(behind)].map(|ix| common_prefix(ix.and_then(|ix| pieces.get(ix)), text)))
+}
+
+fn common_prefix(piece: Option<&Vec<u8>>, text: &[u8]) -> SecretMatch {
+    let Some(piece) = piece else { return SecretMatch::default() };
+    let length = piece.iter().zip(text).take_while(|(a, b)| a == b).count();
+    SecretMatch { length, is_whole: length == piece.len() }
 }
 
 /// Reports whether a value of `length` bytes at `at` is masked there.
 fn stands_alone(text: &[u8], at: usize, length: usize) -> bool {
     let before = at.checked_sub(1).map(|before| text[before]);
     let behind = text.get(at + length).copied();
-    let is_of_a_word = |byte: Option<u8>| byte.is_some_and(|byte| byte.is_ascii_alphanumeric());
     match length {
         ANYWHERE.. => true,
-        WORD.. => !is_of_a_word(before) && !is_of_a_word(behind),
+        WORD.. => ![before, behind].iter().flatten().any(u8::is_ascii_alphanumeric),
         _ => before == behind && matches!(before, Some(b'"' | b'\'' | b'`')),
     }
 }

@@ -11,7 +11,7 @@ pub(crate) fn sources<'a>(
     iter::successors(Some(error), |&error| error.source())
 }
 
-/// Does the same, and includes the errors that an `io::Error` wraps, which its `source()` skips.
+/// Like [`sources`], but includes the errors that an `io::Error` wraps, which its `source()` skips.
 pub(crate) fn with_wrapped<'a>(
     error: &'a (dyn Error + 'static),
 ) -> impl Iterator<Item = &'a (dyn Error + 'static)> {

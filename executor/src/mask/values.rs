@@ -84,6 +84,7 @@ impl SecretValues {
                 } else {
                     text.into()
                 };
+
                 let is_name =
                     decoded.iter().all(|byte| byte.is_ascii_lowercase() || b"-_.".contains(byte));
                 let identifies =
@@ -93,6 +94,7 @@ impl SecretValues {
                 }
             }
         }
+
         self.sensitive(&secret["metadata"]);
         if let Some(earlier) = last_applied(secret) {
             self.of_secret(&earlier);
@@ -104,9 +106,11 @@ impl SecretValues {
         let users = kubeconfig["users"].as_array();
         let fields =
             users.into_iter().flatten().filter_map(|user| user["user"].as_object()).flatten();
-        // Whom the credentials act as is no secret, and a refusal must be able to name that user.
-        let is_secret = |key: &str| !matches!(key, "as" | "as-groups");
-        fields.filter(|(key, _)| is_secret(key)).for_each(|(_, value)| self.everything(value));
+
+        // The impersonated user is not secret, and a refusal must be able to name that user.
+        fields
+            .filter(|(key, _)| !matches!(key.as_str(), "as" | "as-groups"))
+            .for_each(|(_, value)| self.everything(value));
         self.sensitive(kubeconfig);
     }
 
@@ -135,6 +139,7 @@ impl SecretValues {
     /// Adds a secret value, and its parts that may be quoted on their own.
     pub(super) fn value(&mut self, value: &str) {
         self.parts(value);
+
         let packed: String = value.split_ascii_whitespace().collect();
         let decoded = STANDARD.decode(&packed).or_else(|_| URL_SAFE.decode(&packed));
         if let Ok(decoded) = decoded {
@@ -146,21 +151,22 @@ impl SecretValues {
     }
 
     fn parts(&mut self, value: &str) {
-        let mut add = |text: &str| self.0.push(text.as_bytes().to_vec());
-        add(value);
-        add(value.trim());
+        self.add(value);
+        self.add(value.trim());
+
         for line in value.lines().map(str::trim) {
             if line.len() >= LINE {
-                add(line);
+                self.add(line);
             }
             // A settings file in a Secret: its values may be quoted without their names.
             let setting = line.split_once('=').or_else(|| line.split_once(": "));
             if let Some((_, value)) = setting.filter(|(key, _)| is_sensitive(key)) {
-                add(value.trim().trim_matches(['"', '\'']));
+                self.add(value.trim().trim_matches(['"', '\'']));
             }
         }
+
         if let Some(password) = userinfo(value).and_then(password) {
-            add(password);
+            self.add(password);
             self.0.push(percent_decode_str(password).collect());
         }
         if value.contains('%') {
@@ -173,13 +179,17 @@ impl SecretValues {
         }
     }
 
+    fn add(&mut self, text: &str) {
+        self.0.push(text.as_bytes().to_vec());
+    }
+
     /// Adds the values under sensitive names, at any depth.
     fn sensitive(&mut self, value: &Value) {
         match value {
             Value::Object(map) => {
                 let env_name = map.get("name").and_then(Value::as_str);
                 for (key, value) in map {
-                    let name = env_name.filter(|_| key == "value").unwrap_or(key);
+                    let name = if key == "value" { env_name.unwrap_or(key) } else { key };
                     if is_sensitive(name) && !is_reference(name, value) {
                         self.everything(value);
                     } else if let ("auth", Value::String(text)) = (key.as_str(), value) {
@@ -225,20 +235,21 @@ impl SecretValues {
 /// Returns the number as it was written, and as Go prints it once it is a `float64`: in JSON, and
 /// with `%v`, `%g` and `%f`.
 fn spellings(number: &serde_json::Number) -> Vec<String> {
-    let mut all = vec![number.to_string()];
-    let Some(float) = number.as_f64() else { return all };
-    all.push(float.to_string());
+    let mut spellings = vec![number.to_string()];
+    let Some(float) = number.as_f64() else { return spellings };
+    spellings.push(float.to_string());
     if number.is_f64() {
-        all.push(format!("{float:.6}"));
+        spellings.push(format!("{float:.6}"));
     }
+
     if let Some((digits, exponent)) = format!("{float:e}").split_once('e')
         && let Ok(exponent) = exponent.parse::<i32>()
         && !(-4..6).contains(&exponent)
     {
-        all.extend([format!("{digits}e{exponent:+03}"), format!("{digits}e{exponent:+}")]);
+        spellings.extend([format!("{digits}e{exponent:+03}"), format!("{digits}e{exponent:+}")]);
     }
-    all.dedup();
-    all
+    spellings.dedup();
+    spellings
 }
 
 fn password(userinfo: &str) -> Option<&str> {
@@ -252,8 +263,8 @@ fn last_applied(object: &Value) -> Option<Value> {
 }
 
 /// Returns the value of a line such as `password = hunter2` or `--token=abc`. A key that only
-/// mentions a secret, such as `token_lifetime`, does not count, and neither does a value that
-/// stands for another one.
+/// mentions a secret, such as `token_lifetime`, does not count, and neither does a placeholder or a
+/// path.
 fn secret_setting(line: &str) -> Option<&str> {
     let (key, value) = line.split_once(['=', ':'])?;
     if_secret(key, value)
@@ -269,10 +280,12 @@ fn if_secret<'a>(key: &str, value: &'a str) -> Option<&'a str> {
     let value = value.trim().trim_end_matches([',', ';']).trim_matches(['"', '\'']);
     let is_literal =
         value.len() >= 6 && !value.starts_with(['$', '{', '<', '/', '[']) && !value.contains(' ');
-    let names_one = |key: String| {
-        !key.ends_with("existingsecret") && SENSITIVE.iter().any(|word| key.ends_with(word))
-    };
-    (is_literal && key.len() <= 100 && names_one(plain(key))).then_some(value)
+    (is_literal && key.len() <= 100 && names_a_secret(key)).then_some(value)
+}
+
+fn names_a_secret(key: &str) -> bool {
+    let key = plain(key);
+    !key.ends_with("existingsecret") && SENSITIVE.iter().any(|word| key.ends_with(word))
 }
 
 /// Reports whether a value under a sensitive name only says where the secret is, or how long it
@@ -281,9 +294,6 @@ fn is_reference(name: &str, value: &Value) -> bool {
     let name = plain(name);
     match value {
         Value::Object(map) => {
-            let is_word = |key: &str| {
-                key.bytes().all(|byte| byte.is_ascii_alphabetic() || b"-_.".contains(&byte))
-            };
             ["name", "secretName", "path"].iter().any(|key| map.contains_key(*key))
                 && map.keys().all(|key| OF_REFERENCE.contains(&key.as_str()))
                 && map.get("key").and_then(Value::as_str).is_none_or(is_word)
@@ -294,6 +304,10 @@ fn is_reference(name: &str, value: &Value) -> bool {
         }
         _ => name.ends_with("seconds"),
     }
+}
+
+fn is_word(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_alphabetic() || b"-_.".contains(&byte))
 }
 
 fn plain(key: &str) -> String {

@@ -26,6 +26,12 @@ impl View {
         (self.places[at].0 as usize, self.places[at + length - 1].1 as usize)
     }
 
+    /// Returns how many bytes of the original text `length` bytes from `at` on stand for.
+    pub(super) fn span(&self, at: usize, length: usize) -> usize {
+        let (start, end) = self.range(at, length);
+        end - start
+    }
+
     fn push(&mut self, bytes: &[u8], place: (u32, u32)) {
         self.bytes.extend_from_slice(bytes);
         self.places.resize(self.bytes.len(), place);
@@ -35,8 +41,8 @@ impl View {
         self.push(c.encode_utf8(&mut [0; 4]).as_bytes(), place);
     }
 
-    /// Returns the view with everything replaced that `resolve` recognizes; `None` if that is
-    /// nothing. `resolve` is called at each byte, and returns the replacement and the number of
+    /// Returns the view with every escape replaced that `resolve` recognizes; `None` if there is no
+    /// such escape. `resolve` is called at each byte, and returns the replacement and the number of
     /// bytes that it replaces.
     fn resolved(&self, resolve: impl Fn(&[u8]) -> Option<(Resolved, usize)>) -> Option<Self> {
         let mut view = Self::default();
@@ -71,8 +77,8 @@ enum Resolved {
     Nothing,
 }
 
-/// Calls `visit` with each known view of a text. They are made one by one, since each takes nine
-/// times the memory of the text.
+/// Calls `visit` with each known view of a text. The views are made one by one, since each takes
+/// nine times the memory of the text.
 pub(super) fn each(text: &str, mut visit: impl FnMut(&View)) {
     let mut views = vec![View::of(text)];
     for depth in 0..DEPTH {
@@ -81,6 +87,7 @@ pub(super) fn each(text: &str, mut visit: impl FnMut(&View)) {
             None => break,
         }
     }
+
     for level in &views {
         visit(level);
         let others: [Resolve; 8] =
@@ -99,16 +106,15 @@ type Resolve = fn(&[u8]) -> Option<(Resolved, usize)>;
 /// Resolves escapes with a backslash, as in JSON, Go, YAML and shells.
 fn backslash(text: &[u8]) -> Option<(Resolved, usize)> {
     let (b'\\', rest) = text.split_first()? else { return None };
-    let simple = |c| Some((Resolved::Char(c), 2));
     match *rest.first()? {
-        b'n' => simple('\n'),
-        b'r' => simple('\r'),
-        b't' => simple('\t'),
-        b'a' => simple('\u{7}'),
-        b'b' => simple('\u{8}'),
-        b'f' => simple('\u{c}'),
-        b'v' => simple('\u{b}'),
-        b'e' | b'E' => simple('\u{1b}'),
+        b'n' => short_escape('\n'),
+        b'r' => short_escape('\r'),
+        b't' => short_escape('\t'),
+        b'a' => short_escape('\u{7}'),
+        b'b' => short_escape('\u{8}'),
+        b'f' => short_escape('\u{c}'),
+        b'v' => short_escape('\u{b}'),
+        b'e' | b'E' => short_escape('\u{1b}'),
         b'x' => Some((Resolved::Byte(u8::try_from(number(rest.get(1..3)?, 16)?).ok()?), 4)),
         b'u' => unicode(rest),
         b'U' => Some((Resolved::Char(char::from_u32(number(rest.get(1..9)?, 16)?)?), 10)),
@@ -122,9 +128,14 @@ fn backslash(text: &[u8]) -> Option<(Resolved, usize)> {
             let blank = rest.iter().take_while(|byte| byte.is_ascii_whitespace()).count();
             Some((Resolved::Nothing, 1 + blank))
         }
-        byte if byte.is_ascii_punctuation() || byte == b' ' => simple(char::from(byte)),
+        byte if byte.is_ascii_punctuation() || byte == b' ' => short_escape(char::from(byte)),
         _ => None,
     }
+}
+
+/// Resolves a backslash and one further byte to `c`.
+fn short_escape(c: char) -> Option<(Resolved, usize)> {
+    Some((Resolved::Char(c), 2))
 }
 
 /// Resolves `uXXXX`, or a surrogate pair.
@@ -133,6 +144,7 @@ fn unicode(rest: &[u8]) -> Option<(Resolved, usize)> {
     if let Some(c) = char::from_u32(first) {
         return Some((Resolved::Char(c), 6));
     }
+
     let second = number(rest.get(5..)?.strip_prefix(b"\\u")?.get(..4)?, 16)?;
     let pair = [u16::try_from(first).ok()?, u16::try_from(second).ok()?];
     let c = char::decode_utf16(pair).next()?.ok()?;
@@ -166,8 +178,9 @@ fn form(text: &[u8]) -> Option<(Resolved, usize)> {
 
 /// Resolves escapes with another meaning in YAML: `\xe9` is a byte in Go and a character in YAML.
 fn yaml(text: &[u8]) -> Option<(Resolved, usize)> {
-    let own = [(b"\\_", '\u{a0}'), (b"\\N", '\u{85}'), (b"\\L", '\u{2028}'), (b"\\P", '\u{2029}')];
-    if let Some((escape, c)) = own.into_iter().find(|(escape, _)| text.starts_with(*escape)) {
+    let escapes =
+        [(b"\\_", '\u{a0}'), (b"\\N", '\u{85}'), (b"\\L", '\u{2028}'), (b"\\P", '\u{2029}')];
+    if let Some((escape, c)) = escapes.into_iter().find(|(escape, _)| text.starts_with(*escape)) {
         return Some((Resolved::Char(c), escape.len()));
     }
     match backslash(text)? {
@@ -182,6 +195,7 @@ fn entity(text: &[u8]) -> Option<(Resolved, usize)> {
     if let Some((name, c)) = named.into_iter().find(|(name, _)| text.starts_with(name.as_bytes())) {
         return Some((Resolved::Char(c), name.len()));
     }
+
     let digits = text.strip_prefix(b"&#")?;
     let end = digits.iter().take(9).position(|byte| *byte == b';')?;
     let code = match digits[..end].split_first()? {
@@ -191,7 +205,7 @@ fn entity(text: &[u8]) -> Option<(Resolved, usize)> {
     Some((Resolved::Char(char::from_u32(code)?), 3 + end))
 }
 
-/// Removes the indentation of a line, which a YAML block has and its value has not.
+/// Removes the indentation of a line, which a YAML block adds to the lines of its value.
 fn indentation(text: &[u8]) -> Option<(Resolved, usize)> {
     let (b'\n', rest) = text.split_first()? else { return None };
     let blank = rest.iter().take_while(|byte| matches!(byte, b' ' | b'\t')).count();
@@ -214,36 +228,39 @@ fn number(digits: &[u8], radix: u32) -> Option<u32> {
 /// begins within its group of four, so there are four views of it.
 fn base64(view: &View) -> Vec<View> {
     let runs = runs(view, |byte| sextet(byte).is_some());
-    let read = |offset: usize| {
-        let mut read = View::default();
-        for run in &runs {
-            let run = run.get(offset..).unwrap_or_default();
-            for (ix, pair) in run.windows(2).enumerate() {
-                let (Some(high), Some(low)) =
-                    (sextet(view.bytes[pair[0]]), sextet(view.bytes[pair[1]]))
-                else {
-                    continue;
-                };
-                let place = (view.places[pair[0]].0, view.places[pair[1]].1);
-                match ix % 4 {
-                    0 => read.push(&[high << 2 | low >> 4], place),
-                    1 => read.push(&[high << 4 | low >> 2], place),
-                    2 => read.push(&[high << 6 | low], place),
-                    _ => {}
-                }
-            }
-            let padding = run.last().map_or(0, |last| {
-                view.bytes[last + 1..].iter().take_while(|byte| **byte == b'=').count()
-            });
-            if let (Some(last), Some(place)) = (run.last(), read.places.last_mut()) {
-                let end = view.places[last + padding].1;
-                place.1 = end;
-                read.push(&[0], (end, end));
+    if runs.is_empty() {
+        return Vec::new();
+    }
+    (0..4).map(|offset| decode_base64(view, &runs, offset)).collect()
+}
+
+/// Decodes each run, skipping its first `offset` characters.
+fn decode_base64(view: &View, runs: &[Vec<usize>], offset: usize) -> View {
+    let mut decoded = View::default();
+    for run in runs {
+        let run = run.get(offset..).unwrap_or_default();
+        for (ix, pair) in run.windows(2).enumerate() {
+            let Some(high) = sextet(view.bytes[pair[0]]) else { continue };
+            let Some(low) = sextet(view.bytes[pair[1]]) else { continue };
+            let place = (view.places[pair[0]].0, view.places[pair[1]].1);
+            match ix % 4 {
+                0 => decoded.push(&[high << 2 | low >> 4], place),
+                1 => decoded.push(&[high << 4 | low >> 2], place),
+                2 => decoded.push(&[high << 6 | low], place),
+                _ => {}
             }
         }
-        read
-    };
-    if runs.is_empty() { Vec::new() } else { (0..4).map(read).collect() }
+
+        let padding = run.last().map_or(0, |last| {
+            view.bytes[last + 1..].iter().take_while(|byte| **byte == b'=').count()
+        });
+        if let (Some(last), Some(place)) = (run.last(), decoded.places.last_mut()) {
+            let end = view.places[last + padding].1;
+            place.1 = end;
+            decoded.push(&[0], (end, end));
+        }
+    }
+    decoded
 }
 
 fn sextet(byte: u8) -> Option<u8> {
@@ -260,44 +277,47 @@ fn sextet(byte: u8) -> Option<u8> {
 /// Decodes runs of hexadecimal digits.
 fn hex(view: &View) -> Option<View> {
     let runs = runs(view, |byte| byte.is_ascii_hexdigit());
-    let mut read = View::default();
+    let mut decoded = View::default();
     for run in runs.iter().flat_map(|run| [&run[..], &run[1..]]) {
         for pair in run.chunks_exact(2) {
             let digits = [view.bytes[pair[0]], view.bytes[pair[1]]];
             let byte =
                 number(&digits, 16).and_then(|byte| u8::try_from(byte).ok()).unwrap_or_default();
-            read.push(&[byte], (view.places[pair[0]].0, view.places[pair[1]].1));
+            decoded.push(&[byte], (view.places[pair[0]].0, view.places[pair[1]].1));
         }
-        if let Some(&(_, end)) = read.places.last() {
-            read.push(&[0], (end, end));
+        if let Some(&(_, end)) = decoded.places.last() {
+            decoded.push(&[0], (end, end));
         }
     }
-    (!runs.is_empty()).then_some(read)
+    (!runs.is_empty()).then_some(decoded)
 }
 
 /// Returns the positions of the bytes of each run that is long enough. A line break and the
 /// indentation after it neither belong to a run nor end it.
-fn runs(view: &View, is_of_it: impl Fn(u8) -> bool) -> Vec<Vec<usize>> {
+fn runs(view: &View, belongs_to_run: impl Fn(u8) -> bool) -> Vec<Vec<usize>> {
     let mut runs = Vec::new();
     let mut run = Vec::new();
     let mut at = 0;
     while at < view.bytes.len() {
-        if is_of_it(view.bytes[at]) {
+        if belongs_to_run(view.bytes[at]) {
             run.push(at);
             at += 1;
             continue;
         }
+
         let blank = view.bytes[at..].iter().take_while(|byte| byte.is_ascii_whitespace()).count();
         if blank > 0 && matches!(view.bytes[at], b'\n' | b'\r') {
             at += blank;
             continue;
         }
+
         if run.len() >= SHORTEST {
             runs.push(std::mem::take(&mut run));
         }
         run.clear();
         at += 1;
     }
+
     if run.len() >= SHORTEST {
         runs.push(run);
     }

@@ -18,7 +18,7 @@ use super::{
 #[derive(Clone, Debug)]
 pub(crate) struct Hook {
     pub(crate) object: DirectObject,
-    /// Those of its events at which this step runs it.
+    /// The events at which this step runs the hook. The hook may have further events.
     pub(crate) events: Vec<Event>,
     pub(crate) spec: hooks::Hook,
 }
@@ -34,13 +34,13 @@ impl Work {
 }
 
 impl Hook {
-    /// Reports whether its object gets another name in each run.
+    /// Reports whether the hook's object gets another name in each run.
     pub(crate) fn has_generated_name(&self) -> bool {
         str::from_utf8(&self.object.manifest)
             .is_ok_and(|manifest| manifest.contains(hooks::GENERATE_NAME))
     }
 
-    /// Reads a recorded manifest; `None` if it is no hook.
+    /// Reads a recorded manifest; `None` if it is not a hook.
     pub(crate) fn recorded(manifest: Bytes, at: ClusterIx) -> Option<Self> {
         let spec = hooks::Hook::of_manifest(&manifest)?;
         let head = serde_json::from_slice(&manifest).ok()?;
@@ -74,7 +74,7 @@ impl ManifestHead {
 }
 
 impl DirectObject {
-    /// Reports whether it is a Job that is deleted when it has ended.
+    /// Reports whether the object is a Job that is deleted when it has ended.
     pub(crate) fn expires(&self) -> bool {
         self.head.runs_to_an_end()
             && String::from_utf8_lossy(&self.manifest).contains("\"ttlSecondsAfterFinished\"")
@@ -93,15 +93,16 @@ impl Plan {
         self.design_of(at).filter_map(Work::hook)
     }
 
-    /// Reports whether the plan has an object that is no hook, with the name of this one.
+    /// Reports whether the plan has an object with the same kind, namespace and name that is not a
+    /// hook.
     pub(crate) fn has_ordinary(&self, object: &DirectObject, at: ClusterIx) -> bool {
-        let is_same = |other: &DirectObject| {
-            (&other.head.metadata.name, &other.head.kind)
-                == (&object.head.metadata.name, &object.head.kind)
-                && (other.head.group(), self.namespace_of(other))
-                    == (object.head.group(), self.namespace_of(object))
-        };
-        self.objects_on(at).any(is_same)
+        self.objects_on(at).any(|other| self.is_same_object(other, object))
+    }
+
+    fn is_same_object(&self, one: &DirectObject, other: &DirectObject) -> bool {
+        (&one.head.metadata.name, &one.head.kind) == (&other.head.metadata.name, &other.head.kind)
+            && (one.head.group(), self.namespace_of(one))
+                == (other.head.group(), self.namespace_of(other))
     }
 
     /// Reports whether the plan is a full deployment with hooks, and so decides what a cluster
@@ -110,9 +111,9 @@ impl Plan {
         self.deploys() && !self.partial && self.hooks_of(at).next().is_some()
     }
 
-    /// Returns the namespace for the record of the hooks, unless that is the default namespace. The
+    /// Returns the namespace for the record of the hooks; `None` means the default namespace. The
     /// record may hold secrets of the application, so it is never in a namespace that has none of
-    /// its objects.
+    /// the application's objects.
     pub(crate) fn home_of_hooks(&self, at: ClusterIx) -> Option<&str> {
         fn count<'a>(objects: impl Iterator<Item = &'a DirectObject>) -> BTreeMap<&'a str, usize> {
             let mut counts = BTreeMap::new();
@@ -120,15 +121,15 @@ impl Plan {
             namespaces.for_each(|namespace| *counts.entry(namespace).or_default() += 1);
             counts
         }
+
         let mut counts = count(self.objects_of(at));
         if counts.is_empty() {
             counts = count(self.hooks_of(at).map(|hook| &hook.object));
         }
-        let is_default = counts.contains_key(self.options.default_namespace.as_str());
-        counts
-            .into_iter()
-            .max_by_key(|(_, count)| *count)
-            .map(|(namespace, _)| namespace)
-            .filter(|_| !is_default)
+
+        if counts.contains_key(self.options.default_namespace.as_str()) {
+            return None;
+        }
+        counts.into_iter().max_by_key(|(_, count)| *count).map(|(namespace, _)| namespace)
     }
 }

@@ -11,7 +11,7 @@ use super::{
     target::{ClusterIx, StepIx},
 };
 
-/// An object that others may need, and where it is.
+/// A step whose object others may need, and the clusters that get the object.
 struct ProviderStep {
     step: StepIx,
     clusters: Vec<ClusterIx>,
@@ -23,8 +23,8 @@ struct Providers {
     /// By group and kind.
     kinds: HashMap<(String, String), Vec<ProviderStep>>,
     namespaces: HashMap<String, Vec<ProviderStep>>,
-    /// Empty in an undeploy, which reverses the order, and judges its deletions by what the
-    /// clusters have.
+    /// Empty in an undeploy, which reverses the order, and judges its deletions by the objects in
+    /// the clusters.
     by_name: HashMap<Name, StepIx>,
 }
 
@@ -48,11 +48,9 @@ impl Plan {
 impl Providers {
     fn of(plan: &Plan) -> Self {
         let mut providers = Self::default();
-        let steps = || plan.steps.iter_enumerated();
-        let hooks_first = steps()
-            .filter(|(_, step)| step.is_hook())
-            .chain(steps().filter(|(_, step)| !step.is_hook()));
-        for (ix, step) in hooks_first {
+        let hooks = plan.steps.iter_enumerated().filter(|(_, step)| step.is_hook());
+        let others = plan.steps.iter_enumerated().filter(|(_, step)| !step.is_hook());
+        for (ix, step) in hooks.chain(others) {
             for object in step.works().iter().filter_map(Work::object_or_hook) {
                 let of_object = match object.defines() {
                     Some(kind) => Some(providers.kinds.entry(kind).or_default()),
@@ -61,14 +59,15 @@ impl Providers {
                     ),
                     None => None,
                 };
-                if let Some(known) = of_object {
-                    ProviderStep::add(known, ix, object);
+                if let Some(provider_steps) = of_object {
+                    ProviderStep::add(provider_steps, ix, object);
                 }
                 if !step.is_hook() && !plan.undeploys() {
                     providers.by_name.extend(plan.name_of(object).map(|name| (name, ix)));
                 }
             }
         }
+
         for provider in
             providers.kinds.values_mut().chain(providers.namespaces.values_mut()).flatten()
         {
@@ -77,32 +76,29 @@ impl Providers {
         providers
     }
 
-    /// Adds a work to `linked`. It becomes several if its kind or its namespace comes with the
+    /// Adds a work to `linked`. The work is split if its kind or its namespace comes with the
     /// design on only some of its clusters.
     fn link(&self, mut work: Work, default_namespace: &str, linked: &mut Vec<Work>) {
         let is_hook = work.hook().is_some();
         let is_of_adapter = work.adapter().is_some();
         let Some(object) = work.object_mut() else { return linked.push(work) };
+
         let namespace =
             object.head.metadata.namespace.as_deref().unwrap_or(default_namespace).to_owned();
         if !is_hook {
             self.link_by_name(object, &namespace);
         }
+
         let groups = self.containers(object, &namespace);
         // An adapter is called for all these clusters at once, so only what holds on all of them
         // counts.
         if groups.len() <= 1 || is_of_adapter {
-            let common = |of: fn(&Containers) -> Option<StepIx>| {
-                groups
-                    .keys()
-                    .map(of)
-                    .reduce(|one, other| if one == other { one } else { None })
-                    .flatten()
-            };
-            object.kind_by = common(|containers| containers.0);
-            object.namespace_by = common(|containers| containers.1);
+            object.kind_by = common_provider(groups.keys().map(|(kind_by, _)| *kind_by));
+            object.namespace_by =
+                common_provider(groups.keys().map(|(_, namespace_by)| *namespace_by));
             return linked.push(work);
         }
+
         for ((kind_by, namespace_by), clusters) in groups {
             let mut part = work.clone();
             if let Some(object) = part.object_mut() {
@@ -118,18 +114,19 @@ impl Providers {
         if self.by_name.is_empty() && self.kinds.is_empty() {
             return;
         }
+
         let Some(manifest) = object.with_relations() else { return };
         let uses = references::of(object.head.group(), &object.head.kind, |key| manifest.get(key));
-        let found = uses.references.iter().filter_map(|used| {
+        let refers_to = uses.references.iter().filter_map(|used| {
             let by = *self.by_name.get(&Name::new(used.kind, namespace, used.name))?;
             Some(Reference { by, is_optional: used.is_optional })
         });
-        object.refers_to = found.collect();
+        object.refers_to = refers_to.collect();
         object.has_pods = uses.has_pods;
     }
 
-    /// Groups the clusters of an object by what provides its kind and its namespace there. Empty if
-    /// nothing does anywhere.
+    /// Groups the clusters of an object by the steps that provide its kind and its namespace there.
+    /// The result is empty if no step provides either on any cluster.
     fn containers(
         &self,
         object: &DirectObject,
@@ -137,6 +134,7 @@ impl Providers {
     ) -> BTreeMap<Containers, Vec<ClusterIx>> {
         let of_kind = self.kinds.get(&(object.head.group().to_owned(), object.head.kind.clone()));
         let of_namespace = self.namespaces.get(namespace);
+
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         if of_kind.is_some() || of_namespace.is_some() {
             for &at in &object.clusters {
@@ -150,12 +148,18 @@ impl Providers {
     }
 }
 
+/// Returns the provider that all groups of clusters have; `None` if they differ.
+fn common_provider(providers: impl Iterator<Item = Option<StepIx>>) -> Option<StepIx> {
+    providers.reduce(|one, other| if one == other { one } else { None }).flatten()
+}
+
 impl ProviderStep {
-    /// The variants of a step become one provider, so that a search does not go through them all.
-    fn add(known: &mut Vec<Self>, step: StepIx, object: &DirectObject) {
-        match known.last_mut() {
+    /// Adds a provider. The variants of a step become one provider, so that a search does not go
+    /// through them all.
+    fn add(providers: &mut Vec<Self>, step: StepIx, object: &DirectObject) {
+        match providers.last_mut() {
             Some(last) if last.step == step => last.clusters.extend(&object.clusters),
-            _ => known.push(Self { step, clusters: object.clusters.clone() }),
+            _ => providers.push(Self { step, clusters: object.clusters.clone() }),
         }
     }
 

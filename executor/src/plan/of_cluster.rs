@@ -10,7 +10,7 @@ use super::{
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct DeployedVersion {
     pub(crate) of_design: String,
-    /// Empty if it is that of the design.
+    /// Empty if the application has the version of the design.
     pub(crate) of_application: String,
 }
 
@@ -53,8 +53,8 @@ impl Plan {
         )
     }
 
-    /// Returns what `of` makes of each cluster's design. It is called only once if all have the
-    /// same.
+    /// Returns the result of `of` for each cluster. If all clusters have the same design, `of` is
+    /// called only once.
     pub(crate) fn by_design<T: Clone>(&self, of: impl Fn(ClusterIx) -> T) -> Clusters<T> {
         if self.clusters_differ {
             self.clusters.keys().map(of).collect()

@@ -26,11 +26,13 @@ impl Quantity {
         if whole.is_empty() && fraction.is_empty() || fraction.contains('.') {
             return None;
         }
+
         let (tens, twos) = scale(suffix)?;
         let mut mantissa = 0_i128;
         for digit in whole.bytes().chain(fraction.bytes()) {
             mantissa = mantissa.checked_mul(10)?.checked_add((digit - b'0').into())?;
         }
+
         let tens = tens - i32::try_from(fraction.len()).ok()?;
         let sign = if text.starts_with('-') { -1 } else { 1 };
         Some(Self { mantissa: sign * mantissa, twos: twos + tens, fives: tens }.in_lowest_terms())
@@ -63,14 +65,19 @@ pub(crate) fn canonical(text: &str) -> Option<String> {
     } else {
         &["P", "T", "G", "M", "k", "", "m"]
     };
+
     suffixes.iter().find_map(|suffix| {
         let (tens, binary) = scale(suffix)?;
-        let power = |base: i128, exponent: i32| base.checked_pow(exponent.try_into().ok()?);
         let number = mantissa
             .checked_mul(power(2, twos - tens - binary)?)?
             .checked_mul(power(5, fives - tens)?)?;
         Some(format!("{number}{suffix}"))
     })
+}
+
+/// Returns `None` if the exponent is negative or the result overflows.
+fn power(base: i128, exponent: i32) -> Option<i128> {
+    base.checked_pow(exponent.try_into().ok()?)
 }
 
 /// Returns the suffix as powers of ten and of two.

@@ -18,10 +18,11 @@ pub(crate) struct Name {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Relations {
     pub(crate) uses: Vec<Name>,
-    /// The users and groups that it gives rights to, by the names that authentication gives them.
+    /// The users and groups that a binding gives rights to, by the names that authentication gives
+    /// them.
     pub(crate) users: Vec<String>,
     pub(crate) groups: Vec<String>,
-    /// Whether it is a ClusterRole whose rules are collected from others.
+    /// Whether the object is a ClusterRole whose rules are collected from other ClusterRoles.
     pub(crate) is_aggregated: bool,
 }
 
@@ -40,7 +41,8 @@ impl Name {
         Some(Self::new(Kind::of(group(api_version), kind)?, namespace, name))
     }
 
-    /// Reports whether a pod needs it for as long as it runs, and not only in order to be created.
+    /// Reports whether a pod needs the object for as long as it runs, and not only in order to be
+    /// created.
     pub(crate) fn is_needed_by_running_pods(&self) -> bool {
         matches!(
             self.kind,
@@ -62,7 +64,12 @@ impl Relations {
                 && object["aggregationRule"].is_object(),
             ..Self::default()
         };
-        let subjects = object.get("subjects").filter(|_| references::is_binding(group, kind));
+
+        if !references::is_binding(group, kind) {
+            return relations;
+        }
+
+        let subjects = object.get("subjects");
         for subject in
             subjects.into_iter().flat_map(|subjects| references::subjects(subjects, namespace))
         {

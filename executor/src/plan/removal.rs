@@ -21,7 +21,7 @@ pub(crate) enum DeletionPhase {
     /// the server of their API.
     Custom,
     /// Workloads, bindings and the rest. Aggregated ClusterRoles are here, since Kubernetes applies
-    /// one again when a part goes.
+    /// such a role again when one of its parts is deleted.
     Main,
     /// What pods and bindings refer to.
     Used,
@@ -29,7 +29,8 @@ pub(crate) enum DeletionPhase {
     Storage,
     /// Namespaces and CRDs.
     Containers,
-    /// The run can delete nothing after the first of these, so they are all deleted at once.
+    /// The objects that give the run its rights. The run can delete nothing once the first of them
+    /// is gone, so they are all deleted at once.
     OwnRights,
     /// Namespaces that hold some of the run's own rights.
     OwnNamespace,
@@ -62,11 +63,15 @@ pub(crate) struct OwnRights {
 }
 
 impl DeletionPhase {
-    pub(crate) fn of(object: RemovalTarget<'_>, relations: &Relations, own: &OwnRights) -> Self {
+    pub(crate) fn of(
+        object: RemovalTarget<'_>,
+        relations: &Relations,
+        own_rights: &OwnRights,
+    ) -> Self {
         let RemovalTarget { api_version, kind, name, .. } = object;
         match Kind::of(group(api_version), kind) {
-            _ if own.include(object) => Self::OwnRights,
-            _ if kind::is_namespace(api_version, kind) && own.namespaces.contains(name) => {
+            _ if own_rights.include(object) => Self::OwnRights,
+            _ if kind::is_namespace(api_version, kind) && own_rights.namespaces.contains(name) => {
                 Self::OwnNamespace
             }
             _ if kind::has_contents(api_version, kind) => Self::Containers,
@@ -80,7 +85,7 @@ impl DeletionPhase {
 }
 
 impl OwnRights {
-    /// Adds those of the objects that give rights to `user`.
+    /// Adds the objects that give rights to `user`, and ignores the others.
     pub(crate) fn add<'a>(
         &mut self,
         user: &KubernetesUser,
@@ -90,6 +95,7 @@ impl OwnRights {
             user.username.strip_prefix(ACCOUNT).and_then(|account| account.split_once(':'));
         // Members of this group need no binding.
         let is_bound = !user.groups.iter().any(|group| group == "system:masters");
+
         for (
             RemovalTarget { api_version, kind, namespace, name },
             Relations { uses, users, groups, .. },
@@ -101,9 +107,10 @@ impl OwnRights {
                 || groups.iter().any(|group| user.groups.contains(group));
             if is_account || (is_bound && binds) {
                 self.insert(kind, namespace, name);
-                uses.iter()
-                    .filter(|_| !is_account)
-                    .for_each(|role| self.insert(role.kind.name(), namespace, &role.name));
+                if !is_account {
+                    uses.iter()
+                        .for_each(|role| self.insert(role.kind.name(), namespace, &role.name));
+                }
             }
         }
     }

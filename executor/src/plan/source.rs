@@ -14,7 +14,7 @@ pub(crate) struct Sources {
 }
 
 impl Sources {
-    /// Reports whether none of the clusters had a source before.
+    /// Adds the source of these clusters, and reports whether none of them had a source before.
     pub(crate) fn add(&mut self, source: v1::PlanSource, clusters: &[ClusterIx]) -> bool {
         let position = self.all.len();
         self.all.push(v1::PlanSource { clusters: Vec::new(), ..source });

@@ -30,13 +30,13 @@ pub(crate) enum Work {
     Hook(Hook),
 }
 
-/// The work of a step for each group of its clusters. Most steps have one group. All are direct, or
-/// all hooks, or all of one adapter.
+/// The work of a step for each group of its clusters. Most steps have one group. The works of a
+/// step are all direct, or all hooks, or all for the same adapter.
 #[derive(Debug, Default)]
 pub(crate) struct Variants {
     works: Vec<Work>,
-    /// The clusters of all, in ascending order, and the position of each one's work. Both are empty
-    /// if there is only one work.
+    /// The clusters of all works in ascending order, and the position of each cluster's work. Both
+    /// are empty if there is only one work.
     clusters: Vec<ClusterIx>,
     positions: Vec<u16>,
 }
@@ -47,6 +47,7 @@ impl Variants {
         if works.len() == 1 {
             return Self { works, ..Self::default() };
         }
+
         let mut by_cluster = Vec::new();
         for (work, position) in works.iter_mut().zip(0..) {
             by_cluster.extend(work.clusters().iter().map(|&at| (at, position)));
@@ -54,6 +55,7 @@ impl Variants {
                 object.variant = position;
             }
         }
+
         by_cluster.sort_unstable();
         let (clusters, positions) = by_cluster.into_iter().unzip();
         Self { works, clusters, positions }
@@ -65,7 +67,7 @@ impl Variants {
 }
 
 impl Work {
-    /// Returns the clusters that it acts on.
+    /// Returns the clusters that the work acts on.
     pub(crate) fn clusters(&self) -> &[ClusterIx] {
         match self {
             Self::Direct(object) | Self::Hook(Hook { object, .. }) => &object.clusters,
@@ -73,8 +75,8 @@ impl Work {
         }
     }
 
-    /// Returns the object that the component describes, even if an adapter writes it. A hook has
-    /// none that the design keeps.
+    /// Returns the object that the component describes, even if an adapter writes it. Returns
+    /// `None` for a hook, whose object the design does not keep.
     pub(crate) fn object(&self) -> Option<&DirectObject> {
         match self {
             Self::Direct(direct) => Some(direct),
@@ -110,8 +112,8 @@ impl Step {
         &self.variants.works
     }
 
-    /// Returns the first variant, for what all have in common: the path, the adapter, and the
-    /// events of a hook.
+    /// Returns the first variant. Use it only for what all variants have in common: the path, the
+    /// adapter, and the events of a hook.
     pub(crate) fn first(&self) -> &Work {
         &self.works()[0]
     }

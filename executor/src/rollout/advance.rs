@@ -56,6 +56,7 @@ impl Machine {
                 break;
             }
         }
+
         self.head.info.state = self.state().into();
         self.head.info.interrupted &= self.head.info.state() == RolloutState::Paused;
         self.head.info.busy = self.is_busy();
@@ -107,6 +108,7 @@ impl Machine {
         if self.is_busy() {
             return;
         }
+
         for stage in self.all_stages() {
             let stop =
                 self.stop_of(stage, RolloutClusterEntry::counts_as_failed).map(|stop| stop.why);
@@ -119,10 +121,12 @@ impl Machine {
                 return;
             }
         }
+
         if self.head.info.dry_run {
             self.complete();
             return;
         }
+
         self.head.set_phase(RolloutPhase::Stages);
         if self.head.starts_paused {
             self.pause("the dry runs have ended, and nothing has been changed".into());
@@ -145,18 +149,23 @@ impl Machine {
                 | OnStageFailure::WithChecks => self.pause(why),
             }
         }
+
         if self.head.is_paused {
             self.stop_watching();
             return;
         }
+
         match self.stages[stage].state() {
             StageState::Pending | StageState::Failed => self.begin_stage(stage),
             StageState::Checking => self.ask_for_approval_or_run(stage),
             StageState::Running => {
                 self.verify_deployed(stage);
-                let is_waiting = |cluster: &RolloutClusterEntry| cluster.state() == State::Waiting;
-                if self.start_tasks(stage, is_waiting, State::Deploying) == StageActivity::Finished
-                {
+                let activity = self.start_tasks(
+                    stage,
+                    |cluster| cluster.state() == State::Waiting,
+                    State::Deploying,
+                );
+                if activity == StageActivity::Finished {
                     self.stages[stage].set_state(StageState::Passed);
                 }
             }
@@ -189,13 +198,14 @@ impl Machine {
     }
 
     fn ask_for_approval_or_run(&mut self, stage: usize) {
-        // The stage has to be at rest. A cluster whose run is interrupted waits again, and an
-        // approval has to cover its diff too. And a recheck may give the turn back to an earlier
-        // stage.
+        // The stage must have no tasks left: a cluster whose run is interrupted waits again, and
+        // the approval has to cover its diff too. Also, a recheck may make an earlier stage the
+        // current one again.
         self.move_all(State::Soaking, State::Deployed);
         if self.has_tasks_in(only(stage)) {
             return;
         }
+
         if self.needs_approval(stage) && !self.in_states(only(stage), &[State::Waiting]).is_empty()
         {
             self.stages[stage].digest = self.digest_of_diffs(stage);
@@ -216,6 +226,7 @@ impl Machine {
         if self.has_tasks_in(0..stage) {
             return;
         }
+
         self.head.has_begun_rechecks = false;
         match self.stop_of_earlier_stage() {
             Some(stop) => {
@@ -268,9 +279,9 @@ impl Machine {
     pub(super) fn verify(&mut self, ix: usize) {
         let cluster = &self.clusters[ix];
         let settings = self.settings(cluster.stage as usize);
-        let comparable = |duration: prost_types::Duration| (duration.seconds, duration.nanos);
-        let needs_soak = comparable(cluster.shown.soaked.unwrap_or_default())
-            < comparable(settings.soak.unwrap_or_default());
+        let needs_soak = seconds_and_nanos(cluster.shown.soaked.unwrap_or_default())
+            < seconds_and_nanos(settings.soak.unwrap_or_default());
+
         let state = if !needs_soak && !settings.run_tests {
             State::Passed
         } else if !self.is_stage_running() {
@@ -280,12 +291,13 @@ impl Machine {
         } else {
             State::Testing
         };
+
         if cluster.state() != state {
             self.cluster_mut(ix).enter(state);
         }
     }
 
-    /// Lets as many of the `wanted` clusters enter a state with a task as the stage allows at once.
+    /// Moves the `wanted` clusters to a state that has a task, as many as the stage allows at once.
     fn start_tasks(
         &mut self,
         stage: usize,
@@ -299,6 +311,7 @@ impl Machine {
             cluster.is_due = false;
             cluster.enter(state);
         }
+
         if active == 0 && candidates.is_empty() {
             StageActivity::Finished
         } else {
@@ -335,6 +348,7 @@ impl Machine {
         });
         let flaws =
             [self.failures(failed), self.sentences([(unpruned, "could not be pruned")])].concat();
+
         if !flaws.is_empty() {
             self.end(RolloutState::Partial, flaws.join("; "));
         } else if self.changes_nothing() {
@@ -352,10 +366,11 @@ impl Machine {
                 !cluster.deployed_by.is_empty() || cluster.state() == State::Deploying;
             cluster.stage as usize >= first && may_have_changes
         });
-        // Whoever has gone on without a cluster has not given up its way back.
+        // A cluster that was skipped so that the rollout could go on is rolled back all the same.
         for ix in self.find(self.all_stages(), |cluster| cluster.is_due && cluster.shown.skipped) {
             self.cluster_mut(ix).shown.skipped = false;
         }
+
         self.head.back_to = first as u32;
         self.head.is_paused = false;
         self.head.info.message = because.clone();
@@ -368,30 +383,33 @@ impl Machine {
         if self.head.is_paused {
             return;
         }
-        let is_due =
-            |cluster: &RolloutClusterEntry| cluster.is_due && !cluster.deployed_by.is_empty();
+
         for stage in self.all_stages().rev() {
-            if self.start_tasks(stage, is_due, State::RollingBack) == StageActivity::Busy {
+            if self.start_tasks(stage, is_due_for_rollback, State::RollingBack)
+                == StageActivity::Busy
+            {
                 return;
             }
         }
-        let clusters_in = |states: &[State]| self.in_states(self.all_stages(), states);
+
         let remains = self.sentences([
-            (clusters_in(&[State::NotRolledBack]), "could not be fully rolled back"),
-            (clusters_in(&[State::Superseded]), "had a run from outside, which stays"),
-            (clusters_in(&[State::Passed, State::Deployed]), "kept the new version"),
+            (self.clusters_in(&[State::NotRolledBack]), "could not be fully rolled back"),
+            (self.clusters_in(&[State::Superseded]), "had a run from outside, which stays"),
+            (self.clusters_in(&[State::Passed, State::Deployed]), "kept the new version"),
         ]);
+
         let unchanged = self.find(
             self.head.back_to as usize..self.stages.len(),
             RolloutClusterEntry::has_version_from_before,
         );
-        // Many clusters have no changes if a version differs only in an override. That is no
-        // failure to go back, unless the version has failed on one of them.
+        // Many clusters have no changes if a version differs only in an override. Leaving such a
+        // cluster as it is does not fail the rollback, unless the cluster shows a regression.
         let keeps_failed_version = unchanged.iter().any(|ix| self.clusters[*ix].shows_regression());
         let unchanged = self.sentences([(
             unchanged,
             "had the objects of this version before the rollout, so they stay",
         )]);
+
         let message = [std::slice::from_ref(&self.head.because), &remains[..], &unchanged[..]]
             .concat()
             .join("; ");
@@ -408,7 +426,11 @@ impl Machine {
         }
     }
 
-    /// Returns the clusters that should have gone back, and have not.
+    fn clusters_in(&self, states: &[State]) -> Vec<usize> {
+        self.in_states(self.all_stages(), states)
+    }
+
+    /// Returns the clusters whose rollback has failed, and that nobody has skipped.
     pub(super) fn stuck(&self) -> Vec<usize> {
         let stages = self.head.back_to as usize..self.stages.len();
         self.find(stages, |cluster| {
@@ -447,7 +469,7 @@ impl Machine {
         }
     }
 
-    /// Marks exactly these clusters for the prune or the rollback.
+    /// Makes exactly the clusters for which `is_due` holds due for the prune or the rollback.
     fn mark_due(&mut self, is_due: impl Fn(&RolloutClusterEntry) -> bool) {
         for ix in self.find(self.all_stages(), |cluster| cluster.is_due != is_due(cluster)) {
             let cluster = self.cluster_mut(ix);
@@ -471,4 +493,13 @@ impl Machine {
             count => format!("clusters {named} and {} more", count - NAMED),
         }
     }
+}
+
+fn is_due_for_rollback(cluster: &RolloutClusterEntry) -> bool {
+    cluster.is_due && !cluster.deployed_by.is_empty()
+}
+
+/// Returns a value by which durations can be compared.
+fn seconds_and_nanos(duration: prost_types::Duration) -> (i64, i32) {
+    (duration.seconds, duration.nanos)
 }

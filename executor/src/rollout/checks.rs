@@ -21,7 +21,7 @@ pub(crate) struct Checks {
     pub(crate) news: Vec<CheckResult>,
 }
 
-/// What the results of one evaluation say of a cluster. The worst is the greatest.
+/// What the results of one evaluation say of a cluster, ordered from best to worst.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum CheckVerdict {
     Passed,
@@ -36,8 +36,8 @@ pub(crate) fn after(check: &PlannedCheck) -> Duration {
     check.after.unwrap_or_default().try_into().unwrap_or_default()
 }
 
-/// Returns the time for which a failure does not count again. A single spike stays in the range of
-/// a query for that long.
+/// Returns the time after a failure in which further failures are not counted. A single spike stays
+/// in the range of a query for that long.
 fn spike(check: &PlannedCheck) -> Duration {
     let range = Query::parse(&check.query).ok().and_then(|query| query.longest_range);
     range.unwrap_or(Duration::MAX).min(after(check))
@@ -48,7 +48,7 @@ fn time_of(time: Option<prost_types::Timestamp>) -> Option<SystemTime> {
 }
 
 impl Checks {
-    /// `results` are those that the soak has had so far, before a pause or in another executor.
+    /// `results` are the results that the soak has had before a pause, or in another executor.
     pub(crate) fn new(planned: Vec<PlannedCheck>, results: Vec<CheckResult>) -> Self {
         Self { planned, results, news: Vec::new() }
     }
@@ -58,7 +58,7 @@ impl Checks {
         self.planned.len()
     }
 
-    /// Takes the results of the checks that have begun.
+    /// Records the results of the checks that have begun, and returns the worst verdict.
     pub(super) fn take(&mut self, results: &[CheckResult]) -> CheckVerdict {
         let worst = results.iter().map(|result| self.take_one(result.clone())).max();
         self.results
@@ -79,6 +79,7 @@ impl Checks {
                     self.results.len() - 1
                 },
             );
+
         let former = &self.results[position];
         result.failures = former.failures;
         result.last_failure = former.last_failure;
@@ -86,9 +87,11 @@ impl Checks {
             result.failures = result.failures.saturating_add(1);
             result.last_failure = result.time;
         }
+
         if result.state != former.state || result.failures != former.failures {
             self.news.push(result.clone());
         }
+
         let finding = finding(check, &result);
         self.results[position] = result;
         finding

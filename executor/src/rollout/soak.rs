@@ -24,8 +24,8 @@ use crate::{
 /// Time that one look at a cluster may take.
 pub(crate) const LOOK_LIMIT: Duration = Duration::from_secs(10);
 
-/// What later looks are compared with, by uid. This is a stored format, so fields may only be
-/// added. Tag 2 must stay unused, since stored rollouts have other counters in it.
+/// The values that later looks are compared with, by uid. This is a stored format, so fields may
+/// only be added. Tag 2 must stay unused, since stored rollouts have other counters in it.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Counters {
     /// Restarts and evictions of each pod that are not held against the version.
@@ -67,12 +67,12 @@ pub(crate) struct SoakObject {
 pub(crate) struct SoakPod {
     pub(crate) name: String,
     pub(crate) uid: String,
-    /// Uid of the object of the plan that it belongs to.
+    /// Uid of the object of the plan that the pod belongs to.
     pub(crate) parent: String,
     pub(crate) restarts: u64,
     pub(crate) was_restarted_by_node: bool,
     pub(crate) health: PodHealth,
-    /// Why its owner cannot be read. It may then be the pod of another application.
+    /// Why the pod's owner cannot be read. The pod may then belong to another application.
     pub(crate) owner_error: Option<String>,
 }
 
@@ -129,7 +129,7 @@ enum Judgement {
     Regression(String),
 }
 
-/// Why the clock stands.
+/// Why the time of the soak is not being counted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum SoakWaitReason {
     /// Pods are starting, and nothing has gone wrong with them.
@@ -143,7 +143,7 @@ enum SoakWaitReason {
 }
 
 impl SoakObservation {
-    /// Returns what an unhealthy object says of itself, as the end of a cause.
+    /// Returns the cause that the first unhealthy object reports, as a suffix for a message.
     pub(crate) fn details(&self) -> Option<String> {
         let unhealthy = self.objects.iter().find(|object| object.health == Health::Unhealthy)?;
         Some(format!("; {}: {}", unhealthy.label, unhealthy.cause))
@@ -168,9 +168,9 @@ impl SoakPod {
     }
 }
 
-/// Reports whether a number is higher than the one that is known for this uid.
-fn has_grown(number: u64, known: &BTreeMap<String, u64>, uid: &str) -> bool {
-    number > known.get(uid).copied().unwrap_or(0)
+/// Reports whether a number is higher than the counter of this uid.
+fn has_grown(number: u64, counters: &BTreeMap<String, u64>, uid: &str) -> bool {
+    number > counters.get(uid).copied().unwrap_or(0)
 }
 
 impl Soak {
@@ -196,7 +196,8 @@ impl Soak {
         }
     }
 
-    /// Returns why the clock stands; `None` if the last look has shown the cluster healthy.
+    /// Returns why the time of the soak is not being counted; `None` if the last look has shown the
+    /// cluster healthy.
     pub(crate) fn wait_reason(&self) -> Option<&str> {
         match &self.state {
             SoakState::New => Some("it has not been checked yet"),
@@ -210,7 +211,7 @@ impl Soak {
         self.wait_reason().is_none() && self.soaked >= self.length
     }
 
-    /// Takes a look, or why it could not be made.
+    /// Records a look at the cluster, or the reason why the look failed.
     pub(crate) fn take(
         &mut self,
         seen: Result<&SoakObservation, &String>,
@@ -220,22 +221,25 @@ impl Soak {
             Ok(seen) => self.judge_with_checks(seen),
             Err(why) => Judgement::Indeterminate(SoakWaitReason::NotKnown, why.clone()),
         };
+
         match judgement {
             Judgement::Regression(why) => Err(SoakFailure::Regression(why)),
             Judgement::Indeterminate(wait_reason, why) => self.wait(wait_reason, why, now),
             Judgement::Healthy => {
-                // Nobody has watched the cluster during a longer gap: the process was stopped, or
-                // has waited for its store.
+                // A longer gap does not count, since nobody has watched the cluster during it: the
+                // process was stopped, or has waited for its store.
                 if let SoakState::Healthy(previous) = self.state
                     && now - previous <= self.longest_gap()
                 {
                     self.soaked = self.length.min(self.soaked + (now - previous));
                 }
+
                 // A check that begins at the very end of the soak has to be evaluated too.
                 if seen.is_ok_and(|seen| seen.checks.len() < self.checks.len()) {
                     self.soaked =
                         self.soaked.min(self.length.saturating_sub(Duration::from_nanos(1)));
                 }
+
                 self.state = SoakState::Healthy(now);
                 Ok(())
             }
@@ -268,15 +272,18 @@ impl Soak {
                 (now, now + timeout)
             }
         };
+
         if wait_reason == SoakWaitReason::Starting
             && let Some(extension) = extension
         {
             deadline = extension.of(since + timeout, now);
         }
+
         if now < deadline {
             self.state = SoakState::Indeterminate { since, deadline, why };
             return Ok(());
         }
+
         let waited =
             humantime::format_duration(Duration::from_secs((deadline - since).as_secs().max(1)));
         let why = format!("it was not seen healthy for {waited}: {why}");
@@ -294,6 +301,7 @@ impl Soak {
         if !matches!(of_objects, Judgement::Healthy) {
             return of_objects;
         }
+
         match self.checks.take(&seen.checks) {
             CheckVerdict::Passed => Judgement::Healthy,
             CheckVerdict::NotKnown(why) => Judgement::Indeterminate(SoakWaitReason::NotKnown, why),
@@ -312,6 +320,7 @@ impl Soak {
                  namespace {namespace}"
             );
         }
+
         // The pods of an object that cannot be read are missing. If the counters began now, the old
         // restarts of these pods would later count as new ones.
         if self.counters.is_none()
@@ -322,6 +331,7 @@ impl Soak {
                 format!("{}: {}", unread.label, unread.cause),
             );
         }
+
         let mut counters = self.counters.take().unwrap_or_else(|| Counters::of(seen));
         let judgement = match self.pod_regression(pods, &mut counters) {
             Some(regression) => {
@@ -339,18 +349,19 @@ impl Soak {
 
     /// Names a pod of the deployment that has crashed, was evicted for its own limits, or has
     /// ceased to be ready.
-    fn pod_regression(&mut self, pods: &[SoakPod], known: &mut Counters) -> Option<String> {
+    fn pod_regression(&mut self, pods: &[SoakPod], counters: &mut Counters) -> Option<String> {
         let were_ready = std::mem::take(&mut self.ready_pods);
         for pod in pods {
             let SoakPod { name, uid, health, .. } = pod;
             self.parents.insert(pod.parent.clone());
             if pod.was_restarted_by_node {
-                known.restarts.insert(uid.clone(), pod.restarts);
+                counters.restarts.insert(uid.clone(), pod.restarts);
             }
             if *health == PodHealth::Ready {
                 self.ready_pods.insert(uid.clone());
             }
-            let is_new = has_grown(pod.troubles(), &known.restarts, uid);
+
+            let is_new = has_grown(pod.troubles(), &counters.restarts, uid);
             let regression = match health {
                 PodHealth::Disrupted => continue,
                 PodHealth::Evicted(message) if is_new => {
@@ -363,6 +374,7 @@ impl Soak {
                 }
                 PodHealth::Ready | PodHealth::NotReady | PodHealth::Evicted(_) => continue,
             };
+
             let Some(why) = &pod.owner_error else { return Some(regression) };
             self.warning = format!(
                 "{regression}, which was not counted because its owner cannot be read: {why}"
@@ -371,11 +383,11 @@ impl Soak {
         None
     }
 
-    /// Returns the worst that is said of an object.
-    fn judge_objects(&self, seen: &SoakObservation, known: &mut Counters) -> Judgement {
+    /// Returns the worst judgement of any object.
+    fn judge_objects(&self, seen: &SoakObservation, counters: &mut Counters) -> Judgement {
         let mut worst = None;
         for object in &seen.objects {
-            match self.judge_object(object, seen.closed_namespace.is_some(), known) {
+            match self.judge_object(object, seen.closed_namespace.is_some(), counters) {
                 Judgement::Healthy => {}
                 Judgement::Indeterminate(wait_reason, why) => {
                     worst = worst.max(Some((wait_reason, why)))
@@ -392,12 +404,9 @@ impl Soak {
         &self,
         object: &SoakObject,
         are_pods_hidden: bool,
-        known: &mut Counters,
+        counters: &mut Counters,
     ) -> Judgement {
         let SoakObject { label, uid, generation, health, readiness, cause, .. } = object;
-        let not_known = |why: &str| {
-            Judgement::Indeterminate(SoakWaitReason::NotKnown, format!("{label}: {why}"))
-        };
         match &object.comparison {
             Some(Comparison::Undone(field)) => {
                 return Judgement::Regression(format!(
@@ -406,27 +415,29 @@ impl Soak {
                 ));
             }
             Some(Comparison::Paused) => {
-                return not_known("it is paused, and does not have this version");
+                return not_known(label, "it is paused, and does not have this version");
             }
             Some(Comparison::AsApplied) | None => {}
         }
-        let is_newer = has_grown(*generation, &known.generations, uid);
+
+        let is_newer = has_grown(*generation, &counters.generations, uid);
         match health {
             Health::Healthy => {
                 if is_newer {
-                    known.generations.insert(uid.clone(), *generation);
+                    counters.generations.insert(uid.clone(), *generation);
                 }
                 match object.idle {
                     Some(Idle::ScaledToZero) => {
-                        not_known("it is scaled to zero, so no pod runs this version")
+                        not_known(label, "it is scaled to zero, so no pod runs this version")
                     }
                     Some(Idle::NotUpdated) => not_known(
+                        label,
                         "its update strategy has replaced no pod, so none runs this version",
                     ),
                     None => Judgement::Healthy,
                 }
             }
-            Health::Unknown | Health::Unspecified => not_known(cause),
+            Health::Unknown | Health::Unspecified => not_known(label, cause),
             // No pod has shown a regression, so new pods are being started: by an autoscaler, after
             // a drain, or on a new node.
             Health::Unhealthy
@@ -446,4 +457,9 @@ impl Soak {
             Health::Unhealthy => Judgement::Regression(format!("{label} is not healthy: {cause}")),
         }
     }
+}
+
+/// Returns the judgement of an object whose state says nothing about the version.
+fn not_known(label: &str, why: &str) -> Judgement {
+    Judgement::Indeterminate(SoakWaitReason::NotKnown, format!("{label}: {why}"))
 }

@@ -26,12 +26,13 @@ impl Machine {
         if failed.is_empty() {
             return None;
         }
+
         let v1::PlannedStage { name, max_failures, .. } = self.settings(stage);
         let unskipped = self.find(only(stage), |cluster| !cluster.shown.skipped).len();
-        let is_too_many = |count: usize| count > max_failures as usize || count == unskipped;
-        if !is_too_many(failed.len()) {
+        if !is_too_many(failed.len(), max_failures, unskipped) {
             return None;
         }
+
         let rule = if max_failures == 0 {
             "allows no failure".into()
         } else if failed.len() > max_failures as usize {
@@ -39,18 +40,28 @@ impl Machine {
         } else {
             "needs one cluster that passes".into()
         };
+
         let with_regression =
             failed.iter().filter(|ix| self.clusters[**ix].shows_regression()).count();
         let why = format!("{}, and stage {name} {rule}", self.failures(failed).join(", "));
-        Some(StageStop { stage, why, is_regression: is_too_many(with_regression) })
+        Some(StageStop {
+            stage,
+            why,
+            is_regression: is_too_many(with_regression, max_failures, unskipped),
+        })
     }
 
-    /// Names the clusters of a stage whose dry run had a query refused. `max_failures` does not
-    /// cover that: the query is likely to be just as wrong on a cluster whose Prometheus was down.
+    /// Names the clusters of a stage on which the dry run had a query refused. `max_failures` does
+    /// not excuse a refusal: the query is likely to be just as wrong on a cluster whose Prometheus
+    /// was down.
     pub(super) fn refusal_of_checks(&self, stage: usize) -> Option<String> {
-        let is_refused = |result: &v1::CheckResult| result.state() == v1::CheckState::Refused;
-        let refused =
-            self.find(only(stage), |cluster| cluster.shown.checks_before.iter().any(is_refused));
+        let refused = self.find(only(stage), |cluster| {
+            cluster
+                .shown
+                .checks_before
+                .iter()
+                .any(|result| result.state() == v1::CheckState::Refused)
+        });
         if refused.is_empty() {
             None
         } else {
@@ -72,4 +83,9 @@ impl Machine {
             clusters.into_iter().partition(|ix| self.clusters[*ix].shown.unknown);
         self.sentences([(others, "failed"), (unknown, "could not be judged")])
     }
+}
+
+/// Reports whether `failed` clusters stop a stage that has `unskipped` clusters.
+fn is_too_many(failed: usize, max_failures: u32, unskipped: usize) -> bool {
+    failed > max_failures as usize || failed == unskipped
 }

@@ -1,7 +1,11 @@
 //! The driver: one loop that owns the schedule, the work in flight and the timers of one run.
 //!
-//! It executes the schedule's commands, feeds results back as events, and reports them. It makes no
-//! decisions itself, and never waits for readers of the journal.
+//! It executes the schedule's commands, feeds results back as events, and reports them. It never
+//! waits for readers of the journal.
+//!
+//! The schedule decides the order, the retries and the outcomes of steps. The driver decides what
+//! surrounds them: when recorded hooks, the last look and the prune take place, what each pass of a
+//! rollback does, and whether a cancel may interrupt that pass.
 //!
 //! If a component has failed and the plan asks for it, the same loop then reverts what the run has
 //! changed, by further schedules.
@@ -85,17 +89,19 @@ pub(crate) struct RunEnding {
     pub(crate) none_left: bool,
     pub(crate) left: RemainingObjects,
     pub(crate) states: Clusters<v1::DeploymentState>,
-    /// The steps that an adapter was called for, and whether only its word shows that they have
-    /// succeeded.
+    /// The steps that an adapter was called for, each with whether the adapter's response is the
+    /// only evidence of its success.
     pub(crate) adapter_calls: Clusters<Vec<(StepIx, bool)>>,
     /// What the Leases should record, by the names of their clusters.
     pub(crate) inventories: BTreeMap<String, KindInventory>,
 }
 
 /// Takes the run of `account` to its end, from where earlier owners have left it, and reports every
-/// event, the summary last. `before_summary` is called with the result when all work is done, and
-/// completes before the summary is written, so clients that have read the summary can rely on it.
-/// It returns warnings for the summary.
+/// event, the summary last.
+///
+/// `before_summary` is called with the result when all work is done, and returns warnings for the
+/// summary. It completes before the summary is written, so clients that have read the summary can
+/// rely on its effects.
 pub(crate) async fn run<F: Actions>(
     account: RunReport,
     actions: Arc<F>,
@@ -110,15 +116,18 @@ pub(crate) async fn run<F: Actions>(
     if actions.is_first_run() && !account.earlier.is_resumed {
         account.recorder.note(|| Checkpoint::FirstRun(()));
     }
-    let own =
+
+    let own_rights =
         if account.plan.undeploys() { actions.clone().own_rights().await } else { Arc::default() };
-    let mut driver = Driver::new(actions, limits, account, updates, &own);
-    // A cancel that came while the run had no owner comes before any write.
+    let mut driver = Driver::new(actions, limits, account, updates, &own_rights);
+
+    // A cancel that arrived while the run had no owner must take effect before any write.
     while driver.account.earlier.is_resumed
         && let Ok(control) = controls.try_recv()
     {
         driver.control(control);
     }
+
     let has_steps = !driver.plan.steps.is_empty();
     if !has_steps {
         driver.hooks(Moment::Start, &mut controls, journal).await;
@@ -132,22 +141,26 @@ pub(crate) async fn run<F: Actions>(
             )
             .await;
     }
+
     if driver.cancelled.is_cancelled() {
         driver.feed(ScheduleEvent::Cancel);
     }
     driver.feed(ScheduleEvent::Begin);
     drive(&mut driver, &mut updated, &mut controls, journal).await;
     driver.last_look(&mut updated, &mut controls, journal).await;
+
     if let Some(failed) = driver.account.cause_of_rollback(driver.schedule.failed()) {
-        // Without the checkpoint the run has a new owner, which decides for itself.
+        // If the checkpoint cannot be committed, the run has a new owner, which decides for itself.
         let recorder = driver.account.recorder.clone();
         if recorder.commit(|| Checkpoint::RollingBack(failed.0)).await.is_err() {
             driver.abandoned.cancel();
         }
+
         driver.turn_back(failed);
         driver
             .hooks(Moment::BeforeRollback(driver.account.cluster_states()), &mut controls, journal)
             .await;
+
         driver.begin_checking().await;
         drive(&mut driver, &mut updated, &mut controls, journal).await;
         driver.begin_restoring();
@@ -158,6 +171,7 @@ pub(crate) async fn run<F: Actions>(
             drive(&mut driver, &mut updated, &mut controls, journal).await;
             driver.last_look(&mut updated, &mut controls, journal).await;
         }
+
         driver
             .hooks(Moment::AfterRollback(driver.account.cluster_states()), &mut controls, journal)
             .await;
@@ -174,6 +188,7 @@ pub(crate) async fn run<F: Actions>(
         driver.search(search, &mut controls, journal).await;
         driver.account.search_ended();
     }
+
     driver.end_hooks(&mut controls).await;
     let verdict = verdict::decide(driver.account.facts());
     let left_overs = &driver.account.left_overs;
@@ -198,21 +213,22 @@ async fn drive<F: Actions>(
 ) {
     let mut publishing = pin!(publish(journal));
     let mut checks = progress::checks();
+
     while !driver.finished {
         let event = tokio::select! {
             // A cancel must not wait behind a flood of results.
             biased;
             Some(control) = controls.recv() => driver.control(control),
             Some(update) = updated.recv() => driver.update(update),
-            Some(worked) = driver.at_work.next() => {
-                // What the work has reported just before its end comes before its result, which may
-                // be the last of the run.
+            Some((step, target, work, worked)) = driver.at_work.next() => {
+                // Updates that the work sent just before its end are handled first, because its
+                // result may be the last event of the run.
                 while let Ok(update) = updated.try_recv() {
                     if let Some(event) = driver.update(update) {
                         driver.feed(event);
                     }
                 }
-                Some(driver.worked(worked))
+                Some(driver.worked(step, target, work, worked))
             }
             () = sleep_until(driver.timers.peek()) => Some(driver.woken()),
             _ = checks.tick() => {
@@ -226,11 +242,12 @@ async fn drive<F: Actions>(
             driver.feed(event);
         }
     }
+
     journal.publish();
 }
 
-/// Publishes new events to the journal's readers. Yields once before, so that the requests that the
-/// run has just made are sent first. Never returns.
+/// Publishes new events to the journal's readers. Yields once before publishing, so that the
+/// requests that the run has just made are sent first. Never returns.
 async fn publish(journal: &Journal) -> Infallible {
     loop {
         if journal.has_unpublished() {
@@ -265,7 +282,7 @@ struct RunningUnit {
     /// Whether an attempt may have taken effect although its response was lost.
     lost: bool,
     wait: UnitWait,
-    /// Its result, if it ended now.
+    /// The result that the unit would have if it ended now.
     end: UnitEnd,
 }
 
@@ -345,7 +362,7 @@ impl<F: Actions> Driver<F> {
         limits: Clusters<Limit>,
         mut account: RunReport,
         updates: mpsc::UnboundedSender<Update>,
-        own: &OwnRights,
+        own_rights: &OwnRights,
     ) -> Self {
         let plan = account.plan.clone();
         let earlier = account.earlier.clone();
@@ -354,17 +371,20 @@ impl<F: Actions> Driver<F> {
             clusters: limits,
             adapters: plan.adapters.iter().map(|_| Limit::Fixed(1)).collect(),
         };
+
         let schedule =
-            resume::replay(&mut account, &lanes(&plan, &limits), &earlier.in_flight, own);
+            resume::replay(&mut account, &lanes(&plan, &limits), &earlier.in_flight, own_rights);
         for (step, _) in
             plan.steps.iter_enumerated().filter(|(step, _)| schedule.is_withheld(*step))
         {
             withheld(&*actions, &plan, step);
         }
+
         let stop = CancellationToken::new();
         if earlier.stopped.is_some() || (schedule.is_stopped() && !plan.undeploys()) {
             stop.cancel();
         }
+
         Self {
             schedule,
             limits,
@@ -391,20 +411,22 @@ impl<F: Actions> Driver<F> {
     /// Passes an event to the schedule and executes its commands.
     fn feed(&mut self, event: ScheduleEvent) {
         let now = Instant::now();
-        let left = match &event {
+        let left_target = match &event {
             ScheduleEvent::Written { target, .. } | ScheduleEvent::Ended { target, .. } => {
                 Some(*target)
             }
             _ => None,
         };
         let commands = self.schedule.handle(event, now.into_std());
-        let entered = commands.iter().filter_map(|command| match command {
+
+        let entered_targets = commands.iter().filter_map(|command| match command {
             Command::Start { target, .. } => Some(*target),
             _ => None,
         });
-        for target in left.into_iter().chain(entered) {
+        for target in left_target.into_iter().chain(entered_targets) {
             self.limits[target].set_busy(self.schedule.is_busy(target));
         }
+
         for command in commands {
             match command {
                 Command::Prepare { step, target } => self.prepare(step, target),
@@ -434,8 +456,8 @@ impl<F: Actions> Driver<F> {
                 }
                 Command::Stop { failed } => {
                     self.account.stopped_by(failed);
-                    // Objects whose deletion was accepted are waited for: that is not worth an
-                    // unknown outcome.
+                    // An undeploy keeps waiting for objects whose deletion was accepted. Ending
+                    // these waits would make their outcomes indeterminate.
                     if self.plan.operation != v1::Operation::Undeploy {
                         self.stop.cancel();
                     }
@@ -453,7 +475,7 @@ impl<F: Actions> Driver<F> {
             {
                 return None;
             }
-            // The other clusters are still waited for.
+            // A lock that is lost on one cluster does not end the waits on the other clusters.
             Control::Cancel { by: v1::CancelledBy::LockLost, .. }
                 if self.stage == Stage::AwaitingRestored =>
             {
@@ -466,6 +488,7 @@ impl<F: Actions> Driver<F> {
                 self.abandoned.cancel();
             }
         }
+
         self.cancelled.cancel();
         self.stop.cancel();
         Some(ScheduleEvent::Cancel)
@@ -481,6 +504,7 @@ impl<F: Actions> Driver<F> {
         journal.publish();
         let mut search = pin!(search);
         let abandoned = self.abandoned.clone();
+
         loop {
             tokio::select! {
                 biased;
@@ -531,10 +555,12 @@ impl<F: Actions> Driver<F> {
         let began = Instant::now();
         let span = self.account.began(step);
         self.preparing.insert((step, target), UnitWait::new(began));
+
         if self.account.earlier.charts.contains_key(&(step, target)) {
             let done = Worked { attempt: None, began, needs: Vec::new(), call: None };
             return self.work(step, target, UnitWorkKind::Preparation, std::future::ready(done));
         }
+
         let preparation = self.actions.clone().prepare(step, target, self.stop.clone());
         let cut_short = self.cut_short(step, target);
         let work = async move {
@@ -558,6 +584,7 @@ impl<F: Actions> Driver<F> {
     ) {
         let now = Instant::now();
         let Some(errand) = self.errand(step, target) else { return self.pass_over(step, target) };
+
         let span = match errand {
             Errand::Attempt => self.account.began(step),
             Errand::Check => self.account.span_of_rollback("check rollback of", step, target),
@@ -566,6 +593,7 @@ impl<F: Actions> Driver<F> {
                 self.account.span_of_rollback("wait for restored", step, target)
             }
         };
+
         let unit = self.units.entry((step, target)).or_insert_with(|| RunningUnit::new(now));
         // No attempt of a dry run takes effect, so a lost response does not make the result of the
         // next attempt indeterminate.
@@ -573,13 +601,14 @@ impl<F: Actions> Driver<F> {
         let lost_since = may_have_written.then_some(unit.started);
         unit.wait.attempt(attempt);
         unit.end.span = (self.stage != Stage::Forward).then(|| span.clone());
+
         let progress = ProgressReporter { step, target, updates: self.updates.clone() };
         let without = self.without(step, target);
         // A failure elsewhere must not start a rollback while a migration is running.
         let is_hook = self.stage == Stage::Forward && self.plan.steps[step].is_hook();
         let stop = if is_hook { self.cancelled.clone() } else { self.stop.clone() };
         let ended = progress.clone();
-        let order = AttemptRequest {
+        let request = AttemptRequest {
             step,
             target,
             attempt,
@@ -590,6 +619,7 @@ impl<F: Actions> Driver<F> {
             progress,
             stop,
         };
+
         let actions = self.actions.clone();
         let cut_short = self.cut_short(step, target);
         let clears_up =
@@ -597,19 +627,20 @@ impl<F: Actions> Driver<F> {
         let work = async move {
             let attempt = async {
                 match errand {
-                    Errand::Attempt => actions.clone().attempt(order).await,
-                    Errand::Check => actions.clone().check_rollback(order).await,
-                    Errand::Revert => actions.clone().roll_back(order).await,
-                    Errand::AwaitRestored => actions.clone().await_restored(order).await,
+                    Errand::Attempt => actions.clone().attempt(request).await,
+                    Errand::Check => actions.clone().check_rollback(request).await,
+                    Errand::Revert => actions.clone().roll_back(request).await,
+                    Errand::AwaitRestored => actions.clone().await_restored(request).await,
                 }
             };
-            // Pinned here, so that the futures around it do not each hold a copy.
+            // Pinned here, so that the futures that wrap the attempt do not each hold a copy of it.
             let attempt = pin!(attempt);
             let (attempt, call) = tokio::select! {
                 biased;
                 ended = errors::with_last_call(attempt) => ended,
                 unknown = cut_short.attempt() => (unknown, None),
             };
+
             let needs = match attempt.result {
                 Ok(_) if clears_up => tokio::select! {
                     biased;
@@ -639,7 +670,7 @@ impl<F: Actions> Driver<F> {
         self.at_work.push(doing.map(move |worked| (step, target, work, worked.ok())).boxed());
     }
 
-    /// Returns the steps that had to end before this one and did not succeed on this target.
+    /// Returns the steps that had to end before `step`, and did not succeed on this target.
     fn without(&self, step: StepIx, target: Target) -> Vec<(StepIx, PredecessorState)> {
         let states = self.plan.steps[step]
             .before()
@@ -647,23 +678,33 @@ impl<F: Actions> Driver<F> {
         states.filter(|(_, state)| *state != PredecessorState::Sound).collect()
     }
 
-    fn worked(&mut self, (step, target, work, worked): AtWork) -> ScheduleEvent {
+    fn worked(
+        &mut self,
+        step: StepIx,
+        target: Target,
+        work: UnitWorkKind,
+        worked: Option<Worked>,
+    ) -> ScheduleEvent {
         let Worked { attempt, began, needs, call } =
             worked.unwrap_or_else(|| self.panicked(step, target, work));
         if self.stage == Stage::Forward {
             self.account.needed(step, target, needs);
         }
+
         let Some(attempt) = attempt else {
             self.preparing.remove(&(step, target));
             return ScheduleEvent::Prepared { step, target };
         };
+
         self.adapt(target, &attempt, began);
         if self.stage == Stage::Forward && self.plan.rolls_back() && attempt.may_have_changed() {
             self.changed.insert((step, target));
         }
-        // A wait that a cancel has ended proves nothing.
+
+        // If a stop has ended the wait, the object might still have become ready in time.
         let holds_back =
             self.plan.options.require_ready && !self.stop.is_cancelled() && attempt.is_not_ready();
+
         let unit =
             self.units.get_mut(&(step, target)).expect("a unit is known while it is worked on");
         unit.end.sent += attempt.sent;
@@ -678,6 +719,7 @@ impl<F: Actions> Driver<F> {
         unit.end.hook = attempt.hook;
         unit.end.call = call;
         unit.end.changed = unit.end.changed.or(attempt.changed);
+
         let (last, end) = match attempt.result {
             Ok(done) => (
                 Ok(done),
@@ -698,23 +740,17 @@ impl<F: Actions> Driver<F> {
     /// Returns the result for work that panicked. The panic's message is in the log only, since it
     /// may contain secrets.
     fn panicked(&self, step: StepIx, target: Target, work: UnitWorkKind) -> Worked {
-        let failure = |what| {
-            Failure::new(Reason::Internal, format!("internal error while working on {what}"))
-        };
         let (attempt, needs) = match work {
-            UnitWorkKind::Attempt => (
-                Some(AttemptResult::ended(Verdict::Refused(failure("this component")))),
-                Vec::new(),
-            ),
+            UnitWorkKind::Attempt => {
+                let failure = internal_failure("this component");
+                (Some(AttemptResult::ended(Verdict::Refused(failure))), Vec::new())
+            }
             UnitWorkKind::Preparation => {
-                let need = |&cluster| {
-                    PrerequisiteOutcome::failed(
-                        cluster,
-                        UnitOutcome::Failed,
-                        failure("this component's chart"),
-                    )
-                };
-                (None, self.plan.clusters_of(step, &target).iter().map(need).collect())
+                let needs = self.plan.clusters_of(step, &target).iter().map(|&cluster| {
+                    let failure = internal_failure("this component's chart");
+                    PrerequisiteOutcome::failed(cluster, UnitOutcome::Failed, failure)
+                });
+                (None, needs.collect())
             }
         };
         Worked { attempt, began: Instant::now(), needs, call: None }
@@ -729,6 +765,7 @@ impl<F: Actions> Driver<F> {
             }
             _ => ResponseSample::Served { took: attempt.took, full: self.schedule.is_full(target) },
         });
+
         // Other runs on the same server may have started or ended meanwhile.
         let bound = limit.bound();
         if bound != self.schedule.limit(target) {
@@ -741,6 +778,7 @@ impl<F: Actions> Driver<F> {
             .units
             .remove(&(step, target))
             .map(|unit| UnitEnd { elapsed: unit.started.elapsed(), ..unit.end });
+
         if outcome != UnitOutcome::Succeeded
             && (self.plan.undeploys() || self.stage == Stage::Deleting)
         {
@@ -750,9 +788,11 @@ impl<F: Actions> Driver<F> {
                 unit.as_ref().and_then(|unit| unit.kept.as_deref()),
             );
         }
+
         if self.stage != Stage::Forward {
             return self.unit_reverted(step, target, outcome, unit);
         }
+
         if self.plan.rolls_back() && self.changed.contains(&(step, target)) {
             self.account
                 .recorder
@@ -760,6 +800,10 @@ impl<F: Actions> Driver<F> {
         }
         self.account.unit_ended(step, target, outcome, unit);
     }
+}
+
+fn internal_failure(what: &str) -> Failure {
+    Failure::new(Reason::Internal, format!("internal error while working on {what}"))
 }
 
 /// Tells the actions of an undeploy that a step is withheld, so that its object stays.

@@ -1,8 +1,8 @@
 //! Replays the record of a run that has lost its executor to the schedule, to continue the run or
 //! to end it.
 //!
-//! The schedule alone knows what a result withholds and when it stops the run, so nothing of that
-//! is derived here.
+//! Only the schedule knows which steps a result withholds and when a result stops the run, so this
+//! module asks the schedule and derives neither itself.
 
 use std::{
     collections::HashMap,
@@ -46,6 +46,7 @@ pub(crate) fn load(
     let mut earlier = ResumeState::read(plan, events, checkpoints)?;
     let mut schedule = schedule(plan, &earlier, &unused_lanes(plan), &[], &OwnRights::default());
     let now = Instant::now().into_std();
+
     for position in 0..=earlier.units.len() {
         if position == earlier.of_first_owner && plan.mode() == RunMode::Execute {
             find_indeterminate_units(plan, &schedule, &mut earlier);
@@ -53,16 +54,19 @@ pub(crate) fn load(
         if earlier.cancel_before(position).is_some() {
             _ = schedule.handle(ScheduleEvent::Cancel, now);
         }
+
         let Some(unit) = earlier.units.get_mut(position) else { break };
-        // A wait that a stop has ended proves nothing.
+        // If a stop has ended the wait, the object might still have become ready in time.
         if unit.outcome == UnitOutcome::NotReady && schedule.is_stopped() {
             unit.outcome = UnitOutcome::Succeeded;
         }
+
         let (step, target) = unit.at;
         let had_failed = schedule.failed().is_some();
         let was_stopped = schedule.is_stopped();
         _ = schedule.handle(ScheduleEvent::Recorded { step, target, outcome: unit.outcome }, now);
-        // Before a stop, this reason means that the lock was lost, which is a failure.
+
+        // Before a stop, `Reason::Cancelled` means that the lock was lost, which is a failure.
         let was_cut_short = was_stopped
             && unit
                 .own()
@@ -73,6 +77,7 @@ pub(crate) fn load(
             earlier.failed = schedule.failed();
         }
     }
+
     if plan.options.require_ready && earlier.stopped.is_none() {
         earlier.failed =
             earlier.readiness_losses.first().map(|((step, _), _)| *step).or(earlier.failed);
@@ -80,16 +85,17 @@ pub(crate) fn load(
     Ok(earlier)
 }
 
-/// Finds the units that may have been written without a result. `schedule` is where the first owner
-/// has left it. Only that rules a write out: the first owner may have got further than a successor
-/// that then failed or was stopped.
+/// Finds the units that may have been written although they have no result. `schedule` must be in
+/// the state in which the first owner has left it. Only that state can rule a write out: the first
+/// owner may have got further than a successor that then failed or was stopped.
 fn find_indeterminate_units(plan: &Plan, schedule: &Schedule, earlier: &mut ResumeState) {
     let has_failed = plan.stops_on_failure() && schedule.failed().is_some();
-    // The steps that had begun before a stop are recorded before it.
+    // Every step that began before a stop is recorded before the stop.
     let is_stopped =
         has_failed || earlier.stopped.as_ref().is_some_and(|(stopped, _)| stopped.by_first_owner);
     let was_attempted: HashMap<_, _> =
         earlier.units.iter().map(|unit| (unit.at, unit.was_attempted())).collect();
+
     for (ix, step) in plan.steps.iter_enumerated().filter(|(ix, _)| !schedule.is_withheld(*ix)) {
         let has_begun = earlier.begun.contains_key(&ix);
         for at in plan.targets(step).into_iter().map(|target| (ix, target)) {
@@ -97,6 +103,7 @@ fn find_indeterminate_units(plan: &Plan, schedule: &Schedule, earlier: &mut Resu
             if plan.rolls_back() && is_announced && was_attempted.get(&at) != Some(&true) {
                 earlier.changed.insert(at);
             }
+
             let needs_checkpoint =
                 (plan.rolls_back() && !step.is_hook()) || matches!(at.1, Target::Adapter(_));
             let may_be_written =
@@ -105,6 +112,7 @@ fn find_indeterminate_units(plan: &Plan, schedule: &Schedule, earlier: &mut Resu
             {
                 continue;
             }
+
             earlier.indeterminate.insert(at);
             let is_prepared = !plan.is_prepared(step) || earlier.charts.contains_key(&at);
             if has_begun
@@ -117,18 +125,19 @@ fn find_indeterminate_units(plan: &Plan, schedule: &Schedule, earlier: &mut Resu
     }
 }
 
-/// Returns the schedule of a run, which has not begun, and brings it and the account to where
-/// earlier owners have left them. Events that follow from the record and are not in it are written.
-/// The units `in_flight` are attempted even after a failure.
+/// Returns a schedule that has not begun, after bringing it and the account to where earlier owners
+/// have left the run. Writes the events that follow from the record but are missing in it. The
+/// units `in_flight` are attempted even after a failure.
 pub(super) fn replay(
     account: &mut RunReport,
     lanes: &Lanes,
     in_flight: &[UnitKey],
-    own: &OwnRights,
+    own_rights: &OwnRights,
 ) -> Schedule {
     let earlier = account.earlier.clone();
-    let mut schedule = schedule(&account.plan, &earlier, lanes, in_flight, own);
+    let mut schedule = schedule(&account.plan, &earlier, lanes, in_flight, own_rights);
     keep_deadlines(&mut schedule, &earlier, &earlier.waiting);
+
     account.steps_recorded();
     for position in 0..=earlier.units.len() {
         if let Some(stopped) = earlier.cancel_before(position) {
@@ -142,6 +151,7 @@ pub(super) fn replay(
             follow(account, &mut schedule, ScheduleEvent::Recorded { step, target, outcome });
         }
     }
+
     earlier
         .readiness_losses
         .iter()
@@ -149,26 +159,29 @@ pub(super) fn replay(
     schedule
 }
 
-/// Keeps the timeouts of `waits`, which began at these times of the run, from starting again.
+/// Keeps the timeouts of `waits` from starting again. Each wait comes with the age that the run had
+/// when the wait began.
 pub(super) fn keep_deadlines(
     schedule: &mut Schedule,
     earlier: &ResumeState,
     waits: &HashMap<UnitKey, Duration>,
 ) {
     let age = earlier.age(SystemTime::now());
-    waits.iter().for_each(|(at, began)| schedule.began_earlier(*at, age.saturating_sub(*began)));
+    for (&(step, target), began) in waits {
+        schedule.began_earlier(step, target, age.saturating_sub(*began));
+    }
 }
 
-/// Ends a run without contacting its clusters. `found` is `None` if it cannot be read. If the run
-/// `gives_up`, it has failed whatever was done.
+/// Ends a run without contacting its clusters. `record` is `None` if the run cannot be read. If
+/// `gives_up` is set, the run has failed whatever it has done.
 pub(crate) fn conclude(
-    found: Option<(Arc<Plan>, Arc<ResumeState>)>,
+    record: Option<(Arc<Plan>, Arc<ResumeState>)>,
     ids: RunIds,
     journal: Arc<Journal>,
     reason: &str,
     gives_up: bool,
 ) -> Finished {
-    let Some((plan, earlier)) = found else {
+    let Some((plan, earlier)) = record else {
         let verdict = verdict::decide(VerdictFacts {
             cancelled_indeterminate: true,
             gives_up,
@@ -176,10 +189,12 @@ pub(crate) fn conclude(
         });
         return report::without_rows(ids, &journal, reason, verdict);
     };
+
     let mut account = RunReport::new(plan.clone(), ids, journal, earlier.clone());
     account.not_continued(reason);
     let mut schedule = replay(&mut account, &unused_lanes(&plan), &[], &OwnRights::default());
-    let rollback = earlier.rolling_back.or(earlier.failed.filter(|_| plan.rolls_back()));
+
+    let rollback = earlier.rolling_back.or(if plan.rolls_back() { earlier.failed } else { None });
     let lacks_prune = plan.prunes() && rollback.is_none() && earlier.searched.is_none();
     // Only the cluster knows which tests there are.
     let lacks_tests = plan.tests() && plan.steps.is_empty();
@@ -188,10 +203,12 @@ pub(crate) fn conclude(
         account.stopped(v1::CancelledBy::ExecutorLost, reason.to_owned());
         follow(&mut account, &mut schedule, ScheduleEvent::Cancel);
     }
+
     let is_rolled_back = rollback.is_none_or(|failed| account.end_rollback(failed, reason));
     if !is_complete || !is_rolled_back {
         account.stopped_by_loss();
     }
+
     account.pruned_earlier(false);
     let facts = account.facts();
     let verdict = verdict::decide(VerdictFacts {
@@ -207,9 +224,9 @@ fn schedule(
     earlier: &ResumeState,
     lanes: &Lanes,
     in_flight: &[UnitKey],
-    own: &OwnRights,
+    own_rights: &OwnRights,
 ) -> Schedule {
-    let schedule = Schedule::new(plan.mode(), &plan.nodes(own), lanes)
+    let schedule = Schedule::new(plan.mode(), &plan.nodes(own_rights), lanes)
         .stopping_on_failure(plan.stops_on_failure());
     if earlier.is_resumed {
         schedule.resuming(earlier.units.iter().map(|unit| unit.at), in_flight)
@@ -220,10 +237,10 @@ fn schedule(
 
 /// Returns lanes for a schedule that never begins.
 fn unused_lanes(plan: &Plan) -> Lanes {
-    let lane = |_: &String| (1, Duration::ZERO);
+    const LANE: (usize, Duration) = (1, Duration::ZERO);
     Targets {
-        clusters: plan.clusters.iter().map(lane).collect(),
-        adapters: plan.adapters.iter().map(lane).collect(),
+        clusters: plan.clusters.iter().map(|_| LANE).collect(),
+        adapters: plan.adapters.iter().map(|_| LANE).collect(),
     }
 }
 

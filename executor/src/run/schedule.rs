@@ -1,8 +1,9 @@
 //! The state machine at the centre of a run: it decides which steps may start, are withheld, or are
 //! done.
 //!
-//! Pure: no async, no I/O, no clock. The driver (`run`) performs the commands and reports what
-//! happens as the next event. The driver decides nothing, and the schedule performs nothing.
+//! Pure: no async, no I/O, no clock. The `driver` performs the commands and reports what happens as
+//! the next event. The schedule decides only the order, the retries and the outcomes of steps. The
+//! driver decides what surrounds the steps, such as hooks, the prune and the passes of a rollback.
 //!
 //! A step has one *unit* per target. A target's *lane* is its bound of writes in flight, with the
 //! units that wait for a place. Declared dependencies apply between steps, because a step that
@@ -45,8 +46,8 @@ use crate::plan::{
 /// Something that happened in the run.
 #[derive(Clone, Debug)]
 pub(crate) enum ScheduleEvent {
-    /// A unit ended under an earlier owner of the run. Sent before `Begin`, in the order of that
-    /// time.
+    /// A unit ended under an earlier owner of the run. These events are sent before `Begin`, in the
+    /// order in which the units ended.
     Recorded { step: StepIx, target: Target, outcome: UnitOutcome },
     /// The run begins, or continues. Sent once; only `Recorded` and `Cancel` may come before it.
     Begin,
@@ -169,22 +170,23 @@ struct ScheduledUnit {
     step: StepIx,
     target: Target,
     state: UnitState,
-    /// Number of units, and of phases, that this one waits for.
+    /// Number of units, and of phases, that this unit waits for.
     waits: u32,
-    /// How many of these units only have to write their objects.
+    /// How many of the awaited units only have to write their objects.
     waits_for_writes: u32,
-    /// Whether it has written its object, or has ended.
+    /// Whether the unit has written its object, or has ended.
     is_past_write: bool,
     /// The step that was not reverted, and needs this unit as it is.
     kept_by: Option<StepIx>,
     attempts: u32,
     first_started: Option<Instant>,
     last_started: Option<Instant>,
-    /// The last attempts, if they ended the same way.
-    row: Option<RetryStreak>,
+    /// The latest attempts that ended the same way.
+    streak: Option<RetryStreak>,
+    /// Whether an attempt may have taken effect although its response was lost.
     lost: bool,
-    /// Whether an earlier owner of the run had it in flight, so that it gets one attempt even after
-    /// a stop.
+    /// Whether an earlier owner of the run had the unit in flight. Such a unit gets one attempt
+    /// even after a stop.
     is_inherited: bool,
     /// Units that wait for this one.
     followers: Vec<(u32, Edge)>,
@@ -193,9 +195,11 @@ struct ScheduledUnit {
 /// What a unit waits for in an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Edge {
+    /// The earlier unit has written its object, or has ended.
     Write,
+    /// The earlier unit has ended, whatever its outcome.
     End,
-    /// Its end. Unless that is a success, the later unit is not attempted.
+    /// The earlier unit has ended. Unless it has succeeded, the later unit is not attempted.
     Success,
 }
 
@@ -229,7 +233,7 @@ struct ScheduledStep {
     ending: Option<StepOutcome>,
     /// Steps that depend on this one.
     dependents: Vec<StepIx>,
-    /// Steps that use this one's object, as long as they wait for it.
+    /// Steps that use this step's object, and still wait for it to be written.
     users: Vec<StepIx>,
     /// Length of the longest chain behind this step.
     height: u32,
@@ -280,8 +284,9 @@ impl Schedule {
     }
 
     /// Prepares the schedule to continue a run. The units that have `ended` follow as
-    /// [`ScheduleEvent::Recorded`]. Those `in_flight` are attempted again even if a failure stops
-    /// the run. A cancel ends them, but for calls of adapters, which are only checked.
+    /// [`ScheduleEvent::Recorded`]. The units `in_flight` are attempted again even if a failure
+    /// stops the run. A cancel ends these units too, except for calls of adapters, whose effect is
+    /// only checked.
     #[must_use]
     pub(crate) fn resuming(
         mut self,
@@ -297,12 +302,13 @@ impl Schedule {
             let unit = self.unit(step, target) as usize;
             self.units[unit].is_inherited = true;
         }
+
         Self { is_replaying: true, ..self }
     }
 
     /// Lets the time of a unit count from an earlier owner's first attempt, which was `spent` ago.
-    /// The unit keeps enough of it to find out what has happened meanwhile.
-    pub(crate) fn began_earlier(&mut self, (step, target): (StepIx, Target), spent: Duration) {
+    /// The unit keeps enough time to find out what has happened meanwhile.
+    pub(crate) fn began_earlier(&mut self, step: StepIx, target: Target, spent: Duration) {
         const LEFT: Duration = Duration::from_secs(10);
         let unit = self.unit(step, target);
         self.spent.insert(unit, spent.min(self.lanes[target].timeout.saturating_sub(LEFT)));
@@ -318,7 +324,7 @@ impl Schedule {
                     self.failed.get_or_insert(step);
                 }
                 self.conclude(self.unit(step, target), outcome, &mut commands);
-                // The first command is to report the unit, which has been done.
+                // The first command would report the unit, which the earlier owner has done.
                 commands.remove(0);
             }
             ScheduleEvent::Begin => {
@@ -355,6 +361,7 @@ impl Schedule {
             }
             ScheduleEvent::Cancel => self.cancel(&mut commands),
         }
+
         self.dispatch(now, &mut commands);
         if self.unsettled == 0 && !self.finished && !self.is_replaying {
             self.finished = true;
@@ -395,7 +402,7 @@ impl Schedule {
         matches!(self.steps[step].ending, Some(StepOutcome::Withheld(_)))
     }
 
-    /// Returns how a step stands on the target, where a later step has a unit.
+    /// Returns the state of an earlier step on a target, as a later step's unit there sees it.
     pub(crate) fn predecessor_state(&self, step: StepIx, target: Target) -> PredecessorState {
         let ScheduledStep { units, ending, .. } = &self.steps[step];
         let outcome = find(&self.units, units, target).and_then(|unit| {
@@ -404,6 +411,7 @@ impl Schedule {
                 _ => None,
             }
         });
+
         match (outcome, ending) {
             (Some(UnitOutcome::Succeeded | UnitOutcome::NotReady), _) => PredecessorState::Sound,
             (Some(UnitOutcome::Failed), _) => PredecessorState::Failed,
@@ -435,6 +443,7 @@ impl Schedule {
         if self.is_replaying {
             return;
         }
+
         if step.is_prepared && !self.cancelled {
             state.state = UnitState::Preparing;
             commands.push(Command::Prepare { step: state.step, target: state.target });
@@ -474,9 +483,10 @@ impl Schedule {
 
     fn dispatch(&mut self, now: Instant, commands: &mut Vec<Command>) {
         if self.open.len() > 1 {
-            // The first target is taken first, from the end.
+            // Descending, so that popping from the end visits the targets in their order.
             self.open.sort_unstable_by(|one, other| other.cmp(one));
         }
+
         // Giving up a unit may make others ready, also on targets that were visited before.
         while let Some(target) = self.open.pop() {
             self.lanes[target].is_open = false;
@@ -492,6 +502,7 @@ impl Schedule {
                 break;
             }
             let Some((_, _, Reverse(unit))) = lane.ready.pop() else { break };
+
             let state = &mut self.units[unit as usize];
             if state.state != UnitState::Ready || (self.cancelled && !state.is_inherited) {
                 continue;
@@ -501,6 +512,7 @@ impl Schedule {
                 self.conclude(unit, UnitOutcome::Failed, commands);
                 continue;
             }
+
             state.is_inherited = false;
             let began =
                 self.spent.get(&unit).and_then(|spent| now.checked_sub(*spent)).unwrap_or(now);
@@ -508,11 +520,12 @@ impl Schedule {
             let left = deadline.saturating_duration_since(now);
             let shortest = shortest_attempt(lane.timeout);
             if state.attempts > 0 && left < shortest {
-                // Its time ran out while it waited for a place.
+                // The unit's time ran out while it waited for a place.
                 let outcome = state.given_up();
                 self.conclude(unit, outcome, commands);
                 continue;
             }
+
             state.state = UnitState::Running { in_flight: true };
             state.attempts += 1;
             state.last_started = Some(now);
@@ -543,6 +556,7 @@ impl Schedule {
         if !matches!(state.state, UnitState::Running { .. }) {
             return;
         }
+
         let outcome = match end {
             AttemptOutcome::Succeeded => UnitOutcome::Succeeded,
             AttemptOutcome::NotReady => UnitOutcome::NotReady,
@@ -557,9 +571,10 @@ impl Schedule {
                 state.lost |= lost;
                 let timeout = self.lanes[state.target].timeout;
                 let first = state.first_started.expect("a unit that ran has started");
-                let row = state.count(retry_policy);
-                let latest = (row.since + retry_policy.budget)
+                let streak = state.count(retry_policy);
+                let latest = (streak.since + retry_policy.budget)
                     .min(first + timeout - shortest_attempt(timeout));
+
                 let until = match after {
                     Some(asked) => Some(now + asked),
                     // If the next pause would exceed the time for retries, it is shortened, so that
@@ -568,8 +583,11 @@ impl Schedule {
                         .then(|| (now + backoff(state.step, state.attempts)).min(latest)),
                 };
                 let until =
-                    until.filter(|until| *until <= latest && row.tries < retry_policy.tries);
-                if let Some(until) = until.filter(|_| !self.cancelled) {
+                    until.filter(|until| *until <= latest && streak.tries < retry_policy.tries);
+
+                if let Some(until) = until
+                    && !self.cancelled
+                {
                     state.state = UnitState::Pausing;
                     commands.push(Command::Pause { step: state.step, target: state.target, until });
                     return;
@@ -577,6 +595,7 @@ impl Schedule {
                 state.given_up()
             }
         };
+
         self.conclude(unit, outcome, commands);
     }
 
@@ -585,6 +604,7 @@ impl Schedule {
         state.state = UnitState::Ended(Some(outcome));
         let ix = state.step;
         commands.push(Command::Conclude { step: ix, target: state.target, outcome });
+
         let step = &mut self.steps[ix];
         step.worst = step.worst.max(outcome);
         step.open -= 1;
@@ -593,17 +613,20 @@ impl Schedule {
             let ending = step.worst.into();
             self.settle(ix, ending, commands);
         }
+
         if outcome.holds_back() && !self.cancelled {
             self.failed.get_or_insert(ix);
-            // Before anything is released that may start now.
+            // The stop comes first, or the units that are released below would still start.
             self.stop(ix, commands);
         }
+
         let withholds = self.mode == RunMode::Execute;
         if withholds && outcome.holds_back() {
             // The step has not succeeded, whatever happens on the other clusters, so its dependents
             // are withheld at once.
             self.withhold_dependents(ix, commands);
         }
+
         self.release(unit, commands);
         if withholds && open == 0 && self.steps[ix].ending == Some(StepOutcome::Succeeded) {
             for dependent in std::mem::take(&mut self.steps[ix].dependents) {
@@ -643,6 +666,7 @@ impl Schedule {
             step.would_be_withheld = would_be_withheld;
             self.unsettled -= 1;
             commands.push(Command::Settle { step: ix, ending, would_be_withheld });
+
             for dependent in std::mem::take(&mut step.dependents) {
                 let step = &mut self.steps[dependent];
                 step.unsettled -= 1;
@@ -663,12 +687,13 @@ impl Schedule {
         })
     }
 
-    /// Releases what only waits for the write of a unit.
+    /// Releases the units and steps that wait only for the write of a unit.
     fn pass_write(&mut self, unit: u32, commands: &mut Vec<Command>) {
         let state = &mut self.units[unit as usize];
         if std::mem::replace(&mut state.is_past_write, true) {
             return;
         }
+
         let ix = state.step;
         for (follower, _) in
             state.followers.extract_if(.., |(_, edge)| *edge == Edge::Write).collect::<Vec<_>>()
@@ -676,6 +701,7 @@ impl Schedule {
             self.units[follower as usize].waits_for_writes -= 1;
             self.unblock_unit(follower, commands);
         }
+
         self.steps[ix].unwritten -= 1;
         if self.steps[ix].unwritten == 0 {
             for user in std::mem::take(&mut self.steps[ix].users) {
@@ -684,9 +710,10 @@ impl Schedule {
         }
     }
 
-    /// Releases all that waits for a unit, which has ended.
+    /// Releases everything that waits for a unit that has ended.
     fn release(&mut self, unit: u32, commands: &mut Vec<Command>) {
         self.pass_write(unit, commands);
+
         let ScheduledUnit { step, target, state, .. } = self.units[unit as usize];
         for (follower, edge) in std::mem::take(&mut self.units[unit as usize].followers) {
             if edge == Edge::Success && state != UnitState::Ended(Some(UnitOutcome::Succeeded)) {
@@ -694,6 +721,7 @@ impl Schedule {
             }
             self.unblock_unit(follower, commands);
         }
+
         let Some(phase) = self.steps[step].phase else { return };
         for next in self.lanes[target].phases.ended(phase) {
             self.unblock_unit(next, commands);
@@ -712,6 +740,7 @@ impl Schedule {
             let ScheduledStep { ending, worst, .. } = self.steps[by];
             let root =
                 if let Some(StepOutcome::Withheld(Hold { root, .. })) = ending { root } else { by };
+
             let mut held = std::mem::take(&mut self.steps[by].dependents);
             // An object that is merely not ready has been written. A user that has begun did so
             // under an earlier owner of the run.
@@ -722,6 +751,7 @@ impl Schedule {
                 self.steps[by].users = begun;
                 held.extend(waiting);
             }
+
             for dependent in held {
                 if self.steps[dependent].ending.is_none() {
                     self.settle(dependent, StepOutcome::Withheld(Hold { by, root }), commands);
@@ -730,17 +760,16 @@ impl Schedule {
                 }
             }
         }
-        // Only now, or the end of a withheld step would release its users.
+
+        // The units end only after the whole chain is withheld. Otherwise the end of a withheld
+        // step would release the steps that use its object.
         for step in withheld {
             self.end_units(step, commands);
         }
     }
 
     fn has_begun(&self, step: StepIx) -> bool {
-        let is_begun = |unit: &ScheduledUnit| {
-            unit.attempts > 0 || unit.is_inherited || unit.state == UnitState::Preparing
-        };
-        self.steps[step].units.clone().any(|unit| is_begun(&self.units[unit as usize]))
+        self.steps[step].units.clone().any(|unit| self.units[unit as usize].has_begun())
     }
 
     /// Ends the units of a step that is not attempted. Steps that merely run after it may start.
@@ -751,18 +780,20 @@ impl Schedule {
         }
     }
 
-    /// Stops the run because of a step that did not succeed, if it is to stop then. Its dependents
-    /// are withheld as ever.
+    /// Stops the run because of a step that did not succeed, if the run stops on failure. The
+    /// step's dependents are withheld, not cancelled.
     fn stop(&mut self, failed: StepIx, commands: &mut Vec<Command>) {
         if !self.stops_on_failure || self.mode == RunMode::DryRun {
             return;
         }
         self.cancelled = true;
         commands.push(Command::Stop { failed });
+
         // A unit that still waits for the end of another cannot have been in flight.
         self.units
             .iter_mut()
             .for_each(|unit| unit.is_inherited &= unit.waits == unit.waits_for_writes);
+
         self.withhold_dependents(failed, commands);
         self.cancel_the_rest(commands);
     }
@@ -778,18 +809,20 @@ impl Schedule {
         }
     }
 
-    /// Ends what has not begun, and what waits for its next attempt.
+    /// Ends the units that have not begun, or that wait for their next attempt.
     fn cancel_the_rest(&mut self, commands: &mut Vec<Command>) {
         for ix in self.steps.keys() {
             if self.steps[ix].ending.is_some() {
                 continue;
             }
+
             let units = self.steps[ix].units.clone();
             if !self.has_begun(ix) {
                 self.settle(ix, StepOutcome::Cancelled, commands);
                 self.end_units(ix, commands);
                 continue;
             }
+
             for unit in units {
                 match self.units[unit as usize].state {
                     _ if self.units[unit as usize].is_inherited => {}
@@ -814,17 +847,21 @@ impl Schedule {
 }
 
 impl ScheduledUnit {
+    fn has_begun(&self) -> bool {
+        self.attempts > 0 || self.is_inherited || self.state == UnitState::Preparing
+    }
+
     /// Counts an attempt that is to be repeated under this retry policy, and returns the current
     /// streak.
     fn count(&mut self, retry_policy: RetryPolicy) -> RetryStreak {
         let since = self.last_started.expect("a unit that ran has started");
-        let row = match self.row {
-            Some(row) if row.retry_policy == retry_policy => {
-                RetryStreak { tries: row.tries + 1, ..row }
+        let streak = match self.streak {
+            Some(streak) if streak.retry_policy == retry_policy => {
+                RetryStreak { tries: streak.tries + 1, ..streak }
             }
             _ => RetryStreak { retry_policy, since, tries: 1 },
         };
-        *self.row.insert(row)
+        *self.streak.insert(streak)
     }
 
     /// Returns the outcome of a unit that is not retried. An attempt whose response was lost may
@@ -834,7 +871,7 @@ impl ScheduledUnit {
     }
 }
 
-/// Returns the unit with this target among those of a step.
+/// Returns the unit with this target among the units of a step.
 fn find(units: &[ScheduledUnit], of_step: &std::ops::Range<u32>, target: Target) -> Option<u32> {
     // Most steps are carried out on all clusters.
     if let Target::Cluster(cluster) = target {
@@ -843,6 +880,7 @@ fn find(units: &[ScheduledUnit], of_step: &std::ops::Range<u32>, target: Target)
             return Some(usual);
         }
     }
+
     let of_step_units = &units[of_step.start as usize..of_step.end as usize];
     let at = of_step_units.binary_search_by_key(&target, |unit| unit.target).ok()?;
     Some(of_step.start + at as u32)

@@ -13,7 +13,7 @@ pub(crate) struct WorkResult {
     pub(crate) effect: ClusterEffect,
 }
 
-/// Ordered by how much it says about the cluster as a whole.
+/// The effect of work on a cluster. When effects are combined, the one listed last prevails.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ClusterEffect {
     #[default]
@@ -44,7 +44,7 @@ impl WorkResult {
             ) => ClusterEffect::Changed,
             // The deletion has begun.
             (_, _, Some(Reason::FinalizersPending)) => ClusterEffect::Changed,
-            // Neither says how far it got.
+            // A failed adapter or chart does not say how much it has changed.
             (_, _, Some(Reason::AdapterFailed | Reason::ChartFailed)) => ClusterEffect::Unknown,
             _ => ClusterEffect::None,
         };
@@ -55,7 +55,7 @@ impl WorkResult {
     /// revert.
     pub(crate) fn reverted(self, result: Option<&v1::TargetResult>) -> Self {
         let effect = match (result.map(|result| (result.outcome(), result.change())), self.effect) {
-            // The write was refused, so whatever the rollback has met is not the run's.
+            // The run's write was refused, so the object that the rollback found is not its work.
             (Some((Outcome::Succeeded, Change::Unchanged)) | None, ClusterEffect::None) => {
                 return self;
             }

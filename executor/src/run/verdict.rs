@@ -19,8 +19,8 @@ pub(crate) struct VerdictFacts {
 }
 
 impl VerdictFacts {
-    /// Reports whether the run was stopped from outside before everything was ready. What it has
-    /// written may still become so.
+    /// Reports whether the run was stopped from outside before everything was ready. The objects
+    /// that it has written may still become ready.
     fn has_stopped_waiting(&self) -> bool {
         self.lacks_readiness && self.stopped_by.is_some_and(|by| by != CancelledBy::Failure)
     }
@@ -29,10 +29,10 @@ impl VerdictFacts {
 /// What has become of the prune of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum PruneStatus {
-    /// It is done, or the plan asks for none.
+    /// The prune is done, or the plan asks for none.
     #[default]
     AsPlanned,
-    /// The plan asks for it, and left-overs have not been searched for.
+    /// The plan asks for a prune, and left-overs have not been searched for.
     Pending,
     /// A left-over that should have been removed was not.
     Failed,
@@ -78,10 +78,12 @@ pub(crate) fn decide(facts: VerdictFacts) -> Verdict {
         gives_up,
     } = facts;
     let Counts { succeeded, failed, withheld, indeterminate, cancelled, rolled_back } = steps;
-    // A pending prune is no flaw unless the run was stopped: it comes last, and depends on the
-    // verdict up to then.
+
+    // A pending prune counts against the run only if the run was stopped. The prune comes last, and
+    // itself depends on the verdict up to then.
     let lacks_prune =
         prune == PruneStatus::Failed || (prune == PruneStatus::Pending && stopped_by.is_some());
+
     if gives_up {
         Verdict::Failed
     } else if cancelled > 0 || cancelled_indeterminate || facts.has_stopped_waiting() {

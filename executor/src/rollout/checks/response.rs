@@ -19,7 +19,8 @@ const MAX_QUOTED: usize = 320;
 /// The status and the body of a response, or why there is none.
 pub(crate) type Response = Result<(StatusCode, Bytes), String>;
 
-/// The body of Prometheus, or the `Status` of an API server that has not reached it.
+/// The body of a response of Prometheus, or the `Status` of an API server that could not reach
+/// Prometheus.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Body {
@@ -59,7 +60,8 @@ enum QueryError {
     Refused(String),
 }
 
-/// `render` masks the secret values in a text of the response.
+/// Judges the response to a check's query. `render` masks the secret values in a text of the
+/// response.
 pub(crate) fn judge(
     check: &PlannedCheck,
     response: Response,
@@ -77,6 +79,7 @@ pub(crate) fn judge(
         }
         Err(QueryError::Refused(why)) => result(CheckState::Refused, format!("is refused: {why}")),
     };
+
     let name = check.name.clone();
     let message = if result.message.is_empty() {
         String::new()
@@ -100,16 +103,12 @@ fn samples(
     if !status.is_success() {
         return Err(error(status, &body, quote));
     }
-    let malformed = || {
-        QueryError::Refused(
-            "the response is not that of a Prometheus; check `prometheus` in the fleet".into(),
-        )
-    };
     if body.status != "success" {
         return Err(body
             .error
             .map_or_else(malformed, |error| QueryError::Unavailable(quote(&error))));
     }
+
     let data = body.data.ok_or_else(malformed)?;
     let series: Vec<Series> = match data.result_type.as_str() {
         "vector" => serde_json::from_str::<Option<_>>(data.result.get())
@@ -126,6 +125,7 @@ fn samples(
         }
         _ => return Err(QueryError::Refused("its result is no number".into())),
     };
+
     // A ratio of partial data can be wrong in both directions. Some versions put remarks on the
     // style of a query here too.
     if let Some(warning) =
@@ -139,27 +139,36 @@ fn samples(
     if body.is_partial {
         return Err(QueryError::Unavailable("its result is partial".into()));
     }
-    let sample = |Series { metric, value }| {
-        let advice =
-            "its result is a native histogram; use histogram_quantile() or histogram_count()";
-        let (_, number) = value.ok_or_else(|| QueryError::Refused(advice.into()))?;
-        Ok(Sample { labels: metric, value: number.parse().map_err(|_| malformed())? })
-    };
-    series.into_iter().map(sample).collect()
+
+    series.into_iter().map(to_sample).collect()
 }
 
-/// Other bodies are not quoted. A caller could otherwise read any Service with the executor's
-/// credentials.
+fn to_sample(Series { metric, value }: Series) -> Result<Sample, QueryError> {
+    let advice = "its result is a native histogram; use histogram_quantile() or histogram_count()";
+    let (_, number) = value.ok_or_else(|| QueryError::Refused(advice.into()))?;
+    Ok(Sample { labels: metric, value: number.parse().map_err(|_| malformed())? })
+}
+
+fn malformed() -> QueryError {
+    QueryError::Refused(
+        "the response is not that of a Prometheus; check `prometheus` in the fleet".into(),
+    )
+}
+
+/// Classifies a response with an error status. Only the errors of Prometheus and of an API server
+/// are quoted. A caller could otherwise read any Service with the executor's credentials.
 fn error(status: StatusCode, body: &Body, quote: &dyn Fn(&Unmasked) -> String) -> QueryError {
     let why = match &body.error {
         Some(error) if body.status == "error" => format!("Prometheus says: {}", quote(error)),
         _ if body.kind == "Status" => format!("the API server says: {}", quote(&body.message)),
         _ => format!("the response is {status}"),
     };
+
     // An API server has the same status code for a wrong port as for a Prometheus that is down.
     if body.kind == "Status" && body.message.contains("no service port") {
         return QueryError::Refused(format!("{why}; check `prometheus` in the fleet"));
     }
+
     match status.as_u16() {
         401 | 403 if body.kind == "Status" => {
             QueryError::Refused(format!("{why}; grant `get` on services/proxy for that Service"))
@@ -178,17 +187,17 @@ fn compare(
     samples: &[Sample],
     quote: &dyn Fn(&Unmasked) -> String,
 ) -> CheckResult {
-    let excess = |value: f64| {
-        let above = check.max.map_or(f64::NEG_INFINITY, |max| value - max);
-        let below = check.min.map_or(f64::NEG_INFINITY, |min| min - value);
-        above.max(below)
-    };
     let numbers = samples.iter().filter(|sample| !sample.value.is_nan());
-    let worst = numbers.max_by(|one, other| excess(one.value).total_cmp(&excess(other.value)));
-    let judged = if let Some(sample) = worst.filter(|sample| excess(sample.value) > 0.0) {
+    let worst = numbers
+        .max_by(|one, other| excess(check, one.value).total_cmp(&excess(check, other.value)));
+
+    let judged = if let Some(sample) = worst.filter(|sample| excess(check, sample.value) > 0.0) {
         // Rounding must not bring the value that is shown within the bounds.
-        let shown =
-            if excess(rounded(sample.value)) > 0.0 { rounded(sample.value) } else { sample.value };
+        let shown = if excess(check, rounded(sample.value)) > 0.0 {
+            rounded(sample.value)
+        } else {
+            sample.value
+        };
         let bound = match check.max {
             Some(max) if sample.value > max => format!("above its max of {max}"),
             _ => format!("below its min of {}", check.min()),
@@ -204,7 +213,15 @@ fn compare(
     } else {
         result(CheckState::Passed, String::new())
     };
+
     CheckResult { value: worst.map(|sample| sample.value), ..judged }
+}
+
+/// Returns how far a value is outside the bounds of a check; zero or less if it is within them.
+fn excess(check: &PlannedCheck, value: f64) -> f64 {
+    let above = check.max.map_or(f64::NEG_INFINITY, |max| value - max);
+    let below = check.min.map_or(f64::NEG_INFINITY, |min| min - value);
+    above.max(below)
 }
 
 fn no_data(check: &PlannedCheck, message: String) -> CheckResult {

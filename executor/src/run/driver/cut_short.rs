@@ -30,6 +30,7 @@ impl CutShort {
     /// take effect.
     pub(super) async fn attempt(&self) -> AttemptResult {
         self.abandoned.cancelled().await;
+
         let reason = match self.target {
             Target::Cluster(_) => Reason::AnswerLost,
             Target::Adapter(_) => Reason::AdapterTimeout,
@@ -44,15 +45,17 @@ impl CutShort {
         }
     }
 
-    /// The same for the chart that a unit needs.
+    /// Waits until the run is abandoned, and returns an indeterminate result for the unit's chart
+    /// on each of its clusters.
     pub(super) async fn needs(&self) -> Needs {
         self.abandoned.cancelled().await;
+
         let text = "the executor shut down while helm was running; its release may be left pending";
-        let failure = || Failure::new(Reason::ChartPending, text);
         let clusters = self.plan.clusters_of(self.step, &self.target).iter();
         clusters
             .map(|&cluster| {
-                PrerequisiteOutcome::failed(cluster, UnitOutcome::Indeterminate, failure())
+                let failure = Failure::new(Reason::ChartPending, text);
+                PrerequisiteOutcome::failed(cluster, UnitOutcome::Indeterminate, failure)
             })
             .collect()
     }

@@ -1,4 +1,4 @@
-//! Waits for the work on hooks that is no step of the schedule.
+//! Runs and records the hooks that are not steps of the schedule.
 
 use std::pin::pin;
 
@@ -21,6 +21,7 @@ impl<F: Actions> Driver<F> {
         let (sender, mut reports) = mpsc::unbounded_channel();
         let mut work = pin!(self.actions.clone().recorded_hooks(moment, self.stop.clone(), sender));
         let abandoned = self.abandoned.clone();
+
         loop {
             tokio::select! {
                 biased;
@@ -33,6 +34,7 @@ impl<F: Actions> Driver<F> {
                 () = &mut work => break,
             }
         }
+
         while let Ok(report) = reports.try_recv() {
             self.account.recorded_hook(report);
         }
@@ -44,6 +46,7 @@ impl<F: Actions> Driver<F> {
         let states = self.account.cluster_states();
         let none_left = self.account.left_overs.none_left();
         let mut work = pin!(self.actions.clone().end_hooks(states, none_left));
+
         while !self.abandoned.is_cancelled() {
             tokio::select! {
                 biased;

@@ -13,8 +13,8 @@ use crate::{
 };
 
 impl<F: Actions> Driver<F> {
-    /// Takes the last look if the run waits for readiness, and would otherwise succeed or say that
-    /// it has rolled back.
+    /// Takes the last look if the run waits for readiness, and would otherwise report a success or
+    /// a rollback.
     pub(super) async fn last_look(
         &mut self,
         updated: &mut mpsc::UnboundedReceiver<Update>,
@@ -29,6 +29,7 @@ impl<F: Actions> Driver<F> {
         if !waits || !claims_readiness {
             return;
         }
+
         let mut look =
             pin!(self.actions.clone().last_look(self.stop.clone(), self.updates.clone()));
         let abandoned = self.abandoned.clone();
@@ -44,12 +45,13 @@ impl<F: Actions> Driver<F> {
                 () = &mut look => break,
             }
         }
+
         while let Ok(update) = updated.try_recv() {
             self.update(update);
         }
     }
 
-    /// Reports that the last look waits for an object, unless that was just said.
+    /// Reports that the last look waits for an object, at most once per [`REPORT_EVERY`].
     pub(super) fn recovering(&mut self, LostReadiness { step, cluster, ready }: LostReadiness) {
         if self
             .recovering
@@ -58,6 +60,7 @@ impl<F: Actions> Driver<F> {
         {
             return;
         }
+
         self.recovering.insert((step, cluster), Instant::now());
         let waiting = Waiting {
             text: ready.note.unwrap_or_default(),

@@ -34,7 +34,7 @@ pub(super) enum UnitActivity {
     Asked,
     /// Waits for the effect of a write.
     Written,
-    /// The same, with its progress.
+    /// Waits for the effect of a write, and has reported how far the object is.
     Waiting(Ready),
     /// Waits until the next attempt.
     Paused,
@@ -80,6 +80,7 @@ impl<F: Actions> Driver<F> {
             due.map(|(&(step, target), wait)| (wait.reported, step, target)).collect();
         due.sort_unstable();
         due.truncate(AT_ONCE);
+
         for (_, step, target) in due {
             let waiting = if let Some(unit) = self.units.get_mut(&(step, target)) {
                 unit.wait.reported = now;

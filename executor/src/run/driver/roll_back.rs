@@ -35,8 +35,8 @@ use crate::{
 pub(super) struct Passes {
     /// The order of the first and the last pass.
     nodes: Vec<Node>,
-    /// Whether each step needs something that is restored, so that it matters beforehand whether
-    /// the step stays.
+    /// Whether each step needs an object that is restored. If such a step stays, that object must
+    /// stay too, which has to be known before restoring begins.
     needs_restored: Steps<bool>,
     /// Units that are not restored, because something stays that needs them.
     held: HashSet<(StepIx, Target)>,
@@ -54,7 +54,7 @@ pub(super) enum Errand {
 }
 
 impl<F: Actions> Driver<F> {
-    /// Records that the run goes back because of a step. No cancel stops it from now on.
+    /// Records that the run is rolled back because of a step. No cancel stops it from now on.
     pub(super) fn turn_back(&mut self, failed: StepIx) {
         self.account.rolls_back(failed);
         self.stage = Stage::Checking;
@@ -63,33 +63,42 @@ impl<F: Actions> Driver<F> {
 
     /// Begins to find out which objects will stay as the run has left them.
     pub(super) async fn begin_checking(&mut self) {
-        let own = self.actions.clone().own_rights().await;
-        let nodes = self.plan.nodes_to_revert(&own, |step| self.actions.has_created(step));
+        let own_rights = self.actions.clone().own_rights().await;
+        let nodes = self.plan.nodes_to_revert(&own_rights, |step| self.actions.has_created(step));
+
         let mut needs_restored = Steps::<bool>::new();
         for node in &nodes {
-            let is_restored = |step: StepIx| {
-                let targets = &nodes[usize::from(step)].targets;
-                targets.iter().any(|&target| self.reversal(step, target) == Some(Reversal::Restore))
-            };
             let mut needed = node.depends_on.iter().chain(&node.uses);
-            let needs = needed.any(|&step| needs_restored[step] || is_restored(step));
+            let needs = needed.any(|&step| {
+                needs_restored[step] || self.is_restored(step, &nodes[usize::from(step)].targets)
+            });
             needs_restored.push(needs);
         }
+
         let schedule = Schedule::inverse(&nodes, &lanes(&self.plan, &self.limits));
         self.passes = Passes { nodes, needs_restored, ..Passes::default() };
         self.begin(Stage::Checking, schedule);
     }
 
+    /// Reports whether the rollback restores a step's object on any of these targets.
+    fn is_restored(&self, step: StepIx, targets: &[Target]) -> bool {
+        targets.iter().any(|&target| self.reversal(step, target) == Some(Reversal::Restore))
+    }
+
     /// Begins to restore the objects that the run has changed. A failure holds nothing back, and no
     /// cluster waits for another.
     pub(super) fn begin_restoring(&mut self) {
-        let in_order = |step| Node {
-            targets: self.plan.targets(step),
-            runs_after: step.before().collect(),
-            is_ordered_by_cluster: self.plan.clusters_differ,
-            ..Node::default()
-        };
-        let nodes: Vec<_> = self.plan.steps.iter().map(in_order).collect();
+        let nodes: Vec<_> = self
+            .plan
+            .steps
+            .iter()
+            .map(|step| Node {
+                targets: self.plan.targets(step),
+                runs_after: step.before().collect(),
+                is_ordered_by_cluster: self.plan.clusters_differ,
+                ..Node::default()
+            })
+            .collect();
         self.begin(
             Stage::Restoring,
             Schedule::new(RunMode::Execute, &nodes, &lanes(&self.plan, &self.limits)),
@@ -104,12 +113,13 @@ impl<F: Actions> Driver<F> {
         );
     }
 
-    /// Begins to wait for what was restored, if the plan requires readiness. Returns whether it
-    /// does.
+    /// Begins to wait until the restored objects are ready, if the plan requires readiness. Returns
+    /// whether the wait has begun.
     pub(super) fn begin_awaiting_restored(&mut self) -> bool {
         if !self.plan.options.require_ready {
             return false;
         }
+
         let unordered = self
             .plan
             .steps
@@ -122,6 +132,7 @@ impl<F: Actions> Driver<F> {
             &self.account.earlier,
             &self.account.earlier.awaiting_restored,
         );
+
         self.begin(Stage::AwaitingRestored, schedule);
         true
     }
@@ -132,6 +143,7 @@ impl<F: Actions> Driver<F> {
         self.finished = false;
         self.stop = CancellationToken::new();
         self.timers.clear();
+
         self.feed(if self.abandoned.is_cancelled() {
             ScheduleEvent::Cancel
         } else {
@@ -174,11 +186,12 @@ impl<F: Actions> Driver<F> {
         }
     }
 
-    /// Ends a unit that has no errand. If its rollback has failed before, what it needs has to
-    /// stay.
+    /// Ends a unit that has nothing to do in the present pass. If its rollback has failed earlier,
+    /// it fails again here, so that the objects that it needs stay.
     pub(super) fn pass_over(&mut self, step: StepIx, target: Target) {
         let now = Instant::now();
         self.units.entry((step, target)).or_insert_with(|| RunningUnit::new(now));
+
         let recorded = self
             .account
             .earlier
@@ -191,6 +204,7 @@ impl<F: Actions> Driver<F> {
         let attempt = failure.map_or_else(AttemptResult::nothing_to_revert, |why| {
             AttemptResult::ended(Verdict::Refused(why))
         });
+
         let nothing = Worked { attempt: Some(attempt), began: now, needs: Vec::new(), call: None };
         self.work(step, target, UnitWorkKind::Attempt, ready(nothing));
     }
@@ -204,7 +218,8 @@ impl<F: Actions> Driver<F> {
         }
     }
 
-    /// Takes the end of a unit in any pass of a rollback. `unit` is `None` if it was not attempted.
+    /// Records the end of a unit in any pass of a rollback. `unit` is `None` if it was not
+    /// attempted.
     pub(super) fn unit_reverted(
         &mut self,
         step: StepIx,
@@ -216,15 +231,18 @@ impl<F: Actions> Driver<F> {
         if errand == Errand::AwaitRestored {
             return self.account.rollback.unit_awaited(step, target, unit);
         }
+
         if self.stage != Stage::Deleting {
             let Some(last) = unit.as_ref().and_then(|unit| unit.last.as_ref()) else { return };
             let failure = last.as_ref().err();
             let is_final = match errand {
-                // The deletion itself says better why an object stays.
+                // An object that is to be deleted is tried again in the last pass, which gives a
+                // better reason why it stays.
                 Errand::Check => {
                     failure.is_some() && self.actions.reversal(step, target) == Reversal::Restore
                 }
-                // An object that the run has created may hold a port that this one had.
+                // An invalid object is tried again in the last pass: an object that the run has
+                // created may still hold a port that the restored object had.
                 _ => failure.is_none_or(|failure| failure.reason != Reason::Invalid),
             };
             if !is_final || (errand == Errand::Check && self.abandoned.is_cancelled()) {
@@ -232,6 +250,7 @@ impl<F: Actions> Driver<F> {
             }
             self.passes.ended.insert((step, target), failure.cloned());
         }
+
         self.account.rollback.unit_reverted(step, target, outcome, unit);
     }
 

@@ -16,30 +16,31 @@ impl Schedule {
     pub(crate) fn new(mode: RunMode, nodes: &[Node], lanes: &Targets<(usize, Duration)>) -> Self {
         let mut schedule = Self::without_edges(mode, nodes, lanes);
         for (later, node) in numbered(nodes) {
-            let needed = || node.depends_on.iter().chain(&node.uses).copied();
             let step = &mut schedule.steps[later];
             if mode == RunMode::Execute {
-                step.waits = needed().count() as u32;
+                step.waits = needed(node).count() as u32;
                 node.depends_on
                     .iter()
                     .for_each(|&earlier| schedule.steps[earlier].dependents.push(later));
                 node.uses.iter().for_each(|&earlier| schedule.steps[earlier].users.push(later));
             } else {
-                step.depends_on = needed().collect();
-                step.unsettled = needed().count() as u32;
-                for earlier in needed() {
+                step.depends_on = needed(node).collect();
+                step.unsettled = needed(node).count() as u32;
+                for earlier in needed(node) {
                     schedule.steps[earlier].dependents.push(later);
                     schedule.follow(earlier, later, Edge::End, |_, _| true);
                 }
             }
-            let crosses = |one, other| !node.is_ordered_by_cluster || involves_adapter(one, other);
-            node.runs_after
-                .iter()
-                .for_each(|&earlier| schedule.follow(earlier, later, Edge::End, crosses));
-            node.after_write
-                .iter()
-                .for_each(|&earlier| schedule.follow(earlier, later, Edge::Write, crosses));
+
+            for (steps, edge) in [(&node.runs_after, Edge::End), (&node.after_write, Edge::Write)] {
+                for &earlier in steps {
+                    schedule.follow(earlier, later, edge, |one, other| {
+                        !node.is_ordered_by_cluster || involves_adapter(one, other)
+                    });
+                }
+            }
         }
+
         schedule.ranked(
             numbered(nodes)
                 .rev()
@@ -52,6 +53,7 @@ impl Schedule {
     pub(crate) fn inverse(nodes: &[Node], lanes: &Targets<(usize, Duration)>) -> Self {
         let mut schedule = Self::without_edges(RunMode::Execute, nodes, lanes);
         schedule.steps.iter_mut().for_each(|step| step.is_prepared = false);
+
         let mut edges = Vec::new();
         for (earlier, node) in numbered(nodes) {
             let needed = node.depends_on.len() + node.uses.len();
@@ -61,6 +63,7 @@ impl Schedule {
                 edges.push((earlier, later));
             }
         }
+
         edges.sort_by_key(|(_, later)| *later);
         schedule.ranked(edges.into_iter())
     }
@@ -70,7 +73,7 @@ impl Schedule {
         let mut steps: Steps<ScheduledStep> = Steps::with_capacity(nodes.len());
         for (step, node) in numbered(nodes) {
             let first = units.len() as u32;
-            // In order, so that a unit is found by its target.
+            // Sorted, so that a binary search finds a unit by its target.
             let mut targets = node.targets.clone();
             targets.sort_unstable();
             units.extend(targets.into_iter().map(|target| ScheduledUnit {
@@ -84,11 +87,12 @@ impl Schedule {
                 attempts: 0,
                 first_started: None,
                 last_started: None,
-                row: None,
+                streak: None,
                 lost: false,
                 is_inherited: false,
                 followers: Vec::new(),
             }));
+
             let count = units.len() as u32 - first;
             steps.push(ScheduledStep {
                 units: first..first + count,
@@ -107,6 +111,7 @@ impl Schedule {
                 height: 0,
             });
         }
+
         let lanes = lanes.map(|&(limit, timeout)| Lane {
             limit: limit.max(1),
             timeout,
@@ -115,6 +120,7 @@ impl Schedule {
             ready: BinaryHeap::new(),
             phases: Phases::default(),
         });
+
         Self {
             mode,
             open: Vec::new(),
@@ -131,8 +137,9 @@ impl Schedule {
         }
     }
 
-    /// Makes each unit of `later` wait for that of `earlier` on the same target. If there is none,
-    /// it waits for those on the targets that `crosses` accepts beside its own.
+    /// Makes each unit of `later` wait for the unit of `earlier` on the same target. If `earlier`
+    /// has no unit there, it waits for each unit of `earlier` for which `crosses` accepts the pair
+    /// of targets.
     fn follow(
         &mut self,
         earlier: StepIx,
@@ -155,11 +162,11 @@ impl Schedule {
         }
     }
 
-    /// Sets heights and phases. `edges` lead from the earlier to the later step, and those from a
-    /// step come before those to it.
+    /// Sets heights and phases. `edges` lead from the earlier to the later step, and the edges from
+    /// a step must come before the edges to it.
     ///
-    /// A step moves up to the earliest phase of what waits for it, so phases and edges never wait
-    /// for each other.
+    /// A step moves up to the earliest phase of the steps that wait for it. Otherwise a phase and
+    /// an edge could wait for each other forever.
     fn ranked(mut self, edges: impl Iterator<Item = (StepIx, StepIx)>) -> Self {
         let mut latest: Steps<_> = self.steps.iter().map(|step| step.phase).collect();
         for (earlier, later) in edges {
@@ -167,6 +174,7 @@ impl Schedule {
                 self.steps[earlier].height.max(self.steps[later].height + 1);
             latest[earlier] = latest[earlier].into_iter().chain(latest[later]).min();
         }
+
         for (step, latest) in self.steps.iter_mut().zip(latest) {
             step.phase = step.phase.and(latest);
             let Some(phase) = step.phase else { continue };
@@ -174,6 +182,7 @@ impl Schedule {
                 self.lanes[self.units[unit as usize].target].phases.add(phase, unit)
             });
         }
+
         for lane in self.lanes.clusters.iter().chain(&self.lanes.adapters) {
             lane.phases.waiting().for_each(|unit| self.units[unit as usize].waits += 1);
         }
@@ -189,7 +198,12 @@ fn numbered(nodes: &[Node]) -> impl DoubleEndedIterator<Item = (StepIx, &Node)> 
     nodes.iter().enumerate().map(|(ix, node)| (ix.into(), node))
 }
 
-/// Returns all steps that a node waits for, first those that it depends on or uses.
+/// Returns the steps that a node depends on or uses.
+fn needed(node: &Node) -> impl Iterator<Item = StepIx> {
+    node.depends_on.iter().chain(&node.uses).copied()
+}
+
+/// Returns all steps that a node waits for, beginning with the steps that it depends on or uses.
 fn before(node: &Node) -> impl Iterator<Item = StepIx> {
     [&node.depends_on, &node.uses, &node.runs_after, &node.after_write]
         .into_iter()

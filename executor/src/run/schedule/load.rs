@@ -13,17 +13,20 @@ fn both<T: Clone>(value: T) -> Targets<T> {
 }
 
 fn layered() -> Vec<Node> {
-    let before = |number: u32| match number {
-        0..10 => Vec::new(),
-        _ => (0..3).map(|k| StepIx(number / 10 * 10 - 10 + (number + k * 3) % 10)).collect(),
-    };
     (0..STEPS)
         .map(|number| Node {
             targets: CLUSTERS.to_vec(),
-            depends_on: before(number),
+            depends_on: dependencies(number),
             ..Node::default()
         })
         .collect()
+}
+
+fn dependencies(number: u32) -> Vec<StepIx> {
+    match number {
+        0..10 => Vec::new(),
+        _ => (0..3).map(|k| StepIx(number / 10 * 10 - 10 + (number + k * 3) % 10)).collect(),
+    }
 }
 
 /// Completes the run and returns the number of steps that succeeded.
@@ -35,6 +38,7 @@ fn counted_schedule(nodes: &[Node]) -> usize {
     let mut started = std::collections::VecDeque::new();
     let mut succeeded = 0;
     let mut next = Some(ScheduleEvent::Begin);
+
     while let Some(event) = next.take() {
         for command in schedule.handle(event, now) {
             match command {

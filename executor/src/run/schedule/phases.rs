@@ -35,6 +35,7 @@ impl Phases {
         if members.open > 0 {
             return Vec::new();
         }
+
         self.0.remove(&phase);
         let next = self.0.first_entry().filter(|next| *next.key() > phase);
         next.map(|mut next| std::mem::take(&mut next.get_mut().units)).unwrap_or_default()
