@@ -67,7 +67,7 @@ const PRIORITY_LEVEL: &str = "x-kubernetes-pf-prioritylevel-uid";
 
 /// Connection to a cluster whose API server has responded and accepted the credentials.
 pub(crate) struct Connection {
-    /// Its name in the plan.
+    /// The cluster's name in the plan.
     pub(crate) name: String,
     /// URL of its API server, without credentials.
     pub(crate) server: String,
@@ -93,11 +93,11 @@ pub(crate) struct Connection {
     /// Unset if the run has no lock: it changes nothing, or it needs no lock, or it may not take
     /// one.
     fence: OnceLock<Arc<Fence>>,
-    /// The same for this executor's claim on the run; unset if the run is not stored.
+    /// The fence of this executor's claim on the run; unset if the run is not stored.
     claim: OnceLock<Arc<Fence>>,
     /// Why a run that was taken over goes on without this cluster.
     given_up: OnceLock<String>,
-    /// The time that a response of the API server has stated, and when that arrived.
+    /// The time that a response of the API server has stated, and when that response arrived.
     clock: OnceLock<(SystemTime, Instant)>,
 }
 
@@ -136,12 +136,12 @@ pub(crate) struct RequestTarget<'a> {
     pub(crate) attempt: u32,
 }
 
-/// What a request is to its run.
+/// The purpose of a request in its run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RequestRole {
     /// The write of a step, whose response decides its outcome.
     OfStep,
-    /// It is about the lock, and so needs no proof that the run holds it.
+    /// A request about the lock itself, which needs no proof that the run holds the lock.
     OfLock,
     Other,
 }
@@ -178,7 +178,7 @@ impl Reply {
 
     /// Returns the time of the response by the server's clock.
     pub(crate) fn date(&self) -> Option<SystemTime> {
-        httpdate::parse_http_date(self.headers.get(header::DATE)?.to_str().ok()?).ok()
+        parse_date(&self.headers)
     }
 
     /// Reports whether a 404 names the missing object, as the API server does for paths that it
@@ -261,6 +261,7 @@ impl Connection {
             self.client = Self::dial(&self.cluster_config, Version::Http1)?;
             responses = self.prove(deadline).await;
         }
+
         let (version, discovered, baseline) = responses;
         let version: ServerVersion = serde_json::from_slice(&version?.body)
             .map_err(|_| Error::NotKubernetes { server: self.server.clone() })?;
@@ -270,7 +271,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Sends no more writes to the cluster. `why` is a sentence that names it.
+    /// Sends no more writes to the cluster. `why` is a sentence that names the cluster.
     pub(crate) fn give_up(&self, why: String) {
         self.given_up.get_or_init(|| why);
     }
@@ -280,7 +281,7 @@ impl Connection {
         self.given_up.get().map(|why| self.secrets.secrets().mask(why))
     }
 
-    /// Returns a second handle on the same connection, for reads beside those of this one. It knows
+    /// Returns a second handle on the same connection, for concurrent reads. The new handle knows
     /// no secrets of a design.
     pub(crate) fn for_reads(&self) -> Self {
         Self {
@@ -353,7 +354,7 @@ impl Connection {
         self.with_issued(self.secrets.secrets()).render(text)
     }
 
-    /// Returns the secret values of the run's design, to which it adds those that it finds.
+    /// Returns the secret values of the run's design. The run adds further values as it finds them.
     pub(crate) fn secrets_of_design(&self) -> &OfDesign {
         &self.secrets.design
     }
@@ -382,27 +383,24 @@ impl Connection {
     }
 
     async fn get_by(&self, path: &'static str, mut deadline: Deadline) -> Result<Reply, Error> {
-        let target = RequestTarget { method: "GET", resource: path, ..RequestTarget::default() };
-        let request = || Request::get(path).body(Body::empty()).expect("the path is a constant");
-        let mut reply =
-            self.repeat(request(), &target, &mut deadline, RequestRole::Other, |_| ()).await;
+        let mut reply = self.send_get(path, &mut deadline).await;
+
         for _ in 0..2 {
             // API servers close connections, with all requests on them, to reject one or to
             // rebalance clients.
             if reply.as_ref().is_err_and(is_worth_retrying) {
-                reply = self
-                    .repeat(request(), &target, &mut deadline, RequestRole::Other, |_| ())
-                    .await;
+                reply = self.send_get(path, &mut deadline).await;
             }
         }
+
         // The cached credential of an exec plugin may have been revoked. The next request uses a
         // new one.
         if self.plugin.is_some()
             && reply.as_ref().is_ok_and(|reply| reply.status == StatusCode::UNAUTHORIZED)
         {
-            reply =
-                self.repeat(request(), &target, &mut deadline, RequestRole::Other, |_| ()).await;
+            reply = self.send_get(path, &mut deadline).await;
         }
+
         let reply = reply.map_err(Error::NoResponse)?;
         match reply.status {
             StatusCode::OK => Ok(reply),
@@ -417,6 +415,16 @@ impl Connection {
         }
     }
 
+    async fn send_get(
+        &self,
+        path: &'static str,
+        deadline: &mut Deadline,
+    ) -> Result<Reply, NoResponse> {
+        let target = RequestTarget { method: "GET", resource: path, ..RequestTarget::default() };
+        let request = Request::get(path).body(Body::empty()).expect("the path is a constant");
+        self.repeat(request, &target, deadline, RequestRole::Other, |_| ()).await
+    }
+
     /// Returns the resource version of a list, which is that of the whole store. `None` if the
     /// credentials may not list.
     async fn read_baseline(&self, deadline: Deadline) -> Option<u64> {
@@ -429,7 +437,7 @@ impl Connection {
                     let list: List<IgnoredAny> = serde_json::from_slice(&reply.body).ok()?;
                     return list.metadata.resource_version.parse().ok();
                 }
-                // The credentials may permit the other one.
+                // The credentials may permit the other list.
                 Err(Error::Rejected(_)) => {}
                 Err(_) => return None,
             }
@@ -472,9 +480,9 @@ impl Connection {
             .await
     }
 
-    /// Like [`Self::send`], but returns a 429. This is for a step's own write. The scheduler
-    /// repeats that, because it has to lower the number of writes in flight first, and must not
-    /// send the write again after a cancel.
+    /// Like [`Self::send`], but returns a 429. This is for a step's own write, which the scheduler
+    /// repeats: it has to lower the number of writes in flight first, and must not send the write
+    /// again after a cancel.
     pub(crate) async fn send_once(
         &self,
         request: Request<Body>,
@@ -526,10 +534,12 @@ impl Connection {
             let again = throttle::copy(&request);
             let target =
                 RequestTarget { attempt: target.attempt.max(1) + repeats.count, ..*target };
+
             // Boxed, because the future of every step contains this one several times.
             let reply =
                 Box::pin(self.round_trip(request, &target, deadline.at(), role, &mut begun))
                     .await?;
+
             let Some(again) = again else { return Ok(reply) };
             if !repeats.wait(reply.status, &reply.headers, deadline).await {
                 return Ok(reply);
@@ -550,11 +560,13 @@ impl Connection {
         if role != RequestRole::OfLock && !request.method().is_safe() && !self.may_be_written() {
             return Err(NoResponse::Fenced);
         }
+
         let span = self.span(target, request.uri());
         telemetry::inject(&span, request.headers_mut());
         let audit_id = audit::AuditId::assign(&span, request.headers_mut());
         let counted = metrics::RequestTimer::begin(target.method, &self.label);
         let started = Instant::now();
+
         let exchange = async {
             let response = self.client.send(request).await.map_err(|error| {
                 let obstacle = obstacle::of(&*error);
@@ -565,9 +577,11 @@ impl Connection {
                     NoResponse::Lost(obstacle, why)
                 }
             })?;
+
             let (head, body) = response.into_parts();
             self.learn_time(&head.headers);
             let mut begun = begun.take_if(|_| head.status.is_success());
+
             let body = body.map_frame(|frame| {
                 if let Some((begun, data)) = begun.take().zip(frame.data_ref()) {
                     begun(data);
@@ -575,16 +589,17 @@ impl Connection {
                 frame
             });
             let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
-            let lost = |error: tower::BoxError| {
+            let body = body.map_err(|error| {
                 NoResponse::Lost(obstacle::of(&*error), self.render(&transport::innermost(&*error)))
-            };
-            let body = body.map_err(lost)?.to_bytes();
-            Ok(Reply { status: head.status, headers: head.headers, body })
+            })?;
+            Ok(Reply { status: head.status, headers: head.headers, body: body.to_bytes() })
         };
+
         // The span is not entered: nothing logs inside, and entering costs time on every poll.
         let result = tokio::time::timeout_at(deadline, exchange)
             .unwrap_or_else(|_| Err(NoResponse::Silent(started.elapsed())))
             .await;
+
         counted.ended(status_code(&result));
         if matches!(result, Err(NoResponse::NotSent(..))) {
             audit_id.discard();
@@ -592,6 +607,7 @@ impl Connection {
         if !span.is_disabled() {
             record(&span, &result, role);
         }
+
         if let Ok(reply) = &result
             && reply.status == StatusCode::NOT_FOUND
             && !target.kind.is_empty()
@@ -600,11 +616,12 @@ impl Connection {
             // The path is not served, so the cached discovery of this kind is out of date.
             self.discovery.forget(target.api_version);
         }
+
         result
     }
 
-    /// Returns the time by the cluster's clock, which the times in its objects are of. It is up to
-    /// a second behind.
+    /// Returns the current time by the cluster's clock, for comparisons with timestamps in its
+    /// objects. The result is up to a second behind.
     pub(crate) fn now(&self) -> SystemTime {
         self.clock
             .get()
@@ -612,10 +629,8 @@ impl Connection {
     }
 
     fn learn_time(&self, headers: &HeaderMap) {
-        let stated =
-            || httpdate::parse_http_date(headers.get(http::header::DATE)?.to_str().ok()?).ok();
         if self.clock.get().is_none()
-            && let Some(stated) = stated()
+            && let Some(stated) = parse_date(headers)
         {
             self.clock.get_or_init(|| (stated, Instant::now()));
         }
@@ -655,6 +670,11 @@ impl Connection {
     }
 }
 
+/// Returns the time in the `Date` header of a response.
+fn parse_date(headers: &HeaderMap) -> Option<SystemTime> {
+    httpdate::parse_http_date(headers.get(header::DATE)?.to_str().ok()?).ok()
+}
+
 /// Returns the status code of a request, or the reason why there is none.
 fn status_code(result: &Result<Reply, NoResponse>) -> Result<u16, &'static str> {
     match result {
@@ -670,7 +690,8 @@ fn record(span: &Span, result: &Result<Reply, NoResponse>, role: RequestRole) {
         Ok(reply) => {
             span.record(attributes::STATUS_CODE, i64::from(reply.status.as_u16()));
             if !reply.status.is_success() {
-                // These identify the share of the server that throttled the request.
+                // These headers identify the flow schema and priority level that throttled the
+                // request.
                 span.record(attributes::FLOW_SCHEMA, uid(&reply.headers, FLOW_SCHEMA));
                 span.record(attributes::PRIORITY_LEVEL, uid(&reply.headers, PRIORITY_LEVEL));
             }
@@ -678,6 +699,7 @@ fn record(span: &Span, result: &Result<Reply, NoResponse>, role: RequestRole) {
         }
         Err(_) => status_code(result).err(),
     };
+
     match role {
         RequestRole::OfStep => errors::call_ended(span, error),
         RequestRole::OfLock | RequestRole::Other => _ = span.record(common::ERROR_TYPE, error),
@@ -692,7 +714,8 @@ fn place(url: &http::Uri) -> (String, u16) {
 }
 
 /// Returns the attribute of a cluster in metrics. Only contexts of the executor's own kubeconfig
-/// are named: they are a closed set, and names in requests are not.
+/// are named, since they are a closed set. Names from requests would make the number of label
+/// values unbounded.
 fn label(known_as: Option<&str>) -> KeyValue {
     // An `Arc`, because every request clones it.
     let name: Arc<str> = known_as.unwrap_or("(of a request)").into();
@@ -731,12 +754,9 @@ pub(crate) fn warnings(headers: &HeaderMap) -> Vec<Unmasked> {
 
 /// Returns the UID in a response header, if it is valid.
 fn uid<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    let is_of_a_uid = |c: char| c.is_ascii_hexdigit() || c == '-';
-    headers
-        .get(name)?
-        .to_str()
-        .ok()
-        .filter(|uid| (1..=64).contains(&uid.len()) && uid.chars().all(is_of_a_uid))
+    headers.get(name)?.to_str().ok().filter(|uid| {
+        (1..=64).contains(&uid.len()) && uid.chars().all(|c| c.is_ascii_hexdigit() || c == '-')
+    })
 }
 
 #[cfg(test)]

@@ -63,14 +63,14 @@ pub(crate) struct Cluster {
     crd_hints: CrdHintsCache,
     pub(crate) ahead: PrefetchedCrds,
     pods: PodListCache,
-    /// Who the run is there; `None` if the API server does not say.
+    /// The run's user on the cluster; `None` if the API server does not report one.
     user: OnceCell<Option<KubernetesUser>>,
     pub(crate) names: DesignNameCache,
-    /// Set if the run has no rights in the lock namespace, so that its only record is beside its
-    /// objects: the namespaces that this record names. Such credentials can rarely search further,
-    /// and need not.
+    /// The namespaces that the deployment's record names. Set only if the run has no rights in the
+    /// lock namespace, so that its only record is the Lease beside its objects. Such credentials
+    /// can rarely search other namespaces, and do not need to.
     pub(crate) scope: OnceLock<BTreeSet<String>>,
-    /// What the Leases record of the run's deployment, if they do.
+    /// The record of the run's deployment, if the Leases have one.
     pub(crate) record: OnceLock<DeploymentRecord>,
     /// The default namespaces of the design's other copies, if the Leases record any.
     pub(crate) copies: OnceLock<BTreeSet<String>>,
@@ -78,14 +78,15 @@ pub(crate) struct Cluster {
 
 /// The part of a deployment's record that the actions of a run need.
 pub(crate) struct DeploymentRecord {
-    /// All namespaces in which it may have objects; empty if only an earlier release has deployed
-    /// it.
+    /// All namespaces in which the deployment may have objects; empty if only an earlier release
+    /// has deployed it.
     pub(crate) namespaces: BTreeSet<String>,
     pub(crate) acknowledged: Acknowledged,
     /// Whether the design has copies in other namespaces.
     pub(crate) has_copies: bool,
     pub(crate) fleet_name: String,
-    /// Whether only some of its components were deployed or undeployed since all were.
+    /// Whether only some components were deployed or undeployed since the last run of all
+    /// components.
     pub(crate) partial: bool,
 }
 

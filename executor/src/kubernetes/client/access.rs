@@ -96,7 +96,7 @@ pub(crate) struct ClusterConfig {
     pub(super) proxy: Option<Proxy>,
     /// The context with its cluster and its user, without an exec plugin.
     entries: Box<Kubeconfig>,
-    /// What is ambiguous about these entries in their kubeconfig.
+    /// Warnings about names of these entries that occur more than once in their kubeconfig.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -123,8 +123,8 @@ impl ClusterConfig {
         }
     }
 
-    /// Makes the executor's own credentials act as `caller`, and refuses them to a run without one.
-    /// A kubeconfig in a request is the caller's own already.
+    /// Makes the executor's own credentials act as `caller`, and refuses them to a run without a
+    /// caller. A kubeconfig in a request already holds the caller's own credentials.
     pub(crate) fn act_as(&mut self, caller: Option<&Identity>) -> Result<(), Error> {
         if self.known_as.is_some() {
             self.caller = Some(Impersonation::of(caller.ok_or(impersonate::Error::NoCaller)?)?);
@@ -136,22 +136,22 @@ impl ClusterConfig {
 impl Access {
     /// Reads the executor's own kubeconfig, if it has one.
     pub(crate) fn new(
-        own: Option<&Path>,
+        path: Option<&Path>,
         deny_request_kubeconfigs: bool,
         reach: Reach,
     ) -> Result<Self, Error> {
-        let own = own.map(ExecutorKubeconfig::read).transpose()?.inspect(ExecutorKubeconfig::warn);
+        let own = path.map(ExecutorKubeconfig::read).transpose()?.inspect(ExecutorKubeconfig::warn);
         Ok(Self { own, deny_request_kubeconfigs, reach, ..Self::default() })
     }
 
     /// Reads the kubeconfig of the user who runs this process. As for kubectl, it is empty if none
     /// of its files exists.
-    pub(crate) fn of_user(own: Option<&Path>, user: plugin::PluginUser) -> Result<Self, Error> {
-        let own =
-            own.filter(|own| own.exists() || std::env::split_paths(own).any(|path| path.exists()));
+    pub(crate) fn of_user(path: Option<&Path>, user: plugin::PluginUser) -> Result<Self, Error> {
+        let path = path
+            .filter(|path| path.exists() || std::env::split_paths(path).any(|file| file.exists()));
         Ok(Self {
             user,
-            own: own.map(ExecutorKubeconfig::read).transpose()?,
+            own: path.map(ExecutorKubeconfig::read).transpose()?,
             reach: Reach::All,
             ..Self::default()
         })
@@ -169,8 +169,9 @@ impl Access {
 
     /// Returns the namespace that a context of the executor's own kubeconfig sets.
     pub(crate) fn namespace_of(&self, context: &str) -> Option<String> {
-        let own = self.own.as_ref()?.last();
-        namespace(own.contexts.iter().find(|named| named.name == context)?).map(str::to_owned)
+        let kubeconfig = self.own.as_ref()?.last();
+        namespace(kubeconfig.contexts.iter().find(|named| named.name == context)?)
+            .map(str::to_owned)
     }
 
     /// Returns the namespace of a context if its user would expect objects there instead of in
@@ -184,8 +185,8 @@ impl Access {
     }
 
     fn refresh(&self) {
-        if let Some(own) = &self.own {
-            own.refresh(self.user != plugin::PluginUser::Remote);
+        if let Some(kubeconfig) = &self.own {
+            kubeconfig.refresh(self.user != plugin::PluginUser::Remote);
         }
     }
 
@@ -209,14 +210,17 @@ impl Access {
     /// Returns the URL of a cluster's API server. It neither logs in nor sends a request.
     pub(crate) async fn url(&self, name: &str, source: &AccessSource) -> Result<http::Uri, Error> {
         let context = if let AccessSource::Context(context) = source { context } else { name };
-        let own = self.own.as_ref().filter(|_| {
-            !matches!(source, AccessSource::Kubeconfig(_)) && self.has_context(context)
-        });
-        let Some(own) = own else {
-            return Ok(self.cluster_config(name, source).await?.config.cluster_url);
+        let kubeconfig = match &self.own {
+            Some(kubeconfig)
+                if !matches!(source, AccessSource::Kubeconfig(_)) && self.has_context(context) =>
+            {
+                kubeconfig
+            }
+            _ => return Ok(self.cluster_config(name, source).await?.config.cluster_url),
         };
+
         self.refresh();
-        let (mut entries, _) = minify(&own.last(), Some(context))?;
+        let (mut entries, _) = minify(&kubeconfig.last(), Some(context))?;
         entries.auth_infos.iter_mut().for_each(|user| user.auth_info = Some(AuthInfo::default()));
         Ok(load(entries, Some(context)).await?.cluster_url)
     }
@@ -262,6 +266,7 @@ impl Access {
         };
         let who = serde_json::json!([caller.map(|caller| &caller.name), cluster_config.caller])
             .to_string();
+
         // A context may lead elsewhere once its file has changed.
         let parts =
             [how, what, &who, &cluster_config.config.cluster_url.to_string()].map(Sha256::digest);
@@ -271,46 +276,30 @@ impl Access {
     /// Returns the problems of the executor's own contexts that can be found without a request: one
     /// message each.
     pub(crate) fn problems(&self) -> Vec<String> {
-        let Some(own) = &self.own.as_ref().map(ExecutorKubeconfig::last) else { return Vec::new() };
-        let each = own.contexts.iter().filter_map(|context| {
-            let of_context =
-                |what: &dyn std::fmt::Display| format!("context `{}`: {what}", context.name);
-            let Selected { cluster, user, .. } = match select(own, Some(&context.name)) {
-                Ok(selected) => selected,
-                Err(error) => return Some(of_context(&error)),
-            };
-            let of_cluster = cluster.cluster.as_ref()?;
-            let of_user = user.auth_info.as_ref()?;
-            let files = [
-                ("certificate-authority", &of_cluster.certificate_authority),
-                ("client-certificate", &of_user.client_certificate),
-                ("client-key", &of_user.client_key),
-                ("tokenFile", &of_user.token_file),
-            ];
-            files.into_iter().find_map(|(field, file)| {
-                let error = std::fs::File::open(file.as_ref()?).err()?;
-                Some(of_context(&format_args!(
-                    "the file of `{field}` cannot be read ({})",
-                    error.kind()
-                )))
-            })
+        let Some(kubeconfig) = &self.own.as_ref().map(ExecutorKubeconfig::last) else {
+            return Vec::new();
+        };
+        let problems = kubeconfig.contexts.iter().filter_map(|context| {
+            let problem = find_problem(kubeconfig, &context.name)?;
+            Some(format!("context `{}`: {problem}", context.name))
         });
-        each.collect()
+        problems.collect()
     }
 
     /// Reports whether a context of the executor's own kubeconfig gets its credentials from an exec
     /// plugin.
     pub(crate) fn has_plugin(&self, context: &str) -> bool {
-        let own = self.own.as_ref().map(ExecutorKubeconfig::last);
-        let user =
-            own.as_ref().and_then(|own| select(own, Some(context)).ok()?.user.auth_info.as_ref());
+        let kubeconfig = self.own.as_ref().map(ExecutorKubeconfig::last);
+        let user = kubeconfig
+            .as_ref()
+            .and_then(|kubeconfig| select(kubeconfig, Some(context)).ok()?.user.auth_info.as_ref());
         user.is_some_and(|user| user.exec.is_some())
     }
 
     fn has_context(&self, name: &str) -> bool {
-        self.own
-            .as_ref()
-            .is_some_and(|own| own.last().contexts.iter().any(|context| context.name == name))
+        self.own.as_ref().is_some_and(|kubeconfig| {
+            kubeconfig.last().contexts.iter().any(|context| context.name == name)
+        })
     }
 
     /// Returns the sorted names of the contexts in the executor's own kubeconfig, or `in-cluster`
@@ -320,8 +309,9 @@ impl Access {
         if names.is_empty() && in_cluster().is_ok() { vec![IN_CLUSTER.into()] } else { names }
     }
 
-    /// Returns the clusters on which deployments may be found. A server's pod has the right to read
-    /// its cluster; that of a CI job, which has a kubeconfig for other clusters, rarely has.
+    /// Returns the clusters on which deployments may be found. The cluster that the executor runs
+    /// in is added only for a server, whose pod has the right to read it. The pod of a CI job,
+    /// which has a kubeconfig for other clusters, rarely has that right.
     pub(crate) fn clusters_to_list(&self) -> Vec<String> {
         let mut names = self.contexts();
         if !self.is_of_a_user()
@@ -335,8 +325,8 @@ impl Access {
 
     fn own_contexts(&self) -> Vec<String> {
         self.refresh();
-        let own = self.own.as_ref().map(ExecutorKubeconfig::last);
-        let contexts = own.iter().flat_map(|own| &own.contexts);
+        let kubeconfig = self.own.as_ref().map(ExecutorKubeconfig::last);
+        let contexts = kubeconfig.iter().flat_map(|kubeconfig| &kubeconfig.contexts);
         let mut names: Vec<_> = contexts.map(|context| context.name.clone()).collect();
         names.sort_unstable();
         names
@@ -353,8 +343,8 @@ impl Access {
         asked: impl FnOnce() -> String,
     ) -> Result<ClusterConfig, Error> {
         match &self.own.as_ref().map(ExecutorKubeconfig::last) {
-            Some(own) if self.has_context(context) => {
-                let (entries, warnings) = minify(own, Some(context))?;
+            Some(kubeconfig) if self.has_context(context) => {
+                let (entries, warnings) = minify(kubeconfig, Some(context))?;
                 let cluster_config = self.with_plugin(entries, context).await?;
                 let proxy_url = cluster_config
                     .entries
@@ -365,10 +355,10 @@ impl Access {
                     .map_err(Error::Unusable)?;
                 Ok(ClusterConfig { proxy, warnings, ..cluster_config })
             }
-            own if self.user != plugin::PluginUser::Remote => {
-                let names: Vec<_> = own
+            kubeconfig if self.user != plugin::PluginUser::Remote => {
+                let names: Vec<_> = kubeconfig
                     .iter()
-                    .flat_map(|own| &own.contexts)
+                    .flat_map(|kubeconfig| &kubeconfig.contexts)
                     .map(|context| context.name.as_str())
                     .collect();
                 let known = if names.is_empty() {
@@ -378,13 +368,13 @@ impl Access {
                 };
                 Err(Error::NotInKubeconfig { context: context.into(), known })
             }
-            Some(own) if own.contexts.is_empty() => Err(Error::UnknownContext {
+            Some(kubeconfig) if kubeconfig.contexts.is_empty() => Err(Error::UnknownContext {
                 asked: asked(),
                 known: "a kubeconfig that is empty or has no contexts".into(),
             }),
-            Some(own) => {
+            Some(kubeconfig) => {
                 let names: Vec<_> =
-                    own.contexts.iter().map(|context| context.name.as_str()).collect();
+                    kubeconfig.contexts.iter().map(|context| context.name.as_str()).collect();
                 Err(Error::UnknownContext {
                     asked: asked(),
                     known: format!("the contexts {}", names.join(", ")),
@@ -401,16 +391,20 @@ impl Access {
     /// exec plugin if it has one.
     async fn with_plugin(
         &self,
-        mut own: Kubeconfig,
+        mut kubeconfig: Kubeconfig,
         context: &str,
     ) -> Result<ClusterConfig, Error> {
-        let of_user = select(&own, Some(context))?.user.auth_info.clone().unwrap_or_default();
+        let of_user =
+            select(&kubeconfig, Some(context))?.user.auth_info.clone().unwrap_or_default();
+
         // Neither kube nor a recipient of the kubeconfig may run the plugin.
-        for user in own.auth_infos.iter_mut().filter_map(|named| named.auth_info.as_mut()) {
+        for user in kubeconfig.auth_infos.iter_mut().filter_map(|named| named.auth_info.as_mut()) {
             user.exec = None;
         }
-        let entries = own.clone();
-        // For these, kube would run a program on a thread of the runtime.
+        let entries = kubeconfig.clone();
+
+        // For auth providers other than `oidc`, kube would run a program on a thread of the
+        // runtime.
         if let Some(provider) =
             of_user.auth_provider.as_ref().filter(|provider| provider.name != "oidc")
         {
@@ -420,12 +414,15 @@ impl Access {
             );
             return Err(Error::Unusable(text));
         }
-        let has_own =
+
+        let has_credentials =
             of_user.token.is_some() || of_user.token_file.is_some() || of_user.username.is_some();
-        let Some(exec) = of_user.exec.filter(|_| !has_own) else {
-            return Ok(ClusterConfig::new(load(own, Some(context)).await?, None, entries));
+        let exec = if has_credentials { None } else { of_user.exec };
+        let Some(exec) = exec else {
+            return Ok(ClusterConfig::new(load(kubeconfig, Some(context)).await?, None, entries));
         };
-        let info = select(&own, Some(context))?
+
+        let info = select(&kubeconfig, Some(context))?
             .cluster
             .cluster
             .as_ref()
@@ -434,24 +431,46 @@ impl Access {
         let info = info.map_err(|error| unusable_kubeconfig(&error))?;
         let plugin = self.plugin(context, Plugin::new(exec, info, self.user));
         let credential = plugin.credential().await?;
-        for entry in &mut own.auth_infos {
+
+        for entry in &mut kubeconfig.auth_infos {
             credential.fill(entry.auth_info.get_or_insert_default());
         }
-        let mut config = load(own, Some(context)).await?;
+        let mut config = load(kubeconfig, Some(context)).await?;
         // The plugin adds the current token to each request.
         config.auth_info.token = None;
         Ok(ClusterConfig::new(config, Some(plugin), entries))
     }
 
     /// Returns the plugin that the context already has, with its credential, unless the kubeconfig
-    /// now describes another.
+    /// now describes another plugin.
     fn plugin(&self, context: &str, new: Plugin) -> Arc<Plugin> {
         let mut plugins = self.plugins.lock().expect("nothing panics while it holds the lock");
-        if plugins.get(context).is_some_and(|known| !known.is_like(&new)) {
+        if plugins.get(context).is_some_and(|cached| !cached.is_like(&new)) {
             plugins.remove(context);
         }
         plugins.entry(context.to_owned()).or_insert_with(|| Arc::new(new)).clone()
     }
+}
+
+/// Returns the first problem of a context: a missing entry, or a file that cannot be read.
+fn find_problem(kubeconfig: &Kubeconfig, context: &str) -> Option<String> {
+    let Selected { cluster, user, .. } = match select(kubeconfig, Some(context)) {
+        Ok(selected) => selected,
+        Err(error) => return Some(error.to_string()),
+    };
+
+    let of_cluster = cluster.cluster.as_ref()?;
+    let of_user = user.auth_info.as_ref()?;
+    let files = [
+        ("certificate-authority", &of_cluster.certificate_authority),
+        ("client-certificate", &of_user.client_certificate),
+        ("client-key", &of_user.client_key),
+        ("tokenFile", &of_user.token_file),
+    ];
+    files.into_iter().find_map(|(field, file)| {
+        let error = std::fs::File::open(file.as_ref()?).err()?;
+        Some(format!("the file of `{field}` cannot be read ({})", error.kind()))
+    })
 }
 
 /// Returns a kubeconfig of the cluster that the executor runs in. It refers to the token file,
@@ -459,6 +478,7 @@ impl Access {
 fn in_cluster() -> Result<Kubeconfig, Error> {
     /// Directory in a pod with the token and the CA certificate of its service account.
     const FOLDER: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+
     let config = Config::incluster().map_err(|error| not_in_cluster(&error))?;
     let entry = serde_json::json!({
         "current-context": "in-cluster",

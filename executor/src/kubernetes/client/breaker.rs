@@ -61,6 +61,7 @@ impl Breaker {
         if state.failures < FAILURES {
             return Ok(());
         }
+
         match state.next_try {
             Some(next_try) if now < next_try => Err(BreakerOpenError {
                 obstacle: state.obstacle,

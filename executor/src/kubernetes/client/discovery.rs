@@ -109,19 +109,21 @@ impl DiscoveryCache {
     pub(crate) fn of(&self, asker: Asker) -> Arc<Discovery> {
         let mut clusters = self.clusters.lock().expect("nothing panics while it holds the lock");
         clusters.retain(|_, (since, _)| since.elapsed() < KEPT_FOR);
+
         if clusters.len() >= KEPT
             && let Some(oldest) =
                 clusters.iter().min_by_key(|(_, (since, _))| *since).map(|(asker, _)| *asker)
         {
             clusters.remove(&oldest);
         }
+
         clusters.entry(asker).or_insert_with(|| (Instant::now(), Arc::default())).1.clone()
     }
 }
 
 impl Connection {
     /// Finds `kind` of `api_version`. If the cached response lacks the kind and is older than
-    /// `since`, reads it again: the kind may be new.
+    /// `since`, reads the group version again: the kind may be new.
     pub(crate) async fn find(
         &self,
         api_version: &str,
@@ -129,25 +131,26 @@ impl Connection {
         since: Instant,
         deadline: Instant,
     ) -> Result<Resource, Error> {
-        let mut known = self.discovery.group_version(self, api_version, deadline).await?;
-        if !known.kinds.contains_key(kind) && known.asked < since {
-            self.discovery.forget_stale(api_version, &known);
-            known = self.discovery.group_version(self, api_version, deadline).await?;
+        let mut cached = self.discovery.group_version(self, api_version, deadline).await?;
+        if !cached.kinds.contains_key(kind) && cached.asked < since {
+            self.discovery.forget_stale(api_version, &cached);
+            cached = self.discovery.group_version(self, api_version, deadline).await?;
         }
-        known.kinds.get(kind).cloned().ok_or_else(|| {
-            let near = known
+
+        cached.kinds.get(kind).cloned().ok_or_else(|| {
+            let near = cached
                 .kinds
                 .keys()
-                .map(|known| (strsim::damerau_levenshtein(known, kind), known))
+                .map(|served| (strsim::damerau_levenshtein(served, kind), served))
                 .min();
             Error::Unknown {
-                near: near.filter(|(distance, _)| *distance <= 3).map(|(_, known)| known.clone()),
+                near: near.filter(|(distance, _)| *distance <= 3).map(|(_, served)| served.clone()),
             }
         })
     }
 
     /// Checks whether any version of its group serves a kind that [`find`](Self::find) did not
-    /// find. Only the API server's own lists are proof that there is none.
+    /// find. Only the API server's own lists prove that no version does.
     ///
     /// # Errors
     ///
@@ -164,8 +167,9 @@ impl Connection {
                 Err(Error::Failed(why)) => return Err(why),
                 Err(Error::Unknown { .. } | Error::NoVersion) => {}
             }
-            let known = self.discovery.group_version(self, &version, deadline).await;
-            if !known.is_ok_and(|known| known.is_served) {
+
+            let cached = self.discovery.group_version(self, &version, deadline).await;
+            if !cached.is_ok_and(|cached| cached.is_served) {
                 return Err(format!(
                     "it lists {version} among its API groups but answers 404 for it"
                 ));
@@ -193,8 +197,8 @@ impl Connection {
 
     /// Drops the cached kinds of all versions of a named group.
     pub(crate) fn forget_group(&self, name: &str) {
-        let mut known = self.discovery.known();
-        for (_, cell) in known.iter_mut().filter(|(api_version, _)| group(api_version) == name) {
+        let mut cache = self.discovery.known();
+        for (_, cell) in cache.iter_mut().filter(|(api_version, _)| group(api_version) == name) {
             *cell = Cell::default();
         }
     }
@@ -207,8 +211,8 @@ impl Discovery {
         api_version: &str,
         deadline: Instant,
     ) -> Result<Arc<CachedGroupVersion>, Error> {
-        let known = self.known().get(api_version).cloned();
-        let cell = match known {
+        let existing = self.known().get(api_version).cloned();
+        let cell = match existing {
             Some(cell) => cell,
             None => {
                 if self.asked.fetch_add(1, Ordering::Relaxed) >= SINGLE_REQUESTS {
@@ -220,11 +224,13 @@ impl Discovery {
                 self.known().entry(api_version.to_owned()).or_default().clone()
             }
         };
+
         // All steps share one request, and a failure is not cached. The future is boxed because
         // most calls need no request. Each caller waits only until its own deadline.
-        if let Some(known) = cell.get() {
-            return Ok(known.clone());
+        if let Some(cached) = cell.get() {
+            return Ok(cached.clone());
         }
+
         let waited = Instant::now();
         match timeout_at(
             deadline,
@@ -232,19 +238,20 @@ impl Discovery {
         )
         .await
         {
-            Ok(known) => known.cloned(),
+            Ok(cached) => cached.cloned(),
             Err(_) => Err(Error::Failed(format!("no answer within {:.1?}", waited.elapsed()))),
         }
     }
 
-    /// Reads all group versions at once. Those that the API server marks as stale are read one by
-    /// one when needed.
+    /// Reads all group versions at once. Versions that the API server marks as stale are read one
+    /// by one when needed.
     async fn ask_for_all(&self, cluster: &Connection, deadline: Instant) {
         let asked = Instant::now();
         let groups = aggregated::at_once(cluster, deadline.min(asked + ALL_AT_ONCE)).await;
-        let mut known = self.known();
+
+        let mut cache = self.known();
         for version in groups.into_iter().flat_map(aggregated::ApiGroupDiscovery::versions) {
-            let cell = known.entry(version.api_version).or_default();
+            let cell = cache.entry(version.api_version).or_default();
             if !version.is_stale {
                 let kinds =
                     version.kinds.into_iter().map(|kind| (kind.kind, kind.resource)).collect();
@@ -262,12 +269,12 @@ impl Discovery {
     }
 
     fn forget_stale(&self, api_version: &str, stale: &Arc<CachedGroupVersion>) {
-        let mut known = self.known();
-        if known
+        let mut cache = self.known();
+        if cache
             .get(api_version)
             .is_some_and(|cell| cell.get().is_some_and(|cached| Arc::ptr_eq(cached, stale)))
         {
-            known.insert(api_version.to_owned(), Cell::default());
+            cache.insert(api_version.to_owned(), Cell::default());
         }
     }
 
@@ -287,14 +294,15 @@ pub(crate) fn root(api_version: &str) -> String {
 
 /// Reports whether a text has the form `version` or `group/version` with valid characters.
 fn is_api_version(text: &str) -> bool {
-    let is_segment = |text: &str| {
-        let fits = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
-        !text.trim_matches('.').is_empty() && text.bytes().all(fits)
-    };
     match text.split_once('/') {
         Some((group, version)) => is_segment(group) && is_segment(version),
         None => is_segment(text),
     }
+}
+
+fn is_segment(text: &str) -> bool {
+    !text.trim_matches('.').is_empty()
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'))
 }
 
 /// Requests a discovery document. `api_version` is empty unless the document is about one group
@@ -310,6 +318,7 @@ async fn get(
         .into_iter()
         .fold(Request::get(path), |request, media_type| request.header(header::ACCEPT, media_type));
     let request = request.body(Body::empty()).map_err(|error| error.to_string())?;
+
     let target = RequestTarget {
         method: "GET",
         resource: "discovery",
@@ -327,10 +336,12 @@ async fn ask(
     if !is_api_version(api_version) {
         return Err(Error::NoVersion);
     }
+
     let asked = Instant::now();
     let served = plain::kinds(cluster, api_version, deadline.min(asked + ONE))
         .await
         .map_err(Error::Failed)?;
+
     let is_served = served.is_some();
     let kinds = served
         .into_iter()

@@ -48,8 +48,11 @@ impl Fence {
     /// Keeps the fence open until `until` and reports whether it is open. Once shut it stays shut,
     /// since others may have written.
     pub(crate) fn extend(&self, until: Duration, now: Duration) -> bool {
-        let extend = |known: u64| (known > micros(now)).then_some(known.max(micros(until)));
-        self.until.fetch_update(Ordering::AcqRel, Ordering::Acquire, extend).is_ok()
+        self.until
+            .fetch_update(Ordering::AcqRel, Ordering::Acquire, |current| {
+                (current > micros(now)).then_some(current.max(micros(until)))
+            })
+            .is_ok()
     }
 
     /// Shuts the fence for good.

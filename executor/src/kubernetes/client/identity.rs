@@ -1,4 +1,4 @@
-//! Tells whether two clusters of a plan are one.
+//! Tells whether two clusters of a plan are the same cluster.
 
 use k8s_openapi::api::core::v1::Namespace;
 use switchyard_service::cluster::{throttle, tls};
@@ -13,20 +13,23 @@ impl Connection {
     }
 
     /// Reports whether `other`, which has the same URL, is the same API server. A gateway such as
-    /// Teleport selects the cluster by the client certificate or the TLS server name. If those
-    /// differ, the UID of `kube-system` decides; without it they count as two clusters.
+    /// Teleport selects the cluster by the client certificate or the TLS server name. If either
+    /// differs, the UID of `kube-system` decides. If the UID cannot be read, the two count as
+    /// different clusters.
     pub(crate) async fn is_same_as(&self, other: &Self, deadline: Instant) -> bool {
-        let route = |connection: &Self| {
-            (
-                connection.cluster_config.config.tls_server_name.clone(),
-                tls::client_certificate(&connection.cluster_config.config.auth_info),
-            )
-        };
-        if route(self) == route(other) {
+        if self.route() == other.route() {
             return true;
         }
-        let (one, other) = tokio::join!(self.uid(deadline), other.uid(deadline));
-        one.is_some() && one == other
+
+        let (uid, other_uid) = tokio::join!(self.uid(deadline), other.uid(deadline));
+        uid.is_some() && uid == other_uid
+    }
+
+    /// Returns the TLS server name and the client certificate, by which a gateway selects the
+    /// cluster.
+    fn route(&self) -> (Option<String>, Option<Vec<u8>>) {
+        let config = &self.cluster_config.config;
+        (config.tls_server_name.clone(), tls::client_certificate(&config.auth_info))
     }
 
     async fn uid(&self, deadline: Instant) -> Option<String> {

@@ -15,17 +15,17 @@ use super::{
 };
 use crate::mask::OfCluster;
 
-/// The connections to the contexts of the executor's own kubeconfig; `None` until they are to be
-/// kept.
+/// The connections to the contexts of the executor's own kubeconfig; `None` until [`Self::begin`]
+/// is called.
 #[derive(Default)]
 pub(crate) struct KeptConnections(Mutex<Option<ByContext>>);
 
-/// What is done on the connections that are kept.
+/// Whether the runs that share the connections may write.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConnectionUse {
     /// The schemas of a cluster are read once for all runs.
     OnlyRead,
-    /// Each run reads the schemas and the resource version, since an earlier one may have changed
+    /// Each run reads the schemas and the resource version, since an earlier run may have changed
     /// them.
     MayWrite,
 }
@@ -56,16 +56,17 @@ impl KeptConnections {
         if *source != AccessSource::Name {
             return None;
         }
+
         let mut all = self.lock();
         let ByContext { runs, kept } = all.as_mut()?;
-        let new = || {
+        let connection = kept.entry(name.to_owned()).or_insert_with(|| {
             Arc::new(SharedConnection {
                 name: name.to_owned(),
                 runs: *runs,
                 first: OnceCell::new(),
             })
-        };
-        Some(kept.entry(name.to_owned()).or_insert_with(new).clone())
+        });
+        Some(connection.clone())
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<ByContext>> {
@@ -74,7 +75,7 @@ impl KeptConnections {
 }
 
 impl SharedConnection {
-    /// Does the same as [`Self::share`], for a run.
+    /// Like [`Self::share`], but a run that may write gets its own schemas and baseline.
     pub(crate) async fn for_run(
         &self,
         cluster_config: ClusterConfig,
@@ -103,9 +104,13 @@ impl SharedConnection {
         discovery: Arc<Discovery>,
         deadline: Instant,
     ) -> Result<Connection, Error> {
-        let connect =
-            || Connection::connect(&self.name, cluster_config.clone(), discovery, deadline);
-        let first = self.first.get_or_try_init(connect).await?;
+        let first = self
+            .first
+            .get_or_try_init(|| {
+                Connection::connect(&self.name, cluster_config.clone(), discovery, deadline)
+            })
+            .await?;
+
         let client = first.client.with_config(&cluster_config);
         Ok(Connection {
             client: client.map_err(|error| Error::Credentials(access::unusable(&error)))?,

@@ -37,6 +37,7 @@ fn named(error: &(dyn Error + 'static)) -> Option<Obstacle> {
     if error.is::<TooLate>() || error.is::<tokio::time::error::Elapsed>() {
         return Some(Obstacle::Timeout);
     }
+
     if let Some(error) = error.downcast_ref::<rustls::Error>() {
         return of_tls(error);
     }
@@ -52,6 +53,7 @@ fn named(error: &(dyn Error + 'static)) -> Option<Obstacle> {
         let ended = error.is_reset() || error.is_go_away();
         return error.get_io().and_then(|error| named(error)).or(ended.then_some(Obstacle::Reset));
     }
+
     let error = error.downcast_ref::<io::Error>().filter(|error| error.get_ref().is_none())?;
     match error.kind() {
         io::ErrorKind::ConnectionRefused => Some(Obstacle::Refused),
@@ -68,30 +70,33 @@ fn named(error: &(dyn Error + 'static)) -> Option<Obstacle> {
 /// Returns [`Obstacle::Certificate`] if TLS failed because of a certificate, be it the server's or
 /// ours.
 fn of_tls(error: &rustls::Error) -> Option<Obstacle> {
-    let is_about_ours = |alert: AlertDescription| {
-        matches!(
-            alert,
-            AlertDescription::NoCertificate
-                | AlertDescription::BadCertificate
-                | AlertDescription::UnsupportedCertificate
-                | AlertDescription::CertificateRevoked
-                | AlertDescription::CertificateExpired
-                | AlertDescription::CertificateUnknown
-                | AlertDescription::UnknownCA
-                | AlertDescription::CertificateUnobtainable
-                | AlertDescription::BadCertificateStatusResponse
-                | AlertDescription::BadCertificateHashValue
-                | AlertDescription::CertificateRequired
-        )
-    };
     match error {
         rustls::Error::InvalidCertificate(_)
         | rustls::Error::InvalidCertRevocationList(_)
         | rustls::Error::NoCertificatesPresented
         | rustls::Error::UnsupportedNameType => Some(Obstacle::Certificate),
-        rustls::Error::AlertReceived(alert) if is_about_ours(*alert) => Some(Obstacle::Certificate),
+        rustls::Error::AlertReceived(alert) if is_about_our_certificate(*alert) => {
+            Some(Obstacle::Certificate)
+        }
         _ => None,
     }
+}
+
+fn is_about_our_certificate(alert: AlertDescription) -> bool {
+    matches!(
+        alert,
+        AlertDescription::NoCertificate
+            | AlertDescription::BadCertificate
+            | AlertDescription::UnsupportedCertificate
+            | AlertDescription::CertificateRevoked
+            | AlertDescription::CertificateExpired
+            | AlertDescription::CertificateUnknown
+            | AlertDescription::UnknownCA
+            | AlertDescription::CertificateUnobtainable
+            | AlertDescription::BadCertificateStatusResponse
+            | AlertDescription::BadCertificateHashValue
+            | AlertDescription::CertificateRequired
+    )
 }
 
 #[cfg(test)]

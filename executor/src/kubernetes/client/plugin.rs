@@ -35,14 +35,16 @@ use crate::mask::Secrets;
 /// Timeout for a plugin. Plugins of cloud providers call a metadata service or a login server,
 /// which takes seconds.
 const LONGEST: Duration = Duration::from_secs(30);
-/// The same where a person may have to log in, with a browser and a second factor.
+/// Timeout for a plugin at a terminal, where a person may have to log in with a browser and a
+/// second factor.
 const LONGEST_LOGIN: Duration = Duration::from_secs(600);
 /// Maximum output that is read, in bytes. A credential with a certificate has some kilobytes.
 const MAX_OUTPUT: u64 = 256 * 1024;
 /// Minimum remaining lifetime of a credential that is still used. The request must arrive before it
 /// expires.
 const MARGIN: Duration = Duration::from_secs(10);
-/// The same for a credential that is handed to helm or an adapter, which cannot renew it.
+/// Minimum remaining lifetime of a credential that is handed to helm or an adapter, which cannot
+/// renew it.
 const LASTING: Duration = Duration::from_secs(300);
 
 /// Locked while a plugin may read the terminal: two that prompt at once would get each other's
@@ -159,6 +161,7 @@ impl PluginCredential {
         if kind != "ExecCredential" || asked.is_some_and(|asked| asked != api_version) {
             return Err(Error::Unreadable);
         }
+
         let credential = Self {
             token: status.token.filter(|token| !token.is_empty()).map(SecretString::from),
             certificate: status
@@ -166,6 +169,7 @@ impl PluginCredential {
                 .zip(status.client_key_data.map(SecretString::from)),
             expires: status.expiration_timestamp.map(|Time(time)| SystemTime::from(time)),
         };
+
         let is_usable = credential.header().is_some()
             || (credential.token.is_none() && credential.certificate.is_some());
         if is_usable { Ok(credential) } else { Err(Error::Empty) }
@@ -192,6 +196,7 @@ impl Plugin {
         if let Some(credential) = self.fresh() {
             return Ok(credential);
         }
+
         // A separate task, so that the plugin finishes even if this caller is cancelled: others may
         // need the credential.
         let plugin = self.clone();
@@ -199,8 +204,8 @@ impl Plugin {
         tokio::spawn(async move { plugin.renew(asked).await }).await.map_err(|_| Error::Internal)?
     }
 
-    /// Returns a credential for another program. One that expires soon is renewed first, if that is
-    /// possible.
+    /// Returns a credential for another program. A credential that expires soon is renewed first,
+    /// if possible.
     pub(crate) async fn lasting_credential(
         self: &Arc<Self>,
     ) -> Result<Arc<PluginCredential>, Error> {
@@ -208,14 +213,18 @@ impl Plugin {
         if credential.expires.is_none_or(|expires| SystemTime::now() + LASTING < expires) {
             return Ok(credential);
         }
+
         self.reject(&credential);
         Ok(self.credential().await.unwrap_or(credential))
     }
 
     /// Reports whether both run the same command for the same cluster.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
-        let described = |plugin: &Self| serde_json::to_value((&plugin.exec, &plugin.cluster)).ok();
-        described(self) == described(other)
+        self.serialize_config() == other.serialize_config()
+    }
+
+    fn serialize_config(&self) -> Option<serde_json::Value> {
+        serde_json::to_value((&self.exec, &self.cluster)).ok()
     }
 
     /// Returns the secrets of the current credential, to redact them.
@@ -254,6 +263,7 @@ impl Plugin {
         {
             return Err(error.clone());
         }
+
         let made = self.run().await;
         let mut state = self.state();
         match made {
@@ -275,6 +285,7 @@ impl Plugin {
             provide_cluster_info,
             ..
         } = &self.exec;
+
         let at_terminal = self.user == PluginUser::AtTerminal;
         let interactive = at_terminal && *interactive_mode != Some(ExecInteractiveMode::Never);
         if !interactive && *interactive_mode == Some(ExecInteractiveMode::Always) {
@@ -282,12 +293,14 @@ impl Plugin {
         }
         let command =
             command.as_deref().filter(|command| !command.is_empty()).ok_or(Error::NoCommand)?;
+
         let mut spec = serde_json::json!({"interactive": interactive});
         if *provide_cluster_info && let Some(cluster) = &self.cluster {
             spec["cluster"] = serde_json::to_value(cluster).map_err(|_| Error::Internal)?;
         }
         let info =
             serde_json::json!({"apiVersion": api_version, "kind": "ExecCredential", "spec": spec});
+
         let named = env
             .iter()
             .flatten()
@@ -299,7 +312,7 @@ impl Plugin {
             .env("KUBERNETES_EXEC_INFO", info.to_string())
             .stdin(if interactive { Stdio::inherit() } else { Stdio::null() })
             .stdout(Stdio::piped())
-            // Also one that reads nothing may show a URL and a code to log in with.
+            // Even a plugin that reads no input may show a URL and a code to log in with.
             .stderr(if at_terminal { Stdio::inherit() } else { Stdio::null() })
             .kill_on_drop(true);
         // A separate process group lets us kill its child processes too, but would be stopped when
@@ -307,19 +320,23 @@ impl Plugin {
         if !at_terminal {
             process.process_group(0);
         }
+
         let _terminal = if interactive { Some(TERMINAL.lock().await) } else { None };
         let mut child = process.spawn().map_err(|error| self.not_started(command, error.kind()))?;
         let out = child.stdout.take();
-        let group = child
-            .id()
-            .filter(|_| !at_terminal)
-            .and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
+        let group = if at_terminal {
+            None
+        } else {
+            child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?))
+        };
+
         let longest = if at_terminal { LONGEST_LOGIN } else { LONGEST };
         let ended = timeout(longest, async { tokio::join!(gather(out), child.wait()) }).await;
         let Ok((out, status)) = ended else {
             end(group, &mut child).await;
             return Err(Error::Late(longest));
         };
+
         let status = status.map_err(|error| Error::NotStarted(error.kind()))?;
         if status.success() {
             return PluginCredential::of(&out, api_version.as_deref());
@@ -331,11 +348,13 @@ impl Plugin {
         if why != io::ErrorKind::NotFound {
             return Error::NotStarted(why);
         }
+
         let hint = self.exec.install_hint.as_deref().filter(|hint| !hint.trim().is_empty());
         // Hints are paragraphs, and an error is one line.
         let words: Vec<_> =
             hint.unwrap_or("install it, or add its folder to PATH").split_whitespace().collect();
         let hint = words.join(" ");
+
         if self.user == PluginUser::Remote {
             tracing::warn!(command, hint, "an exec plugin of --kubeconfig was not found");
             return Error::NotStarted(why);
@@ -392,6 +411,7 @@ where
         let new = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, new);
         let plugin = self.plugin.clone();
+
         Box::pin(async move {
             let credential = plugin.credential().await?;
             if let Some(token) = credential.header() {

@@ -46,11 +46,12 @@ impl<S: Clone> Spread<S> {
     fn choose(&self) -> (S, Arc<()>) {
         let SpreadConnections { most, open, connections } = &*self.0;
         let mut connections = connections.lock().expect("nothing panics while it holds the lock");
-        let has_room =
-            |connection: &&Http2Connection<S>| Arc::strong_count(&connection.pending) <= *most;
-        if let Some(Http2Connection { service, pending }) = connections.iter().find(has_room) {
+        if let Some(Http2Connection { service, pending }) =
+            connections.iter().find(|connection| Arc::strong_count(&connection.pending) <= *most)
+        {
             return (service.clone(), pending.clone());
         }
+
         let service = open();
         let pending = Arc::new(());
         connections.push(Http2Connection { service: service.clone(), pending: pending.clone() });

@@ -96,6 +96,7 @@ pub(crate) fn client(
     let mut http = reach.connector();
     http.set_connect_timeout(Some(CONNECT_TIMEOUT));
     let https = connector(config, proxy.as_ref(), http, version)?;
+
     let mut hyper = HyperClient::builder(OneTask::start());
     hyper.pool_timer(TokioTimer::new()).timer(TokioTimer::new());
     if version == Version::Http2 {
@@ -108,6 +109,7 @@ pub(crate) fn client(
             .http2_keep_alive_interval(Duration::from_secs(20))
             .http2_keep_alive_timeout(Duration::from_secs(10));
     }
+
     // With HTTP/1.1, hyper's client opens a connection for each request in flight.
     let most = if version == Version::Http2 { STREAMS } else { usize::MAX };
     let dial = Dial { https, reach: *reach, breaker };
@@ -130,22 +132,32 @@ fn on_connections(
         )
         .map_err(BoxError::from)
         .service(connections.clone());
-    let layered = |config: &kube::Config| {
-        let layers = ServiceBuilder::new()
-            .layer(config.base_uri_layer())
-            .layer(config.extra_headers_layer()?);
-        Ok::<Layered, kube::Error>(BoxCloneSyncService::new(layers.service(authenticated.clone())))
-    };
-    let as_executor = layered(config)?;
+
+    let as_executor = add_config_layers(&authenticated, config)?;
     let service = match caller {
         Some(caller) => {
             let mut config = config.clone();
             caller.apply(&mut config.auth_info);
-            layered(&config)?
+            add_config_layers(&authenticated, &config)?
         }
         None => as_executor.clone(),
     };
     Ok(Client { service, as_executor, connections, version })
+}
+
+/// Wraps a service in the layers that add the base URI and the extra headers of `config`, such as
+/// those for impersonation.
+fn add_config_layers<S>(service: &S, config: &kube::Config) -> Result<Layered, kube::Error>
+where
+    S: Service<Request<Body>, Response = Response<Incoming>, Error = BoxError, Future: Send>
+        + Clone
+        + Send
+        + Sync
+        + 'static,
+{
+    let layers =
+        ServiceBuilder::new().layer(config.base_uri_layer()).layer(config.extra_headers_layer()?);
+    Ok(BoxCloneSyncService::new(layers.service(service.clone())))
 }
 
 /// Executor that runs all futures of a client's connections in one task. For an HTTP/2 connection
@@ -196,6 +208,7 @@ impl Service<Uri> for Dial {
         if let Err(open) = self.breaker.permit() {
             return Box::pin(async move { Err(open.into()) });
         }
+
         let dialling = self.https.call(uri);
         let breaker = self.breaker.clone();
         Box::pin(async move {

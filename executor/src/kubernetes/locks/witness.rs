@@ -4,73 +4,79 @@
 use switchyard_proto::v1::DeploymentState;
 
 use crate::{
-    kubernetes::objects::lease::{HeldLease, LastRun},
+    kubernetes::objects::lease::HeldLease,
     policy::deployment::{self, Deployment},
 };
 
 /// Why a run must not be continued on a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Closed {
-    /// It has ended, with this verdict and at this time.
+    /// The run has ended, with this verdict and at this time.
     Ended { verdict: String, at: String },
-    /// This run has worked there since.
+    /// Another run, with this id, has worked on the cluster since.
     Overtaken(String),
     /// An undeploy has deleted the Lease, or somebody else has.
     Deleted,
 }
 
 /// Returns why `run` is not open any more. `shared` is the Lease in the lock namespace and `beside`
-/// the one beside the objects, as far as the new owner has got them. If the run
-/// `creates_namespaces`, its earlier owners may have had none beside the objects.
+/// the Lease beside the objects; each is `None` unless the new owner has acquired it. If the run
+/// `creates_namespaces`, its earlier owners may have had no Lease beside the objects.
 pub(super) fn closed(
     run: &Deployment,
     shared: Option<&HeldLease>,
     beside: Option<&HeldLease>,
     creates_namespaces: bool,
 ) -> Option<Closed> {
-    let [last, last_beside] =
-        [shared, beside].map(|lease| lease.and_then(|taken| taken.before.as_deref()));
-    let is_own = |last_run: &&LastRun| last_run.run == run.run;
-    if let Some(own) = [last, last_beside]
+    let last = shared.and_then(|lease| lease.before.as_deref());
+    let last_beside = beside.and_then(|lease| lease.before.as_deref());
+
+    if let Some(ended) = [last, last_beside]
         .into_iter()
         .flatten()
-        .filter(is_own)
-        .find(|last_run| last_run.has_ended())
+        .find(|last_run| last_run.run == run.run && last_run.has_ended())
     {
-        return Some(Closed::Ended { verdict: own.verdict.clone(), at: own.end.clone() });
+        return Some(Closed::Ended { verdict: ended.verdict.clone(), at: ended.end.clone() });
     }
-    if let Some(other) = last_beside.filter(|last_run| !is_own(last_run)) {
+    if let Some(other) = last_beside.filter(|last_run| last_run.run != run.run) {
         return Some(Closed::Overtaken(other.run.clone()));
     }
+
     let Some(shared) = shared else {
         return (beside.is_some() && last_beside.is_none() && !creates_namespaces)
             .then_some(Closed::Deleted);
     };
-    let is_open = last.as_ref().is_some_and(is_own)
-        || (!run.caller.is_empty()
-            && has_only_other_copies(run, shared, beside.filter(|_| last_beside.is_some())));
+
+    let open_beside = if last_beside.is_some() { beside } else { None };
+    let is_open = last.is_some_and(|last_run| last_run.run == run.run)
+        || (!run.caller.is_empty() && has_only_other_copies(run, shared, open_beside));
     (!is_open).then(|| last.map_or(Closed::Deleted, |other| Closed::Overtaken(other.run.clone())))
 }
 
-/// Reports whether the runs that have had the shared Lease since `run` began were all of other
-/// copies. `beside` shows the run as open.
+/// Reports whether all runs that have held the shared Lease since `run` began worked on other
+/// copies of the design. `beside` is the Lease beside the objects, if it shows the run as open.
 fn has_only_other_copies(run: &Deployment, shared: &HeldLease, beside: Option<&HeldLease>) -> bool {
     // An earlier release does not say on which copy it has worked.
     if shared.before.as_ref().is_some_and(|last| !last.is_recorded && last.deployment.is_none()) {
         return false;
     }
-    let own = |lease: &HeldLease| {
-        let mut all = lease.deployments_before(&run.design, &run.run);
-        deployment::position(&all, run).map(|position| all.swap_remove(position))
-    };
-    match (own(shared), beside) {
-        (Some(own), _) if own.run == run.run => own.state == DeploymentState::Unknown,
+
+    match (find_deployment(shared, run), beside) {
+        (Some(recorded), _) if recorded.run == run.run => {
+            recorded.state == DeploymentState::Unknown
+        }
         (in_shared, Some(beside)) => {
             in_shared.map(|deployment| deployment.serial)
-                <= own(beside).map(|deployment| deployment.serial)
+                <= find_deployment(beside, run).map(|deployment| deployment.serial)
         }
         (_, None) => false,
     }
+}
+
+/// Returns what a Lease records of the deployment that `run` works on.
+fn find_deployment(lease: &HeldLease, run: &Deployment) -> Option<Deployment> {
+    let mut all = lease.deployments_before(&run.design, &run.run);
+    deployment::position(&all, run).map(|position| all.swap_remove(position))
 }
 
 /// Reports whether the last run of a Lease is in progress, and is known to have nothing to do with
@@ -79,6 +85,7 @@ pub(super) fn is_elsewhere(lease: &HeldLease, run: &Deployment) -> bool {
     let Some(other) = lease.before.as_ref().and_then(|last| last.deployment.as_ref()) else {
         return false;
     };
+
     let recorded = deployment::position(&lease.deployments, other)
         .map(|position| &lease.deployments[position]);
     [other].into_iter().chain(recorded).all(|deployment| {
@@ -99,6 +106,7 @@ mod tests {
     use switchyard_proto::v1::{Operation, Verdict};
 
     use super::*;
+    use crate::kubernetes::objects::lease::LastRun;
 
     fn run(id: &str, namespace: &str, caller: &str) -> Deployment {
         Deployment {

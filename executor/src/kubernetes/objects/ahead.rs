@@ -1,8 +1,8 @@
 //! A list of a design's CRDs that is requested while its plan is still arriving, or being made.
 //!
 //! An API server takes longer for megabytes of schemas than for all other lists of a run together.
-//! The list begins before the run has its lock, so it counts only if the Lease shows that no other
-//! run came in between.
+//! The list begins before the run has its lock, so the run uses it only if the Lease shows that no
+//! other run came in between.
 
 use std::sync::{Mutex, OnceLock};
 
@@ -16,11 +16,11 @@ use crate::{kubernetes::client::discovery::Resource, policy::proof::DESIGN_LABEL
 const API_VERSION: &str = "apiextensions.k8s.io/v1";
 const KIND: &str = "CustomResourceDefinition";
 
-/// The list that a run may use in place of its own.
+/// A list of CRDs that a run may use instead of requesting one.
 #[derive(Default)]
 pub(crate) struct PrefetchedCrds {
     list: Mutex<Option<AbortOnDropHandle<Option<CrdList>>>>,
-    /// The run before this one, once this one has the lock.
+    /// The previous run. Set once the current run has the lock.
     locked_after: OnceLock<Option<LastRun>>,
 }
 
@@ -34,7 +34,8 @@ pub(crate) struct CrdList {
     _memory: Share,
 }
 
-/// Lists the CRDs of a design; `None` if that fails. `after` must have been read before.
+/// Lists the CRDs of a design; `None` if the list fails. `after` is the last run that had the lock,
+/// and must be read before this call.
 pub(crate) async fn list(
     cluster: &Cluster,
     design_id: &str,
@@ -54,9 +55,14 @@ pub(crate) async fn list(
         namespaces: &[].into(),
         metadata_only: false,
     };
+
     let mut memory = room.share(usize::MAX);
-    let keep = |text: &str| Some(memory.take(text.len()).ok().map(|()| Box::<str>::from(text)));
-    let listed = holdings::objects(cluster, &wanted, room, deadline, keep).await.ok()?;
+    let listed = holdings::objects(cluster, &wanted, room, deadline, |text| {
+        Some(memory.take(text.len()).ok().map(|()| Box::<str>::from(text)))
+    })
+    .await
+    .ok()?;
+
     let items = listed.kept.into_iter().collect::<Option<_>>()?;
     Some(CrdList { design_id: design_id.into(), after, items, _memory: memory })
 }
@@ -71,7 +77,8 @@ impl PrefetchedCrds {
         self.locked_after.get_or_init(|| before.cloned());
     }
 
-    /// Waits for the list of a design's objects of this kind, if there is one that counts.
+    /// Waits for the prefetched list. Returns `None` if there is none for this design and kind, or
+    /// if another run has had the lock since the list was requested.
     pub(crate) async fn take(
         &self,
         design_id: &str,
@@ -81,12 +88,14 @@ impl PrefetchedCrds {
         if (kind.api_version.as_str(), kind.kind.as_str()) != (API_VERSION, KIND) {
             return None;
         }
+
         let list = self.list.lock().expect("nothing panics while it holds the lock").take()?;
         let list = timeout_at(deadline, list)
             .await
             .ok()?
             .ok()?
             .filter(|crds| crds.design_id == design_id)?;
+
         self.locked_after
             .get()
             .is_none_or(|before| before.as_ref() == Some(&list.after))

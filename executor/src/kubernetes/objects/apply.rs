@@ -54,11 +54,13 @@ pub(crate) struct AppliedObject {
     pub(crate) namespace: String,
     pub(crate) uid: String,
     pub(crate) resource_version: String,
-    /// Whether others have written it so recently that the response does not show who changed it.
+    /// Whether others have written the object so recently that the response does not show who
+    /// changed it.
     pub(crate) unsure: bool,
-    /// Whether another field manager of Switchyard has fields in it.
+    /// Whether another field manager of Switchyard has fields in the object.
     pub(crate) has_other_designs: bool,
-    /// Whether a manager that is no design has fields in it, other than through a subresource.
+    /// Whether a manager that is not a design has fields in the object, other than through a
+    /// subresource.
     pub(crate) has_other_managers: bool,
     /// Whether records were written, even if the object counts as unchanged: the design's
     /// annotations, or managed fields.
@@ -96,6 +98,12 @@ pub(crate) struct PatchOutcome<T> {
     pub(crate) warnings: Vec<String>,
 }
 
+impl<T> PatchOutcome<T> {
+    fn failed(verdict: Verdict) -> Self {
+        Self { result: Err(verdict), warnings: Vec::new() }
+    }
+}
+
 /// Applies the object.
 pub(crate) async fn apply(
     cluster: &Cluster,
@@ -105,8 +113,9 @@ pub(crate) async fn apply(
     let sent = Instant::now();
     let reply = match send(cluster, what, Storing::Yes, deadline).await {
         Ok(reply) => reply,
-        Err(verdict) => return PatchOutcome { result: Err(verdict), warnings: Vec::new() },
+        Err(verdict) => return PatchOutcome::failed(verdict),
     };
+
     // A write by an earlier attempt whose response was lost counts as a write by this step.
     let took = what.lost_since.unwrap_or(sent).elapsed();
     let response_info =
@@ -116,6 +125,7 @@ pub(crate) async fn apply(
         .map_err(|_| classify::unexpected_response(&what.subject, "it is not an object"))
         .and_then(|object| proof(cluster, what, object, &response_info))
         .map(|applied| AppliedObject { body: reply.body.clone(), ..applied });
+
     let result = match result {
         Ok(applied)
             if applied.unsure
@@ -125,6 +135,7 @@ pub(crate) async fn apply(
         }
         result => result,
     };
+
     PatchOutcome { result, warnings }
 }
 
@@ -164,12 +175,14 @@ pub(crate) async fn edit(
         "value": resource_version,
     }));
     let patch = Value::from(operations);
+
     let path =
         format!("{}?fieldManager={}", object::path(&what.subject, what.resource), what.manager);
     let request = Request::patch(path).header(header::CONTENT_TYPE, "application/json-patch+json");
     let Ok(request) = request.body(Body::from(Bytes::from(patch.to_string()))) else {
         return false;
     };
+
     let target = object::target("PATCH", &what.subject, what.resource, what.attempt);
     cluster.send(request, &target, deadline).await.is_ok_and(|reply| reply.status == StatusCode::OK)
 }
@@ -184,30 +197,32 @@ pub(crate) async fn dry_run(
     before: Option<Value>,
     deadline: Instant,
 ) -> PatchOutcome<DryRunApplied> {
-    let failed = |verdict| PatchOutcome { result: Err(verdict), warnings: Vec::new() };
     let reply = match send(cluster, what, Storing::No, deadline).await {
         Ok(reply) => reply,
-        Err(verdict) => return failed(verdict),
+        Err(verdict) => return PatchOutcome::failed(verdict),
     };
+
     let after = serde_json::from_slice::<Value>(&reply.body);
     let before = match &after {
         Ok(after) if reply.status != StatusCode::CREATED => {
             match basis(cluster, what, before, after, deadline).await {
                 Ok(before) => before,
-                Err(verdict) => return failed(verdict),
+                Err(verdict) => return PatchOutcome::failed(verdict),
             }
         }
         Ok(_) | Err(_) => None,
     };
+
     let result = match after {
         Ok(after) if after["metadata"]["name"] == what.subject.name => {
-            let secrets = || cluster.secrets_around(&what.manifest);
             let (diff, diff_left_out) = match ownership_diff {
-                OwnershipDiff::Count => changes::diff(before.as_ref(), &after, secrets),
+                OwnershipDiff::Count => changes::diff(before.as_ref(), &after, || {
+                    cluster.secrets_around(&what.manifest)
+                }),
                 OwnershipDiff::Aside => changes::diff(
                     before.clone().map(without_ownership_metadata).as_ref(),
                     &without_ownership_metadata(after.clone()),
-                    secrets,
+                    || cluster.secrets_around(&what.manifest),
                 ),
             };
             let change = match (&before, diff.is_empty()) {
@@ -215,19 +230,13 @@ pub(crate) async fn dry_run(
                 (Some(_), false) => Change::Configured,
                 (Some(_), true) => Change::Unchanged,
             };
+
             let namespace = after["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
-            let of_before = |key: &str| {
-                before
-                    .as_ref()
-                    .and_then(|object| object["metadata"][key].as_str())
-                    .unwrap_or_default()
-                    .to_owned()
-            };
             let applied = AppliedObject {
                 change,
                 namespace,
-                uid: of_before("uid"),
-                resource_version: of_before("resourceVersion"),
+                uid: metadata_field(before.as_ref(), "uid"),
+                resource_version: metadata_field(before.as_ref(), "resourceVersion"),
                 ..AppliedObject::default()
             };
             let adopts = before
@@ -237,37 +246,46 @@ pub(crate) async fn dry_run(
         }
         _ => Err(classify::unexpected_response(&what.subject, "it is not the object")),
     };
+
     PatchOutcome { result, warnings: masked_warnings(cluster, &reply, what) }
 }
 
-/// Returns the object that a dry run was applied to. Its result has the resource version of that
-/// object. Any other state may differ by what a controller has written in between, which is no
-/// change by the design.
+/// Returns a text field of an object's metadata; empty if the object or the field is missing.
+fn metadata_field(object: Option<&Value>, key: &str) -> String {
+    object.and_then(|object| object["metadata"][key].as_str()).unwrap_or_default().to_owned()
+}
+
+/// Returns the object that a dry run was applied to, which has the same resource version as the dry
+/// run's result. A diff against any other version could show what a controller has written in
+/// between as a change by the design.
 async fn basis(
     cluster: &Cluster,
     what: &Patch<'_>,
-    known: Option<Value>,
+    last_seen: Option<Value>,
     after: &Value,
     deadline: Instant,
 ) -> Result<Option<Value>, Verdict> {
     let Patch { subject, resource, .. } = what;
     let version = &after["metadata"]["resourceVersion"];
-    let is_basis = |object: &Value| object["metadata"]["resourceVersion"] == *version;
-    if known.as_ref().is_some_and(is_basis) {
-        return Ok(known);
+    if last_seen.as_ref().is_some_and(|object| has_version(object, version)) {
+        return Ok(last_seen);
     }
+
     let read = match object::read::<Value>(cluster, subject, resource, "application/json", deadline)
         .await
     {
         Ok(ReadResult::There(object)) => object,
         Ok(ReadResult::NotThere) => return Ok(None),
-        Err(verdict) => return known.map(Some).ok_or(verdict),
+        Err(verdict) => return last_seen.map(Some).ok_or(verdict),
     };
-    let Some(revision) =
-        version.as_str().and_then(|version| version.parse().ok()).filter(|_| !is_basis(&read))
-    else {
+    if has_version(&read, version) {
+        return Ok(Some(read));
+    }
+
+    let Some(revision) = version.as_str().and_then(|version| version.parse().ok()) else {
         return Ok(Some(read));
     };
+
     let items = Box::pin(at_revision::<Value>(
         cluster,
         subject,
@@ -277,12 +295,17 @@ async fn basis(
         deadline,
     ))
     .await;
-    Ok(Some(items.into_iter().flatten().find(is_basis).map_or(read, |mut object| {
+    let basis = items.into_iter().flatten().find(|object| has_version(object, version));
+    Ok(Some(basis.map_or(read, |mut object| {
         // Items of a list do not always name their kind.
         object["apiVersion"] = after["apiVersion"].clone();
         object["kind"] = after["kind"].clone();
         object
     })))
+}
+
+fn has_version(object: &Value, resource_version: &Value) -> bool {
+    object["metadata"]["resourceVersion"] == *resource_version
 }
 
 /// Sends the PATCH. Any response but 200 and 201 is classified as a failure.
@@ -299,6 +322,7 @@ async fn send(
     let reply = reply.map_err(|why| {
         classify::classify_no_response(subject, storing.effect(RequestEffect::Writes), &why)
     })?;
+
     match reply.status {
         StatusCode::OK | StatusCode::CREATED => Ok(reply),
         status if status.is_success() => Err(classify::unproven(subject, status)),
@@ -316,6 +340,7 @@ fn masked_warnings(cluster: &Cluster, reply: &Reply, what: &Patch<'_>) -> Vec<St
     if warnings.is_empty() {
         return Vec::new();
     }
+
     let secrets = cluster.secrets_around(&what.manifest);
     warnings.iter().map(|warning| secrets.render(warning)).collect()
 }
@@ -325,12 +350,14 @@ fn patch(what: &Patch<'_>, storing: Storing) -> Result<Request<Body>, http::Erro
     path.push_str("?fieldManager=");
     path.push_str(what.manager);
     path.push_str("&fieldValidation=Strict");
+
     if what.force {
         path.push_str("&force=true");
     }
     if storing == Storing::No {
         path.push_str("&dryRun=All");
     }
+
     Request::builder()
         .method(Method::PATCH)
         .uri(path)
@@ -366,6 +393,7 @@ fn proof(
     if metadata.deletion_timestamp.is_some() {
         return Err(classify::being_deleted(subject));
     }
+
     let entries = &metadata.managed_fields;
     let mut unsure = false;
     let change = if response_info.created {
@@ -373,28 +401,29 @@ fn proof(
     } else {
         let ours = entries.iter().find(|entry| entry.is_applied_by(what.manager));
         let entry_time = ours.map(|entry| &*entry.time);
+
         // Writes by others in the same second or later, such as of the status, also change the
         // resource version.
         let mut of_others =
             entries.iter().filter(|entry| !ours.is_some_and(|ours| std::ptr::eq(*entry, ours)));
         unsure = what.lost_since.is_none()
             && entry_time.is_some_and(|ours| of_others.any(|entry| *entry.time >= *ours));
+
         let is_known = what.known_version == Some(&*metadata.resource_version);
         let wrote = !is_known
             && (ours.is_none()
                 || may_be_of_this_request(entry_time, response_info)
                     && cluster.is_since_baseline(&metadata.resource_version).unwrap_or(true));
-        match wrote {
-            // If a lost attempt created the object, the object is as old as our entry.
-            true if what.lost_since.is_some()
-                && entry_time == Some(&*metadata.creation_timestamp) =>
-            {
-                Change::Created
-            }
-            true => Change::Configured,
-            false => Change::Unchanged,
+        if !wrote {
+            Change::Unchanged
+        } else if what.lost_since.is_some() && entry_time == Some(&*metadata.creation_timestamp) {
+            // The object is as old as our entry, so a lost attempt has created it.
+            Change::Created
+        } else {
+            Change::Configured
         }
     };
+
     let mut not_ours =
         entries.iter().filter(|entry| !(*entry.manager == *what.manager && entry.is_apply()));
     Ok(AppliedObject {
@@ -426,6 +455,7 @@ async fn was_the_same(
     else {
         return false;
     };
+
     let [then, now] = [&before, &after].map(|object| {
         managed_fields::applied_by(object, what.manager).map(ManagedFieldsEntry::tree)
     });
@@ -438,12 +468,14 @@ fn is_same_where_declared(declared: &Value, before: &Value, after: &Value) -> bo
     if declared.get("stringData").is_some() && before["data"] != after["data"] {
         return false;
     }
-    let same = |(key, declared): (&String, &Value)| match key.as_str() {
-        // Objects in lists may lack these fields.
-        "apiVersion" | "kind" => true,
-        key => is_same(declared, &before[key], &after[key]),
-    };
-    declared.as_object().is_some_and(|declared| declared.iter().all(same))
+
+    declared.as_object().is_some_and(|declared| {
+        declared.iter().all(|(key, declared)| match key.as_str() {
+            // Objects in lists may lack these fields.
+            "apiVersion" | "kind" => true,
+            key => is_same(declared, &before[key], &after[key]),
+        })
+    })
 }
 
 fn is_same(declared: &Value, before: &Value, after: &Value) -> bool {
@@ -486,7 +518,7 @@ async fn revision_before<T: serde::de::DeserializeOwned>(
 ) -> Option<Vec<T>> {
     // Resource versions are revisions of the whole store
     // (https://kubernetes.io/docs/reference/using-api/api-concepts/, "Resource versions"), so the
-    // one before shows the object without this write.
+    // previous revision shows the object without this write.
     let revision = applied.resource_version.parse::<u64>().ok()?.checked_sub(1)?;
     at_revision(cluster, subject, resource, revision, accept, deadline).await
 }
@@ -523,11 +555,13 @@ async fn at_revision<T: serde::de::DeserializeOwned>(
     path.push_str("?fieldSelector=metadata.name%3D");
     path.extend(utf8_percent_encode(subject.name, NON_ALPHANUMERIC));
     path.push_str(&format!("&resourceVersion={revision}&resourceVersionMatch=Exact"));
+
     let request = Request::get(&path).header(header::ACCEPT, accept).body(Body::empty()).ok()?;
     let reply = cluster
         .send(request, &object::target("LIST", subject, resource, 1), deadline)
         .await
         .ok()?;
+
     if reply.status != StatusCode::OK {
         return None;
     }

@@ -47,8 +47,8 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from
 #[derive(Clone, Copy)]
 pub(crate) struct ContentDeletionRules<'a> {
     pub(crate) judge: &'a (dyn Fn(Live<'_>) -> ContentClass + Sync),
-    /// Whether foreign objects may. Then it does not matter if the credentials or the cluster do
-    /// not let some be listed.
+    /// Whether foreign objects may be deleted too. If so, it does not matter that the credentials
+    /// or the cluster keep some objects from being listed.
     pub(crate) deletes_foreign: bool,
     /// Reports whether the caller is deleting the CRD with this name, or has done so.
     pub(crate) deletes_crd: &'a (dyn Fn(&str) -> bool + Sync),
@@ -65,7 +65,7 @@ pub(crate) struct Foreign {
     /// Whether the owners of all these objects are gone, so that the garbage collector is about to
     /// remove them.
     orphaned: bool,
-    /// The objects that count and are not foreign.
+    /// The objects that are reported although they are not foreign.
     others: Vec<(ContentClass, String)>,
 }
 
@@ -99,12 +99,12 @@ impl Foreign {
         }
     }
 
-    /// Names the first objects with this meaning; `None` if there are none.
+    /// Names the first objects of this class; `None` if there are none.
     pub(crate) fn named(&self, content: ContentClass) -> Option<String> {
         let all: Vec<_> = self
             .others
             .iter()
-            .filter(|(its, _)| *its == content)
+            .filter(|(class, _)| *class == content)
             .map(|(_, name)| name.as_str())
             .collect();
         let more = if all.len() > NAMED {
@@ -115,7 +115,7 @@ impl Foreign {
         (!all.is_empty()).then(|| all[..all.len().min(NAMED)].join(", ") + &more)
     }
 
-    /// Returns what stands against the deletion.
+    /// Returns the objects that prevent the deletion, as text.
     pub(crate) fn contents(&self) -> Contents {
         let count = self.count_text();
         let names = self.names.join(", ");
@@ -123,6 +123,7 @@ impl Foreign {
             "{count} outside the design, which would go with it: {names}; remove them, or \
              undeploy the whole design and set delete_foreign"
         );
+
         Contents {
             kept: self
                 .named(ContentClass::Kept)
@@ -139,6 +140,7 @@ impl Foreign {
         if other.count == 0 {
             return;
         }
+
         self.orphaned = other.orphaned && (self.count == 0 || self.orphaned);
         self.count += other.count;
         self.more |= other.more;
@@ -168,11 +170,11 @@ impl Foreign {
 pub(crate) async fn of_namespace(
     cluster: &Cluster,
     namespace: &str,
-    own: &ContentDeletionRules<'_>,
+    rules: &ContentDeletionRules<'_>,
     default_objects: &DefaultObjects,
     deadline: Instant,
 ) -> Result<Foreign, String> {
-    settled(|| look_into_namespace(cluster, namespace, own, default_objects, deadline), deadline)
+    settled(|| look_into_namespace(cluster, namespace, rules, default_objects, deadline), deadline)
         .await
 }
 
@@ -186,10 +188,10 @@ pub(crate) async fn of_namespace(
 pub(crate) async fn of_crds(
     cluster: &Cluster,
     names: &[&str],
-    own: &ContentDeletionRules<'_>,
+    rules: &ContentDeletionRules<'_>,
     deadline: Instant,
 ) -> Result<Foreign, String> {
-    settled(|| look_into_crds(cluster, names, own, deadline), deadline).await
+    settled(|| look_into_crds(cluster, names, rules, deadline), deadline).await
 }
 
 /// Lists the objects again after a failure, and as long as the garbage collector is about to remove
@@ -203,29 +205,37 @@ async fn settled<F: Future<Output = Result<Foreign, String>>>(
     let mut failed = 0;
     let mut uncollected = None;
     let mut earlier_failure = None;
+
     loop {
-        let mut seen = look().await;
-        // A look that the deadline has cut short says only that, and would hide why the one before
-        // it failed.
-        if let Err(why) = &mut seen
+        let mut result = look().await;
+        // An attempt that the deadline has cut short reports only the timeout, which would hide why
+        // the previous attempt failed.
+        if let Err(why) = &mut result
             && let Some(earlier) = earlier_failure
             && Instant::now() >= deadline
         {
             *why = earlier;
         }
-        earlier_failure = seen.as_ref().err().cloned();
-        failed = if seen.is_err() { failed + 1 } else { 0 };
+
+        earlier_failure = result.as_ref().err().cloned();
+        failed = if result.is_err() { failed + 1 } else { 0 };
+
         let next = Instant::now() + backoff.pause();
-        let may_change = match &seen {
+        let may_change = match &result {
             Ok(foreign) => foreign.orphaned && next < collected,
             Err(_) => failed < FAILED_LOOKS && next < deadline,
         };
+
         if !may_change {
-            // If there is no time left for another look, what an earlier one found is still the
-            // reason.
-            return seen.or_else(|why| uncollected.filter(|_| failed < FAILED_LOOKS).ok_or(why));
+            // If there is no time left for another attempt, the objects that an earlier attempt
+            // found are still the reason to refuse the deletion.
+            return match uncollected {
+                Some(foreign) if result.is_err() && failed < FAILED_LOOKS => Ok(foreign),
+                _ => result,
+            };
         }
-        uncollected = seen.ok().or(uncollected);
+
+        uncollected = result.ok().or(uncollected);
         sleep_until(next).await;
         backoff.grow();
     }
@@ -234,31 +244,40 @@ async fn settled<F: Future<Output = Result<Foreign, String>>>(
 async fn look_into_namespace(
     cluster: &Cluster,
     namespace: &str,
-    own: &ContentDeletionRules<'_>,
+    rules: &ContentDeletionRules<'_>,
     default_objects: &DefaultObjects,
     deadline: Instant,
 ) -> Result<Foreign, String> {
     let (mut kinds, unknown) = listing::all_kinds(cluster, deadline).await;
-    if let Some(why) =
-        unknown.into_iter().next().filter(|_| !own.deletes_foreign || kinds.is_empty())
+    if let Some(why) = unknown.into_iter().next()
+        && (!rules.deletes_foreign || kinds.is_empty())
     {
         return Err(why);
     }
+
     kinds.retain(|kind| kind.resource.namespaced);
     let lists = stream::iter(kinds.clone()).map(|kind| async move {
-        let judge = |metadata| weigh::in_namespace(&kind, metadata, own, default_objects);
-        let listed =
-            listing::list(cluster, &kind, namespace, deadline, judge, weigh::some_is_foreign).await;
+        let listed = listing::list(
+            cluster,
+            &kind,
+            namespace,
+            deadline,
+            |metadata| weigh::in_namespace(&kind, metadata, rules, default_objects),
+            weigh::some_is_foreign,
+        )
+        .await;
+
         // The kind may have gone since discovery, and its objects with it.
         let crd = format!("{}.{}", kind.resource.plural, kind.group());
         if listed.is_err()
-            && (own.deletes_crd)(&crd)
+            && (rules.deletes_crd)(&crd)
             && matches!(fetch_crd(cluster, &crd, deadline).await, Ok(None))
         {
             return Ok(ListResult { items: Vec::new(), more: false });
         }
-        own.tolerate(listed)
+        rules.tolerate(listed)
     });
+
     let lists: Vec<_> = lists.buffered(AT_ONCE).try_collect().await?;
     Ok(weigh::namespace(&kinds, lists))
 }
@@ -266,15 +285,16 @@ async fn look_into_namespace(
 async fn look_into_crds(
     cluster: &Cluster,
     names: &[&str],
-    own: &ContentDeletionRules<'_>,
+    rules: &ContentDeletionRules<'_>,
     deadline: Instant,
 ) -> Result<Foreign, String> {
     let names: Vec<_> = names.iter().map(|name| (*name).to_owned()).collect();
-    let each =
-        stream::iter(names).map(|name| async move { of_crd(cluster, &name, own, deadline).await });
-    let each: Vec<_> = each.buffered(AT_ONCE).try_collect().await?;
+    let per_crd = stream::iter(names)
+        .map(|name| async move { of_crd(cluster, &name, rules, deadline).await });
+    let per_crd: Vec<_> = per_crd.buffered(AT_ONCE).try_collect().await?;
+
     let mut all = Foreign::default();
-    each.into_iter().for_each(|foreign| all.merge(foreign));
+    per_crd.into_iter().for_each(|foreign| all.merge(foreign));
     Ok(all)
 }
 
@@ -291,8 +311,10 @@ impl StoredCrd {
     /// Returns the kind in a served version, preferably the stored one, which needs no conversion.
     fn kind(self) -> Option<Kind> {
         let Spec { group, names, scope, versions } = self.spec;
-        let served = || versions.iter().filter(|version| version.served);
-        let version = served().find(|version| version.storage).or_else(|| served().next())?;
+        let version = versions
+            .iter()
+            .find(|version| version.served && version.storage)
+            .or_else(|| versions.iter().find(|version| version.served))?;
         Some(Kind {
             api_version: format!("{group}/{}", version.name),
             kind: names.kind,
@@ -308,7 +330,7 @@ impl StoredCrd {
 async fn of_crd(
     cluster: &Cluster,
     name: &str,
-    own: &ContentDeletionRules<'_>,
+    rules: &ContentDeletionRules<'_>,
     deadline: Instant,
 ) -> Result<Foreign, String> {
     let Some(crd) = fetch_crd(cluster, name, deadline).await? else {
@@ -318,23 +340,32 @@ async fn of_crd(
         return Ok(Foreign::default());
     }
     let Some(kind) = crd.kind() else {
-        if own.deletes_foreign {
+        if rules.deletes_foreign {
             return Ok(Foreign::default());
         }
         return Err(format!(
             "definition {name} serves no version, so its objects cannot be listed"
         ));
     };
-    let judge = |metadata| weigh::of_kind(&kind, metadata, own);
-    let listed = own.tolerate(
-        listing::list(cluster, &kind, "", deadline, judge, weigh::some_is_foreign).await,
-    )?;
+
+    let listed = listing::list(
+        cluster,
+        &kind,
+        "",
+        deadline,
+        |metadata| weigh::of_kind(&kind, metadata, rules),
+        weigh::some_is_foreign,
+    )
+    .await;
+    let listed = rules.tolerate(listed)?;
+
     let mut foreign = Foreign { more: listed.more, ..Foreign::default() };
     let (held, free): (Vec<_>, Vec<_>) = listed
         .items
         .into_iter()
         .partition(|item| matches!(item.ownership, ContentOwnership::Held(_)));
     free.iter().for_each(|item| foreign.note(item));
+
     foreign.orphaned =
         foreign.count == 0 && !held.is_empty() && all_orphaned(cluster, &held, deadline).await;
     held.into_iter().for_each(|item| foreign.add(item.label));
@@ -358,6 +389,7 @@ async fn fetch_crd(
         namespaced: false,
         has_status: true,
     };
+
     match object::read(cluster, &subject, &resource, "application/json", deadline).await {
         Ok(ReadResult::There(crd)) => Ok(Some(crd)),
         Ok(ReadResult::NotThere) => Ok(None),

@@ -46,9 +46,11 @@ impl Definition {
                 format!("{}: {}", render(&condition.reason), render(&condition.message))
             })
             .collect();
-        match reasons.is_empty() {
-            true => "it is not established".into(),
-            false => format!("it is not established ({})", reasons.join("; ")),
+
+        if reasons.is_empty() {
+            "it is not established".into()
+        } else {
+            format!("it is not established ({})", reasons.join("; "))
         }
     }
 
@@ -88,12 +90,13 @@ pub(crate) async fn is_served(cluster: &Cluster, listed: &Definition, deadline: 
     matches!(look(cluster, listed, deadline).await, Ok(None))
 }
 
-/// Waits until discovery has the kind of a CRD, but leaves at least half of the time for
-/// reading it.
+/// Waits until discovery lists the kind of a CRD, but leaves at least half of the time for reading
+/// the CRD.
 async fn until_discovered(cluster: &Cluster, manifest: &[u8], deadline: Instant) {
     let Ok(Definition { spec, .. }) = serde_json::from_slice(manifest) else { return };
     let Some(version) = spec.versions.iter().find(|version| version.served) else { return };
     let api_version = format!("{}/{}", spec.group, version.name);
+
     let now = Instant::now();
     let end = now + (deadline.saturating_duration_since(now) / 2).min(DISCOVERY_LIMIT);
     while Instant::now() < end
@@ -120,6 +123,7 @@ async fn until_served(
         ..RequestTarget::default()
     };
     let began = Instant::now();
+
     // The cached discovery of the group may be from before the write. The name of a CRD is
     // `plural.group`.
     if let Some((_, group)) = name.split_once('.') {
@@ -128,6 +132,7 @@ async fn until_served(
     if manifest.len() >= LARGE {
         until_discovered(cluster, manifest, deadline).await;
     }
+
     let mut backoff = BACKOFF;
     let mut not_yet = String::new();
     loop {
@@ -154,6 +159,7 @@ async fn until_served(
                 }
             }
         };
+
         let next = Instant::now() + backoff.pause();
         if next >= deadline {
             return Err(Failure::new(
@@ -165,6 +171,7 @@ async fn until_served(
                 ),
             ));
         }
+
         sleep_until(next).await;
         backoff.grow();
     }
@@ -193,6 +200,7 @@ async fn look(
     if crd.condition("Established", "True").is_none() {
         return Ok(Some(crd.why_not_established(|text| cluster.render(text))));
     }
+
     let NewSpec { group, names, versions } = &crd.spec;
     for version in versions.iter().filter(|version| version.served) {
         let api_version = format!("{group}/{}", version.name);
@@ -205,6 +213,7 @@ async fn look(
             )));
         }
     }
+
     Ok(None)
 }
 

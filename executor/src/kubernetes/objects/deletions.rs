@@ -55,8 +55,8 @@ struct ObservedDeletions {
 pub(super) struct DeletionWait {
     /// Resolves when the object is gone. The result is an error if the watch ends first.
     pub(super) ended: oneshot::Receiver<()>,
-    /// Whether the object may have ended before the watch began. If so, the caller has to read it
-    /// once: the watch shows everything that happens after that.
+    /// Whether the object may have ended before the watch began. If so, the caller has to read the
+    /// object once. The watch shows everything that happens after that read.
     pub(super) may_be_missed: bool,
 }
 
@@ -74,10 +74,12 @@ impl DeletionWatches {
     ) -> Option<DeletionWait> {
         let version = version.parse().ok()?;
         let key = [subject.api_version, &resource.plural, subject.namespace].map(str::to_owned);
+
         let mut watches = lock(&self.watches);
         if watches.len() >= MOST && !watches.contains_key(&key) {
             return None;
         }
+
         let watch = watches
             .entry(key)
             .or_insert_with(|| DeletionWatch::open(cluster, subject, resource, version));
@@ -90,21 +92,13 @@ impl DeletionWatch {
         let seen =
             Arc::new(Mutex::new(ObservedDeletions { since, ..ObservedDeletions::default() }));
         let shared = seen.clone();
-        let on_event = move |event: ObjectEvent<IdentityItem>| match event {
+        let start = WatchStart::After(since.to_string());
+        let task = watch::spawn(cluster, subject, resource, start, move |event| match event {
             ObjectEvent::Changed(_) => {}
             ObjectEvent::Deleted(IdentityItem { metadata }) => lock(&shared).delete(metadata.uid),
             ObjectEvent::Ended => lock(&shared).end(),
-        };
-        Self {
-            seen,
-            _task: watch::spawn(
-                cluster,
-                subject,
-                resource,
-                WatchStart::After(since.to_string()),
-                on_event,
-            ),
-        }
+        });
+        Self { seen, _task: task }
     }
 }
 
@@ -114,11 +108,13 @@ impl ObservedDeletions {
         if self.has_ended {
             return None;
         }
+
         let (sender, ended) = oneshot::channel();
         if self.deleted.remove(uid) {
             sender.send(()).ok()?;
             return Some(DeletionWait { ended, may_be_missed: false });
         }
+
         self.waits.insert(uid.to_owned(), sender);
         // Responses to concurrent requests may arrive in another order than the API server carried
         // them out.

@@ -27,8 +27,8 @@ const MOST: usize = 250;
 /// What the pods of a workload show.
 #[derive(Clone, Default)]
 pub(crate) struct Diagnosis {
-    /// Why the workload is not ready. It has no value of a Secret that the pod uses, and is still
-    /// to be masked for others.
+    /// Why the workload is not ready. The values of the Secrets that the pod uses are masked; other
+    /// secrets still have to be.
     pub(crate) cause: Option<String>,
     /// Whether nothing has gone wrong, and more time may be all that is needed.
     pub(crate) is_on_its_way: bool,
@@ -37,7 +37,7 @@ pub(crate) struct Diagnosis {
     pub(crate) blamed: Option<Box<Blamed>>,
 }
 
-/// The container whose log tells most.
+/// The container whose log is most likely to explain the problem.
 #[derive(Clone)]
 pub(crate) struct Blamed {
     pub(super) pod: Value,
@@ -48,30 +48,32 @@ pub(crate) struct Blamed {
 /// read.
 pub(crate) async fn of(cluster: &Cluster, workload: &Value) -> Option<Diagnosis> {
     let reads = Reads::new(cluster, workload);
-    let mut found = vec![];
+    let mut listed_pods = vec![];
     let mut replica_sets = vec![];
     if pods::is_pod(workload) {
-        found.push(workload.clone());
+        listed_pods.push(workload.clone());
     } else {
         let selector = ["labelSelector", &pods::selector(workload)?];
-        found = reads.list(["v1", "Pod", "pods"], selector).await.ok()?;
-        if !found.is_empty() && pods::needs_replica_sets(workload) {
+        listed_pods = reads.list(["v1", "Pod", "pods"], selector).await.ok()?;
+        if !listed_pods.is_empty() && pods::needs_replica_sets(workload) {
             replica_sets = reads
                 .list(["apps/v1", "ReplicaSet", "replicasets"], selector)
                 .await
                 .unwrap_or_default();
         }
     }
-    let pods = WorkloadPods::new(workload, &found, &replica_sets);
+
+    let pods = WorkloadPods::new(workload, &listed_pods, &replica_sets);
     let mut diagnosis = match pods.culprit() {
         Some(culprit) => reads.diagnose(culprit, Container::to_blame(culprit.pod)).await,
-        // All its pods are ready. Its controller may not have seen that yet, or may wait for
-        // `minReadySeconds` after a crash.
+        // All pods of the workload are ready. Its controller may not have seen that yet, or may
+        // wait for `minReadySeconds` after a crash.
         None => match restarts::least_stable(&pods, None, cluster.now()) {
             Some(unstable) => reads.diagnose_restart(&unstable).await,
             None => Diagnosis::default(),
         },
     };
+
     if diagnosis.cause.is_none() && pods::needs_events(workload) {
         diagnosis.cause = pods.refusal(&reads.events(workload, ",reason=FailedCreate").await);
     }
@@ -85,11 +87,12 @@ pub(crate) async fn of_restarts(
     workload: &Value,
     waited: Option<Waited>,
 ) -> Option<(Stability, Diagnosis)> {
-    // The restarts of a Job are retries, and it is ready only once they are over.
+    // The restarts of a Job are retries, and a Job is ready only once they are over.
     if workload["kind"] == "Job" || !(pods::is_pod(workload) || pods::selector(workload).is_some())
     {
         return None;
     }
+
     let reads = Reads::new(cluster, workload);
     let of_namespace = cluster.pods(reads.namespace, reads.deadline).await.ok()?;
     let pods = WorkloadPods::new(
@@ -97,6 +100,7 @@ pub(crate) async fn of_restarts(
         of_namespace.iter().filter_map(|pod| pod.restarted.as_ref()),
         &[],
     );
+
     let unstable = restarts::least_stable(&pods, waited, cluster.now())?;
     Some((unstable.stability, reads.diagnose_restart(&unstable).await))
 }
@@ -110,7 +114,7 @@ pub(crate) async fn evictions(cluster: &Cluster, namespace: &str, deadline: Inst
         .unwrap_or_default()
 }
 
-/// Why something that only helps to explain could not be read.
+/// Why a read for a diagnosis or a log has failed.
 pub(crate) enum Unread {
     Forbidden,
     Failed,
@@ -151,19 +155,18 @@ impl<'a> Reads<'a> {
 
     /// Returns the pods of the workload as they are now, the oldest first.
     pub(super) async fn own_pods(&self) -> Result<Vec<Value>, Unread> {
-        let metadata = &self.workload["metadata"];
-        let by_name = || {
-            (
-                "fieldSelector",
-                format!("metadata.name={}", metadata["name"].as_str().unwrap_or_default()),
-            )
+        let (parameter, selector) = match pods::selector(self.workload) {
+            Some(labels) => ("labelSelector", labels),
+            None => {
+                let name = self.workload["metadata"]["name"].as_str().unwrap_or_default();
+                ("fieldSelector", format!("metadata.name={name}"))
+            }
         };
-        let (parameter, selector) =
-            pods::selector(self.workload).map_or_else(by_name, |labels| ("labelSelector", labels));
-        let mut found = self.list(["v1", "Pod", "pods"], [parameter, &selector]).await?;
-        found.retain(|pod| pods::is_owned(pod, self.workload));
-        found.sort_by_cached_key(|pod| pod["metadata"]["creationTimestamp"].to_string());
-        Ok(found)
+
+        let mut listed_pods = self.list(["v1", "Pod", "pods"], [parameter, &selector]).await?;
+        listed_pods.retain(|pod| pods::is_owned(pod, self.workload));
+        listed_pods.sort_by_cached_key(|pod| pod["metadata"]["creationTimestamp"].to_string());
+        Ok(listed_pods)
     }
 
     async fn diagnose(&self, culprit: Culprit<'_>, container: Option<Container<'_>>) -> Diagnosis {
@@ -171,6 +174,7 @@ impl<'a> Reads<'a> {
         let events = self.events(pod, "").await;
         let state =
             self.text_of(&PodProblem::of(culprit, container, &events), pod, container).await;
+
         let name = pod["metadata"]["name"].as_str().unwrap_or_default();
         let cause = match role {
             PodRole::Stuck => Some(format!(
@@ -185,6 +189,7 @@ impl<'a> Reads<'a> {
                 state.map(|state| format!("pod {name}: {state}"))
             }
         };
+
         let blamed = if role == PodRole::ShuttingDown { None } else { container };
         Diagnosis {
             cause,
@@ -212,6 +217,7 @@ impl<'a> Reads<'a> {
         if !cause.has_output() {
             return cause.text(None);
         }
+
         match pod_secrets::of(
             self.cluster,
             pod,
@@ -248,6 +254,7 @@ impl<'a> Reads<'a> {
         let collection = object::collection(api_version, &resource, namespace);
         let selector = utf8_percent_encode(selector, NON_ALPHANUMERIC);
         let path = format!("{collection}?limit={MOST}&{parameter}={selector}");
+
         let target = RequestTarget {
             method: "GET",
             resource: plural,
@@ -257,6 +264,7 @@ impl<'a> Reads<'a> {
             name: "",
             attempt: 1,
         };
+
         let body = get(cluster, &path, &target, deadline).await?;
         let mut list: Value = serde_json::from_slice(&body).map_err(|_| Unread::Failed)?;
         list.get_mut("items")

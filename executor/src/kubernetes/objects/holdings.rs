@@ -14,7 +14,7 @@ use crate::{kubernetes::client::discovery::Resource, wire::List};
 
 /// Objects to list.
 pub(crate) struct ObjectQuery<'a> {
-    /// Key and value of the label that they have.
+    /// Key and value of the label that the objects have.
     pub(crate) label: (&'a str, &'a str),
     pub(crate) api_version: &'a str,
     pub(crate) kind: &'a str,
@@ -53,23 +53,26 @@ pub(crate) async fn objects<T>(
     };
     let selector = ListSelector::Label(*label);
     let accept = if *metadata_only { METADATA_LIST } else { "application/json" };
+
     let mut list = async |namespace: &str| {
         let ask = Ask { accept, selector, whole: true };
         let mut kept = Vec::new();
-        let take = |piece: Piece<'_>| {
+        listing::pages(cluster, &kind, namespace, ask, deadline, |piece| {
             let Piece::Page(reply) = piece else {
                 kept.clear();
                 return Ok(None);
             };
+
             let mut share = room.share(usize::MAX);
             share.take(reply.body.len()).map_err(|why| ListError::Failed(why.to_string()))?;
             let page: List<&RawValue> = listing::page(&kind, reply)?;
             kept.extend(page.items.iter().filter_map(|item| keep(item.get())));
             Ok(page.next())
-        };
-        listing::pages(cluster, &kind, namespace, ask, deadline, take).await?;
+        })
+        .await?;
         Ok(kept)
     };
+
     match list("").await {
         Err(ListError::Forbidden(_)) if resource.namespaced => {
             let mut kept = Vec::new();

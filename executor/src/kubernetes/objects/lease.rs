@@ -39,7 +39,8 @@ use crate::{
 };
 
 const API_VERSION: &str = "coordination.k8s.io/v1";
-/// Annotation that says what a Lease is for, and the words around the id in that of a design.
+/// Annotation that says what a Lease is for. In the Lease of a design, its value is the design's id
+/// between the two parts of [`OF_DESIGN`].
 const PURPOSE: &str = "switchyard.meshery.io/purpose";
 const OF_DESIGN: [&str; 2] = ["one run of design ", " at a time"];
 /// Label of all Leases, and of the Secrets with revisions.
@@ -69,7 +70,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// Reason why a Lease was not acquired or renewed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Error {
-    /// Another holder has the Lease. If that one no longer runs, the Lease expires after `free_in`.
+    /// Another holder has the Lease. If that holder no longer runs, the Lease expires after
+    /// `free_in`.
     Held { holder: String, free_in: Duration },
     /// The Lease was ours and has been deleted, and perhaps created again. Others may have held it
     /// in between.
@@ -80,8 +82,8 @@ pub(crate) enum Error {
     NoNamespace,
     /// The API server cannot call this admission webhook for Leases.
     Barred(String),
-    /// A quota, a policy or the state of its namespace keeps everybody from writing it, for this
-    /// reason.
+    /// A quota, a policy or the state of the namespace keeps everybody from writing the Lease, for
+    /// this reason.
     Denied(String),
     /// Any other failure, with its reason.
     Failed(String),
@@ -112,7 +114,7 @@ pub(crate) struct LeaseRecord {
     pub(crate) hooks: Option<String>,
     /// Whether the Lease is the one in the namespace of the design's objects.
     pub(crate) is_beside: bool,
-    /// The deployments as the run leaves them, as text. Set when it has ended.
+    /// The deployments as the run leaves them, as text. Set when the run has ended.
     pub(crate) deployments: Option<String>,
 }
 
@@ -141,9 +143,9 @@ impl LeftBehind {
     }
 
     fn holds(&self, holder: &str) -> bool {
-        let mut known = self.lock();
-        known.retain(|_, until| Instant::now() < *until);
-        known.contains_key(holder)
+        let mut holders = self.lock();
+        holders.retain(|_, until| Instant::now() < *until);
+        holders.contains_key(holder)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
@@ -161,7 +163,7 @@ pub(crate) struct HeldLease {
     pub(crate) inventory: KindInventory,
     /// The previous run, if there was one.
     pub(crate) before: Option<Box<LastRun>>,
-    /// As the runs that have ended left them.
+    /// The deployments, as the runs that have ended left them.
     pub(crate) deployments: Vec<Deployment>,
 }
 
@@ -206,11 +208,13 @@ impl LeaseClaim {
                     continue;
                 }
             };
+
             match reply.status {
                 StatusCode::OK | StatusCode::CREATED => return self.proof(&reply),
                 StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY => {}
                 _ => return Err(refusal(&reply)),
             }
+
             seen = match self.holder_now(cluster, deadline).await.map_err(unseen)? {
                 None => None,
                 // An earlier attempt succeeded, but its response was lost.
@@ -225,11 +229,12 @@ impl LeaseClaim {
                 Some((lease, _)) => Some(lease),
             };
         }
+
         Err(Error::Failed("its Lease changes hands too quickly".into()))
     }
 
-    /// Acquires the Lease if it has no holder or, with `seen`, if it has not changed since. Creates
-    /// it if it does not exist.
+    /// Acquires the Lease if it has no holder or, with `seen`, if it has not changed since it was
+    /// seen. Creates the Lease if it does not exist.
     async fn seize(
         &self,
         cluster: &Cluster,
@@ -243,12 +248,14 @@ impl LeaseClaim {
                 json!({"op": "test", "path": "/metadata/resourceVersion", "value": version})
             }
         }];
+
         if let Some(record) = &self.record {
             let annotations = seen.map(|seen| &seen.metadata.annotations);
             if annotations.is_some_and(BTreeMap::is_empty) {
                 changes.push(json!({"op": "add", "path": "/metadata/annotations", "value": {}}));
             }
-            // So that the response contains the previous run.
+            // The copy keeps the previous run in the response, although the next operation
+            // overwrites `LAST_RUN`.
             if annotations.is_none_or(|annotations| annotations.contains_key(LAST_RUN)) {
                 changes.push(json!({
                     "op": "copy",
@@ -259,6 +266,7 @@ impl LeaseClaim {
             changes.push(set(LAST_RUN, &record.run));
         }
         changes.push(json!({"op": "add", "path": "/spec", "value": self.spec()}));
+
         let reply = self.patch(cluster, &changes, deadline).await?;
         if !object::is_not_found(&reply, &self.subject(cluster)) {
             return Ok(reply);
@@ -284,6 +292,7 @@ impl LeaseClaim {
                 labels[BESIDE_OBJECTS] = "true".into();
             }
         }
+
         let metadata = json!({
             "name": self.name,
             "namespace": self.namespace,
@@ -321,10 +330,11 @@ impl LeaseClaim {
         deadline: &mut Deadline,
     ) -> Result<(), Error> {
         let Some(LeaseRecord { kinds, hooks, .. }) = &self.record else { return Ok(()) };
-        let hooks = hooks.as_ref().filter(|_| *hooks != taken.inventory.hooks);
+        let hooks = if *hooks == taken.inventory.hooks { None } else { hooks.as_ref() };
         if taken.inventory.kinds.holds(kinds) && hooks.is_none() {
             return Ok(());
         }
+
         let mut changes = vec![self.is_ours(), set(KINDS, &taken.inventory.kinds.and(kinds))];
         changes.extend(hooks.map(|hooks| set(HOOKS, hooks)));
         let reply = self.patch(cluster, &changes, deadline).await?;
@@ -369,6 +379,7 @@ impl LeaseClaim {
             if !change(&mut lease.deployments) {
                 return Ok(());
             }
+
             let changes = [
                 json!({
                     "op": "test",
@@ -378,6 +389,7 @@ impl LeaseClaim {
                 set(DEPLOYMENTS, &deployment::text(&lease.deployments)),
             ];
             let reply = self.patch(cluster, &changes, deadline).await?;
+
             match reply.status {
                 StatusCode::OK => return Ok(()),
                 StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY => {}
@@ -390,8 +402,8 @@ impl LeaseClaim {
         Err(Error::Failed("its Lease is being written by others".into()))
     }
 
-    /// Returns the last run other than the holder's own; `None` if that cannot be read, or another
-    /// run has the Lease.
+    /// Returns the last run other than the holder's own; `None` if the Lease cannot be read, or
+    /// another run holds it.
     pub(crate) async fn last_run(
         &self,
         cluster: &Cluster,
@@ -424,6 +436,7 @@ impl LeaseClaim {
             json!({"op": "add", "path": "/spec/renewTime", "value": now()}),
         ];
         let reply = self.patch(cluster, &changes, deadline).await?;
+
         match reply.status {
             StatusCode::OK => {
                 let renewed = self.proof(&reply)?;
@@ -456,16 +469,17 @@ impl LeaseClaim {
         end: ReleaseReason,
         deadline: &mut Deadline,
     ) -> Result<(), Error> {
-        let mut known = taken;
+        let mut last_state = taken;
         for attempt in 1..=TRIES {
-            let taken = match known.take() {
+            let taken = match last_state.take() {
                 Some(taken) => taken,
                 None => match self.holder_now(cluster, deadline).await? {
                     Some((lease, _)) if lease.spec.holder_identity == self.holder => lease.into(),
-                    // It has another holder, or none.
+                    // The Lease has another holder, or none.
                     _ => return Ok(()),
                 },
             };
+
             let reply = match (&self.record, end) {
                 (None, _) | (_, ReleaseReason::AllGone) => {
                     self.remove(cluster, &taken, deadline).await?
@@ -478,6 +492,7 @@ impl LeaseClaim {
                     self.patch(cluster, &self.release_patch(record, end), deadline).await?
                 }
             };
+
             match reply.status {
                 status if status.is_success() => return Ok(()),
                 StatusCode::NOT_FOUND => return Ok(()),
@@ -546,7 +561,8 @@ impl LeaseClaim {
         self.send(cluster, Method::PATCH, json!(changes).to_string(), deadline).await
     }
 
-    /// Reads the Lease, and how long its holder still has it; `None` if it has expired.
+    /// Reads the Lease; `None` if it does not exist. The duration is how long its holder still has
+    /// it; `None` if it has expired or has no holder.
     async fn holder_now(
         &self,
         cluster: &Cluster,
@@ -558,6 +574,7 @@ impl LeaseClaim {
             StatusCode::NOT_FOUND => return Ok(None),
             _ => return Err(refusal(&reply)),
         }
+
         let lease: Lease = serde_json::from_slice(&reply.body)
             .map_err(|_| Error::Failed("the answer is not a Lease".into()))?;
         let left = left(&lease, reply.date());
@@ -590,6 +607,7 @@ impl LeaseClaim {
             Method::DELETE => ("DELETE", "application/json"),
             _ => ("GET", "application/json"),
         };
+
         let mut uri = match method {
             Method::POST => object::collection(API_VERSION, &resource, &self.namespace),
             _ => object::path(&subject, &resource),
@@ -597,6 +615,7 @@ impl LeaseClaim {
         if matches!(method, Method::PATCH | Method::POST) {
             uri.push_str(&format!("?fieldManager=switchyard-{}", self.holder));
         }
+
         let request = Request::builder()
             .method(method)
             .uri(uri)
@@ -604,6 +623,7 @@ impl LeaseClaim {
             .header(header::ACCEPT, "application/json")
             .body(Body::from(body.into_bytes()))
             .map_err(|error| Error::Failed(error.to_string()))?;
+
         let target = object::target(method_name, &subject, &resource, 1);
         cluster
             .send_for_lock(request, &target, deadline)
@@ -641,6 +661,7 @@ fn left(lease: &Lease, date: Option<SystemTime>) -> Option<Duration> {
     if lease.spec.holder_identity.is_empty() {
         return None;
     }
+
     let term = Duration::from_secs(lease.spec.lease_duration_seconds.max(1));
     let written = lease
         .metadata
@@ -649,6 +670,7 @@ fn left(lease: &Lease, date: Option<SystemTime>) -> Option<Duration> {
         .filter(|entry| entry.manager.ends_with(&lease.spec.holder_identity));
     let written = written.filter_map(|entry| humantime::parse_rfc3339(&entry.time).ok()).max();
     let (Some(written), Some(date)) = (written, date) else { return Some(term) };
+
     // Both times are in whole seconds, so the age may be one second too high.
     let age =
         date.duration_since(written).unwrap_or_default().saturating_sub(Duration::from_secs(1));
@@ -671,6 +693,7 @@ impl HeldLease {
         let hooks = annotations.get(HOOKS).cloned();
         let deployments =
             annotations.get(DEPLOYMENTS).map(|text| deployment::parse(text)).unwrap_or_default();
+
         Self {
             uid,
             resource_version,
@@ -680,8 +703,8 @@ impl HeldLease {
         }
     }
 
-    /// Returns the deployments of the design, with what the previous run has done to them unless it
-    /// is the one with the id `run`.
+    /// Returns the deployments of the design. They include the changes by the previous run, unless
+    /// that run has the id `run`.
     pub(crate) fn deployments_before(&self, design: &str, run: &str) -> Vec<Deployment> {
         let mut all = self.deployments.clone();
         self.before
@@ -693,8 +716,9 @@ impl HeldLease {
     }
 }
 
-/// Classifies a response that is no success. Only missing rights are [`Error::Forbidden`]: then the
-/// run continues without a lock, since no run could take one. After any other failure it must not.
+/// Classifies an unsuccessful response. Only missing rights are [`Error::Forbidden`]: then the run
+/// continues without a lock, since no run could take one. After any other failure the run must not
+/// continue.
 fn refusal(reply: &Reply) -> Error {
     let text = String::from_utf8_lossy(&reply.body);
     match reply.status {
@@ -711,7 +735,7 @@ fn refusal(reply: &Reply) -> Error {
             "the ResourceQuota {quota} in its namespace does not admit it; raise that quota, or \
              choose another namespace with --lock-namespace"
         )),
-        // An authorizer names the user whom it denies something, and an admission plugin does not.
+        // An authorizer's denial names the user, and an admission plugin's does not.
         StatusCode::FORBIDDEN
             if text.contains("is forbidden: ") && !text.contains("is forbidden: User ") =>
         {

@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use futures::{StreamExt, stream::FuturesOrdered};
 use http::{Request, StatusCode, header};
 use kube::client::Body;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::value::RawValue;
 use tokio::{sync::oneshot, time::Instant};
@@ -57,7 +57,7 @@ impl Kind {
 #[derive(Debug)]
 pub(super) struct ListResult<T> {
     pub(super) items: Vec<T>,
-    /// Whether there are more objects, because the caller had enough.
+    /// Whether objects were left unlisted because the caller had enough.
     pub(super) more: bool,
 }
 
@@ -66,8 +66,8 @@ pub(super) struct ListResult<T> {
 pub(super) struct Ask<'a> {
     pub(super) accept: &'static str,
     pub(super) selector: ListSelector<'a>,
-    /// Whether the caller needs all pages. Each is then requested while the one before is still
-    /// arriving.
+    /// Whether the caller needs all pages. If so, each page is requested while the previous page is
+    /// still arriving.
     pub(super) whole: bool,
 }
 
@@ -75,9 +75,9 @@ pub(super) struct Ask<'a> {
 #[derive(Clone, Copy)]
 pub(super) enum ListSelector<'a> {
     All,
-    /// Those with this label and value.
+    /// The objects with this label and value.
     Label((&'a str, &'a str)),
-    /// Those with this name, in any namespace.
+    /// The objects with this name, in any namespace.
     Name(&'a str),
 }
 
@@ -126,6 +126,7 @@ pub(super) async fn list<T>(
             listed.items.clear();
             return Ok(None);
         };
+
         let page: List<object::Bare> = page(kind, reply)?;
         let next = page.next();
         listed.items.extend(page.items.into_iter().map(|item| keep(item.metadata)));
@@ -149,8 +150,8 @@ pub(crate) async fn names(
     (!listed.more).then(|| listed.items.into_iter().collect())
 }
 
-/// Calls `visit` with each whole object of a kind, in all namespaces if `namespace` is empty. It
-/// sees an object again if the list has to be restarted.
+/// Calls `visit` with each whole object of a kind, in all namespaces if `namespace` is empty.
+/// `visit` sees an object again if the list has to be restarted.
 pub(crate) async fn each(
     cluster: &Cluster,
     kind: &Kind,
@@ -163,10 +164,10 @@ pub(crate) async fn each(
         let Piece::Page(reply) = piece else { return Ok(None) };
         let page: List<&RawValue> = page(kind, reply)?;
         for item in &page.items {
-            let unreadable = |_| {
+            let object = serde_json::from_str(item.get()).map_err(|_| {
                 ListError::Failed(format!("one of the {} cannot be parsed", kind.resource.plural))
-            };
-            visit(&serde_json::from_str(item.get()).map_err(unreadable)?);
+            })?;
+            visit(&object);
         }
         Ok(page.next())
     })
@@ -197,8 +198,9 @@ pub(super) async fn pages(
         namespace,
         ..RequestTarget::default()
     };
-    // Returns the response, and the continue token of the page after it as soon as the beginning
-    // has arrived.
+
+    // Returns the future of a page, and a receiver for the continue token of the next page. The
+    // token is sent as soon as the beginning of the page has arrived.
     let request = |token: &str| {
         let (tell, next) = oneshot::channel();
         let request =
@@ -207,15 +209,19 @@ pub(super) async fn pages(
             let request = request
                 .body(Body::empty())
                 .map_err(|error| ListError::Failed(error.to_string()))?;
-            // Telling fails only if nobody asks for the next page yet.
-            let begun = |beginning: &[u8]| drop(next_of(beginning).map(|next| tell.send(next)));
-            let reply = cluster.exchange(request, &target, deadline, begun).await;
+            let reply = cluster
+                .exchange(request, &target, deadline, |beginning| {
+                    // Sending fails only if nobody asks for the next page yet.
+                    drop(next_of(beginning).map(|next| tell.send(next)))
+                })
+                .await;
             reply.map_err(|why| {
                 ListError::Failed(format!("listing {} failed: {why}", kind.resource.plural))
             })
         };
         (reply, next)
     };
+
     // The page that is awaited, and perhaps the one after it.
     let mut requested = FuturesOrdered::new();
     let (_, mut next) = oneshot::channel();
@@ -228,6 +234,7 @@ pub(super) async fn pages(
             requested.push_back(page);
             next = after;
         }
+
         let reply = tokio::select! {
             biased;
             Some(reply) = requested.next() => reply?,
@@ -236,6 +243,7 @@ pub(super) async fn pages(
                 continue;
             }
         };
+
         let following =
             if reply.status == StatusCode::GONE && !token.is_empty() && restarts < RESTARTS {
                 restarts += 1;
@@ -254,6 +262,7 @@ pub(super) async fn pages(
                     Some(following) => following,
                 }
             };
+
         due = requested.is_empty().then(|| following.clone());
         token = following;
     }
@@ -269,21 +278,25 @@ fn next_of(beginning: &[u8]) -> Option<String> {
 }
 
 fn page_path(path: &str, selector: ListSelector<'_>, token: &str) -> String {
-    let encoded = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
     let mut path = format!("{path}?limit={PAGE}");
     match selector {
         ListSelector::All => {}
         ListSelector::Label((key, value)) => {
-            path += &format!("&labelSelector={}%3D{}", encoded(key), encoded(value))
+            path += &format!("&labelSelector={}%3D{}", encode(key), encode(value))
         }
         ListSelector::Name(name) => {
-            path += &format!("&fieldSelector=metadata.name%3D{}", encoded(name))
+            path += &format!("&fieldSelector=metadata.name%3D{}", encode(name))
         }
     }
     if !token.is_empty() {
-        path += &format!("&continue={}", encoded(token));
+        path += &format!("&continue={}", encode(token));
     }
     path
+}
+
+/// Percent-encodes a value in the query of a URL.
+pub(super) fn encode(text: &str) -> PercentEncode<'_> {
+    utf8_percent_encode(text, NON_ALPHANUMERIC)
 }
 
 /// Parses a page.
@@ -299,6 +312,7 @@ pub(super) fn page<'a, T: Deserialize<'a>>(
             _ => ListError::Failed(why),
         });
     }
+
     let page = serde_json::from_slice::<List<T>>(&reply.body)
         .ok()
         .filter(|page| page.kind.ends_with("List"));
@@ -311,7 +325,7 @@ pub(super) fn page<'a, T: Deserialize<'a>>(
 /// Returns all kinds that can be listed and deleted, each in the first version of its group that
 /// serves it, and a message for each part of the API whose kinds are unknown.
 pub(crate) async fn all_kinds(cluster: &Cluster, deadline: Instant) -> (Vec<Kind>, Vec<String>) {
-    let mut found = Vec::new();
+    let mut kinds = Vec::new();
     let mut unknown = Vec::new();
     for path in [aggregated::CORE, aggregated::NAMED] {
         let groups = aggregated::read(cluster, path, deadline)
@@ -319,14 +333,14 @@ pub(crate) async fn all_kinds(cluster: &Cluster, deadline: Instant) -> (Vec<Kind
             .map_err(|why| unknown.push(why))
             .unwrap_or_default();
         for group in groups.into_iter().filter(|group| !MEASUREMENTS.contains(&group.name())) {
-            found.extend(contents_of(group).map_err(|why| unknown.push(why)).unwrap_or_default());
+            kinds.extend(contents_of(group).map_err(|why| unknown.push(why)).unwrap_or_default());
         }
     }
-    (found, unknown)
+    (kinds, unknown)
 }
 
 fn contents_of(group: aggregated::ApiGroupDiscovery) -> Result<Vec<Kind>, String> {
-    let mut found = Vec::<Kind>::new();
+    let mut kinds = Vec::<Kind>::new();
     for version in group.versions() {
         let api_version = version.api_version;
         if version.is_stale {
@@ -335,13 +349,13 @@ fn contents_of(group: aggregated::ApiGroupDiscovery) -> Result<Vec<Kind>, String
         for aggregated::DiscoveredKind { kind, resource, can_be_listed, can_be_deleted } in
             version.kinds
         {
-            let is_known = found.iter().any(|known| known.resource.plural == resource.plural);
+            let is_known = kinds.iter().any(|earlier| earlier.resource.plural == resource.plural);
             if can_be_listed && can_be_deleted && !is_known {
-                found.push(Kind { api_version: api_version.clone(), kind, resource });
+                kinds.push(Kind { api_version: api_version.clone(), kind, resource });
             }
         }
     }
-    Ok(found)
+    Ok(kinds)
 }
 
 /// Returns the metadata of the objects in a namespace that have a label with this value.
@@ -353,16 +367,16 @@ pub(crate) async fn labelled(
     deadline: Instant,
 ) -> Result<Vec<crate::wire::Metadata>, ListError> {
     let ask = Ask { accept: METADATA_LIST, selector: ListSelector::Label(label), whole: true };
-    let mut found = Vec::new();
-    let take = |piece: Piece<'_>| {
+    let mut objects = Vec::new();
+    pages(cluster, kind, namespace, ask, deadline, |piece| {
         let Piece::Page(reply) = piece else { return Ok(None) };
         let page: List<crate::wire::Bare> = page(kind, reply)?;
         let next = page.next();
-        found.extend(page.items.into_iter().map(|item| item.metadata));
+        objects.extend(page.items.into_iter().map(|item| item.metadata));
         Ok(next)
-    };
-    pages(cluster, kind, namespace, ask, deadline, take).await?;
-    Ok(found)
+    })
+    .await?;
+    Ok(objects)
 }
 
 #[cfg(test)]

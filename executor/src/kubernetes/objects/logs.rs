@@ -28,8 +28,9 @@ const MOST_READ: usize = 512 * 1024;
 const MOST_SHOWN: usize = 3 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns the last lines of a container's log, without `secrets` and the values of the Secrets
-/// that its pod uses, or why they are withheld. `None` if there are none, or they may not be read.
+/// Returns the last lines of a container's log, with `secrets` and the values of the Secrets that
+/// its pod uses masked, or the reason why the lines are withheld. Returns `None` if the log is
+/// empty or may not be read.
 pub(crate) async fn end(
     cluster: &Cluster,
     blamed: &Blamed,
@@ -39,17 +40,19 @@ pub(crate) async fn end(
     let pod = &blamed.pod;
     let container = Container::all(pod)
         .find(|container| container.name() == blamed.container && container.has_run())?;
+
     let is_previous = container.has_failed_before();
     let tail_of = |is_previous| last_lines(cluster, pod, container.name(), is_previous, deadline);
-    let is_of_next_run = |tail: &LogTail| {
-        !is_previous && tail.began.is_some_and(|began| container.had_ended_at(began))
-    };
+
     // The container may have restarted, or have ended again, since its status was read.
     let LogTail { text, .. } = match tail_of(is_previous).await {
         None => tail_of(!is_previous).await?,
-        Some(tail) if is_of_next_run(&tail) => tail_of(true).await.unwrap_or(tail),
+        Some(tail) if !is_previous && is_of_next_run(&tail, container) => {
+            tail_of(true).await.unwrap_or(tail)
+        }
         Some(tail) => tail,
     };
+
     let field =
         format!("pod {}, container {}", pod["metadata"]["name"].as_str()?, container.name());
     Some(match pod_secrets::of(cluster, pod, container.output_since(), deadline).await {
@@ -59,6 +62,11 @@ pub(crate) async fn end(
         }
         Err(why) => FailureCause { field, reason: "ContainerLogWithheld".into(), message: why },
     })
+}
+
+/// Reports whether a log began after the container had ended, and so was written after a restart.
+fn is_of_next_run(tail: &LogTail, container: Container<'_>) -> bool {
+    tail.began.is_some_and(|began| container.had_ended_at(began))
 }
 
 /// Returns `None` if the log is empty or cannot be read.
@@ -75,7 +83,9 @@ async fn last_lines(
             "timestamps=true&tailLines={lines}&limitBytes={MOST_READ}&previous={is_previous}"
         );
         let text = read(cluster, pod, container, &query, deadline).await.ok()?;
-        // The limit cuts off the end, which is what tells most.
+
+        // The byte limit cuts off the end of the log, which matters most. If it was reached, ask
+        // for fewer lines.
         if text.len() < MOST_READ || lines == 1 {
             return LogTail::of(&text);
         }
@@ -96,6 +106,7 @@ pub(super) async fn read(
     let resource = Resource { plural: "pods".into(), namespaced: true, has_status: false };
     let container = utf8_percent_encode(container, NON_ALPHANUMERIC);
     let path = format!("{}/log?container={container}&{query}", object::path(&subject, &resource));
+
     let body =
         get(cluster, &path, &object::target("GET", &subject, &resource, 1), deadline).await?;
     Some(String::from_utf8_lossy(&body).into_owned())

@@ -46,8 +46,9 @@ impl Cluster {
         subject: &Subject<'a>,
         deadline: Instant,
     ) -> Result<ObjectLocation<'a>, Unseen> {
-        let found = self.find(subject.api_version, subject.kind, Instant::now(), deadline).await;
-        let resource = found.map_err(|error| match error {
+        let discovered =
+            self.find(subject.api_version, subject.kind, Instant::now(), deadline).await;
+        let resource = discovered.map_err(|error| match error {
             discovery::Error::Unknown { .. } => Unseen::NotServed,
             discovery::Error::NoVersion => Unseen::Unreadable(classify::no_version(subject)),
             discovery::Error::Failed(why) => {
@@ -66,8 +67,8 @@ impl Cluster {
     ) -> Result<ReadResult<T>, Unseen> {
         let place = self.locate(subject, deadline).await?;
         match object::read(self, &place.subject, &place.resource, accept, deadline).await {
-            // The cached discovery may be older than the deletion of the CRD. It has been
-            // dropped, so this reads it again.
+            // The cached discovery may be older than the deletion of the CRD. The failed read has
+            // dropped the cache, so `locate` reads discovery again.
             Err(Verdict::Again { failure, .. }) if failure.reason == Reason::KindUnknown => {
                 let ObjectLocation { subject, resource } = self.locate(subject, deadline).await?;
                 object::read(self, &subject, &resource, accept, deadline)
@@ -87,10 +88,11 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<Option<ReadResult<T>>, Verdict> {
         match self.look(subject, accept, deadline).await {
-            Ok(found) => return Ok(Some(found)),
+            Ok(read) => return Ok(Some(read)),
             Err(Unseen::Unreadable(verdict)) => return Err(verdict),
             Err(Unseen::NotServed) => {}
         }
+
         match self.absence(subject.api_version, subject.kind, deadline).await {
             Ok(Absence::Proven) => Ok(None),
             Ok(Absence::Elsewhere(api_version, resource)) => {

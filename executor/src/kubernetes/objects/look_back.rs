@@ -43,9 +43,11 @@ pub(crate) async fn applied(cluster: &Cluster, what: &Patch<'_>) -> LookBack {
     if object::is_not_found(&reply, subject) {
         return LookBack::NotDone;
     }
+
     let Some((metadata, date)) = with_date(&reply) else { return LookBack::Unknown };
     let Some(ours) = entry_of(&metadata, what.manager) else { return LookBack::NotDone };
     let Ok(written) = humantime::parse_rfc3339(&ours.time) else { return LookBack::Unknown };
+
     // Both times come from the server, in whole seconds. So `elapsed` is in whole seconds too.
     let age = date.duration_since(written).unwrap_or_default().as_secs();
     let elapsed = since.elapsed().as_secs();
@@ -55,6 +57,7 @@ pub(crate) async fn applied(cluster: &Cluster, what: &Patch<'_>) -> LookBack {
         .managed_fields
         .iter()
         .all(|entry| std::ptr::eq(entry, ours) || entry.time < ours.time);
+
     if age > elapsed + 1 || since_the_run_began == Some(false) {
         LookBack::NotDone
     } else if age < elapsed || (since_the_run_began == Some(true) && is_newest) {
@@ -71,8 +74,8 @@ pub(crate) async fn applied(cluster: &Cluster, what: &Patch<'_>) -> LookBack {
     }
 }
 
-/// When a manager last changed an object, compared with some moment. `is_new` states whether it
-/// created the object then.
+/// When a manager last changed an object, compared with some moment. `is_new` states whether the
+/// manager created the object then.
 pub(crate) enum Dated {
     Before,
     /// Too close to tell, since an API server records whole seconds.
@@ -99,14 +102,14 @@ pub(crate) async fn dated(
     else {
         return Dated::Unknown;
     };
+
     let Some(ours) = entry_of(&metadata, manager) else { return Dated::Before };
-    let age = |time: &str| {
-        Some(date.duration_since(humantime::parse_rfc3339(time).ok()?).unwrap_or_default())
-    };
-    let (Some(written), Some(created)) = (age(&ours.time), age(&metadata.creation_timestamp))
+    let (Some(written), Some(created)) =
+        (age(&ours.time, date), age(&metadata.creation_timestamp, date))
     else {
         return Dated::Unknown;
     };
+
     let second = Duration::from_secs(1);
     if written > period + asked.elapsed() + second {
         Dated::Before
@@ -115,6 +118,11 @@ pub(crate) async fn dated(
     } else {
         Dated::Around { is_new: created == written }
     }
+}
+
+/// Returns how long before `now` a timestamp is; `None` if it cannot be parsed.
+fn age(timestamp: &str, now: SystemTime) -> Option<Duration> {
+    Some(now.duration_since(humantime::parse_rfc3339(timestamp).ok()?).unwrap_or_default())
 }
 
 async fn get(cluster: &Cluster, subject: &Subject<'_>, resource: &Resource) -> Option<Reply> {
@@ -127,9 +135,10 @@ async fn get(cluster: &Cluster, subject: &Subject<'_>, resource: &Resource) -> O
 
 /// Returns the metadata in a response, and the time of the response.
 fn with_date(reply: &Reply) -> Option<(Metadata, SystemTime)> {
-    let object = serde_json::from_slice::<object::Bare>(&reply.body)
-        .ok()
-        .filter(|_| reply.status == StatusCode::OK)?;
+    let object = serde_json::from_slice::<object::Bare>(&reply.body).ok()?;
+    if reply.status != StatusCode::OK {
+        return None;
+    }
     Some((object.metadata, reply.date()?))
 }
 

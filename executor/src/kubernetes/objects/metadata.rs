@@ -61,7 +61,8 @@ impl MetadataPatcher<'_> {
         )
     }
 
-    /// Sets or removes the record that the instance uses the object, as it was read.
+    /// Sets or removes the record that the instance uses the object. Fails if the object has
+    /// changed since it was `read`.
     pub(crate) async fn set_user(
         &self,
         read: &Metadata,
@@ -75,7 +76,8 @@ impl MetadataPatcher<'_> {
         self.change(&self.instance.manager, read, changes).await.map(drop)
     }
 
-    /// Ends the instance's use of the object, as it was read.
+    /// Ends the instance's use of the object. `read` is the metadata that the decision was based
+    /// on.
     pub(super) async fn leave(&self, read: &Metadata, exit: &Exit) -> Result<(), Verdict> {
         let (manager, changes) = match exit {
             Exit::User(user) => return self.set_user(read, user.as_ref()).await,
@@ -101,8 +103,9 @@ impl MetadataPatcher<'_> {
                 )
             }
         };
+
         let object = self.change(&manager, read, changes).await?;
-        // If this fails, the owner's next deployment does it.
+        // If the migration fails, the owner's next deployment makes up for it.
         self.migrate(object, &manager).await.ok();
         Ok(())
     }
@@ -115,8 +118,9 @@ impl MetadataPatcher<'_> {
         {
             self.migrate(object, manager).await?;
         }
-        // Applying nothing removes the fields that no other manager owns. With the uid it cannot
-        // create the object.
+
+        // Applying an empty manifest removes the fields that no other manager owns. The uid keeps
+        // the apply from creating the object.
         let metadata = json!({"name": subject.name, "uid": read.uid});
         let manifest =
             json!({"apiVersion": subject.api_version, "kind": subject.kind, "metadata": metadata})
@@ -134,8 +138,9 @@ impl MetadataPatcher<'_> {
             lost_since: None,
         };
         let body = apply::apply(cluster, &patch, deadline).await.result?.body;
+
         let rest = Metadata::of(&serde_json::from_slice(&body).unwrap_or_default());
-        // What an adapter or a merge patch wrote is no part of the apply.
+        // The apply does not remove metadata that an adapter or a merge patch has written.
         if instance.owner_of_planned(&rest) == Owner::Ours {
             let annotations: Value =
                 OWNERSHIP_ANNOTATIONS.into_iter().map(|key| (key, Value::Null)).collect();
@@ -159,6 +164,7 @@ impl MetadataPatcher<'_> {
         for _ in 0..TRIES {
             let Some(object) = self.read().await? else { return Ok(()) };
             let now = Metadata::of(&object);
+
             // Controllers write the object at any time. Only a change of what was judged needs a
             // new decision.
             if (&now.uid, &now.labels, now.annotations.get(TRACKING))
@@ -166,6 +172,7 @@ impl MetadataPatcher<'_> {
             {
                 break;
             }
+
             let others = managers::without(&object, &self.instance.manager).into_json();
             let changes = json!({
                 "labels": {DESIGN_LABEL: null},
@@ -183,7 +190,6 @@ impl MetadataPatcher<'_> {
     /// Moves the fields of former managers to `manager`, whose design owns the object. No value
     /// changes, so no pod restarts.
     pub(crate) async fn migrate(&self, mut object: Value, manager: &str) -> Result<(), Verdict> {
-        let owner = |object: &Value| object["metadata"]["labels"][DESIGN_LABEL].clone();
         for _ in 0..TRIES {
             let Some(entries) = managers::merged(&object, manager) else { return Ok(()) };
             let changes = json!({
@@ -193,8 +199,9 @@ impl MetadataPatcher<'_> {
             if self.patch(manager, changes).await?.is_some() {
                 return Ok(());
             }
+
             match self.read().await? {
-                Some(now) if owner(&now) == owner(&object) => object = now,
+                Some(now) if design_label(&now) == design_label(&object) => object = now,
                 _ => break,
             }
         }
@@ -219,6 +226,7 @@ impl MetadataPatcher<'_> {
                 .header(header::CONTENT_TYPE, "application/merge-patch+json")
                 .body(Body::from(patch.to_string().into_bytes()))
                 .map_err(|error| classify::no_path(&error))?;
+
         let target = object::target("PATCH", subject, resource, 1);
         cluster
             .send(request, &target, deadline)
@@ -248,4 +256,8 @@ impl MetadataPatcher<'_> {
             }
         }
     }
+}
+
+fn design_label(object: &Value) -> &Value {
+    &object["metadata"]["labels"][DESIGN_LABEL]
 }

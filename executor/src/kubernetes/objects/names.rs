@@ -24,37 +24,43 @@ pub(crate) struct DesignNameCache {
 
 impl Cluster {
     /// Names the deployment of a design that has an object in `namespace`, or only the design if no
-    /// Lease tells.
+    /// Lease records a name.
     pub(crate) async fn describe(&self, design: &str, namespace: &str) -> String {
-        let DesignNameCache { claim, by_design } = &self.names;
-        let once = by_design
+        let once = self
+            .names
+            .by_design
             .lock()
             .expect("nothing panics while it holds the lock")
             .entry(design.into())
             .or_default()
             .clone();
-        let read = async || {
-            let claim = LeaseClaim { name: lease::name_of(design), ..claim.get()?.clone() };
-            for claim in [claim.clone(), claim.beside(namespace)]
-                .iter()
-                .filter(|claim| !claim.namespace.is_empty())
-            {
-                let Ok(Some(lease)) = claim.read(self, &mut lease::deadline()).await else {
-                    continue;
-                };
-                if let Some(deployment) = lease
-                    .deployments_before(design, "")
-                    .pop()
-                    .filter(|deployment| !deployment.name.is_empty())
-                {
-                    return Some(capped(&describe(&deployment.name, &deployment.instance, design)));
-                }
-            }
-            None
-        };
+
         let named = once.get_or_init(|| {
-            Box::pin(async { read().await.unwrap_or_else(|| describe("", "", design)) })
+            Box::pin(async {
+                self.read_name(design, namespace).await.unwrap_or_else(|| describe("", "", design))
+            })
         });
         named.await.clone()
+    }
+
+    /// Reads the name of a deployment from its Lease in the lock namespace, or else in `namespace`.
+    async fn read_name(&self, design: &str, namespace: &str) -> Option<String> {
+        let claim = LeaseClaim { name: lease::name_of(design), ..self.names.claim.get()?.clone() };
+        for claim in [claim.clone(), claim.beside(namespace)]
+            .iter()
+            .filter(|claim| !claim.namespace.is_empty())
+        {
+            let Ok(Some(lease)) = claim.read(self, &mut lease::deadline()).await else {
+                continue;
+            };
+            if let Some(deployment) = lease
+                .deployments_before(design, "")
+                .pop()
+                .filter(|deployment| !deployment.name.is_empty())
+            {
+                return Some(capped(&describe(&deployment.name, &deployment.instance, design)));
+            }
+        }
+        None
     }
 }

@@ -11,8 +11,9 @@ use super::{
 };
 use crate::{kubernetes::client::discovery::Resource, policy::responses::classify::Subject};
 
-/// Reports whether to try to create the namespace. Not if it exists, or if it cannot be read and
-/// the credentials may create none: the API server would refuse that even if it exists.
+/// Reports whether to try to create the namespace. The result is `false` if the namespace exists,
+/// or if it cannot be read and the credentials may not create namespaces: the API server would
+/// refuse the request even if the namespace exists.
 pub(crate) async fn is_to_be_created(cluster: &Cluster, name: &str, deadline: Instant) -> bool {
     let subject = Subject::new(&cluster.name, "v1", "Namespace", "", name);
     let resource = Resource { plural: "namespaces".into(), namespaced: false, has_status: false };

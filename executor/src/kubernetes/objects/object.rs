@@ -88,6 +88,7 @@ pub(crate) async fn read<T: serde::de::DeserializeOwned>(
         .send(request, &target, deadline)
         .await
         .map_err(|why| classify::unread(subject, &why))?;
+
     if is_not_found(&reply, subject) {
         return Ok(ReadResult::NotThere);
     }
@@ -98,6 +99,7 @@ pub(crate) async fn read<T: serde::de::DeserializeOwned>(
             &cluster.secrets_around(b""),
         ));
     }
+
     serde_json::from_slice(&reply.body)
         .map(ReadResult::There)
         .map_err(|_| classify::unexpected_response(subject, "it is not an object"))

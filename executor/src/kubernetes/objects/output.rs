@@ -1,7 +1,7 @@
 //! Reads what the containers of a Job or Pod write, a part at a time.
 //!
-//! It asks again and again for the lines after the last one that it has. Unlike a stream, that
-//! needs no connection for each container, and nothing is lost or repeated if a request fails.
+//! The reader polls for the lines after the last line that it has. Unlike a stream, polling needs
+//! no connection for each container, and nothing is lost or repeated if a request fails.
 
 use std::collections::HashMap;
 
@@ -23,8 +23,8 @@ use crate::{
     },
 };
 
-/// Size of one response, in bytes. It has timestamps, and lines that are known or will be
-/// shortened.
+/// Maximum size of one response, in bytes. A response is larger than what is shown: it has
+/// timestamps, and lines that are already known or will be shortened.
 const MOST_READ: usize = 2 * MOST_OF_OBJECT;
 
 /// Reads the output of one Job or Pod.
@@ -64,8 +64,8 @@ impl<'a> OutputReader<'a> {
         Self { cluster, workload, logs: HashMap::new() }
     }
 
-    /// Passes what is new to `show`, without `secrets` and the values of the Secrets that the pod
-    /// uses.
+    /// Passes the new output to `show`, with `secrets` and the values of the Secrets that the pod
+    /// uses masked.
     ///
     /// # Errors
     ///
@@ -79,16 +79,18 @@ impl<'a> OutputReader<'a> {
     ) -> Result<(), Unread> {
         let cluster = self.cluster;
         for pod in &Reads::until(cluster, self.workload, deadline).own_pods().await? {
-            let text = |field: &str| pod["metadata"][field].as_str().unwrap_or_default().to_owned();
             for container in Container::all(pod).filter(|container| container.has_run()) {
-                let log = self.logs.entry((text("uid"), container.name().to_owned())).or_default();
-                let Some(next) = log.next(cluster, (pod, container), turn, deadline, secrets).await
+                let log = self
+                    .logs
+                    .entry((metadata_field(pod, "uid"), container.name().to_owned()))
+                    .or_default();
+                let Some(next) = log.next(cluster, pod, container, turn, deadline, secrets).await
                 else {
                     continue;
                 };
                 show(ContainerOutput {
-                    namespace: text("namespace"),
-                    pod: text("name"),
+                    namespace: metadata_field(pod, "namespace"),
+                    pod: metadata_field(pod, "name"),
                     container: container.name().to_owned(),
                     ..next
                 });
@@ -98,13 +100,18 @@ impl<'a> OutputReader<'a> {
     }
 }
 
+fn metadata_field(pod: &Value, field: &str) -> String {
+    pod["metadata"][field].as_str().unwrap_or_default().to_owned()
+}
+
 impl LogCursor {
     /// Returns new lines, a note on why there will be no more, or both. Cancel-safe: the position
     /// moves only at the end.
     async fn next(
         &mut self,
         cluster: &Cluster,
-        (pod, container): (&Value, Container<'_>),
+        pod: &Value,
+        container: Container<'_>,
         turn: ReadRound,
         deadline: Instant,
         secrets: &(dyn Fn() -> Secrets + Sync),
@@ -115,6 +122,7 @@ impl LogCursor {
         {
             return None;
         }
+
         let mut position = self.position;
         let mut text = String::new();
         let mut is_cut = false;
@@ -140,9 +148,11 @@ impl LogCursor {
                 }
             }
         }
+
         let mut output = ContainerOutput::default();
         if !text.is_empty() {
-            // Read each time, since a mounted Secret may change while the container runs.
+            // The Secrets are read each time, since a mounted Secret may change while the container
+            // runs.
             let secrets =
                 match pod_secrets::of(cluster, pod, container.output_since(), deadline).await {
                     Ok(of_pod) => of_pod.and(secrets()),
@@ -152,6 +162,7 @@ impl LogCursor {
             // cost it its locks.
             output.lines = spawn_blocking(move || log::lines(&text, &secrets)).await.ok()?;
         }
+
         self.position = position;
         self.restarts = container.restarts();
         self.state =

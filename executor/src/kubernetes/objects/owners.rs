@@ -22,15 +22,15 @@ use crate::{
 /// Maximum number of owners that are followed from one object.
 const MOST: usize = 32;
 
-/// Judges an owner. It breaks with `None` if neither this owner nor its own owners are what is
-/// searched for.
+/// Judges an owner. Breaks with `None` if neither this owner nor its own owners can be the result
+/// of the search.
 pub(crate) type OwnerVisitor<'a, T> = &'a (dyn Fn(Live<'_>) -> ControlFlow<Option<T>> + Sync);
 
 /// Reads owners on one cluster, each once.
 pub(crate) struct OwnerReader<'a> {
     cluster: &'a Cluster,
     deadline: Instant,
-    /// By uid; `None` for one that is gone.
+    /// The owners that were read, by uid; `None` for an owner that is gone.
     read: HashMap<String, Result<Option<Metadata>, String>>,
 }
 
@@ -39,8 +39,8 @@ impl<'a> OwnerReader<'a> {
         Self { cluster, deadline, read: HashMap::new() }
     }
 
-    /// Returns the first finding of `judge` among the owners of an object. It sees each owner as
-    /// far as the reference shows it and, if that is not enough, as it is read.
+    /// Returns the first finding of `judge` among the owners of an object. `judge` first sees only
+    /// what the owner reference shows. If it does not break, the owner is read and judged again.
     ///
     /// # Errors
     ///
@@ -56,20 +56,24 @@ impl<'a> OwnerReader<'a> {
             if !seen.insert(owner.uid.clone()) || seen.len() > MOST {
                 continue;
             }
+
             let OwnerReference { api_version, kind, name, uid } = &owner;
             let name = name.clone();
             let uid = uid.clone();
             let namespace = object.namespace.clone();
             let metadata = &Metadata { name, uid, namespace, ..Metadata::default() };
             let mut judged = judge(Live { api_version, kind, plural: "", metadata });
+
             if judged.is_continue() {
                 let Some(metadata) = self.read(&owner, &object.namespace).await? else { continue };
                 judged = judge(Live { api_version, kind, plural: "", metadata: &metadata });
-                pending
-                    .extend(metadata.owner_references.into_iter().filter(|_| judged.is_continue()));
+                if judged.is_continue() {
+                    pending.extend(metadata.owner_references);
+                }
             }
-            if let ControlFlow::Break(Some(found)) = judged {
-                return Ok(Some(found));
+
+            if let ControlFlow::Break(Some(finding)) = judged {
+                return Ok(Some(finding));
             }
         }
         Ok(None)
@@ -128,8 +132,9 @@ pub(crate) async fn resource_of(
 }
 
 /// Returns the claims that the garbage collector would delete with an object, as `namespace/name`.
-/// Those of its pods are scratch space that goes with each pod anyway, and do not count. If there
-/// are none, and the owner of some claim cannot be read, that counts like a list that is forbidden.
+/// Claims of the object's pods do not count: they are scratch space that is deleted with each pod
+/// anyway. Fails with [`ListError::Forbidden`] if no claim is found and the owner of some claim
+/// cannot be read.
 pub(crate) async fn claims_of(
     cluster: &Cluster,
     object: &Metadata,
@@ -141,20 +146,33 @@ pub(crate) async fn claims_of(
     let claims =
         listing::list(cluster, &kind, &object.namespace, deadline, |claim| claim, |_| false)
             .await?;
-    let judge = |owner: Live<'_>| match owner.metadata.uid == object.uid {
-        false if owner.kind != "Pod" => ControlFlow::Continue(()),
-        is_it => ControlFlow::Break(is_it.then_some(())),
-    };
+
     let mut owners = OwnerReader::new(cluster, deadline);
     let mut owned = Vec::new();
     let mut unread = None;
     for claim in claims.items {
-        match owners.find(&claim, &judge).await {
-            Ok(found) => {
-                owned.extend(found.map(|()| format!("{}/{}", claim.namespace, claim.name)))
+        match owners.find(&claim, &|owner| judge_claim_owner(owner, object)).await {
+            Ok(finding) => {
+                owned.extend(finding.map(|()| format!("{}/{}", claim.namespace, claim.name)))
             }
             Err(why) => unread = Some(why),
         }
     }
-    unread.filter(|_| owned.is_empty()).map_or(Ok(owned), |why| Err(ListError::Forbidden(why)))
+
+    match unread {
+        Some(why) if owned.is_empty() => Err(ListError::Forbidden(why)),
+        _ => Ok(owned),
+    }
+}
+
+/// Ends the search among the owners of a claim: with a finding at `object`, and without one at any
+/// other pod.
+fn judge_claim_owner(owner: Live<'_>, object: &Metadata) -> ControlFlow<Option<()>> {
+    if owner.metadata.uid == object.uid {
+        ControlFlow::Break(Some(()))
+    } else if owner.kind == "Pod" {
+        ControlFlow::Break(None)
+    } else {
+        ControlFlow::Continue(())
+    }
 }

@@ -19,9 +19,9 @@ use crate::{
     },
 };
 
-/// Returns the values of all Secrets that a pod uses, as they have been `since` a container of it
-/// started, beside all that is masked in any text about the pod. The error says why some are not
-/// known, so that nothing may be shown of what the container has written.
+/// Returns the secrets to mask in a container's output: the values that the Secrets of its pod have
+/// had `since` the container started, and all that is masked in any text about the pod. The error
+/// says why some values are not known; then none of the output may be shown.
 pub(super) async fn of(
     cluster: &Cluster,
     pod: &Value,
@@ -29,38 +29,46 @@ pub(super) async fn of(
     deadline: Instant,
 ) -> Result<Secrets, String> {
     let mut secrets = cluster.secrets_around(pod.to_string().as_bytes());
+
     let mut spec = pod["spec"].clone();
-    // Only the kubelet sees these.
+    // Only the kubelet sees image pull secrets.
     spec.as_object_mut().and_then(|spec| spec.shift_remove("imagePullSecrets"));
     let used = references::of("", "Pod", |_| Some(&spec)).references;
+
     let namespace = pod["metadata"]["namespace"].as_str().unwrap_or_default();
     let resource = Resource { plural: "secrets".into(), namespaced: true, has_status: false };
     for reference in used.iter().filter(|reference| reference.kind == Kind::Secret) {
         let name = reference.name;
         let subject = Subject::new(&cluster.name, "v1", "Secret", namespace, name);
-        let unmaskable =
-            |why: &str| Err(format!("it may hold a value of the Secret {name}, which {why}"));
         let present =
             match object::read::<Value>(cluster, &subject, &resource, "application/json", deadline)
                 .await
             {
                 Ok(ReadResult::There(secret)) => secret,
                 Ok(ReadResult::NotThere) if reference.is_optional => continue,
-                Ok(ReadResult::NotThere) => return unmaskable("no longer exists"),
-                Err(verdict) if verdict.failure().reason == Reason::Forbidden => {
-                    return unmaskable("the credentials may not read");
+                Ok(ReadResult::NotThere) => {
+                    return Err(explain_unmaskable(name, "no longer exists"));
                 }
-                Err(_) => return unmaskable("could not be read"),
+                Err(verdict) if verdict.failure().reason == Reason::Forbidden => {
+                    return Err(explain_unmaskable(name, "the credentials may not read"));
+                }
+                Err(_) => return Err(explain_unmaskable(name, "could not be read")),
             };
+
         let versions: Vec<_> =
             cluster.former_secret(namespace, name).into_iter().chain([present]).collect();
         if since.is_some_and(|since| versions.iter().all(|version| written(version) > Some(since)))
         {
-            return unmaskable("has changed since the container started");
+            return Err(explain_unmaskable(name, "has changed since the container started"));
         }
+
         secrets = versions.iter().map(Secrets::of_value).fold(secrets, Secrets::and);
     }
     Ok(secrets)
+}
+
+fn explain_unmaskable(name: &str, why: &str) -> String {
+    format!("it may hold a value of the Secret {name}, which {why}")
 }
 
 /// Returns when the values of a Secret may last have been written.

@@ -23,16 +23,16 @@ use crate::{
     wire::Metadata,
 };
 
-/// Time for which a list serves all who ask, since many deletions in one namespace begin together.
+/// Time for which a list of pods is cached, since many deletions in one namespace begin together.
 pub(crate) const FRESH: Duration = Duration::from_millis(500);
 
 /// A pod that runs, is about to, is shutting down, or was evicted.
 pub(crate) struct ListedPod {
     pub(crate) metadata: Metadata,
     pub(crate) uses: Vec<Name>,
-    /// Restarts of its containers; 0 for a Job's, for which they are retries.
+    /// Restarts of the pod's containers; 0 for the pod of a Job, whose restarts are retries.
     pub(crate) restarts: u64,
-    /// The whole pod, if there were any.
+    /// The whole pod, if `restarts` is not 0.
     pub(crate) restarted: Option<Value>,
     /// `None` for a pod that is meant to end.
     pub(crate) health: Option<PodHealth>,
@@ -46,44 +46,55 @@ pub(super) struct PodListCache(Mutex<HashMap<String, (Instant, PodListResult)>>)
 
 impl Cluster {
     pub(crate) async fn pods(&self, namespace: &str, deadline: Instant) -> PodListResult {
-        let mut known = self.pods.0.lock().await;
-        known.retain(|_, (listed, _)| listed.elapsed() < FRESH);
-        if let Some((_, pods)) = known.get(namespace) {
+        let mut cache = self.pods.0.lock().await;
+        cache.retain(|_, (listed, _)| listed.elapsed() < FRESH);
+        if let Some((_, pods)) = cache.get(namespace) {
             return pods.clone();
         }
+
         let pods = match self.list_pods(namespace, deadline).await {
             Err(ListError::Failed(_)) => self.list_pods(namespace, deadline).await,
             pods => pods,
         };
-        known.insert(namespace.to_owned(), (Instant::now(), pods.clone()));
+        cache.insert(namespace.to_owned(), (Instant::now(), pods.clone()));
         pods
     }
 
     async fn list_pods(&self, namespace: &str, deadline: Instant) -> PodListResult {
         let resource = Resource { plural: "pods".into(), namespaced: true, has_status: true };
         let kind = Kind { api_version: "v1".into(), kind: "Pod".into(), resource };
+
         let mut pods = Vec::new();
-        let keep = |pod: &Value| {
-            let health = PodHealth::of(pod);
-            let metadata = || Metadata { annotations: Default::default(), ..Metadata::of(pod) };
-            if !pod_health::has_ended(pod) {
-                let restarts =
-                    Container::all(pod).map(Container::restarts).fold(0, u64::saturating_add);
-                let restarts = if health.is_some() { restarts } else { 0 };
-                let restarted = (restarts > 0).then(|| pod.clone());
-                let uses = Relations::of("v1", "Pod", namespace, pod).uses;
-                pods.push(ListedPod { metadata: metadata(), uses, restarts, restarted, health });
-            } else if health.is_some() {
-                pods.push(ListedPod {
-                    metadata: metadata(),
-                    uses: Vec::new(),
-                    restarts: 0,
-                    restarted: None,
-                    health,
-                });
-            }
-        };
-        listing::each(self, &kind, namespace, deadline, keep).await?;
+        listing::each(self, &kind, namespace, deadline, |pod| {
+            pods.extend(summarize(pod, namespace))
+        })
+        .await?;
         Ok(Arc::new(pods))
     }
+}
+
+/// Returns what is kept of a listed pod; `None` if the pod has ended and is of no further interest.
+fn summarize(pod: &Value, namespace: &str) -> Option<ListedPod> {
+    let health = PodHealth::of(pod);
+    let has_ended = pod_health::has_ended(pod);
+    if has_ended && health.is_none() {
+        return None;
+    }
+
+    let metadata = Metadata { annotations: Default::default(), ..Metadata::of(pod) };
+    if has_ended {
+        return Some(ListedPod {
+            metadata,
+            uses: Vec::new(),
+            restarts: 0,
+            restarted: None,
+            health,
+        });
+    }
+
+    let restarts = Container::all(pod).map(Container::restarts).fold(0, u64::saturating_add);
+    let restarts = if health.is_some() { restarts } else { 0 };
+    let restarted = (restarts > 0).then(|| pod.clone());
+    let uses = Relations::of("v1", "Pod", namespace, pod).uses;
+    Some(ListedPod { metadata, uses, restarts, restarted, health })
 }

@@ -42,12 +42,12 @@ pub(crate) async fn until_ready(
     } else {
         ReadinessJudge::new(&cluster.rules, subject.api_version, subject.kind, resource.has_status)
     };
-    let hints = match judge.wants_hints() {
-        true => {
-            stop.run_until_cancelled(Box::pin(context::hints(cluster, subject, resource, deadline)))
-                .await
-        }
-        false => None,
+
+    let hints = if judge.wants_hints() {
+        stop.run_until_cancelled(Box::pin(context::hints(cluster, subject, resource, deadline)))
+            .await
+    } else {
+        None
     };
     let judge = match &hints {
         Some(hints) => judge.with(hints),
@@ -56,6 +56,7 @@ pub(crate) async fn until_ready(
     if judge.is_configuration() {
         return ReadinessReport::READY;
     }
+
     let mut since = SinceWrite::new(&judge, &what.written);
     let state =
         what.written.object.as_ref().map_or(ReadinessState::Silent, |object| since.state(object));
@@ -63,13 +64,15 @@ pub(crate) async fn until_ready(
     if state == ReadinessState::Ready {
         return ReadinessReport::READY;
     }
+
     let is_bound_later =
         Box::pin(context::is_bound_later(cluster, subject, what.written.object.as_ref(), deadline))
             .await;
     if is_bound_later == Some(true) {
         return ReadinessReport::bound_later();
     }
-    let wait = ReadinessWaiter::new(cluster, &what, (&judge, since, state), stop, deadline);
+
+    let wait = ReadinessWaiter::new(cluster, &what, &judge, since, state, stop, deadline);
     Box::pin(wait.run(is_bound_later.is_none())).await
 }
 
@@ -84,18 +87,19 @@ pub(crate) async fn of_status(
 ) -> ReadinessReport {
     let judge =
         ReadinessJudge::new(&cluster.rules, subject.api_version, subject.kind, resource.has_status);
-    let state = match judge.wants_hints() {
-        true => {
-            judge.with(&*context::hints(cluster, subject, resource, deadline).await).state(object)
-        }
-        false => judge.state(object),
+    let state = if judge.wants_hints() {
+        judge.with(&*context::hints(cluster, subject, resource, deadline).await).state(object)
+    } else {
+        judge.state(object)
     };
+
     if matches!(state, ReadinessState::Ready | ReadinessState::Partial) {
         return ReadinessReport::READY;
     }
     if context::is_bound_later(cluster, subject, Some(object), deadline).await == Some(true) {
         return ReadinessReport::bound_later();
     }
+
     ReadinessReport::of(
         Goal::Ready,
         &state,
@@ -131,7 +135,7 @@ pub(crate) fn is_configuration(cluster: &Cluster, kind: &Kind) -> bool {
         .is_configuration()
 }
 
-/// Reports whether an object of a kind that was ready can cease to be.
+/// Reports whether an object of this kind can stop being ready.
 pub(crate) fn may_lose_readiness(
     cluster: &Cluster,
     subject: &Subject<'_>,
@@ -142,8 +146,8 @@ pub(crate) fn may_lose_readiness(
         .may_lose_readiness(api_version, kind)
 }
 
-/// Reports whether an object that is left as it is says that it will not become ready, and no other
-/// change may repair it.
+/// Reports whether an object that the run leaves unchanged has stalled, and no other change of the
+/// run may repair it.
 pub(crate) fn has_stalled(
     cluster: &Cluster,
     object: &Value,

@@ -42,7 +42,8 @@ use crate::{
 
 /// Pauses between reads of an object that is being deleted, if its deletion is not watched.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
-/// Time between reads if it is watched. They find what a watch misses that is silently interrupted.
+/// Time between reads of an object whose deletion is watched. The reads find what a silently
+/// interrupted watch misses.
 const BETWEEN_CHECKS: Duration = Duration::from_secs(10);
 /// Number of times that an object is checked and deleted again, if it keeps changing in between.
 const TRIES: u32 = 5;
@@ -59,7 +60,7 @@ pub(crate) struct Removal<'a> {
     pub(crate) default_objects: &'a DefaultObjects,
     /// Number of the attempt, from 1.
     pub(crate) attempt: u32,
-    /// Whether an earlier attempt may have deleted it.
+    /// Whether an earlier attempt may have deleted the object.
     pub(crate) lost_before: bool,
     /// UID of the object, shared by all attempts. A new object with the same name is left in place.
     pub(crate) first_seen: &'a OnceLock<String>,
@@ -82,7 +83,7 @@ pub(crate) struct Removed {
     pub(crate) uid: String,
     /// Whether the response to the DELETE is the proof.
     pub(crate) proven_by_response: bool,
-    /// Why it stays, if it does.
+    /// Why the object stays, if it does.
     pub(crate) kept: Option<KeepDecision>,
 }
 
@@ -174,6 +175,7 @@ async fn try_dry_run(
         Ok(permit) => permit,
         Err(settled) => return Ok(settled),
     };
+
     let finalizers = log.judged.finalizers.join(", ");
     if let Some(since) = &log.judged.deletion_timestamp {
         let waits = if finalizers.is_empty() { "" } else { " and waits for its finalizers " };
@@ -183,6 +185,7 @@ async fn try_dry_run(
         );
         return Err(Verdict::Refused(Failure::new(Reason::FinalizersPending, text)));
     }
+
     match delete(cluster, what, &permit, Storing::No, deadline, log).await? {
         Some(Deleted::Recreated(other)) => log.warnings.push(recreated(&other)),
         _ if finalizers.is_empty() => {}
@@ -197,7 +200,7 @@ struct RemovalProgress {
     sent: u32,
     /// The object as it was last judged.
     judged: Metadata,
-    /// Names of the left-overs that go with it.
+    /// Names of the left-overs that are deleted with the object.
     left_overs: Option<String>,
 }
 
@@ -239,6 +242,7 @@ async fn attempt(
             None => return Err(classify::changed_meanwhile(subject)),
         }
     };
+
     conclude(cluster, what, deleted, deadline, accepted, log).await
 }
 
@@ -261,6 +265,7 @@ async fn conclude(
         }
         Deleted::Accepted { version } => version,
     };
+
     accepted();
     match what
         .stop
@@ -279,8 +284,8 @@ async fn conclude(
     Ok(removed)
 }
 
-/// Has the object judged, and leaves it if others use it. The inner error is the result if there is
-/// nothing to delete.
+/// Asks the judge for a permit to delete the object. If others use the object, ends the instance's
+/// use of it instead. The inner error is the result if there is nothing to delete.
 async fn permit(
     cluster: &Cluster,
     what: &Removal<'_>,
@@ -299,6 +304,7 @@ async fn permit(
         log.judged = listed.clone();
         return Ok(Ok(permit));
     }
+
     let ReadResult::There(Bare { metadata }) =
         object::read(cluster, subject, resource, METADATA_ONLY, deadline).await?
     else {
@@ -309,11 +315,13 @@ async fn permit(
             seen.unwrap_or_default(),
         )));
     };
+
     let first = first_seen.get_or_init(|| metadata.uid.clone());
     if metadata.uid != *first {
         log.warnings.push(recreated(&metadata.uid));
         return Ok(Err(Removed::new(Change::Removed, first)));
     }
+
     let mut contents = None;
     let kept = loop {
         let decision = judge.decide(what.live(&metadata), contents.as_ref());
@@ -324,9 +332,9 @@ async fn permit(
                 return Ok(Ok(permit));
             }
             DeletionDecision::ListContents => {
-                let found = Box::pin(list_contents(cluster, what, deadline)).await?;
-                log.left_overs = found.named(ContentClass::LeftOver);
-                contents = Some(found.contents());
+                let foreign = Box::pin(list_contents(cluster, what, deadline)).await?;
+                log.left_overs = foreign.named(ContentClass::LeftOver);
+                contents = Some(foreign.contents());
             }
             DeletionDecision::Leave(exit, kept) if storing == Storing::Yes => {
                 log.sent += 1;
@@ -343,6 +351,7 @@ async fn permit(
             DeletionDecision::Leave(_, kept) | DeletionDecision::Keep(kept) => break kept,
         }
     };
+
     Ok(Err(Removed { kept: Some(kept), ..Removed::new(Change::Unchanged, metadata.uid) }))
 }
 
@@ -360,25 +369,26 @@ async fn list_contents(
     let subject = &what.subject;
     let deletes_foreign = what.judge.deletes_foreign();
     let deletes_crd = &|name: &str| what.judge.state.deletes_crd(what.judge.at, name);
-    let own = ContentDeletionRules {
+    let rules = ContentDeletionRules {
         judge: &|object| what.judge.content(object, deletes_foreign),
         deletes_foreign,
         deletes_crd,
     };
+
     let listing = async {
-        match kind::is_namespace(subject.api_version, subject.kind) {
-            true => {
-                contents::of_namespace(cluster, subject.name, &own, what.default_objects, deadline)
-                    .await
-            }
-            false => contents::of_crds(cluster, &[subject.name], &own, deadline).await,
+        if kind::is_namespace(subject.api_version, subject.kind) {
+            contents::of_namespace(cluster, subject.name, &rules, what.default_objects, deadline)
+                .await
+        } else {
+            contents::of_crds(cluster, &[subject.name], &rules, deadline).await
         }
     };
-    let Some(found) = what.stop.run_until_cancelled(listing).await else {
+
+    let Some(listed) = what.stop.run_until_cancelled(listing).await else {
         let text = format!("{} was not deleted: the run was stopped", classify::name(subject));
         return Err(Verdict::Refused(Failure::new(Reason::Cancelled, text)));
     };
-    found.map_err(|why| classify::contents_unknown(subject, &why))
+    listed.map_err(|why| classify::contents_unknown(subject, &why))
 }
 
 /// Returns the `Accept` header for reads of an object that is being deleted. The status of a
@@ -410,12 +420,13 @@ async fn delete(
 ) -> Result<Option<Deleted>, Verdict> {
     let subject = &what.subject;
     let (uid, version) = permit.preconditions();
-    let version = version.filter(|_| storing == Storing::Yes);
+    let version = if storing == Storing::Yes { version } else { None };
     let mut path = object::path(subject, what.resource);
     if storing == Storing::No {
-        // Only for readers of access logs: see below.
+        // This is only for readers of access logs. The API server takes the option from the body.
         path.push_str("?dryRun=All");
     }
+
     // Without a propagation policy, Jobs would leave their pods behind. Without the UID,
     // a new object could be deleted.
     let mut options = serde_json::json!({
@@ -428,9 +439,10 @@ async fn delete(
         options["preconditions"]["resourceVersion"] = version.into();
     }
     if storing == Storing::No {
-        // If the body has options, the API server ignores those of the query.
+        // If the body has options, the API server ignores the options in the query.
         options["dryRun"] = serde_json::json!(["All"]);
     }
+
     let request = Request::builder()
         .method(Method::DELETE)
         .uri(path)
@@ -438,16 +450,19 @@ async fn delete(
         .header(header::ACCEPT, METADATA_ONLY)
         .body(Body::from(options.to_string().into_bytes()))
         .map_err(|error| classify::no_path(&error))?;
+
     let target = object::target("DELETE", subject, what.resource, what.attempt);
     log.sent += 1;
     let reply = cluster.send_once(request, &target, deadline).await;
     let reply = reply.map_err(|why| {
         classify::classify_no_response(subject, storing.effect(RequestEffect::Deletes), &why)
     })?;
+
     let warnings = warnings(&reply.headers);
     if reply.status == StatusCode::CONFLICT && version.is_some() {
         return Ok(None);
     }
+
     let done = if object::is_not_found(&reply, subject) {
         Some(Deleted::Gone)
     } else if reply.status.is_success() {
@@ -462,15 +477,18 @@ async fn delete(
     if done.is_some() && warnings.is_empty() {
         return Ok(done);
     }
+
     let secrets = secrets(cluster, what, deadline).await;
     log.warnings.extend(warnings.iter().map(|warning| secrets.render(warning)));
     if done.is_some() {
         return Ok(done);
     }
+
     let refused = classify::classify_response(subject, &reply.error_response(), &secrets);
     if reply.status != StatusCode::CONFLICT {
         return Err(refused);
     }
+
     // There may be a new object with this name, or the deletion may already be under way.
     match object::read::<Bare>(cluster, subject, what.resource, METADATA_ONLY, deadline).await? {
         ReadResult::NotThere => Ok(Some(Deleted::Gone)),
@@ -503,8 +521,8 @@ async fn secrets(cluster: &Cluster, what: &Removal<'_>, deadline: Instant) -> Se
 }
 
 /// Waits until a watch shows that the object was deleted, or the API server responds that it does
-/// not exist. If there is a new one with its name, returns the UID of that. `version` is a resource
-/// version at which the object still existed, if one is known.
+/// not exist. If a new object has its name, returns the UID of the new object. `version` is a
+/// resource version at which the object still existed, if one is known.
 async fn until_gone(
     cluster: &Cluster,
     what: &Removal<'_>,
@@ -517,10 +535,12 @@ async fn until_gone(
     let watch =
         |version: &str| cluster.deletions.end_of(cluster, subject, what.resource, uid, version);
     let mut end = version.and_then(|version| watch(&version));
-    // Leaves time to read why the object still exists.
+
+    // The last check comes before the deadline, to leave time to read why the object still exists.
     let last_check =
         deadline - BACKOFF.longest().min(deadline.saturating_duration_since(began) / 4);
     let mut backoff = BACKOFF;
+
     loop {
         if let Some(wait) = &mut end
             && !std::mem::take(&mut wait.may_be_missed)
@@ -532,6 +552,7 @@ async fn until_gone(
                 Err(_) => {}
             }
         }
+
         let look =
             object::read::<Object>(cluster, subject, what.resource, accept(subject), deadline)
                 .await;
@@ -558,6 +579,7 @@ async fn until_gone(
                 | Verdict::Unknown(failure),
             ) => Err(failure.message),
         };
+
         let now = Instant::now();
         let is_last =
             if end.is_some() { now >= last_check } else { now + backoff.pause() >= deadline };
@@ -580,6 +602,7 @@ async fn until_gone(
                 )),
             });
         }
+
         if end.is_none() {
             sleep_until(now + backoff.pause()).await;
             backoff.grow();
@@ -594,6 +617,7 @@ pub(crate) fn lingering(cluster: &Cluster, object: &Object) -> String {
     if !metadata.finalizers.is_empty() {
         parts.push(format!("it waits for its finalizers {}", metadata.finalizers.join(", ")));
     }
+
     let conditions = object.status.conditions.iter().filter(|condition| condition.status == "True");
     parts
         .extend(conditions.map(|condition| {
@@ -602,5 +626,6 @@ pub(crate) fn lingering(cluster: &Cluster, object: &Object) -> String {
     if let Some(since) = &metadata.deletion_timestamp {
         parts.push(format!("being deleted since {since}"));
     }
+
     if parts.is_empty() { "the API server gives no reason".into() } else { parts.join("; ") }
 }

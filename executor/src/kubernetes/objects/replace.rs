@@ -1,4 +1,4 @@
-//! Gives an object other values as a whole, whoever manages its fields.
+//! Replaces all values of an object, whoever manages its fields.
 
 use http::StatusCode;
 use serde_json::{Map, Value, json};
@@ -18,6 +18,7 @@ impl MetadataPatcher<'_> {
         let Self { cluster, subject, instance, .. } = *self;
         let mut patch = merge_patch(now, target);
         patch["metadata"]["resourceVersion"] = now["metadata"]["resourceVersion"].clone();
+
         let reply = self.merge(&instance.manager, &patch).await?;
         match reply.status {
             StatusCode::OK => serde_json::from_slice(&reply.body)
@@ -35,6 +36,7 @@ impl MetadataPatcher<'_> {
 /// Returns the JSON merge patch (RFC 7386) from one value to another.
 fn merge_patch(from: &Value, to: &Value) -> Value {
     let (Some(from), Some(to)) = (from.as_object(), to.as_object()) else { return to.clone() };
+
     let removed =
         from.keys().filter(|key| !to.contains_key(*key)).map(|key| (key.clone(), json!(null)));
     let changed = to.iter().filter(|(key, value)| from.get(*key) != Some(value));

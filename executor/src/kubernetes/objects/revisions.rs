@@ -83,7 +83,8 @@ impl RevisionStore<'_> {
         Subject::new(&self.cluster.name, "v1", "Secret", namespace, name)
     }
 
-    /// Creates the Secrets that do not exist. `home` is the namespace of the deployment's objects.
+    /// Creates the Secrets of a revision, unless they exist. `home` is the namespace of the
+    /// deployment's objects.
     pub(crate) async fn write(
         &self,
         place: RevisionLocation<'_>,
@@ -109,10 +110,12 @@ impl RevisionStore<'_> {
             if ix == 0 {
                 secret["data"]["header"] = STANDARD.encode(&content.header).into();
             }
+
             let request = Request::post(object::collection("v1", &secrets(), namespace));
             self.send(
                 request,
-                ("POST", StatusCode::CONFLICT),
+                "POST",
+                StatusCode::CONFLICT,
                 &self.subject(namespace, name),
                 &secret,
             )
@@ -121,7 +124,7 @@ impl RevisionStore<'_> {
         Ok(())
     }
 
-    /// Returns `None` if one of its Secrets is gone or damaged.
+    /// Reads a revision; `None` if one of its Secrets is gone or damaged.
     pub(crate) async fn read(
         &self,
         place: RevisionLocation<'_>,
@@ -139,45 +142,33 @@ impl RevisionStore<'_> {
             )
             .await;
             let ReadResult::There(secret) = read.map_err(failure)? else { return Ok(None) };
-            let data = |key: &str| STANDARD.decode(secret["data"][key].as_str()?).ok();
-            let Some(part) = data("steps") else { return Ok(None) };
+
+            let Some(part) = decode_data(&secret, "steps") else { return Ok(None) };
             steps.extend(part);
-            header = header.or_else(|| data("header"));
+            header = header.or_else(|| decode_data(&secret, "header"));
         }
         Ok(Some(RevisionContent { header: header.unwrap_or_default().into(), steps: steps.into() }))
     }
 
-    /// Returns `None` if one of its Secrets is gone, or is not the one that the record names.
+    /// Reads the source of a revision; `None` if one of its Secrets is gone, or the content does
+    /// not have the recorded digest.
     pub(crate) async fn read_source(
         &self,
         source: &StoredRevisionSource,
     ) -> Result<Option<v1::PlanSource>, Failure> {
-        let decode = |content: RevisionContent| {
-            let mut encoded = Vec::new();
-            zstd::Decoder::new(&*content.steps)
-                .ok()?
-                .take(LARGEST_SOURCE)
-                .read_to_end(&mut encoded)
-                .ok()?;
-            if StoredRevisionSource::digest_of(&encoded) == source.digest {
-                v1::PlanSource::decode(&*encoded).ok()
-            } else {
-                None
-            }
-        };
-        Ok(self.read(source.place()).await?.and_then(decode))
+        Ok(self.read(source.place()).await?.and_then(|content| decode_source(&content, source)))
     }
 
-    /// Returns the record without what the cluster has lost of its revisions; `None` if nothing is
-    /// known to be lost. The older revisions are looked for only if something of the applied or the
-    /// newest one is.
+    /// Returns the record without the revisions and sources that the cluster has lost; `None` if
+    /// nothing is known to be lost. The older revisions are checked only if a part of the applied
+    /// or the newest revision is lost.
     pub(crate) async fn without_lost(&self, record: &Deployment) -> Option<Deployment> {
         let in_use = record.applied().into_iter().chain(record.revisions.last());
         if self.lost(in_use).await.is_empty() {
             return None;
         }
         let lost = self.lost(record.revisions.iter()).await;
-        Some(record.without_lost(|place| lost.iter().any(|known| known.is_same(place))))
+        Some(record.without_lost(|place| lost.iter().any(|lost_place| lost_place.is_same(place))))
     }
 
     async fn lost<'r>(
@@ -207,15 +198,15 @@ impl RevisionStore<'_> {
         self.delete_named(place.namespace, self.names(place)).await
     }
 
-    /// Deletes all revisions of the design in a namespace, also those that no record names since a
-    /// run or a Lease was lost.
+    /// Deletes all revisions of the design in a namespace, including revisions that no record names
+    /// because a run or a Lease was lost.
     pub(crate) async fn delete_all(&self, namespace: &str) -> Result<(), Failure> {
         let secrets = self.list(namespace).await.map_err(unlisted)?;
         self.delete_named(namespace, secrets.into_iter().map(|secret| secret.name).collect()).await
     }
 
-    /// Deletes the revisions of one deployment that are not among the `named` ones. Its last run
-    /// has not recorded its end.
+    /// Deletes the revisions of one deployment that are not among the `named` ones. This is for a
+    /// deployment whose last run has not recorded its end.
     pub(crate) async fn delete_unrecorded(
         &self,
         namespace: &str,
@@ -223,24 +214,19 @@ impl RevisionStore<'_> {
         named: &[RevisionLocation<'_>],
     ) -> Result<(), Failure> {
         let mut secrets = match self.list(namespace).await {
-            // The same credentials cannot have stored one there either.
+            // The same credentials cannot have stored a revision there either.
             Err(ListError::Forbidden(_)) => return Ok(()),
             listed => listed.map_err(unlisted)?,
         };
+
         let named: Vec<_> = named.iter().flat_map(|place| self.names(*place)).collect();
-        let is_its_own = |secret: &Metadata| match secret.annotations.get(HOME) {
-            Some(home) => *home == of.namespace,
-            // An earlier release has stored it, and one from before that run may be that of another
-            // copy.
-            None => secret.creation_timestamp >= of.time,
-        };
-        secrets.retain(|secret| is_its_own(secret) && !named.contains(&secret.name));
+        secrets.retain(|secret| belongs_to(secret, of) && !named.contains(&secret.name));
         self.delete_named(namespace, secrets.into_iter().map(|secret| secret.name).collect()).await
     }
 
     async fn list(&self, namespace: &str) -> Result<Vec<Metadata>, ListError> {
         let kind = Kind { api_version: "v1".into(), kind: "Secret".into(), resource: secrets() };
-        let mut found = listing::labelled(
+        let mut revision_secrets = listing::labelled(
             self.cluster,
             &kind,
             namespace,
@@ -248,24 +234,28 @@ impl RevisionStore<'_> {
             self.deadline,
         )
         .await?;
-        found.retain(|secret| secret.name.starts_with(&lease::name_of(self.design)));
-        Ok(found)
+        revision_secrets.retain(|secret| secret.name.starts_with(&lease::name_of(self.design)));
+        Ok(revision_secrets)
     }
 
     async fn delete_named(&self, namespace: &str, names: Vec<String>) -> Result<(), Failure> {
-        let delete = async |name: String| {
-            let subject = self.subject(namespace, &name);
-            let request = Request::delete(object::path(&subject, &secrets()));
-            self.send(request, ("DELETE", StatusCode::NOT_FOUND), &subject, &json!({})).await
-        };
-        try_join_all(names.into_iter().map(delete)).await.map(drop)
+        try_join_all(names.into_iter().map(|name| self.delete_secret(namespace, name)))
+            .await
+            .map(drop)
+    }
+
+    async fn delete_secret(&self, namespace: &str, name: String) -> Result<(), Failure> {
+        let subject = self.subject(namespace, &name);
+        let request = Request::delete(object::path(&subject, &secrets()));
+        self.send(request, "DELETE", StatusCode::NOT_FOUND, &subject, &json!({})).await
     }
 
     /// Sends a write. The status `as_good` means that there was nothing to do.
     async fn send(
         &self,
         request: http::request::Builder,
-        (method, as_good): (&'static str, StatusCode),
+        method: &'static str,
+        as_good: StatusCode,
         subject: &Subject<'_>,
         body: &Value,
     ) -> Result<(), Failure> {
@@ -274,6 +264,7 @@ impl RevisionStore<'_> {
             .header(header::ACCEPT, METADATA_ONLY);
         let request = request.body(Body::from(body.to_string().into_bytes()));
         let request = request.map_err(|error| failure(classify::no_path(&error)))?;
+
         let resource = secrets();
         let reply = self
             .cluster
@@ -283,12 +274,47 @@ impl RevisionStore<'_> {
             if method == "DELETE" { RequestEffect::Deletes } else { RequestEffect::Writes };
         let reply =
             reply.map_err(|why| failure(classify::classify_no_response(subject, effect, &why)))?;
+
         if reply.status.is_success() || reply.status == as_good {
             return Ok(());
         }
         // A webhook may quote the Secret.
         let secrets = self.cluster.secrets_around(body.to_string().as_bytes());
         Err(failure(classify::classify_response(subject, &reply.error_response(), &secrets)))
+    }
+}
+
+fn decode_data(secret: &Value, key: &str) -> Option<Vec<u8>> {
+    STANDARD.decode(secret["data"][key].as_str()?).ok()
+}
+
+/// Decompresses and decodes a source; `None` if it is damaged or does not have the recorded digest.
+fn decode_source(
+    content: &RevisionContent,
+    source: &StoredRevisionSource,
+) -> Option<v1::PlanSource> {
+    let mut encoded = Vec::new();
+    zstd::Decoder::new(&*content.steps)
+        .ok()?
+        .take(LARGEST_SOURCE)
+        .read_to_end(&mut encoded)
+        .ok()?;
+
+    if StoredRevisionSource::digest_of(&encoded) == source.digest {
+        v1::PlanSource::decode(&*encoded).ok()
+    } else {
+        None
+    }
+}
+
+/// Reports whether a Secret holds a revision of this deployment, and not of another copy of the
+/// design.
+fn belongs_to(secret: &Metadata, deployment: &Deployment) -> bool {
+    match secret.annotations.get(HOME) {
+        Some(home) => *home == deployment.namespace,
+        // An earlier release has stored the Secret. If it is older than the deployment's last run,
+        // it may belong to another copy.
+        None => secret.creation_timestamp >= deployment.time,
     }
 }
 
@@ -306,6 +332,7 @@ pub(crate) async fn secret_values(
             reads.push(revisions.read_source(source));
         }
     }
+
     join_all(reads)
         .await
         .into_iter()

@@ -24,6 +24,7 @@ pub(crate) async fn allow(
         .header(header::CONTENT_TYPE, "application/json")
         .body(Body::from(review.to_string().into_bytes()))
         .ok()?;
+
     let target = RequestTarget {
         method: "POST",
         resource: "selfsubjectaccessreviews",

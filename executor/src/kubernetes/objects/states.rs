@@ -105,10 +105,11 @@ impl Watches {
     ) -> Looks {
         let namespace = if resource.namespaced { subject.namespace } else { "" };
         let kind = ([subject.api_version, &resource.plural].map(str::to_owned), selector.clone());
-        let own = (kind, namespace.to_owned());
-        let is_wide = !namespace.is_empty() && !self.open.has(&own) && self.has_many(&own.0);
+        let key = (kind, namespace.to_owned());
+        let is_wide = !namespace.is_empty() && !self.open.has(&key) && self.has_many(&key.0);
         let watched = if is_wide { "" } else { namespace };
-        let (kind, _) = own;
+        let (kind, _) = key;
+
         let are_enough = self.open.count(|_| true) >= MOST;
         let watch = self.open.get((kind.clone(), watched.to_owned()), || {
             if are_enough {
@@ -123,14 +124,16 @@ impl Watches {
                 refused,
             )
         });
-        let seen = lock(&watch.objects).entry((namespace, subject.name)).subscribe();
+
+        let seen = lock(&watch.objects).entry(namespace, subject.name).subscribe();
         Looks { seen, fresh: true, is_wide, _watch: watch }
     }
 
-    /// Reports whether one watch over all namespaces should replace further ones: there are many,
-    /// and it is not known to be forbidden.
+    /// Reports whether one watch over all namespaces should replace further watches of a kind: the
+    /// kind has many watches already, and the wide watch is not known to be forbidden.
     fn has_many(&self, kind: &WatchedKind) -> bool {
-        self.open.count(|(its, namespace)| its == kind && !namespace.is_empty()) >= NAMESPACES
+        self.open.count(|(watched, namespace)| watched == kind && !namespace.is_empty())
+            >= NAMESPACES
             && !self.narrow.lock().expect("nothing panics while it holds the lock").contains(kind)
     }
 }
@@ -147,8 +150,8 @@ impl ObjectWatch {
         }
     }
 
-    /// Watches the kind in the subject's namespace, or in all if that is empty. If it is refused,
-    /// records the kind in `refused`.
+    /// Watches the kind in the subject's namespace, or in all namespaces if the subject has none.
+    /// If the watch is refused, records the kind in `refused`.
     fn open(
         cluster: &Cluster,
         subject: &Subject<'_>,
@@ -158,34 +161,35 @@ impl ObjectWatch {
     ) -> Self {
         let objects = Arc::<Mutex<WatchedObjects>>::default();
         let seen = objects.clone();
-        let on_event = move |event: ObjectEvent<Value>| match event {
-            ObjectEvent::Changed(object) => {
-                let object = Arc::new(object);
-                lock(&seen).set(&object, WatchedObjectState::There(object.clone()));
+        let start = WatchStart::Current(selector);
+        let task = watch::spawn(cluster, subject, resource, start, move |event| {
+            record_event(&seen, refused.as_ref(), event);
+        });
+        Self { objects, _task: Some(task) }
+    }
+}
+
+/// Passes an event of a watch on to the subscribers. If the watch has ended, records its kind in
+/// `refused`.
+fn record_event(
+    objects: &Mutex<WatchedObjects>,
+    refused: Option<&(Narrow, WatchedKind)>,
+    event: ObjectEvent<Value>,
+) {
+    match event {
+        ObjectEvent::Changed(object) => {
+            let object = Arc::new(object);
+            lock(objects).set(&object, WatchedObjectState::There(object.clone()));
+        }
+        ObjectEvent::Deleted(object) => {
+            let object = Arc::new(object);
+            lock(objects).set(&object, WatchedObjectState::Gone(object.clone()));
+        }
+        ObjectEvent::Ended => {
+            if let Some((narrow, kind)) = refused {
+                narrow.lock().expect("nothing panics while it holds the lock").insert(kind.clone());
             }
-            ObjectEvent::Deleted(object) => {
-                let object = Arc::new(object);
-                lock(&seen).set(&object, WatchedObjectState::Gone(object.clone()));
-            }
-            ObjectEvent::Ended => {
-                if let Some((narrow, kind)) = &refused {
-                    narrow
-                        .lock()
-                        .expect("nothing panics while it holds the lock")
-                        .insert(kind.clone());
-                }
-                lock(&seen).refuse();
-            }
-        };
-        Self {
-            objects,
-            _task: Some(watch::spawn(
-                cluster,
-                subject,
-                resource,
-                WatchStart::Current(selector),
-                on_event,
-            )),
+            lock(objects).refuse();
         }
     }
 }
@@ -195,7 +199,7 @@ impl WatchedObjects {
         let metadata = &object["metadata"];
         if let Some(name) = metadata["name"].as_str() {
             let namespace = metadata["namespace"].as_str().unwrap_or_default();
-            self.entry((namespace, name)).send_replace(look);
+            self.entry(namespace, name).send_replace(look);
         }
     }
 
@@ -206,7 +210,7 @@ impl WatchedObjects {
         }
     }
 
-    fn entry(&mut self, (namespace, name): (&str, &str)) -> &Sender<WatchedObjectState> {
+    fn entry(&mut self, namespace: &str, name: &str) -> &Sender<WatchedObjectState> {
         let first =
             if self.refused { WatchedObjectState::Refused } else { WatchedObjectState::Nothing };
         self.seen

@@ -1,4 +1,4 @@
-//! Asks an API server who the run is to it, as `kubectl auth whoami` does.
+//! Asks an API server which user the run is, as `kubectl auth whoami` does.
 
 use http::{Request, header};
 use kube::client::Body;
@@ -22,28 +22,31 @@ impl Cluster {
     /// Returns the run's user; `None` if the API server does not respond, or is older than
     /// Kubernetes 1.28.
     pub(crate) async fn user(&self) -> Option<&KubernetesUser> {
-        let ask = async || {
-            let api_version = "authentication.k8s.io/v1";
-            let kind = "SelfSubjectReview";
-            let resource = "selfsubjectreviews";
-            let body = Body::from(
-                json!({"apiVersion": api_version, "kind": kind}).to_string().into_bytes(),
-            );
-            let request = Request::post(format!("/apis/{api_version}/{resource}"));
-            let request =
-                request.header(header::CONTENT_TYPE, "application/json").body(body).ok()?;
-            let target = RequestTarget {
-                method: "POST",
-                resource,
-                api_version,
-                kind,
-                ..RequestTarget::default()
-            };
-            let reply = self.send(request, &target, Instant::now() + TIMEOUT).await.ok()?;
-            let review: Value =
-                serde_json::from_slice(&reply.body).ok().filter(|_| reply.status.is_success())?;
-            KubernetesUser::deserialize(&review["status"]["userInfo"]).ok()
+        self.user.get_or_init(|| self.read_user()).await.as_ref()
+    }
+
+    async fn read_user(&self) -> Option<KubernetesUser> {
+        let api_version = "authentication.k8s.io/v1";
+        let kind = "SelfSubjectReview";
+        let resource = "selfsubjectreviews";
+        let body =
+            Body::from(json!({"apiVersion": api_version, "kind": kind}).to_string().into_bytes());
+        let request = Request::post(format!("/apis/{api_version}/{resource}"));
+        let request = request.header(header::CONTENT_TYPE, "application/json").body(body).ok()?;
+
+        let target = RequestTarget {
+            method: "POST",
+            resource,
+            api_version,
+            kind,
+            ..RequestTarget::default()
         };
-        self.user.get_or_init(ask).await.as_ref()
+        let reply = self.send(request, &target, Instant::now() + TIMEOUT).await.ok()?;
+        if !reply.status.is_success() {
+            return None;
+        }
+
+        let review: Value = serde_json::from_slice(&reply.body).ok()?;
+        KubernetesUser::deserialize(&review["status"]["userInfo"]).ok()
     }
 }

@@ -6,7 +6,6 @@
 use futures::TryStreamExt;
 use http::{HeaderMap, HeaderValue, Request, header};
 use kube::core::WatchEvent;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use switchyard_service::telemetry;
@@ -14,7 +13,7 @@ use tokio::time::{Duration, Instant, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
-use super::{Cluster, object};
+use super::{Cluster, listing::encode, object};
 use crate::{
     kubernetes::client::{RequestTarget, discovery::Resource},
     policy::responses::classify::Subject,
@@ -44,7 +43,7 @@ pub(super) enum WatchStart {
 /// The objects that a watch is about.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum WatchSelector {
-    /// Those with the ownership label of this design.
+    /// The objects with the ownership label of this design.
     Design(String),
     Name(String),
 }
@@ -86,19 +85,14 @@ impl WatchedObject for IdentityItem {
 
 impl WatchStart {
     fn query(&self) -> String {
-        let escaped = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
         let start = match self {
             Self::Current(WatchSelector::Design(id)) => {
-                format!(
-                    "labelSelector={}%3D{}",
-                    escaped(object::DESIGN_LABEL),
-                    escaped(id.as_str())
-                )
+                format!("labelSelector={}%3D{}", encode(object::DESIGN_LABEL), encode(id.as_str()))
             }
             Self::Current(WatchSelector::Name(name)) => {
-                format!("fieldSelector=metadata.name%3D{}", escaped(name.as_str()))
+                format!("fieldSelector=metadata.name%3D{}", encode(name.as_str()))
             }
-            Self::After(version) => format!("resourceVersion={}", escaped(version.as_str())),
+            Self::After(version) => format!("resourceVersion={}", encode(version.as_str())),
         };
         format!("watch=1&allowWatchBookmarks=true&{start}")
     }
@@ -140,9 +134,11 @@ pub(super) fn spawn<T: WatchedObject>(
     let target = RequestTarget { name: "", ..object::target("WATCH", subject, resource, 1) };
     let span =
         cluster.span(&target, &format!("{path}?{}", start.query()).parse().unwrap_or_default());
+
     let mut headers = HeaderMap::new();
     headers.insert(header::ACCEPT, HeaderValue::from_static(T::ACCEPT));
     telemetry::inject(&span, &mut headers);
+
     let task = follow(cluster.watching(), path, headers, start, on_event);
     AbortOnDropHandle::new(tokio::spawn(task.instrument(span)))
 }
@@ -159,6 +155,7 @@ async fn follow<T: WatchedObject>(
         let request = Request::get(format!("{path}?{}", start.query())).body(Vec::new());
         let mut request = request.expect("the path is escaped");
         request.headers_mut().extend(headers.clone());
+
         match timeout(LONGEST_OPENING, client.request_events::<T>(request)).await {
             Ok(Ok(events)) => {
                 let mut events = std::pin::pin!(events);
@@ -192,6 +189,7 @@ async fn follow<T: WatchedObject>(
             }
             Ok(Err(_)) | Err(_) => tracing::debug!("the watch could not be opened"),
         }
+
         sleep_until(opened + BETWEEN_OPENINGS).await;
     }
 }

@@ -20,15 +20,17 @@ pub(super) fn select<'a>(
 ) -> Result<Selected<'a>, Error> {
     let name = context.or(kubeconfig.current_context.as_deref()).filter(|name| !name.is_empty());
     let name = name.ok_or(Error::NoContext)?;
-    let missing = |what, name: &str| Error::Missing { what, name: name.to_owned() };
+
     let context = kubeconfig.contexts.iter().find(|named| named.name == name);
-    let context = context.ok_or_else(|| missing("context", name))?;
-    let entry = context.context.as_ref().ok_or_else(|| missing("context", name))?;
+    let context = context.ok_or_else(|| report_missing("context", name))?;
+    let entry = context.context.as_ref().ok_or_else(|| report_missing("context", name))?;
     if entry.cluster.is_empty() {
         return Err(Error::NoCluster(name.to_owned()));
     }
+
     let cluster = kubeconfig.clusters.iter().find(|named| named.name == entry.cluster);
-    let cluster = cluster.ok_or_else(|| missing("cluster", &entry.cluster))?;
+    let cluster = cluster.ok_or_else(|| report_missing("cluster", &entry.cluster))?;
+
     let user = entry
         .user
         .as_deref()
@@ -38,8 +40,13 @@ pub(super) fn select<'a>(
         .auth_infos
         .iter()
         .find(|named| named.name == user)
-        .ok_or_else(|| missing("user", user))?;
+        .ok_or_else(|| report_missing("user", user))?;
+
     Ok(Selected { context, cluster, user })
+}
+
+fn report_missing(what: &'static str, name: &str) -> Error {
+    Error::Missing { what, name: name.to_owned() }
 }
 
 pub(super) fn namespace(named: &NamedContext) -> Option<&str> {
@@ -61,30 +68,34 @@ pub(super) fn minify(
         auth_infos: vec![user.clone()],
         ..Kubeconfig::default()
     };
+
     let used = [("context", &*context.name), ("cluster", &*cluster.name), ("user", &*user.name)];
     Ok((minified, duplicates(all, |what, name| used.contains(&(what, name)))))
 }
 
-/// Returns a warning for each name that matters and that several entries have. kubectl refuses such
-/// a file.
+/// Returns a warning for each name that several entries have, if `matters` accepts it. kubectl
+/// refuses such a file.
 pub(super) fn duplicates(all: &Kubeconfig, matters: impl Fn(&str, &str) -> bool) -> Vec<String> {
     let contexts = all.contexts.iter().map(|context| ("context", &context.name));
     let clusters = all.clusters.iter().map(|cluster| ("cluster", &cluster.name));
     let users = all.auth_infos.iter().map(|user| ("user", &user.name));
+
     let mut seen = BTreeSet::new();
     let twice: BTreeSet<_> = contexts
         .chain(clusters)
         .chain(users)
         .filter(|entry| matters(entry.0, entry.1) && !seen.insert(*entry))
         .collect();
-    let warning = |(what, name): (&str, &String)| {
-        let name = switchyard_service::status::capped(name, 256);
-        format!(
-            "the kubeconfig has more than one {what} `{name}`, and the first is used; remove or \
-             rename the others"
-        )
-    };
-    twice.into_iter().map(warning).collect()
+
+    twice.into_iter().map(|(what, name)| describe_duplicate(what, name)).collect()
+}
+
+fn describe_duplicate(what: &str, name: &str) -> String {
+    let name = switchyard_service::status::capped(name, 256);
+    format!(
+        "the kubeconfig has more than one {what} `{name}`, and the first is used; remove or \
+         rename the others"
+    )
 }
 
 pub(super) async fn load(kubeconfig: Kubeconfig, context: Option<&str>) -> Result<Config, Error> {

@@ -38,7 +38,7 @@ pub(crate) enum Error {
         "{asked}, and the executor has {known}; send a kubeconfig or name a context that exists"
     )]
     UnknownContext { asked: String, known: String },
-    /// The same for the user who runs the process.
+    /// Like [`Self::UnknownContext`], for the user who runs the process.
     #[error("the kubeconfig has no context `{context}`; {known}")]
     NotInKubeconfig { context: String, known: String },
     #[error("the executor does not run in a cluster: {0}")]

@@ -57,8 +57,10 @@ impl Impersonation {
         {
             return Err(Error::Reserved(capped(&user, MAX_QUOTED)));
         }
+
         let groups = caller.groups.iter().filter(|group| is_passed_on(group));
         let groups = groups.map(|group| sendable("group", group)).collect::<Result<_, _>>()?;
+
         let mut scopes = BTreeMap::new();
         for (key, values) in
             caller.extra.iter().filter(|(key, _)| key.to_ascii_lowercase().contains("scope"))
@@ -67,11 +69,12 @@ impl Impersonation {
                 values.iter().map(|value| sendable("scope", value)).collect::<Result<_, _>>()?;
             scopes.insert(sendable("extra field", key)?, values);
         }
+
         Ok(Self { user, groups, scopes })
     }
 
-    /// Makes `credentials` act as this user. Nothing is left of whom they acted as before, so that
-    /// rights never add up.
+    /// Makes `credentials` act as this user. Any earlier impersonation is replaced completely, so
+    /// that rights never add up.
     pub(crate) fn apply(&self, credentials: &mut AuthInfo) {
         credentials.impersonate = Some(self.user.clone());
         credentials.impersonate_uid = None;
@@ -81,23 +84,27 @@ impl Impersonation {
 
     /// Returns the resources on which the executor needs the verb `impersonate`.
     pub(crate) fn resources(&self) -> String {
-        let quoted = |name: &str| format!("{:?}", capped(name, MAX_QUOTED));
         let mut all = vec![match service_account(&self.user) {
             Some((namespace, name)) => {
-                format!("serviceaccounts {} in namespace {}", quoted(name), quoted(namespace))
+                format!("serviceaccounts {} in namespace {}", quote(name), quote(namespace))
             }
-            None => format!("users {}", quoted(&self.user)),
+            None => format!("users {}", quote(&self.user)),
         }];
+
         if !self.groups.is_empty() {
-            let groups: Vec<_> = self.groups.iter().map(|group| quoted(group)).collect();
+            let groups: Vec<_> = self.groups.iter().map(|group| quote(group)).collect();
             all.push(format!("groups {}", capped(&groups.join(", "), 4 * MAX_QUOTED)));
         }
-        let extra = |key: &String| {
-            format!("{} of authentication.k8s.io", quoted(&format!("userextras/{key}")))
-        };
-        all.extend(self.scopes.keys().map(extra));
+        all.extend(self.scopes.keys().map(|key| {
+            format!("{} of authentication.k8s.io", quote(&format!("userextras/{key}")))
+        }));
+
         all.join(" and on ")
     }
+}
+
+fn quote(name: &str) -> String {
+    format!("{:?}", capped(name, MAX_QUOTED))
 }
 
 /// Returns namespace and name if the user is a ServiceAccount.
@@ -112,8 +119,8 @@ fn is_passed_on(group: &str) -> bool {
         Some(rest) => {
             rest.strip_prefix("serviceaccounts:").is_some_and(|namespace| namespace != KUBE_SYSTEM)
         }
-        // kubeadm binds this group to `cluster-admin`. A token file gives a user without groups the
-        // empty one.
+        // kubeadm binds its group to `cluster-admin`. A token file gives a user without groups a
+        // group with an empty name.
         None => !matches!(group, "kubeadm:cluster-admins" | ""),
     }
 }
@@ -122,14 +129,14 @@ fn is_passed_on(group: &str) -> bool {
 /// space around a value, YAML has line breaks of its own, and with an empty user the request would
 /// be the executor's.
 fn sendable(what: &'static str, name: &str) -> Result<String, Error> {
-    let is_special = |c: char| {
-        c.is_control()
-            || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
-    };
     if name.is_empty() || name.trim() != name || name.contains(is_special) {
         return Err(Error::Unsendable { what, name: capped(name, MAX_QUOTED) });
     }
     Ok(name.to_owned())
+}
+
+fn is_special(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
 }
 
 #[cfg(test)]

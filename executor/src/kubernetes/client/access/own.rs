@@ -36,14 +36,7 @@ impl ExecutorKubeconfig {
         if std::mem::replace(&mut last.0, now) == now {
             return;
         }
-        let targets = |kubeconfig: &Kubeconfig| {
-            serde_json::to_value((
-                &kubeconfig.current_context,
-                &kubeconfig.contexts,
-                &kubeconfig.clusters,
-            ))
-            .ok()
-        };
+
         match read_own(&self.path) {
             // A file that is rewritten in place is empty for a moment.
             Ok(new) if new.contexts.is_empty() => {
@@ -51,7 +44,7 @@ impl ExecutorKubeconfig {
                     "the kubeconfig has no contexts now; its previous content stays in use"
                 );
             }
-            Ok(new) if only_users && targets(&new) != targets(&last.1) => {}
+            Ok(new) if only_users && serialize_targets(&new) != serialize_targets(&last.1) => {}
             Ok(new) => last.1 = Arc::new(new),
             Err(error) => {
                 tracing::warn!(%error, "the kubeconfig has changed; its previous content stays in \
@@ -62,14 +55,20 @@ impl ExecutorKubeconfig {
 
     /// Logs what is odd about the kubeconfig without making a context unusable.
     pub(super) fn warn(&self) {
-        let own = self.last();
-        if own.contexts.is_empty() {
+        let kubeconfig = self.last();
+        if kubeconfig.contexts.is_empty() {
             tracing::warn!("the kubeconfig is empty or has no contexts");
         }
-        for trouble in duplicates(&own, |_, _| true) {
+        for trouble in duplicates(&kubeconfig, |_, _| true) {
             tracing::warn!(trouble, "the kubeconfig is ambiguous");
         }
     }
+}
+
+/// Returns the contexts and clusters of a kubeconfig in a form that can be compared.
+fn serialize_targets(kubeconfig: &Kubeconfig) -> Option<serde_json::Value> {
+    serde_json::to_value((&kubeconfig.current_context, &kubeconfig.contexts, &kubeconfig.clusters))
+        .ok()
 }
 
 fn digest(path: &Path) -> [u8; 32] {

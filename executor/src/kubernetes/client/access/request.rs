@@ -41,6 +41,7 @@ pub(super) fn parse(text: &str) -> Result<Kubeconfig, Error> {
     if text.len() > MAX_KUBECONFIG {
         return Err(Error::TooLarge(text.len()));
     }
+
     // Snippets would quote lines of the file, which may hold keys and tokens.
     let options = serde_saphyr::options! {
         with_snippet: false,
@@ -53,6 +54,7 @@ pub(super) fn parse(text: &str) -> Result<Kubeconfig, Error> {
     if !documents.is_empty() {
         return Err(Error::Unreadable("it has several YAML documents".into()));
     }
+
     for (list, entry, what, keys) in [
         ("users", "user", "user", USER_KEYS.as_slice()),
         ("clusters", "cluster", "cluster", CLUSTER_KEYS.as_slice()),
@@ -68,6 +70,7 @@ pub(super) fn parse(text: &str) -> Result<Kubeconfig, Error> {
             }
         }
     }
+
     kubeconfig::of_value(value)
         .ok_or_else(|| Error::Unreadable("a field has the wrong type".into()))
 }

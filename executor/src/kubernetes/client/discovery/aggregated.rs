@@ -77,12 +77,11 @@ impl From<Served> for DiscoveredKind {
         Served { resource: plural, response_kind, scope, verbs, subresources }: Served,
     ) -> Self {
         let has_status = subresources.iter().any(|part| part.subresource == "status");
-        let can = |wanted: &str| verbs.iter().any(|verb| verb == wanted);
         Self {
             kind: response_kind.kind,
             resource: Resource { plural, namespaced: scope == NAMESPACED, has_status },
-            can_be_listed: can("list"),
-            can_be_deleted: can("delete"),
+            can_be_listed: verbs.iter().any(|verb| verb == "list"),
+            can_be_deleted: verbs.iter().any(|verb| verb == "delete"),
         }
     }
 }

@@ -38,11 +38,15 @@ pub(super) async fn versions_of(
     if group.is_empty() {
         return None;
     }
+
     let reply = get(cluster, &format!("/apis/{group}"), Some("application/json"), "", deadline)
         .await
         .ok()?;
-    let group: NamedGroup =
-        serde_json::from_slice(&reply.body).ok().filter(|_| reply.status == StatusCode::OK)?;
+    if reply.status != StatusCode::OK {
+        return None;
+    }
+
+    let group: NamedGroup = serde_json::from_slice(&reply.body).ok()?;
     Some(group.versions.into_iter().map(|version| version.group_version).collect())
 }
 
@@ -53,6 +57,7 @@ fn read(group: &str, body: &[u8]) -> Option<Vec<String>> {
             .filter(|core: &CoreVersions| core.kind == "APIVersions")?;
         return Some(core.versions);
     }
+
     let all: GroupList =
         serde_json::from_slice(body).ok().filter(|all: &GroupList| all.kind == "APIGroupList")?;
     let group = all.groups.into_iter().find(|listed| listed.name == group);

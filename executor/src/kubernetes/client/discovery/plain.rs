@@ -38,9 +38,9 @@ async fn fill_one(
     NamedGroup { name, versions }: NamedGroup,
     deadline: Instant,
 ) -> ApiGroupDiscovery {
-    let filled = versions.into_iter().map(|known| async move {
-        let version = known.version().to_owned();
-        match kinds(cluster, &known.group_version, deadline).await {
+    let filled = versions.into_iter().map(|listed| async move {
+        let version = listed.version().to_owned();
+        match kinds(cluster, &listed.group_version, deadline).await {
             Ok(Some(resources)) => {
                 DiscoveryVersion { version, freshness: String::new(), resources }
             }
@@ -75,14 +75,18 @@ pub(super) async fn kinds(
 fn served(resources: Vec<ResourceEntry>) -> Vec<Served> {
     let (kinds, parts): (Vec<_>, Vec<_>) =
         resources.into_iter().partition(|entry| !entry.name.contains('/'));
-    let one = |ResourceEntry { name: resource, kind, namespaced, verbs }| {
-        let own =
-            parts.iter().filter_map(|part| part.name.strip_prefix(&resource)?.strip_prefix('/'));
-        let subresources = own.map(|name| Subresource { subresource: name.to_owned() }).collect();
-        let scope = if namespaced { NAMESPACED } else { "Cluster" }.to_owned();
-        Served { resource, response_kind: ResponseKind { kind }, scope, verbs, subresources }
-    };
-    kinds.into_iter().map(one).collect()
+    kinds.into_iter().map(|entry| attach_subresources(entry, &parts)).collect()
+}
+
+/// Converts the entry of a kind. `parts` are the entries of all subresources of its group version,
+/// such as `pods/status`.
+fn attach_subresources(entry: ResourceEntry, parts: &[ResourceEntry]) -> Served {
+    let ResourceEntry { name: resource, kind, namespaced, verbs } = entry;
+    let names =
+        parts.iter().filter_map(|part| part.name.strip_prefix(&resource)?.strip_prefix('/'));
+    let subresources = names.map(|name| Subresource { subresource: name.to_owned() }).collect();
+    let scope = if namespaced { NAMESPACED } else { "Cluster" }.to_owned();
+    Served { resource, response_kind: ResponseKind { kind }, scope, verbs, subresources }
 }
 
 #[cfg(test)]

@@ -34,21 +34,23 @@ pub(crate) async fn validate_as_new(
     .header(header::ACCEPT, "application/json")
     .body(Body::from(Bytes::clone(&what.manifest)))
     .map_err(|error| classify::no_path(&error))?;
+
     let target = object::target("POST", subject, what.resource, what.attempt);
     let reply = cluster
         .send(request, &target, deadline)
         .await
         .map_err(|why| classify::unread(subject, &why))?;
+
     let is_taken = reply.status == StatusCode::CONFLICT
         && ApiStatus::read(&reply.body).reason.is("AlreadyExists");
-    match is_taken || reply.status == StatusCode::CREATED {
-        true => Ok(()),
-        false => Err(classify::classify_response(
-            subject,
-            &reply.error_response(),
-            &cluster.secrets_around(&what.manifest),
-        )),
+    if is_taken || reply.status == StatusCode::CREATED {
+        return Ok(());
     }
+    Err(classify::classify_response(
+        subject,
+        &reply.error_response(),
+        &cluster.secrets_around(&what.manifest),
+    ))
 }
 
 /// Returns the HorizontalPodAutoscalers in the object's namespace; none if the credentials may not
@@ -65,9 +67,11 @@ pub(crate) async fn autoscalers(
     let request =
         Request::get(object::collection(subject.api_version, &resource, subject.namespace));
     let request = request.body(Body::empty()).map_err(|error| classify::no_path(&error))?;
+
     let target = object::target("LIST", &subject, &resource, 1);
     let reply =
         cluster.send(request, &target, deadline).await.map_err(|why| classify::unread(of, &why))?;
+
     match reply.status {
         StatusCode::OK => serde_json::from_slice::<List<Value>>(&reply.body)
             .map(|list| list.items)

@@ -73,23 +73,24 @@ pub(super) fn some_is_foreign(items: &[ContainedObject]) -> bool {
 pub(super) fn in_namespace(
     kind: &Kind,
     metadata: Metadata,
-    own: &ContentDeletionRules<'_>,
+    rules: &ContentDeletionRules<'_>,
     default_objects: &DefaultObjects,
 ) -> ContainedObject {
     let plural = kind.resource.plural.as_str();
     let group = kind.group();
+
     // Events only describe other objects, and expire.
     let no_loss = (plural == "events" && matches!(group, "" | "events.k8s.io"))
         || default_objects.includes(plural, group, &metadata.name)
         || is_for_leader_election(plural, group, &metadata);
-    let if_foreign = || {
+    let ownership = judged(kind, &metadata, rules).unwrap_or_else(|| {
         if no_loss {
             ContentOwnership::NoLoss
         } else {
             ownership_from(holders(plural, group, &metadata), &metadata)
         }
-    };
-    let ownership = judged(kind, &metadata, own).unwrap_or_else(if_foreign);
+    });
+
     let named = match (group, plural) {
         ("", "services") => Some("services"),
         ("", "serviceaccounts") => Some("serviceaccounts"),
@@ -99,15 +100,15 @@ pub(super) fn in_namespace(
     item(kind, metadata, named, ownership)
 }
 
-/// Reports whether a controller has made the object in order to elect its leader. That holds no
-/// data, and is made again by any controller that still runs. Switchyard's own Leases do hold the
-/// record of a design.
+/// Reports whether a controller has created the object to elect its leader. Such an object holds no
+/// data, and a controller that still runs creates it again. Switchyard's own Leases are excluded,
+/// since they hold the record of a design.
 fn is_for_leader_election(plural: &str, group: &str, metadata: &Metadata) -> bool {
     let Metadata { labels, annotations, managed_fields, .. } = metadata;
     let is_of_a_design = labels.contains_key(DESIGN_LABEL)
         || annotations.keys().any(|key| key.starts_with("switchyard.dev/"));
     match (group, plural) {
-        // Without any field, it has never had a holder.
+        // A Lease without managed fields has never had a holder.
         ("coordination.k8s.io", "leases") => !is_of_a_design && !managed_fields.is_empty(),
         ("", "configmaps" | "endpoints") => {
             !is_of_a_design && annotations.contains_key("control-plane.alpha.kubernetes.io/leader")
@@ -120,9 +121,9 @@ fn is_for_leader_election(plural: &str, group: &str, metadata: &Metadata) -> boo
 pub(super) fn of_kind(
     kind: &Kind,
     metadata: Metadata,
-    own: &ContentDeletionRules<'_>,
+    rules: &ContentDeletionRules<'_>,
 ) -> ContainedObject {
-    let ownership = judged(kind, &metadata, own)
+    let ownership = judged(kind, &metadata, rules)
         .unwrap_or_else(|| ownership_from(owners(&metadata), &metadata));
     item(kind, metadata, None, ownership)
 }
@@ -131,9 +132,9 @@ pub(super) fn of_kind(
 fn judged(
     Kind { api_version, kind, resource }: &Kind,
     metadata: &Metadata,
-    own: &ContentDeletionRules<'_>,
+    rules: &ContentDeletionRules<'_>,
 ) -> Option<ContentOwnership> {
-    match (own.judge)(Live { api_version, kind, plural: &resource.plural, metadata }) {
+    match (rules.judge)(Live { api_version, kind, plural: &resource.plural, metadata }) {
         ContentClass::Foreign => None,
         ContentClass::NoLoss => Some(ContentOwnership::NoLoss),
         content => Some(ContentOwnership::Other(content)),
@@ -141,11 +142,13 @@ fn judged(
 }
 
 fn ownership_from(holders: Vec<Holder>, metadata: &Metadata) -> ContentOwnership {
-    match holders.is_empty() {
-        true => ContentOwnership::Foreign,
-        // It is being deleted already, together with its owner.
-        false if metadata.deletion_timestamp.is_some() => ContentOwnership::NoLoss,
-        false => ContentOwnership::Held(holders),
+    if holders.is_empty() {
+        ContentOwnership::Foreign
+    } else if metadata.deletion_timestamp.is_some() {
+        // The object is being deleted already, together with its owner.
+        ContentOwnership::NoLoss
+    } else {
+        ContentOwnership::Held(holders)
     }
 }
 
@@ -175,6 +178,7 @@ fn holders(plural: &str, group: &str, metadata: &Metadata) -> Vec<Holder> {
     if !owners.is_empty() || !group.is_empty() {
         return owners;
     }
+
     match plural {
         "endpoints" => vec![Holder::Named("services", metadata.name.clone())],
         "secrets" => {
@@ -200,38 +204,48 @@ pub(super) fn namespace(kinds: &[Kind], lists: Vec<ListResult<ContainedObject>>)
     let (held, free): (Vec<_>, Vec<_>) =
         items.into_iter().partition(|item| matches!(item.ownership, ContentOwnership::Held(_)));
     free.iter().for_each(|item| foreign.note(item));
+
     if foreign.more {
         // The lists are incomplete, so owners may be missing. The objects found so far are enough
         // to refuse the deletion.
         return foreign;
     }
-    let mut seen = RootedObjects::default();
-    free.iter().for_each(|item| seen.add(item));
+
+    let mut rooted = RootedObjects::default();
+    free.iter().for_each(|item| rooted.add(item));
     let mut held: Vec<_> = held.iter().collect();
     for _ in 0..CHAIN {
-        let is_held =
-            |item: &&ContainedObject| item.holders().iter().all(|holder| seen.has(holder));
-        let (now, later): (Vec<&ContainedObject>, Vec<&ContainedObject>) =
-            held.iter().copied().partition(is_held);
+        let (now, later): (Vec<&ContainedObject>, Vec<&ContainedObject>) = held
+            .iter()
+            .copied()
+            .partition(|item| item.holders().iter().all(|holder| rooted.has(holder)));
         if now.is_empty() {
             break;
         }
-        now.into_iter().for_each(|item| seen.add(item));
+        now.into_iter().for_each(|item| rooted.add(item));
         held = later;
     }
+
     let kinds: HashSet<_> = kinds.iter().map(|kind| (kind.group(), kind.kind.as_str())).collect();
-    // The owner of a namespaced kind must be in this namespace. If it was not listed it is gone,
-    // and the garbage collector is about to remove what it owned.
-    let is_gone = |holder: &Holder| match holder {
-        Holder::Owner(owner) => kinds.contains(&(group(&owner.api_version), owner.kind.as_str())),
-        Holder::Named(..) => true,
-    };
-    let orphaned = |item: &&ContainedObject| {
-        item.holders().iter().all(|holder| seen.has(holder) || is_gone(holder))
-    };
-    foreign.orphaned = foreign.count == 0 && !held.is_empty() && held.iter().all(orphaned);
+    foreign.orphaned = foreign.count == 0
+        && !held.is_empty()
+        && held.iter().all(|item| {
+            item.holders().iter().all(|holder| rooted.has(holder) || is_gone(holder, &kinds))
+        });
     held.into_iter().for_each(|item| foreign.add(item.label.clone()));
     foreign
+}
+
+/// Reports whether a holder that was not listed is gone, so that the garbage collector is about to
+/// remove what it owned. `listed_kinds` are pairs of group and kind. They are namespaced, so an
+/// owner of such a kind would have been in the list of this namespace.
+fn is_gone(holder: &Holder, listed_kinds: &HashSet<(&str, &str)>) -> bool {
+    match holder {
+        Holder::Owner(owner) => {
+            listed_kinds.contains(&(group(&owner.api_version), owner.kind.as_str()))
+        }
+        Holder::Named(..) => true,
+    }
 }
 
 /// Objects that belong to no other object, or only to objects in this set.

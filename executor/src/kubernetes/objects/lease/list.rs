@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     kubernetes::{
-        client::discovery::Resource,
+        client::{Reply, discovery::Resource},
         objects::{
             Cluster,
             listing::{self, Ask, Kind, ListError, ListSelector, Piece},
@@ -26,7 +26,7 @@ use crate::{
 #[derive(Default)]
 pub(crate) struct RecordedDeployment {
     pub(crate) deployment: Deployment,
-    /// Of all copies of its design.
+    /// The kinds of all copies of the design.
     pub(crate) kinds: Kinds,
     pub(crate) in_progress: bool,
 }
@@ -46,8 +46,9 @@ struct DesignLease {
     taken: HeldLease,
 }
 
-/// Lists the deployments in all namespaces or, if that is forbidden, in those of `namespaces` where
-/// it is not. With `design`, only its Leases are read.
+/// Lists the deployments in all namespaces. If that is forbidden, lists them in each of
+/// `namespaces` that the credentials may list. With `design`, only the Leases of that design are
+/// read.
 pub(crate) async fn all(
     cluster: &Cluster,
     design: Option<&str>,
@@ -58,21 +59,23 @@ pub(crate) async fn all(
     let selector = name.as_deref().map_or(ListSelector::Label(MANAGED_BY), ListSelector::Name);
     let forbidden = match list(cluster, selector, "", deadline).await {
         Err(forbidden @ ListError::Forbidden(_)) => forbidden,
-        found => return Ok(RecordedDeployments { all: combine(found?), only_in: None }),
+        listed => return Ok(RecordedDeployments { all: combine(listed?), only_in: None }),
     };
-    let mut found = Vec::new();
+
+    let mut leases = Vec::new();
     let mut only_in = Vec::new();
     for namespace in namespaces {
         match list(cluster, selector, namespace, deadline).await {
             Err(ListError::Forbidden(_)) => continue,
-            more => found.extend(more?),
+            more => leases.extend(more?),
         }
         only_in.push((*namespace).to_owned());
     }
+
     if only_in.is_empty() {
         Err(forbidden)
     } else {
-        Ok(RecordedDeployments { all: combine(found), only_in: Some(only_in) })
+        Ok(RecordedDeployments { all: combine(leases), only_in: Some(only_in) })
     }
 }
 
@@ -85,61 +88,70 @@ async fn list(
     let resource = Resource { plural: "leases".into(), namespaced: true, has_status: false };
     let kind = Kind { api_version: API_VERSION.into(), kind: "Lease".into(), resource };
     let ask = Ask { accept: "application/json", selector, whole: true };
-    let mut found = Vec::new();
-    let take = |piece: Piece<'_>| {
+
+    let mut leases = Vec::new();
+    listing::pages(cluster, &kind, namespace, ask, deadline, |piece| {
         let Piece::Page(reply) = piece else {
-            found.clear();
+            leases.clear();
             return Ok(None);
         };
         let page: List<Lease> = listing::page(&kind, reply)?;
         let next = page.next();
-        found.extend(page.items.into_iter().filter_map(|lease| {
-            let purpose = lease.metadata.annotations.get(PURPOSE)?;
-            let design = purpose.strip_prefix(OF_DESIGN[0])?.strip_suffix(OF_DESIGN[1])?.to_owned();
-            let is_beside = lease.metadata.labels.contains_key(BESIDE_OBJECTS);
-            let is_held = left(&lease, reply.date()).is_some();
-            let is_its_lease = lease.metadata.name == name_of(&design);
-            is_its_lease.then(|| DesignLease {
-                design,
-                is_beside,
-                is_held,
-                taken: HeldLease::with_run_in(LAST_RUN, lease),
-            })
-        }));
+        leases.extend(page.items.into_iter().filter_map(|lease| parse_lease(lease, reply)));
         Ok(next)
-    };
-    listing::pages(cluster, &kind, namespace, ask, deadline, take).await?;
-    Ok(found)
+    })
+    .await?;
+    Ok(leases)
 }
 
-fn combine(mut found: Vec<DesignLease>) -> Vec<RecordedDeployment> {
-    found.sort_by_key(|lease| lease.is_beside);
+/// Parses a Lease that was listed in `reply`; `None` if it is not the Lease of a design.
+fn parse_lease(lease: Lease, reply: &Reply) -> Option<DesignLease> {
+    let purpose = lease.metadata.annotations.get(PURPOSE)?;
+    let design = purpose.strip_prefix(OF_DESIGN[0])?.strip_suffix(OF_DESIGN[1])?.to_owned();
+    let is_beside = lease.metadata.labels.contains_key(BESIDE_OBJECTS);
+    let is_held = left(&lease, reply.date()).is_some();
+
+    let is_its_lease = lease.metadata.name == name_of(&design);
+    is_its_lease.then(|| DesignLease {
+        design,
+        is_beside,
+        is_held,
+        taken: HeldLease::with_run_in(LAST_RUN, lease),
+    })
+}
+
+fn combine(mut leases: Vec<DesignLease>) -> Vec<RecordedDeployment> {
+    leases.sort_by_key(|lease| lease.is_beside);
+
     let mut designs = BTreeMap::<_, (Vec<Deployment>, Kinds, Vec<String>)>::new();
-    for DesignLease { design, is_held, taken, .. } in found {
+    for DesignLease { design, is_held, taken, .. } in leases {
         let deployments = taken.deployments_before(&design, "");
-        let (all, kinds, going) = designs.entry(design).or_default();
+        let (all, kinds, runs_in_progress) = designs.entry(design).or_default();
         deployment::merge(all, deployments);
         *kinds = kinds.and(&taken.inventory.kinds);
-        going.extend(taken.before.filter(|_| is_held).map(|run| run.run));
+        if is_held {
+            runs_in_progress.extend(taken.before.map(|run| run.run));
+        }
     }
+
     let mut all = Vec::new();
-    for (deployments, kinds, going) in designs.into_values() {
+    for (deployments, kinds, runs_in_progress) in designs.into_values() {
         for deployment in deployments {
             all.push(RecordedDeployment {
-                in_progress: going.contains(&deployment.run),
+                in_progress: runs_in_progress.contains(&deployment.run),
                 kinds: kinds.clone(),
                 deployment,
             });
         }
     }
-    let key = |deployment: &Deployment| {
+
+    all.sort_by_cached_key(|RecordedDeployment { deployment, .. }| {
         (
             deployment.name.is_empty(),
             deployment.name.clone(),
             deployment.instance.clone(),
             deployment.namespace.clone(),
         )
-    };
-    all.sort_by_cached_key(|recorded| key(&recorded.deployment));
+    });
     all
 }

@@ -15,14 +15,14 @@ pub(super) const KINDS: &str = "switchyard.dev/kinds";
 /// `true` once a search of all kinds has confirmed the list of kinds, `false` if the list is known
 /// to have been lost. Absent otherwise.
 pub(super) const KINDS_COMPLETE: &str = "switchyard.dev/kinds-complete";
-/// Present once the design has had hooks: the namespace of their record, or empty if that is the
-/// default namespace of a run.
+/// Present once the design has had hooks. The value is the namespace of the hooks' record, or empty
+/// if the record is in the default namespace of a run.
 pub(super) const HOOKS: &str = "switchyard.dev/hooks";
 /// The copies of the design, as the runs that have ended left them.
 pub(super) const DEPLOYMENTS: &str = "switchyard.dev/deployments";
 /// The current run, or else the last one.
 pub(super) const LAST_RUN: &str = "switchyard.dev/last-run";
-/// The run before that one.
+/// The run before the one in [`LAST_RUN`].
 pub(super) const RUN_BEFORE: &str = "switchyard.dev/run-before";
 
 /// Maximum length of the list of kinds, in bytes. All annotations of an object may have 256 KiB.
@@ -38,8 +38,8 @@ pub(crate) struct Kinds(BTreeSet<(String, String)>);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KindInventory {
     pub(crate) kinds: Kinds,
-    /// `None` if that was never checked. A Lease that was lost and created again looks like that of
-    /// a new design.
+    /// Whether `kinds` is complete; `None` if that was never checked. A Lease that was lost and
+    /// created again looks like the Lease of a new design.
     pub(crate) is_complete: Option<bool>,
     /// The value of [`HOOKS`].
     pub(crate) hooks: Option<String>,
@@ -122,10 +122,11 @@ pub(crate) struct LastRun {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) end: String,
     pub(crate) executor: String,
-    /// What the run says of its deployment until it has ended. Earlier releases say nothing.
+    /// The run's record of its deployment, until the run has ended. Earlier releases do not write
+    /// it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) deployment: Option<Deployment>,
-    /// Whether its end is in [`DEPLOYMENTS`].
+    /// Whether the end of the run is recorded in [`DEPLOYMENTS`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_recorded: bool,
 }
@@ -166,12 +167,19 @@ impl LastRun {
         self.operation == "UNDEPLOY"
     }
 
-    /// Adds this run of a design to the deployments of its Lease, unless they have it.
+    /// Adds this run of a design to the deployments of its Lease, unless they already include it.
     pub(crate) fn add_to(&self, deployments: &mut Vec<Deployment>, design: &str) {
         if self.is_recorded || self.operation == "TEST" {
             return;
         }
-        let of_an_earlier_release = || Deployment {
+
+        let run = self.deployment.clone().unwrap_or_else(|| self.infer_deployment(design));
+        deployment::add_unrecorded(deployments, run, self.undeploys());
+    }
+
+    /// Returns the deployment of a run by an earlier release, which has not recorded one.
+    fn infer_deployment(&self, design: &str) -> Deployment {
+        Deployment {
             design: design.to_owned(),
             version: self.design_version.clone(),
             run: self.run.clone(),
@@ -182,9 +190,7 @@ impl LastRun {
                 _ => v1::DeploymentState::Unknown,
             },
             ..Deployment::default()
-        };
-        let run = self.deployment.clone().unwrap_or_else(of_an_earlier_release);
-        deployment::add_unrecorded(deployments, run, self.undeploys());
+        }
     }
 
     pub(super) fn parse(text: &str) -> Option<Self> {
@@ -198,7 +204,7 @@ impl fmt::Display for LastRun {
     }
 }
 
-/// Returns the time as the record has it.
+/// Returns the current time in the format of the record.
 pub(crate) fn now() -> String {
     humantime::format_rfc3339_seconds(SystemTime::now()).to_string()
 }

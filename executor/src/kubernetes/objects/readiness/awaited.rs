@@ -16,10 +16,10 @@ pub(crate) struct ReadinessTarget<'a> {
     /// The design whose ownership label the object carries, if it has one.
     pub(crate) design_id: &'a str,
     pub(crate) written: AwaitedWrite,
-    /// Whether the run fails unless the object is ready. A slow controller then gets all the time
-    /// there is.
+    /// Whether the run fails unless the object is ready. If so, the wait for a slow controller
+    /// lasts until the deadline.
     pub(crate) is_required: bool,
-    /// Whether it is the object of a hook, which has to complete.
+    /// Whether the object belongs to a hook, and so has to complete.
     pub(crate) is_hook: bool,
     /// More time for a workload that makes progress; `None` if the deadline holds.
     pub(crate) extension: Option<Extension>,

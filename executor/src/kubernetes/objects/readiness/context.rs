@@ -36,7 +36,7 @@ pub(in crate::kubernetes::objects) struct CrdHintsCache(Mutex<BTreeMap<[String; 
 
 type HintsCell = Arc<OnceCell<Arc<Hints>>>;
 
-/// Returns what the CRD of the object's kind tells. It is read once in a run.
+/// Returns the hints in the CRD of the object's kind. The CRD is read once in a run.
 pub(super) async fn hints(
     cluster: &Cluster,
     subject: &Subject<'_>,
@@ -54,16 +54,22 @@ pub(super) async fn hints(
         .entry(key)
         .or_default()
         .clone();
-    let read = async || {
-        let (group, version) = api_version.split_once('/').unwrap_or_default();
-        let kind =
-            ["apiextensions.k8s.io/v1", "CustomResourceDefinition", "customresourcedefinitions"];
-        Arc::new(match read(cluster, kind, &format!("{plural}.{group}"), deadline).await {
-            Ok(ReadResult::There(crd)) => Hints::of(&crd, version),
-            Ok(ReadResult::NotThere) | Err(_) => Hints::default(),
-        })
-    };
-    once.get_or_init(read).await.clone()
+
+    once.get_or_init(|| read_hints(cluster, api_version, plural, deadline)).await.clone()
+}
+
+async fn read_hints(
+    cluster: &Cluster,
+    api_version: &str,
+    plural: &str,
+    deadline: Instant,
+) -> Arc<Hints> {
+    let (group, version) = api_version.split_once('/').unwrap_or_default();
+    let kind = ["apiextensions.k8s.io/v1", "CustomResourceDefinition", "customresourcedefinitions"];
+    Arc::new(match read(cluster, kind, &format!("{plural}.{group}"), deadline).await {
+        Ok(ReadResult::There(crd)) => Hints::of(&crd, version),
+        Ok(ReadResult::NotThere) | Err(_) => Hints::default(),
+    })
 }
 
 /// Reports whether the object is a volume claim that is bound only when a pod uses it. Waiting for
@@ -78,6 +84,7 @@ pub(super) async fn is_bound_later(
     if (subject.api_version, subject.kind) != ("v1", "PersistentVolumeClaim") {
         return Some(false);
     }
+
     let claim = object?;
     let name = claim["spec"]["storageClassName"].as_str()?;
     // A claim that names its volume does not wait for a pod.
@@ -85,6 +92,7 @@ pub(super) async fn is_bound_later(
     if name.is_empty() || has_volume || claim["metadata"]["deletionTimestamp"].is_string() {
         return Some(false);
     }
+
     let deadline = deadline.min(Instant::now() + READ_TIMEOUT);
     match read(cluster, ["storage.k8s.io/v1", "StorageClass", "storageclasses"], name, deadline)
         .await
@@ -106,15 +114,17 @@ pub(super) async fn last_state(
     let (sender, receiver) = oneshot::channel();
     let uid = seen["metadata"]["uid"].clone();
     let mut sender = Some(sender);
-    let on_event = move |event: ObjectEvent<Value>| {
-        if let ObjectEvent::Deleted(object) = event
-            && let Some(sender) = sender.take_if(|_| object["metadata"]["uid"] == uid)
-        {
-            sender.send(object).ok();
-        }
-    };
+
     let start = WatchStart::After(seen.resource_version().to_owned());
-    let _watch = watch::spawn(cluster, subject, resource, start, on_event);
+    let _watch =
+        watch::spawn(cluster, subject, resource, start, move |event: ObjectEvent<Value>| {
+            if let ObjectEvent::Deleted(object) = event
+                && object["metadata"]["uid"] == uid
+                && let Some(sender) = sender.take()
+            {
+                sender.send(object).ok();
+            }
+        });
     timeout(READ_TIMEOUT, receiver).await.ok()?.ok()
 }
 

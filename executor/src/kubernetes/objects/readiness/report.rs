@@ -16,9 +16,9 @@ pub(crate) struct ReadinessReport {
     pub(crate) readiness: Readiness,
     /// Explanation for the user.
     pub(crate) note: Option<Unmasked>,
-    /// The container whose log tells most, if the object is a workload that is not ready.
+    /// The container whose log is most likely to explain why a workload is not ready.
     pub(crate) blamed: Option<Box<Blamed>>,
-    /// Whether its pods show that more time may be all that it needs.
+    /// Whether the pods show that the workload may only need more time.
     pub(crate) is_on_its_way: bool,
 }
 
@@ -33,21 +33,14 @@ impl ReadinessReport {
     pub(crate) const READY: Self =
         Self { readiness: Readiness::Ready, note: None, blamed: None, is_on_its_way: false };
 
-    /// Returns the report on an object in `state`. `when` states the time of that, such as "after
-    /// 5s".
+    /// Returns the report on an object in `state`. `when` says when the object was in that state,
+    /// such as "after 5s".
     pub(super) fn of(goal: Goal, state: &ReadinessState, when: &str, diagnosis: Diagnosis) -> Self {
         let (not_yet, never) = match goal {
             Goal::Ready => ("not ready", "it will not become ready"),
             Goal::Completed => ("has not completed", "has failed"),
         };
-        let explained = |why: &str| match diagnosis.cause.as_deref() {
-            // The status of a Pod says less of the same.
-            Some(cause) if cause.starts_with(why) => cause.to_owned(),
-            Some(cause) => format!("{why}; {cause}"),
-            None => why.to_owned(),
-        };
-        let unknown =
-            |why: &str| (Readiness::Unknown, format!("not known to be ready {when}: {why}"));
+
         let (readiness, note) = match state {
             ReadinessState::Ready => return Self::READY,
             ReadinessState::Partial => (
@@ -55,21 +48,26 @@ impl ReadinessReport {
                 format!("not ready {when}: its status is good so far, but may be incomplete"),
             ),
             ReadinessState::Progressing(why) => {
-                (Readiness::Progressing, format!("{not_yet} {when}: {}", explained(why)))
+                (Readiness::Progressing, format!("{not_yet} {when}: {}", explain(why, &diagnosis)))
             }
             ReadinessState::Stalled(why) => {
-                (Readiness::Stalled, format!("{never}: {}", explained(why)))
+                (Readiness::Stalled, format!("{never}: {}", explain(why, &diagnosis)))
             }
-            ReadinessState::Silent => unknown(&format!(
-                "no status was reported; check that its controller runs. If it has none, \
-                 {RULE_HINT}"
-            )),
-            ReadinessState::Unclear(why) => unknown(&format!("{why}; {RULE_HINT}")),
-            ReadinessState::Outdated => unknown(
+            ReadinessState::Silent => describe_unknown(
+                when,
+                &format!(
+                    "no status was reported; check that its controller runs. If it has none, \
+                     {RULE_HINT}"
+                ),
+            ),
+            ReadinessState::Unclear(why) => describe_unknown(when, &format!("{why}; {RULE_HINT}")),
+            ReadinessState::Outdated => describe_unknown(
+                when,
                 "its status may be about an earlier generation, since it has not changed after \
                  the write",
             ),
         };
+
         Self {
             readiness,
             note: Some(note.into()),
@@ -90,12 +88,23 @@ impl ReadinessReport {
 
     /// Returns the report on a wait that goes on, whose note completes the words "waiting for".
     pub(crate) fn as_awaited(&self) -> Self {
-        let awaited =
-            |note: &str| Some(format!("the object to be ready: {}", note.split_once(": ")?.1));
-        Self {
-            readiness: self.readiness,
-            note: self.note.as_ref().and_then(|note| note.find(awaited)),
-            ..Self::READY
-        }
+        let note = self.note.as_ref().and_then(|note| {
+            note.find(|note| Some(format!("the object to be ready: {}", note.split_once(": ")?.1)))
+        });
+        Self { readiness: self.readiness, note, ..Self::READY }
     }
+}
+
+/// Joins the reason in an object's status with the cause that its pods show.
+fn explain(why: &str, diagnosis: &Diagnosis) -> String {
+    match diagnosis.cause.as_deref() {
+        // For a Pod, the cause repeats the status and adds details.
+        Some(cause) if cause.starts_with(why) => cause.to_owned(),
+        Some(cause) => format!("{why}; {cause}"),
+        None => why.to_owned(),
+    }
+}
+
+fn describe_unknown(when: &str, why: &str) -> (Readiness, String) {
+    (Readiness::Unknown, format!("not known to be ready {when}: {why}"))
 }

@@ -1,5 +1,5 @@
-//! The wait for an object that was not ready when it was written. It follows a watch, and reads
-//! whenever that shows nothing.
+//! The wait for an object that was not ready when it was written. The wait follows a watch, and
+//! reads the object whenever the watch shows nothing.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -29,15 +29,15 @@ use crate::{
     },
 };
 
-/// Time after which a wait ends if nothing indicates that a status which tells will come.
+/// Time after which a wait ends if nothing indicates that a conclusive status will come.
 const FIRST_STATUS: Duration = Duration::from_secs(10);
 /// Time for which a good status has to last if nothing in it is about the object as a whole.
 const SETTLING: Duration = Duration::from_secs(3);
 /// Delay before the first progress report on a wait, and the interval between later ones.
 const FIRST_REPORT: Duration = Duration::from_secs(3);
 const REPORT_EVERY: Duration = Duration::from_secs(5);
-/// Time that a watch gets to show the object for the first time, and to show it again. One that
-/// works does so whenever it is opened anew, which is after ten quiet seconds.
+/// Time that a watch gets to show the object for the first time, and to show it again. A working
+/// watch shows the object whenever it is reopened, which happens after ten quiet seconds.
 const FIRST_LOOK: Duration = Duration::from_secs(3);
 const NEXT_LOOK: Duration = Duration::from_secs(15);
 /// Pause between reads while the watch shows nothing, and longest pause between reads of a claim's
@@ -62,13 +62,13 @@ pub(super) struct ReadinessWaiter<'a> {
     judge: &'a ReadinessJudge<'a>,
     since: SinceWrite<'a>,
     state: ReadinessState,
-    /// The object that is in this state.
+    /// The version of the object that `state` was judged from.
     latest: Option<Arc<Value>>,
-    /// When the cluster has last shown it.
+    /// When the cluster last showed the object.
     seen_at: Instant,
-    /// What its pods showed when they were last read.
+    /// What the object's pods showed when they were last read.
     diagnosis: Diagnosis,
-    /// The numbers of pods that it has had so far.
+    /// The pod counts that the object has had so far. A new one counts as progress.
     counts: HashSet<[i64; 7]>,
     last_progress: Option<Instant>,
 }
@@ -86,7 +86,9 @@ impl<'a> ReadinessWaiter<'a> {
     pub(super) fn new(
         cluster: &'a Cluster,
         what: &'a ReadinessTarget<'a>,
-        (judge, since, state): (&'a ReadinessJudge<'a>, SinceWrite<'a>, ReadinessState),
+        judge: &'a ReadinessJudge<'a>,
+        since: SinceWrite<'a>,
+        state: ReadinessState,
         stop: &'a CancellationToken,
         deadline: Instant,
     ) -> Self {
@@ -109,7 +111,8 @@ impl<'a> ReadinessWaiter<'a> {
         }
     }
 
-    /// `lacks_class` states that the object is a claim whose class is not known yet.
+    /// Waits and returns the final report. `lacks_class` states that the object is a claim whose
+    /// class is not known yet.
     pub(super) async fn run(mut self, lacks_class: bool) -> ReadinessReport {
         let Self { cluster, what, stop, began, .. } = self;
         let mut next_diagnosis = began + FIRST_REPORT;
@@ -120,10 +123,12 @@ impl<'a> ReadinessWaiter<'a> {
         let mut settled = None;
         // `None` once the watch has been refused.
         let mut looks = Some(self.subscribe());
+
         while !self.is_over() {
             settled = (self.state == ReadinessState::Partial)
                 .then(|| settled.unwrap_or_else(|| Instant::now() + SETTLING));
             let end = self.end();
+
             let look = tokio::select! {
                 // Cancellation is checked first: a busy watch could starve it.
                 biased;
@@ -187,6 +192,7 @@ impl<'a> ReadinessWaiter<'a> {
                     continue
                 }
             };
+
             match look {
                 // An existing watch may still show the object from before the write, or one that
                 // the write has replaced.
@@ -198,7 +204,7 @@ impl<'a> ReadinessWaiter<'a> {
                 }
                 WatchedObjectState::Gone(object) if has_ended(&object) => self.see(object),
                 WatchedObjectState::Gone(_) => match self.read().await {
-                    // It has only lost its label.
+                    // The object has only lost its label.
                     ReadOutcome::Seen => looks = Some(self.subscribe()),
                     ReadOutcome::Failed(_) => next_read = Instant::now() + BETWEEN_READS,
                     ReadOutcome::Gone(_) | ReadOutcome::Forbidden(_) => {
@@ -215,6 +221,7 @@ impl<'a> ReadinessWaiter<'a> {
                 }
             }
         }
+
         if self.state != ReadinessState::Ready {
             self.diagnose().await;
         }
@@ -229,8 +236,8 @@ impl<'a> ReadinessWaiter<'a> {
         if self.may_stay_unknown() { deadline.min(self.began + FIRST_STATUS) } else { deadline }
     }
 
-    /// Returns the report on a wait whose time is up, unless a fresh read shows that it is over or
-    /// gets more time.
+    /// Returns the report on a wait whose time is up; `None` if a fresh read shows that the wait is
+    /// over or gets more time.
     async fn at_the_end(&mut self) -> Option<ReadinessReport> {
         let after = format!("after {:.1?}", self.began.elapsed());
         let failure = match self.read().await {
@@ -239,6 +246,7 @@ impl<'a> ReadinessWaiter<'a> {
             ReadOutcome::Gone(report) => return Some(report),
             ReadOutcome::Failed(why) | ReadOutcome::Forbidden(why) => Some(why),
         };
+
         // The state that a working watch has shown is as good as a read.
         let is_stale = self.seen_at == self.began || self.seen_at.elapsed() > NEXT_LOOK;
         if is_stale && let Some(why) = failure {
@@ -247,6 +255,7 @@ impl<'a> ReadinessWaiter<'a> {
                 ReadinessReport::unknown(format!("not known to be ready {after}: {why}"))
             });
         }
+
         self.diagnose().await;
         (self.end() <= Instant::now()).then(|| self.report(&after))
     }
@@ -289,11 +298,10 @@ impl<'a> ReadinessWaiter<'a> {
         }
     }
 
-    /// Resource versions within a resource type can be compared (Kubernetes 1.35).
+    /// Reports whether `object` is older than the latest version seen. Resource versions within a
+    /// resource type can be compared (Kubernetes 1.35).
     fn is_outdated(&self, object: &Value) -> bool {
-        let version =
-            |object: &Value| object["metadata"]["resourceVersion"].as_str()?.parse::<u64>().ok();
-        version(object) < self.latest.as_deref().and_then(version)
+        parse_version(object) < self.latest.as_deref().and_then(parse_version)
     }
 
     fn see(&mut self, object: Arc<Value>) {
@@ -322,6 +330,7 @@ impl<'a> ReadinessWaiter<'a> {
         let Some(seen) = self.latest.clone().filter(|job| expires(job)) else {
             return ReadinessReport::unknown(DELETED.into());
         };
+
         let ReadinessTarget { subject, resource, .. } = self.what;
         let last = self.stop.run_until_cancelled(context::last_state(
             self.cluster,
@@ -334,12 +343,13 @@ impl<'a> ReadinessWaiter<'a> {
                 "{DELETED}, with no known result; raise its ttlSecondsAfterFinished"
             ));
         };
+
         self.see(Arc::new(last));
         self.report("")
     }
 
-    /// Reports whether a status that tells may never come: some kinds get none, and a controller
-    /// does not write one that has not changed.
+    /// Reports whether a conclusive status may never come: some kinds get no status, and a
+    /// controller does not write a status that has not changed.
     fn may_stay_unknown(&self) -> bool {
         let may_stay = match self.state {
             ReadinessState::Outdated => true,
@@ -363,16 +373,18 @@ impl<'a> ReadinessWaiter<'a> {
         else {
             return;
         };
+
         if diagnosis.is_on_its_way {
             self.last_progress = Some(Instant::now());
         }
-        // A Job that fails may delete its pods, which have told why.
+        // A Job that fails may delete its pods, so keep the cause that they showed before.
         if diagnosis.cause.is_some() || !matches!(self.state, ReadinessState::Stalled(_)) {
             self.diagnosis = diagnosis;
         }
     }
 
-    /// Returns what the wait is for. The note of a hook says so as it is.
+    /// Returns a progress report that says what the wait is for. The note of a hook needs no
+    /// rewording for that.
     fn progress(&self) -> ReadinessReport {
         let report = self.interim("yet");
         if self.what.is_hook { report } else { report.as_awaited() }
@@ -394,4 +406,8 @@ impl<'a> ReadinessWaiter<'a> {
     fn goal(&self) -> Goal {
         if self.what.is_hook { Goal::Completed } else { Goal::Ready }
     }
+}
+
+fn parse_version(object: &Value) -> Option<u64> {
+    object["metadata"]["resourceVersion"].as_str()?.parse().ok()
 }

@@ -19,7 +19,7 @@ use crate::wire::{Bare, Confirmation, Metadata};
 pub(super) enum After {
     /// The object does not exist any more.
     Gone,
-    /// It is marked for deletion, and still existed at this resource version.
+    /// The object is marked for deletion, and still existed at this resource version.
     Marked { version: String },
     /// The response proves neither.
     Unknown,
@@ -28,23 +28,29 @@ pub(super) enum After {
 /// Returns the state of the object with this UID after a DELETE with this response. `version` is
 /// the resource version that the DELETE was conditional on, if it was.
 pub(super) fn after(body: &[u8], uid: &str, version: Option<&str>) -> After {
-    let proves =
-        |is_gone: bool| if is_gone && version.is_some() { After::Gone } else { After::Unknown };
     if let Ok(Confirmation { api_version, kind, status, details }) = serde_json::from_slice(body)
         && (api_version.as_str(), kind.as_str()) == ("v1", "Status")
     {
-        return proves(status == "Success" && details.uid == uid);
+        return prove_gone(status == "Success" && details.uid == uid, version);
     }
+
     let Ok(Bare { metadata }) = serde_json::from_slice(body) else { return After::Unknown };
     match metadata {
-        Metadata { uid: its, .. } if its != uid => After::Unknown,
+        Metadata { uid: returned_uid, .. } if returned_uid != uid => After::Unknown,
         Metadata { deletion_timestamp: Some(_), resource_version: version, .. } => {
             After::Marked { version }
         }
-        Metadata { finalizers, resource_version, .. } => proves(
+        Metadata { finalizers, resource_version, .. } => prove_gone(
             finalizers.is_empty() && version.is_some_and(|version| version != resource_version),
+            version,
         ),
     }
+}
+
+/// Accepts a response that shows the object as gone only if the DELETE was conditional on a
+/// resource version.
+fn prove_gone(looks_gone: bool, version: Option<&str>) -> After {
+    if looks_gone && version.is_some() { After::Gone } else { After::Unknown }
 }
 
 #[cfg(test)]
