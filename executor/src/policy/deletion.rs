@@ -63,7 +63,7 @@ struct DeletionFacts<'a> {
     /// Namespace of another deployment of the design that may use the object without having
     /// recorded that.
     unrecorded_user: Option<&'a str>,
-    /// An object that stays and needs this one.
+    /// An object that stays and needs the object in question.
     need: Option<DependentObject>,
     /// Contents of a Namespace or CRD; `None` until they have been listed.
     contents: Option<&'a Contents>,
@@ -94,9 +94,10 @@ enum PlanRelation<'a> {
 #[derive(Clone, Copy, Debug)]
 enum Plausible<'a> {
     Yes,
-    /// It has no steps.
+    /// The plan has no steps.
     Empty,
-    /// Only of the deployments with these origins, with which it has objects in common.
+    /// The plan is a version only of the deployments with these origins, with which it has objects
+    /// in common.
     Of(&'a BTreeSet<String>),
 }
 
@@ -108,18 +109,20 @@ struct DependentObject {
     stay: Stay,
 }
 
-/// Why an object stays. If several need the same one, the last of these counts.
+/// Why an object stays. If several objects need the same object, the variant that is listed last
+/// counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stay {
-    /// It has passed to another design.
+    /// The object has passed to another design.
     Passed,
-    /// It should have been removed, and is still there.
+    /// The object should have been removed, and is still there.
     Failed,
-    /// It is meant to stay.
+    /// The object is meant to stay.
     Kept,
-    /// The plan deploys it.
+    /// The plan deploys the object.
     Planned,
-    /// In a dry run: its step would not succeed, so the run would not touch what it depends on.
+    /// In a dry run: the object's step would not succeed, so the run would not touch what the
+    /// object depends on.
     Withheld,
 }
 
@@ -136,7 +139,7 @@ pub(crate) struct Contents {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum DeletionDecision {
     Delete(Permit),
-    /// It depends on the contents: list them and ask again.
+    /// The decision depends on the contents: list them and ask again.
     ListContents,
     /// The object stays, and the instance stops using it.
     Leave(Exit, KeepDecision),
@@ -157,13 +160,13 @@ pub(crate) struct Permit {
 pub(crate) enum Exit {
     /// The owner's record is replaced by one without the run's default namespace.
     Owner(Tracking),
-    /// The same for a user's record, which is removed if `None`.
+    /// A user's record is replaced in the same way, or removed if this is `None`.
     User(Option<SharingDesign>),
     /// The object passes to this user.
     PassTo(SharingDesign),
     /// All of the design's fields are removed.
     RemoveFields,
-    /// Its values stay, and the design's ownership metadata and field manager are removed.
+    /// The object's values stay, and the design's ownership metadata and field manager are removed.
     Disown,
 }
 
@@ -171,7 +174,7 @@ pub(crate) enum Exit {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KeepDecision {
     pub(crate) reason: KeepReason,
-    /// Follows "… is kept: ".
+    /// The text that follows "… is kept: ".
     pub(crate) message: String,
     /// Set if the run fails to do what it was asked for.
     pub(crate) failure: Option<Reason>,
@@ -181,7 +184,7 @@ pub(crate) struct KeepDecision {
 
 /// What the instance is to an object.
 enum Relation {
-    /// Without a record if an adapter or an earlier format version wrote the object.
+    /// The record is `None` if an adapter or an earlier format version wrote the object.
     Owner(Option<Tracking>),
     User(SharingDesign),
 }
@@ -194,6 +197,7 @@ fn decide(object: Live<'_>, facts: &DeletionFacts<'_>) -> DeletionDecision {
     if let Some(kept) = untouchable(object, &relation, facts) {
         return DeletionDecision::Keep(kept);
     }
+
     if facts.keeps_objects {
         let is_owner = matches!(relation, Relation::Owner(_));
         return match exit(object, relation, facts) {
@@ -207,22 +211,24 @@ fn decide(object: Live<'_>, facts: &DeletionFacts<'_>) -> DeletionDecision {
             Some((exit, kept)) => DeletionDecision::Leave(exit, kept),
         };
     }
+
     let Metadata { uid, resource_version, .. } = object.metadata;
     if object.is_terminating() && matches!(relation, Relation::Owner(_)) {
         return DeletionDecision::Delete(Permit { uid: uid.clone(), resource_version: None });
     }
+
     let exit = exit(object, relation, facts);
-    // What the instance still needs, it keeps using. A Namespace or CRD is safe anyway, as long as
-    // it holds something.
-    let binds = |need: &&DependentObject| {
-        exit.is_none() || (need.stay != Stay::Passed && !object.has_contents())
-    };
-    if let Some(need) = facts.need.as_ref().filter(binds) {
+    // The instance goes on using an object that it still needs. A Namespace or CRD is safe anyway,
+    // as long as it holds something.
+    if let Some(need) = &facts.need
+        && (exit.is_none() || (need.stay != Stay::Passed && !object.has_contents()))
+    {
         return DeletionDecision::Keep(needed(object, need));
     }
     if let Some((exit, kept)) = exit {
         return DeletionDecision::Leave(exit, kept);
     }
+
     if object.has_contents() {
         let Some(contents) = facts.contents else { return DeletionDecision::ListContents };
         if let Some(kept) = contents.objection() {
@@ -235,6 +241,7 @@ fn decide(object: Live<'_>, facts: &DeletionFacts<'_>) -> DeletionDecision {
         );
         return DeletionDecision::Keep(KeepDecision::new(KeepReason::PossibleCopy, text));
     }
+
     DeletionDecision::Delete(Permit {
         uid: uid.clone(),
         resource_version: Some(resource_version.clone()),
@@ -254,6 +261,7 @@ fn relation(
     } else {
         owner(metadata, &instance.id)
     };
+
     if owner != Owner::Ours
         && let Some(user) =
             SharingDesign::all(metadata, &address).find(|user| user.tracking.id == instance.id)
@@ -263,12 +271,7 @@ fn relation(
     if object.is_protected() {
         return if owner == Owner::Ours { Ok(Relation::Owner(None)) } else { Err(protected()) };
     }
-    let not_ours = |reason, text: String| {
-        Err(KeepDecision {
-            failure: is_planned.then_some(Reason::NotOurs),
-            ..KeepDecision::new(reason, text)
-        })
-    };
+
     match (owner, Tracking::on(metadata)) {
         (Owner::Design(other), _)
             if object.has_contents()
@@ -276,48 +279,64 @@ fn relation(
         {
             Err(shared(other, format!("it belongs to design {other}")))
         }
-        (Owner::Design(other), _) => not_ours(
+        (Owner::Design(other), _) => Err(not_ours(
+            role,
             KeepReason::NotOurs,
             format!("it carries the mark of design {other}, not of {}", instance.id),
-        ),
-        // A deployment leaves such a Namespace or CRD as it is, so its undeploy has not failed.
+        )),
+        // A deployment does not adopt the Namespace or CRD of a Helm release, so keeping it is no
+        // failure of the undeploy.
         (Owner::Nobody, _)
             if object.has_contents()
                 && let Some(release) = helm::Release::of(metadata) =>
         {
             Err(KeepDecision::new(KeepReason::HelmRelease, format!("it belongs to {release}")))
         }
-        (Owner::Nobody, _) => not_ours(
+        (Owner::Nobody, _) => Err(not_ours(
+            role,
             KeepReason::NotOurs,
             "it carries no design's mark, so it was not deployed by this engine".into(),
-        ),
+        )),
         (Owner::Ours, Some(tracking)) if tracking.names(&instance.id, &address) => {
             Ok(Relation::Owner(Some(tracking)))
         }
-        (Owner::Ours, Some(_)) => not_ours(
+        (Owner::Ours, Some(_)) => Err(not_ours(
+            role,
             KeepReason::Copy,
             "its tracking annotation names another object or design, so it is a copy; delete it \
              by hand if it is not needed"
                 .into(),
-        ),
+        )),
         (Owner::Ours, None) if matches!(role, PlanRelation::Planned { by_adapter: true, .. }) => {
             Ok(Relation::Owner(None))
         }
-        (Owner::Ours, None) if !instance.has_applied(metadata) => not_ours(
+        (Owner::Ours, None) if !instance.has_applied(metadata) => Err(not_ours(
+            role,
             KeepReason::NotOurs,
             "it has the design's label, but an adapter or somebody else created it; delete it by \
              hand if it is not needed"
                 .into(),
-        ),
+        )),
         (Owner::Ours, None) if matches!(role, PlanRelation::Dropped { may_be_copy: true, .. }) => {
-            not_ours(
+            Err(not_ours(
+                role,
                 KeepReason::PossibleCopy,
                 "it has no tracking annotation and may be a copy of what the plan has in another \
                  namespace; delete it by hand if it is not needed"
                     .into(),
-            )
+            ))
         }
         (Owner::Ours, None) => Ok(Relation::Owner(None)),
+    }
+}
+
+/// Returns the decision to keep an object that is not the instance's. That is a failure if the plan
+/// names the object.
+fn not_ours(role: &PlanRelation<'_>, reason: KeepReason, text: String) -> KeepDecision {
+    let is_planned = matches!(role, PlanRelation::Planned { .. });
+    KeepDecision {
+        failure: is_planned.then_some(Reason::NotOurs),
+        ..KeepDecision::new(reason, text)
     }
 }
 
@@ -338,7 +357,9 @@ fn untouchable(
         );
         return Some(KeepDecision::new(KeepReason::OtherInstance, text));
     }
-    // The record of a user is no part of the object as its owner has paused it.
+
+    // A pause by the owner does not cover the record of a user, so a user may still leave the
+    // object.
     if object.is_paused()
         && !object.is_terminating()
         && (matches!(relation, Relation::Owner(_)) || object.is_protected())
@@ -346,6 +367,7 @@ fn untouchable(
         let text = "it has `switchyard.dev/apply: paused`; remove that to have it deleted";
         return Some(KeepDecision::new(KeepReason::Paused, text));
     }
+
     let may_be_deleted = matches!(relation, Relation::Owner(_))
         && !object.is_protected()
         && !object.is_terminating()
@@ -370,6 +392,7 @@ fn untouchable(
         );
         return Some(KeepDecision::new(KeepReason::HelmRelease, text));
     }
+
     let PlanRelation::Dropped { is_current, plan, hold, .. } = facts.role else {
         return facts
             .need
@@ -383,6 +406,7 @@ fn untouchable(
             "this run applied it through another API group",
         ));
     }
+
     let why = match plan {
         Plausible::Empty => "the plan has no steps; check the design",
         Plausible::Of(origins)
@@ -405,11 +429,11 @@ fn exit(
     relation: Relation,
     facts: &DeletionFacts<'_>,
 ) -> Option<(Exit, KeepDecision)> {
-    let has_others = |tracking: &&Tracking| {
-        !tracking.default_namespaces.iter().all(|namespace| facts.is_own(namespace))
-    };
     let instance = facts.instance;
-    if let Some(mut tracking) = relation.tracking().filter(has_others).cloned() {
+    if let Some(tracking) = relation.tracking()
+        && !tracking.default_namespaces.iter().all(|namespace| facts.is_own(namespace))
+    {
+        let mut tracking = tracking.clone();
         tracking.default_namespaces.retain(|namespace| !facts.is_own(namespace));
         let text =
             format!("the deployment with default namespace {} uses it too", tracking.namespaces());
@@ -419,6 +443,7 @@ fn exit(
         };
         return Some((exit, KeepDecision::new(KeepReason::Shared, text)));
     }
+
     if object.is_protected() {
         return Some((Exit::RemoveFields, protected()));
     }
@@ -507,14 +532,17 @@ impl Live<'_> {
         keep::requested(entries.map(|(key, value)| (key.as_str(), value.as_str())), trigger)
     }
 
-    /// Returns the id of the object's component in a design, and the ids of those that it depends
-    /// on.
+    /// Returns the id of the object's component in a design, and the ids of the components that it
+    /// depends on.
     pub(crate) fn component(&self, design: &str) -> (String, Vec<String>) {
-        let noted = |key: &str| self.metadata.annotations.get(key).cloned().unwrap_or_default();
         let user = SharingDesign::all(self.metadata, &self.address())
             .find(|user| user.tracking.id == design);
         let (id, depends_on) = user.map_or_else(
-            || (noted(COMPONENT_ID), noted(DEPENDS_ON)),
+            || {
+                let id = self.annotation(COMPONENT_ID).unwrap_or_default();
+                let depends_on = self.annotation(DEPENDS_ON).unwrap_or_default();
+                (id.to_owned(), depends_on.to_owned())
+            },
             |user| (user.component, user.depends_on),
         );
         (id, depends_on.split(',').filter(|id| !id.is_empty()).map(String::from).collect())

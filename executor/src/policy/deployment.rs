@@ -37,14 +37,14 @@ pub(crate) struct Deployment {
     pub(crate) design: String,
     pub(crate) name: String,
     pub(crate) instance: String,
-    /// Namespace of its objects; empty if only an earlier release has deployed it.
+    /// Namespace of the deployment's objects; empty if only an earlier release has deployed them.
     pub(crate) namespace: String,
     /// Default namespaces of its runs, the latest last.
     pub(crate) default_namespaces: Vec<String>,
     /// All namespaces in which it may have objects.
     pub(crate) namespaces: BTreeSet<String>,
-    /// Counts its runs. Of two Leases that differ, the one with the higher number is current,
-    /// whatever the clocks say.
+    /// Counts the deployment's runs. If two Leases differ, the Lease with the higher number is
+    /// current, whatever the clocks say.
     pub(crate) serial: u64,
     pub(crate) version: String,
     pub(crate) labels: BTreeMap<String, String>,
@@ -55,15 +55,16 @@ pub(crate) struct Deployment {
     #[serde(with = "state_by_name")]
     pub(crate) state: State,
     pub(crate) partial: bool,
-    /// Whether it is recorded in the lock namespace too, where some users cannot write.
+    /// Whether the deployment is recorded in the lock namespace too, where some users cannot write.
     pub(crate) is_shared: bool,
-    /// Set by the undeploy of such a user. It hides what the lock namespace still records.
+    /// Set by the undeploy of a user who cannot write in the lock namespace. The flag hides what
+    /// the lock namespace still records.
     pub(crate) is_removed: bool,
     /// What was last applied; `None` if that is not known.
     pub(crate) objects: Option<CompressedObjectList>,
     /// Id of the plan that was last applied.
     pub(crate) plan: String,
-    /// The revision that was last applied, and the one that the last run tried; 0 for none.
+    /// The revision that was last applied, and the revision that the last run tried; 0 for none.
     pub(crate) revision: u32,
     pub(crate) attempted: u32,
     pub(crate) revisions: Vec<Revision>,
@@ -78,7 +79,7 @@ pub(crate) struct Deployment {
     /// The revision that the last run has failed to go back to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) rollback_target: Option<u32>,
-    /// Whether it began as the install of a chart, and no run has succeeded since.
+    /// Whether the deployment began as the install of a chart, and no run has succeeded since.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_installing: bool,
 }
@@ -93,7 +94,7 @@ pub(crate) struct DeploymentResult {
     /// The objects of the plan.
     pub(crate) objects: BTreeSet<objects::RecordedObject>,
     pub(crate) left: RemainingObjects,
-    /// The plan as a revision; `None` if the cluster does not have it as one.
+    /// The plan as a revision; `None` if the cluster does not keep the plan as a revision.
     pub(crate) revision: Option<Revision>,
     /// The Helm release that the run takes over, as a revision.
     pub(crate) replaced: Option<Revision>,
@@ -107,7 +108,7 @@ pub(crate) struct RemainingObjects {
     pub(crate) of_its_own: bool,
     /// Objects that were deployed with another default namespace.
     pub(crate) of_copies: bool,
-    /// Whether a search has proven that there is nothing.
+    /// Whether a search has proven that nothing remains.
     pub(crate) is_nothing: bool,
 }
 
@@ -120,13 +121,13 @@ pub(crate) fn describe(name: &str, instance: &str, design: &str) -> String {
     }
 }
 
-/// Reads a record. One that somebody has damaged is empty.
+/// Reads a record. A damaged record is read as empty.
 pub(crate) fn parse(text: &str) -> Vec<Deployment> {
     serde_json::from_str(text).unwrap_or_default()
 }
 
-/// Returns the text of a record. If it is too long, the first deployments are left out: the Leases
-/// beside their objects have them too.
+/// Returns the text of a record. If the text is too long, the first deployments are left out, since
+/// the Leases beside their objects record them too.
 pub(crate) fn text(all: &[Deployment]) -> String {
     let mut texts: Vec<_> = all
         .iter()
@@ -142,15 +143,20 @@ pub(crate) fn text(all: &[Deployment]) -> String {
 /// apart, but it comes from each person's kubeconfig, and means nothing to a design whose objects
 /// name their namespace or have none.
 pub(crate) fn position(all: &[Deployment], run: &Deployment) -> Option<usize> {
-    let find = |is_same: &dyn Fn(&Deployment) -> bool| all.iter().position(is_same);
-    find(&|deployment| {
-        deployment.default_namespaces.iter().any(|namespace| namespace == run.default_namespace())
-    })
-    .or_else(|| find(&|deployment| deployment.namespace == run.namespace))
-    .or_else(|| {
-        find(&|deployment| deployment.objects.is_some() && deployment.objects == run.objects)
-    })
-    .or_else(|| find(&|deployment| deployment.namespace.is_empty()))
+    all.iter()
+        .position(|deployment| {
+            deployment
+                .default_namespaces
+                .iter()
+                .any(|namespace| namespace == run.default_namespace())
+        })
+        .or_else(|| all.iter().position(|deployment| deployment.namespace == run.namespace))
+        .or_else(|| {
+            all.iter().position(|deployment| {
+                deployment.objects.is_some() && deployment.objects == run.objects
+            })
+        })
+        .or_else(|| all.iter().position(|deployment| deployment.namespace.is_empty()))
 }
 
 /// Adds the deployments of another Lease of the design.
@@ -160,8 +166,8 @@ pub(crate) fn merge(all: &mut Vec<Deployment>, more: Vec<Deployment>) {
             Some(ix) if all[ix].namespace.is_empty() || all[ix].serial < other.serial => {
                 all[ix] = other
             }
-            // Another team's run has noted this one while it was open, and it has recorded its end
-            // only beside its objects.
+            // Another team's run has noted this deployment's run while it was still open. The open
+            // run has then recorded its end only in the Lease beside its objects.
             Some(ix) if all[ix].run == other.run && all[ix].state == State::Unknown => {
                 all[ix] = other
             }
@@ -175,41 +181,44 @@ pub(crate) fn merge(all: &mut Vec<Deployment>, more: Vec<Deployment>) {
 /// Adds a run that has not recorded its end, or a run of an earlier release, which does not say to
 /// which copy it went.
 pub(crate) fn add_unrecorded(all: &mut Vec<Deployment>, run: Deployment, undeploys: bool) {
-    let ix = match run.namespace.is_empty() {
-        true if all.len() > 1 => return,
-        true => all.len().checked_sub(1),
-        false => position(all, &run),
-    };
-    let Some(known) = ix.map(|ix| &mut all[ix]) else {
+    if run.namespace.is_empty() && all.len() > 1 {
+        return;
+    }
+
+    let ix = if run.namespace.is_empty() { all.len().checked_sub(1) } else { position(all, &run) };
+    let Some(recorded) = ix.map(|ix| &mut all[ix]) else {
         if !undeploys || run.namespace.is_empty() {
             all.push(Deployment { serial: 1, ..run });
         }
         return;
     };
-    // A rollback that was killed has not recorded its target. It is the default one, unless the
-    // user names it again.
-    known.rollback_target =
-        if run.is_rollback { known.last_good().map(|revision| revision.number) } else { None };
-    known.labels = if run.is_rollback || undeploys {
-        run.labels_with_project_of(known)
+
+    // A rollback that was killed has not recorded its target. The default target is assumed, unless
+    // the user names the target again.
+    recorded.rollback_target =
+        if run.is_rollback { recorded.last_good().map(|revision| revision.number) } else { None };
+    recorded.labels = if run.is_rollback || undeploys {
+        run.labels_with_project_of(recorded)
     } else {
         run.labels.clone()
     };
+
     let Deployment { caller, run: id, time, state, version, namespaces, is_installing, .. } = run;
-    known.is_installing |= is_installing;
-    known.caller = caller;
-    known.run = id;
-    known.time = time;
-    known.state = state;
-    known.serial += 1;
-    known.is_removed = known.is_removed && undeploys;
-    known.revision = 0;
-    known.attempted = 0;
-    known.plan = String::new();
+    recorded.is_installing |= is_installing;
+    recorded.caller = caller;
+    recorded.run = id;
+    recorded.time = time;
+    recorded.state = state;
+    recorded.serial += 1;
+    recorded.is_removed = recorded.is_removed && undeploys;
+
+    recorded.revision = 0;
+    recorded.attempted = 0;
+    recorded.plan = String::new();
     if !undeploys {
-        known.version = version;
-        known.objects = None;
-        known.namespaces.extend(namespaces);
+        recorded.version = version;
+        recorded.objects = None;
+        recorded.namespaces.extend(namespaces);
     }
 }
 
@@ -222,6 +231,7 @@ impl Deployment {
             .filter_map(|work| work.object_or_hook()?.head.metadata.namespace.as_ref());
         let DeployedVersion { of_design, of_application } = &plan.versions[at];
         let namespace = plan.home_of_hooks(at).unwrap_or(default).to_owned();
+
         Self {
             design: plan.design_key().to_owned(),
             name: plan.design.name.clone(),
@@ -253,14 +263,16 @@ impl Deployment {
         // Earlier releases have recorded only the id, which may be derived from the name.
         let is_derived = self.name.is_empty() && ids_of(filter).contains(&self.design);
         let is_named = name.is_empty() || self.name == *name;
-        let is_in =
-            |name: &String| self.namespace == *name || self.default_namespaces.contains(name);
+
         !self.is_removed
             && (is_derived
                 || self.design == *name
                 || (is_named
                     && instance.as_ref().is_none_or(|instance| self.instance == *instance)))
-            && (namespace.is_empty() || self.namespace.is_empty() || is_in(namespace))
+            && (namespace.is_empty()
+                || self.namespace.is_empty()
+                || self.namespace == *namespace
+                || self.default_namespaces.contains(namespace))
             && labels.iter().all(|(key, value)| self.labels.get(key) == Some(value))
     }
 
@@ -271,17 +283,19 @@ impl Deployment {
         let caller = self.caller.clone();
         let run = self.run.clone();
         let former = former.filter(|former| !former.is_removed);
-        let known = former.cloned().unwrap_or_default();
-        // Whoever deploys all of it by hand takes it out of its project, which could otherwise
-        // prune it.
+        let recorded = former.cloned().unwrap_or_default();
+
+        // Deploying the whole design by hand takes the deployment out of its project, which could
+        // otherwise prune it.
         let has_changed_nothing = matches!(end.state, State::Untouched | State::RolledBack);
         let stays_in_project =
             self.is_rollback || end.undeploys || end.partial || has_changed_nothing;
         let labels = if stays_in_project {
-            self.labels_with_project_of(&known)
+            self.labels_with_project_of(&recorded)
         } else {
             self.labels.clone()
         };
+
         let mut next = Self {
             serial,
             labels,
@@ -292,9 +306,10 @@ impl Deployment {
             attempted: 0,
             is_rollback: false,
             rollback_target: None,
-            ..known
+            ..recorded
         };
         next.acknowledged.note(end.adapter_calls.iter().cloned());
+
         if end.undeploys {
             self.undeployed(former?, next, end)
         } else {
@@ -302,7 +317,7 @@ impl Deployment {
         }
     }
 
-    /// Returns the labels of this run, and those of the project of `former` unless the run has a
+    /// Returns the labels of this run, and the project labels of `former` unless the run has a
     /// project of its own.
     fn labels_with_project_of(&self, former: &Self) -> BTreeMap<String, String> {
         let mut labels = former.labels.clone();
@@ -315,6 +330,7 @@ impl Deployment {
         next.design = self.design.clone();
         next.name = self.name.clone();
         next.instance = self.instance.clone();
+
         if !end.partial || next.namespace.is_empty() {
             next.namespace.clone_from(&self.namespace);
         }
@@ -324,13 +340,15 @@ impl Deployment {
             next.namespaces.clear();
         }
         next.namespaces.extend(self.namespaces.iter().cloned());
+
         next.is_installing =
             end.state != State::Deployed && (next.is_installing || self.is_installing);
         if let Some(replaced) = &end.replaced
-            && next.revisions.iter().all(|known| known.digest != replaced.digest)
+            && next.revisions.iter().all(|revision| revision.digest != replaced.digest)
         {
             revisions::add(&mut next, replaced.clone());
         }
+
         next.attempted = match &end.revision {
             Some(revision) => {
                 revisions::add(&mut next, Revision { state: end.state, ..revision.clone() })
@@ -341,6 +359,7 @@ impl Deployment {
         if self.is_rollback && end.state != State::Deployed {
             next.rollback_target = revisions::original_of(&next, next.attempted);
         }
+
         if !matches!(end.state, State::Untouched | State::RolledBack) {
             next.revision = next.attempted;
             next.plan = self.plan.clone();
@@ -359,6 +378,7 @@ impl Deployment {
                 _ => CompressedObjectList::pack(&end.objects),
             };
         }
+
         if end.revision.is_some() {
             revisions::limit(&mut next, end.history_max);
         }
@@ -368,6 +388,7 @@ impl Deployment {
     fn undeployed(&self, former: &Self, mut next: Self, end: &DeploymentResult) -> Option<Self> {
         let mut others = former.default_namespaces.clone();
         others.retain(|namespace| namespace != self.default_namespace());
+
         match end.state {
             State::Undeployed
                 if end.left.of_copies && (!others.is_empty() || former.namespace.is_empty()) =>
@@ -388,8 +409,8 @@ impl Deployment {
             }
             State::Undeployed if end.left.of_its_own => {
                 next.objects = CompressedObjectList::pack([]);
-                // They hold the values of Secrets that are gone, and a later deployment with this
-                // name must not go back to them.
+                // The revisions hold the values of Secrets that are gone, and a later deployment
+                // with this name must not go back to these values.
                 next.revisions.clear();
             }
             State::Undeployed => return None,
@@ -399,12 +420,13 @@ impl Deployment {
         Some(Self { revision: 0, plan: String::new(), ..next })
     }
 
-    /// Takes back what a run has recorded as its success, since a later one has rolled it back and
-    /// left this `state`. `before` is the record before both.
+    /// Takes back what a run has recorded as its success, since a later run has rolled it back and
+    /// left this `state`. `before` is the record before both runs.
     pub(crate) fn taken_back(&self, before: Option<&Self>, state: State) -> Self {
         let mut next = self.clone();
         let before = before.cloned().unwrap_or_default();
         let is_back = matches!(state, State::Untouched | State::RolledBack);
+
         for revision in
             next.revisions.iter_mut().filter(|revision| revision.state == State::Deployed)
         {
@@ -416,6 +438,7 @@ impl Deployment {
                 revision.is_unverified = false;
             }
         }
+
         let Self { revision, plan, partial, version, objects, fleet_name, .. } = before;
         if is_back {
             Self { revision, plan, partial, version, objects, fleet_name, ..next }
@@ -424,7 +447,8 @@ impl Deployment {
         }
     }
 
-    /// Returns what hides this deployment from those who still find it in the lock namespace.
+    /// Returns the entry that hides this deployment from users who still find it in the lock
+    /// namespace.
     pub(crate) fn removed(&self) -> Self {
         let Self { design, namespace, default_namespaces, .. } = self.clone();
         let serial = self.serial + 1;
@@ -440,7 +464,8 @@ impl Deployment {
     }
 }
 
-/// Returns the ids that the name in a filter may stand for: the one derived from it, and itself.
+/// Returns the ids that the name in a filter may stand for: the id derived from the name, and the
+/// name itself.
 pub(crate) fn ids_of(
     v1::DeploymentFilter { name, instance, .. }: &v1::DeploymentFilter,
 ) -> [String; 2] {
@@ -448,8 +473,8 @@ pub(crate) fn ids_of(
         .map(|id| derived::instance_id(&id, instance.as_deref().unwrap_or_default()))
 }
 
-/// Writes a state as its name in the API, without the prefix. The name of a later release is read
-/// as unknown.
+/// Writes a state as its name in the API, without the prefix. A name that only a later release
+/// knows is read as unknown.
 mod state_by_name {
     use serde::{Deserialize as _, Deserializer, Serializer};
     use switchyard_proto::v1::DeploymentState as State;

@@ -21,7 +21,7 @@ use crate::plan::{Plan, kind::group, target::ClusterIx};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub(crate) enum HookTrigger {
     Install = 0,
-    /// An install after one that has left objects.
+    /// An install after an earlier install that has left objects.
     RepeatedInstall = 1,
     Upgrade = 2,
     Rollback = 3,
@@ -51,33 +51,34 @@ pub(crate) struct HookDecision {
     pub(crate) cause: HookCause,
 }
 
-/// What the decision depends on, but for changes of objects.
+/// What the decision depends on, apart from changes of objects.
 #[derive(Clone, Copy)]
 pub(crate) struct HookDecisionFacts<'a> {
     pub(crate) operation: v1::Operation,
     pub(crate) hooks: v1::Hooks,
     pub(crate) is_rollback: bool,
-    /// `None` if there is none, or it may not be read.
+    /// The cluster's record of the hooks; `None` if there is none, or it may not be read.
     pub(crate) record: Option<&'a HookRecord>,
     /// Whether objects show that the deployment is there.
     pub(crate) is_there: bool,
-    /// What a chart was rendered as; `None` if the caller has not decided.
+    /// Whether a chart was rendered as an install; `None` if the caller has not decided.
     pub(crate) is_install: Option<bool>,
-    /// Digest of the plan's upgrade hooks; `None` if it says nothing.
+    /// Digest of the plan's upgrade hooks; `None` in a comparison that may not read the record.
     pub(crate) digest: Option<&'a str>,
 }
 
-/// Returns the decision. With [`HookCause::NothingChanges`], it holds only if no object changes
-/// either.
+/// Returns the decision. A decision with [`HookCause::NothingChanges`] holds only if no object
+/// changes either.
 pub(crate) fn decide(facts: HookDecisionFacts<'_>) -> HookDecision {
     let HookDecisionFacts { operation, hooks, is_rollback, record, is_there, is_install, digest } =
         facts;
     let is_installed = match (record.map(|record| record.installed), is_install) {
-        // Another run may have installed it since the chart was rendered, and install hooks must
+        // Another run may have installed the chart since it was rendered, and install hooks must
         // not run on a working application.
         (Some(true), _) => Some(true),
         (recorded, is_install) => is_install.map(|is_install| !is_install).or(recorded),
     };
+
     let trigger = match (operation, is_installed, is_there) {
         (v1::Operation::Undeploy, ..) => HookTrigger::Delete,
         (v1::Operation::Test, ..) => HookTrigger::Test,
@@ -86,6 +87,7 @@ pub(crate) fn decide(facts: HookDecisionFacts<'_>) -> HookDecision {
         _ if is_rollback => HookTrigger::Rollback,
         _ => HookTrigger::Upgrade,
     };
+
     let cause = match trigger {
         _ if hooks == v1::Hooks::Never => HookCause::TurnedOff,
         HookTrigger::Install | HookTrigger::RepeatedInstall => HookCause::NotInstalled,
@@ -116,7 +118,7 @@ impl HookDecision {
         matches!(self.trigger, HookTrigger::Install | HookTrigger::RepeatedInstall)
     }
 
-    /// Returns the one of a hook's events that the run is.
+    /// Returns which of a hook's events this run triggers, if any.
     pub(crate) fn event(self, of_hook: &[Event]) -> Option<Event> {
         let events: &[Event] = match self.trigger {
             HookTrigger::Install | HookTrigger::RepeatedInstall => {
@@ -161,22 +163,23 @@ impl HookRecord {
         let upgrade = HookDecision { trigger: HookTrigger::Upgrade, cause: HookCause::Asked };
         let rollback = HookDecision { trigger: HookTrigger::Rollback, ..upgrade };
         let mut runs_on_change = false;
+
         for (step, hook) in plan.hooks_on(at) {
             runs_on_change |=
                 upgrade.event(&hook.events).or(rollback.event(&hook.events)).is_some();
             if upgrade.event(&hook.events).is_some() {
                 digest.update(&hook.object.manifest);
             }
-            let is_for_later = |event: &Event| {
-                event.phase() > Phase::Post
-                    || matches!(event, Event::PreRollback | Event::PostRollback)
-            };
-            // A hook may have several steps, and one of them has its first event.
-            if hook.events[0] == hook.spec.events[0] && hook.spec.events.iter().any(is_for_later) {
+
+            // A hook may have several steps. Only the step with the hook's first event is recorded.
+            if hook.events[0] == hook.spec.events[0]
+                && hook.spec.events.iter().any(is_for_later_run)
+            {
                 let manifest = String::from_utf8_lossy(&hook.object.manifest).into_owned();
                 hooks.push(HookRecordEntry { id: plan.steps[step].id.clone(), manifest });
             }
         }
+
         let objects = if runs_on_change { digest_of_objects(plan, at) } else { String::new() };
         Self {
             installed: true,
@@ -187,29 +190,27 @@ impl HookRecord {
         }
     }
 
-    /// Reports whether a run with the record `planned` has the very objects that this one has
-    /// deployed.
+    /// Reports whether a run with the record `planned` has the very objects that were deployed with
+    /// this record.
     pub(crate) fn is_repeated_by(&self, planned: &Self) -> bool {
         !self.objects.is_empty() && self.objects == planned.objects
     }
 
     /// Returns the record of a run that has not succeeded so far. `planned` is what its success
-    /// would record. The hooks stay those of the last version that has worked, if there is one.
+    /// would record. The record keeps the hooks of the last version that has worked, if there is
+    /// one.
     pub(crate) fn unfinished(
         before: Option<&Self>,
         planned: &Self,
         decision: HookDecision,
     ) -> Self {
         let installed = !decision.installs();
-        Self {
-            installed,
-            unfinished: true,
-            ..before.filter(|_| installed).unwrap_or(planned).clone()
-        }
+        let base = if installed { before.unwrap_or(planned) } else { planned };
+        Self { installed, unfinished: true, ..base.clone() }
     }
 
-    /// Returns the record after a deployment that has left a cluster in this state; `None` if there
-    /// is to be none.
+    /// Returns the record after a deployment that has left a cluster in this state; `None` if the
+    /// cluster is to have no record.
     pub(crate) fn after(
         before: Option<&Self>,
         planned: &Self,
@@ -228,13 +229,23 @@ impl HookRecord {
     }
 }
 
-/// The order of the steps does not count, since it depends on the other clusters of a run.
+/// Reports whether an event belongs to a later run than the deployment, such as a rollback or an
+/// undeploy.
+fn is_for_later_run(event: &Event) -> bool {
+    event.phase() > Phase::Post || matches!(event, Event::PreRollback | Event::PostRollback)
+}
+
+/// Returns the digest of the plan's objects on a cluster. The order of the steps does not count,
+/// since it depends on the other clusters of a run.
 fn digest_of_objects(plan: &Plan, at: ClusterIx) -> String {
-    // Without SHA instructions, ring is the faster one.
-    let digest =
-        |manifest: &[u8]| ring::digest::digest(&ring::digest::SHA256, manifest).as_ref().to_vec();
-    let each: BTreeSet<_> = plan.objects_on(at).map(|object| digest(&object.manifest)).collect();
-    hex::encode(each.iter().fold(Sha256::new(), Sha256::chain_update).finalize())
+    let digests: BTreeSet<_> =
+        plan.objects_on(at).map(|object| hash_manifest(&object.manifest)).collect();
+    hex::encode(digests.iter().fold(Sha256::new(), Sha256::chain_update).finalize())
+}
+
+fn hash_manifest(manifest: &[u8]) -> Vec<u8> {
+    // Without SHA instructions, ring is faster than sha2.
+    ring::digest::digest(&ring::digest::SHA256, manifest).as_ref().to_vec()
 }
 
 /// Reports whether an object of the plan shows that the deployment is there, whichever tool has
@@ -243,8 +254,8 @@ pub(crate) fn shows_deployment(object: Live<'_>, instance: &Instance) -> bool {
     let metadata = object.metadata;
     let is_ordinary = !object.has_contents() && !object.is_kept() && !object.is_terminating();
     match owner(metadata, &instance.id) {
-        // Earlier releases deployed hooks as ordinary objects, and only they gave them a tracking
-        // annotation.
+        // Earlier releases deployed hooks as ordinary objects, and only those releases gave hooks a
+        // tracking annotation.
         Owner::Ours => match Tracking::on(metadata) {
             Some(tracking) => {
                 let is_own = !metadata.namespace.is_empty()

@@ -46,7 +46,7 @@ pub(crate) struct Instance {
     pub(crate) default_namespace: String,
     /// Whether the id is derived from the design's name, so that unrelated designs may have it too.
     pub(crate) is_derived: bool,
-    /// The id that format versions 1 and 2 gave the design, if it was another.
+    /// The id that format versions 1 and 2 gave the design, if it differs from `id`.
     pub(crate) former_id: Option<String>,
     /// Name of the Helm release that the deployment may have been before; empty for a further
     /// instance.
@@ -71,8 +71,8 @@ impl Instance {
         }
     }
 
-    /// Returns the owner of an object that the plan names. Only there does the former id count,
-    /// since other designs have it too.
+    /// Returns the owner of an object that the plan names. The former id counts only for such
+    /// objects, since other designs have that id too.
     pub(crate) fn owner_of_planned<'a>(&self, metadata: &'a Metadata) -> Owner<'a> {
         match owner(metadata, &self.id) {
             Owner::Design(id)
@@ -130,13 +130,16 @@ pub(crate) fn owner<'a>(metadata: &'a Metadata, design_id: &str) -> Owner<'a> {
 /// Returns the field manager of a design: `switchyard/` and its ID. An ID that is too long or not
 /// valid in a label is replaced by a UUID derived from it; plans of the planner have no such IDs.
 pub(crate) fn manager(design_id: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     let fits = !design_id.is_empty() && MANAGER.len() + design_id.len() <= LONGEST_MANAGER;
-    if fits && design_id.bytes().all(is_plain) {
+    if fits && design_id.bytes().all(is_valid_in_label) {
         format!("{MANAGER}{design_id}")
     } else {
         format!("{MANAGER}{}", Uuid::new_v5(&Uuid::NAMESPACE_OID, design_id.as_bytes()))
     }
+}
+
+fn is_valid_in_label(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.')
 }
 
 /// A conflict over fields (HTTP 409 with causes `FieldManagerConflict`).
@@ -144,7 +147,7 @@ pub(crate) fn manager(design_id: &str) -> String {
 pub(crate) struct FieldConflict<'a> {
     /// IDs of the designs that own conflicting fields, from their field managers.
     pub(crate) designs: Vec<&'a str>,
-    /// Whether a manager that is no design owns a conflicting field.
+    /// Whether a field manager that is not a design's owns a conflicting field.
     pub(crate) others: bool,
     /// Whether the ownership label is among the conflicting fields, so that the object is, or may
     /// be, of another design.
@@ -155,9 +158,9 @@ impl<'a> FieldConflict<'a> {
     /// Reads the causes of a refusal. Returns `None` if it is not a conflict over fields.
     pub(crate) fn of(causes: &'a [FailureCause]) -> Option<Self> {
         let mut conflict = Self::default();
-        let mut any = false;
+        let mut is_over_fields = false;
         for cause in causes.iter().filter(|cause| cause.reason == "FieldManagerConflict") {
-            any = true;
+            is_over_fields = true;
             if is_ownership_metadata(&cause.field) {
                 conflict.over_ownership_label |= cause.field.ends_with(DESIGN_LABEL);
                 // Ownership metadata is not counted in `others`: the value of the label identifies
@@ -170,9 +173,10 @@ impl<'a> FieldConflict<'a> {
                 None => conflict.others |= manager_in(&cause.message) != Some(FIRST_MANAGER),
             }
         }
+
         conflict.designs.sort_unstable();
         conflict.designs.dedup();
-        any.then_some(conflict)
+        is_over_fields.then_some(conflict)
     }
 }
 
@@ -184,13 +188,10 @@ fn design_of(message: &str) -> Option<&str> {
 
 /// Reports whether the field of a conflict is the ownership label or one of our annotations.
 pub(crate) fn is_ownership_metadata(field: &str) -> bool {
-    let of = |map: &str, key: &str| field.strip_prefix(map).is_some_and(|rest| rest == key);
-    let is_of_a_user = field
-        .strip_prefix(".metadata.annotations.")
-        .is_some_and(|key| key.starts_with(tracking::USERS));
-    is_of_a_user
-        || of(".metadata.labels.", DESIGN_LABEL)
-        || OWNERSHIP_ANNOTATIONS.iter().any(|annotation| of(".metadata.annotations.", annotation))
+    let annotation = field.strip_prefix(".metadata.annotations.");
+    annotation.is_some_and(|key| key.starts_with(tracking::USERS))
+        || field.strip_prefix(".metadata.labels.") == Some(DESIGN_LABEL)
+        || annotation.is_some_and(|key| OWNERSHIP_ANNOTATIONS.contains(&key))
 }
 
 /// Removes the ownership metadata from an object. It differs between designs even if everything
@@ -199,6 +200,7 @@ pub(crate) fn without_ownership_metadata(mut object: Value) -> Value {
     let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) else {
         return object;
     };
+
     for (map, keys) in
         [("labels", [DESIGN_LABEL].as_slice()), ("annotations", OWNERSHIP_ANNOTATIONS.as_slice())]
     {

@@ -3,7 +3,7 @@
 //! An object is ready only on evidence. It is judged by a [rule](rules) for its kind, else by what
 //! is known of the [kinds of Kubernetes](builtin), else by the [conventions] that controllers
 //! follow. [`fresh`] discards a status from before the write, [`pods`] and [`cause`] explain why a
-//! workload is late, and [`restarts`] finds a crash loop in one that looks ready.
+//! workload is late, and [`restarts`] finds a crash loop in a workload that looks ready.
 
 mod builtin;
 pub(crate) mod cause;
@@ -96,8 +96,8 @@ impl<'a> ReadinessJudge<'a> {
         }
     }
 
-    /// Reports whether an object of the kind, which is that of this judge, can cease to be ready. A
-    /// Job that has completed cannot.
+    /// Reports whether an object can cease to be ready; a Job that has completed cannot. The kind
+    /// must be the kind of this judge.
     pub(crate) fn may_lose_readiness(&self, api_version: &str, kind: &str) -> bool {
         let group = group(api_version);
         let keeps_pods_running = references::is_workload(group, kind) && group != "batch";
@@ -124,7 +124,8 @@ impl<'a> ReadinessJudge<'a> {
         }
     }
 
-    /// Reports whether a status that tells is known to come, so that it is worth waiting for.
+    /// Reports whether objects of the kind are known to get a status that shows their readiness, so
+    /// that the status is worth waiting for.
     pub(crate) fn expects_status(&self) -> bool {
         !self.is_custom
             || self.rule.is_some()
@@ -151,9 +152,11 @@ impl<'a> ReadinessJudge<'a> {
         if status::is_behind(&object["status"], generation) {
             return status::unobserved(generation);
         }
-        let general = match self.is_custom {
-            true => conventions::judge(object, generation, self.hints),
-            false => builtin::judge(object, generation),
+
+        let general = if self.is_custom {
+            conventions::judge(object, generation, self.hints)
+        } else {
+            builtin::judge(object, generation)
         };
         match (self.rule, general) {
             (Some(rule), general) => rule.judge(object, general),

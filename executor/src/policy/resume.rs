@@ -1,8 +1,8 @@
 //! Reads what the earlier owners of a run have recorded. Pure.
 //!
 //! The record is a prefix of the run's events and [checkpoints](checkpoint), and may end anywhere.
-//! Direct writes do not wait for it, so an owner may have got any distance further. Only what
-//! cannot be repeated or reverted otherwise waits for a checkpoint.
+//! Direct writes do not wait for the record, so an owner may have got any distance further. Only
+//! work that could not otherwise be repeated or reverted waits for a checkpoint.
 //!
 //! What follows from the order of the results is left to `run::resume`, which replays them to the
 //! schedule.
@@ -35,8 +35,8 @@ const REPORTED_AFTER: Duration = Duration::from_secs(6);
 /// A step on a target.
 pub(crate) type UnitKey = (StepIx, Target);
 
-/// The results of a unit, each with its cluster. That of an adapter has none, and is followed by
-/// those of its clusters.
+/// The results of a unit, each with its cluster. The result of an adapter has no cluster, and is
+/// followed by the results of the adapter's clusters.
 pub(crate) type Results = Vec<(Option<ClusterIx>, v1::TargetResult)>;
 
 /// Why a record cannot be read.
@@ -63,14 +63,14 @@ pub(crate) struct ResumeState {
     pub(crate) begun: HashMap<StepIx, Duration>,
     /// Units that have waited, with the time from the start of the run to their first attempt.
     pub(crate) waiting: HashMap<UnitKey, Duration>,
-    /// The same for the waits for what a rollback has restored.
+    /// Like `waiting`, for the waits for objects that a rollback has restored.
     pub(crate) awaiting_restored: HashMap<UnitKey, Duration>,
-    /// Why the run has failed whatever it has done, and is only rolled back. The takeover sets
+    /// Why the run has failed regardless of its results, and is only rolled back. The takeover sets
     /// this.
     pub(crate) given_up: Option<String>,
     /// Units with a result, in the order in which they ended.
     pub(crate) units: Vec<FinishedUnit>,
-    /// How many of them the first owner has recorded.
+    /// How many of `units` the first owner has recorded.
     pub(crate) of_first_owner: usize,
     /// The cancel, and the number of units that had ended before it.
     pub(crate) stopped: Option<(checkpoint::Stopped, usize)>,
@@ -83,7 +83,7 @@ pub(crate) struct ResumeState {
     pub(crate) formers: HashMap<UnitKey, checkpoint::SnapshotCheckpoint>,
     /// Units that a rollback has to revert.
     pub(crate) changed: HashSet<UnitKey>,
-    /// The step that has caused the rollback, once that has begun.
+    /// The step that has caused the rollback, once the rollback has begun.
     pub(crate) rolling_back: Option<StepIx>,
     /// Results of the steps whose rollback has ended.
     pub(crate) reverted: HashMap<StepIx, BTreeMap<Target, v1::TargetResult>>,
@@ -93,31 +93,32 @@ pub(crate) struct ResumeState {
     /// Left-overs that were about to be deleted.
     pub(crate) pruning: Vec<v1::LeftOver>,
     pub(crate) searched: Option<checkpoint::Searched>,
-    /// Uids of the objects that the caller has observed; `None` for one that did not exist.
+    /// Uids of the objects that the caller has observed; `None` for an object that did not exist.
     pub(crate) expected: BTreeMap<(StepIx, ClusterIx), Option<String>>,
     pub(crate) hooks: HashMap<ClusterIx, checkpoint::HooksCheckpoint>,
     pub(crate) hooks_done: Vec<(ClusterIx, checkpoint::HookDone)>,
-    /// Results of the hooks that are no steps.
+    /// Results of the hooks that are not steps of the plan.
     pub(crate) recorded_hooks: Vec<(ClusterIx, v1::TargetResult)>,
     /// The objects that were reported as no longer ready.
     pub(crate) readiness_losses: Vec<((StepIx, ClusterIx), v1::TargetResult)>,
-    /// Whether a later run may roll this one back.
+    /// Whether a later run may roll this run back.
     pub(crate) is_of_rollout: bool,
     /// Why the run only rolls back the steps that it has [`inherited`].
     pub(crate) reverts: Option<String>,
-    /// Whether that rollback keeps what holds data, because the version has been in use.
+    /// Whether the rollback of the inherited steps keeps objects that hold data, because the
+    /// version has been in use.
     pub(crate) keeps_claims: bool,
-    /// The cluster's record of the deployment before these steps, and that of its hooks if they
-    /// have read it.
+    /// The cluster's record of the deployment before the steps ran, and its record of the hooks if
+    /// the steps have read that.
     pub(crate) former_record: Option<Deployment>,
     pub(crate) former_hooks: Option<Option<hook_record::HookRecord>>,
-    /// The step whose failure causes a rollback, if the plan asks for one. This and the following
-    /// are found by the replay.
+    /// The step whose failure causes a rollback, if the plan asks for a rollback. The replay sets
+    /// this field and the fields below.
     pub(crate) failed: Option<StepIx>,
     /// Units without a result that may have been written.
     pub(crate) indeterminate: HashSet<UnitKey>,
-    /// Those of them that were in flight. They end even if a failure stops the run, as they would
-    /// have.
+    /// The indeterminate units that were in flight. They are finished even if a failure stops the
+    /// run, as they would have been by their earlier owner.
     pub(crate) in_flight: Vec<UnitKey>,
 }
 
@@ -128,20 +129,18 @@ pub(crate) struct FinishedUnit {
     pub(crate) results: Results,
     /// How many of the results are among the events.
     pub(crate) sent: usize,
-    /// Sequence number of the first; the largest number if there is none.
+    /// Sequence number of the first result among the events; the largest number if there is none.
     sequence: u64,
 }
 
 impl FinishedUnit {
     fn new(plan: &Plan, at: UnitKey, results: Results, sequence: u64) -> Self {
-        let is_late = |(_, result): &(_, v1::TargetResult)| {
-            !matches!(result.readiness(), v1::Readiness::Unspecified | v1::Readiness::Ready)
-        };
         let mut unit = Self { at, outcome: UnitOutcome::Cancelled, results, sent: 0, sequence };
         unit.outcome = match unit.own().outcome() {
             _ if !unit.was_attempted() => UnitOutcome::Cancelled,
             v1::Outcome::Succeeded
-                if plan.options.require_ready && unit.results.iter().any(is_late) =>
+                if plan.options.require_ready
+                    && unit.results.iter().any(|(_, result)| is_not_ready(result)) =>
             {
                 UnitOutcome::NotReady
             }
@@ -161,6 +160,11 @@ impl FinishedUnit {
     pub(crate) fn was_attempted(&self) -> bool {
         self.own().elapsed.is_some()
     }
+}
+
+/// Reports whether a result has a readiness, and it is other than ready.
+fn is_not_ready(result: &v1::TargetResult) -> bool {
+    !matches!(result.readiness(), v1::Readiness::Unspecified | v1::Readiness::Ready)
 }
 
 /// Resolves the names and positions in a record.
@@ -201,7 +205,7 @@ impl<'a> NameResolver<'a> {
             .ok_or(Error::NotInPlan("cluster"))
     }
 
-    /// Returns the cluster of a result; `None` for that of an adapter.
+    /// Returns the cluster of a result; `None` for the result of an adapter.
     fn cluster_of(&self, result: &v1::TargetResult) -> Result<Option<ClusterIx>, Error> {
         match &result.target {
             Some(target_result::Target::Cluster(name)) => self
@@ -252,6 +256,7 @@ impl ResumeState {
     ) -> Result<Self, Error> {
         let names = NameResolver::new(plan);
         let mut earlier = Self { is_resumed: true, ..Self::default() };
+
         let mut called = BTreeMap::new();
         let mut inherited = Vec::new();
         for bytes in checkpoints {
@@ -262,6 +267,7 @@ impl ResumeState {
                 &mut inherited,
             )?;
         }
+
         // The sequence number at which the first owner's events end.
         let mut handed_over = u64::MAX;
         let mut positions = HashMap::<UnitKey, usize>::new();
@@ -285,7 +291,7 @@ impl ResumeState {
                     });
                     earlier.units[position].sent += 1;
                 }
-                // Without an attempt it waits for a chart, which has a time limit of its own.
+                // A unit without an attempt waits for a chart, which has a time limit of its own.
                 Some(Event::StepProgress(progress)) if progress.attempts > 0 => {
                     let at = names.waiting(&progress)?;
                     let began = since
@@ -316,6 +322,7 @@ impl ResumeState {
                 _ => {}
             }
         }
+
         earlier.units.extend(
             called.into_iter().map(|(at, results)| FinishedUnit::new(plan, at, results, u64::MAX)),
         );
@@ -329,11 +336,13 @@ impl ResumeState {
     /// Takes every unit without a result as possibly written. A missing checkpoint rules nothing
     /// out if the store has lost commits.
     pub(crate) fn mark_rest_indeterminate(&mut self, plan: &Plan) {
+        if plan.dry_run {
+            return;
+        }
+
         let ended: HashSet<_> = self.units.iter().map(|unit| unit.at).collect();
-        for (ix, step) in plan
-            .steps
-            .iter_enumerated()
-            .filter(|(ix, _)| !plan.dry_run && !self.steps.contains_key(ix))
+        for (ix, step) in
+            plan.steps.iter_enumerated().filter(|(ix, _)| !self.steps.contains_key(ix))
         {
             self.indeterminate.extend(
                 plan.targets(step)
@@ -351,26 +360,26 @@ impl ResumeState {
         self.rolling_back.is_some() || (plan.rolls_back() && self.failed.is_some()) || is_stopped
     }
 
-    /// Returns the cancel, if it came right before the unit at this position, or after the last one
-    /// if there is none.
+    /// Returns the cancel, if it came right before the unit at this position. The position after
+    /// the last unit stands for a cancel after all units.
     pub(crate) fn cancel_before(&self, position: usize) -> Option<&checkpoint::Stopped> {
         self.stopped.as_ref().filter(|(_, before)| *before == position).map(|(stopped, _)| stopped)
     }
 
-    /// Returns the steps whose charts helm may have been working on, since no result of that is
-    /// recorded.
+    /// Returns the steps whose charts helm may have been working on, since no result for these
+    /// charts is recorded.
     pub(crate) fn with_indeterminate_charts<'a>(
         &'a self,
         plan: &'a Plan,
     ) -> impl Iterator<Item = StepIx> {
         let steps = plan.steps.iter_enumerated().filter(move |(ix, step)| {
-            let lacks_result = || {
-                plan.targets(step).iter().any(|target| !self.charts.contains_key(&(*ix, *target)))
-            };
             !plan.dry_run
                 && plan.is_prepared(step)
                 && !self.steps.contains_key(ix)
-                && lacks_result()
+                && plan
+                    .targets(step)
+                    .iter()
+                    .any(|target| !self.charts.contains_key(&(*ix, *target)))
         });
         steps.map(|(ix, _)| ix)
     }
@@ -380,7 +389,7 @@ impl ResumeState {
         self.times.and_then(|(first, _)| now.duration_since(first).ok()).unwrap_or_default()
     }
 
-    /// Notes the time of an event, and returns the time since the first.
+    /// Notes the time of an event, and returns the time since the first event.
     fn passed(&mut self, time: Option<prost_types::Timestamp>) -> Duration {
         let Some(time) = time.and_then(|time| SystemTime::try_from(time).ok()) else {
             return Duration::ZERO;
@@ -477,6 +486,7 @@ impl ResumeState {
             self.steps.insert(step, (result, since));
             return Ok(());
         }
+
         for result in result.rolled_back {
             self.reverted
                 .entry(step)

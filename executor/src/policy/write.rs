@@ -1,6 +1,7 @@
 //! Decides what a write does with an object that exists, by who owns the object and its fields.
 //!
-//! A deployment, its dry run, a comparison and the check before a call of an adapter all ask here.
+//! A deployment, its dry run, a comparison and the check before a call of an adapter all use this
+//! module.
 
 use switchyard_proto::v1::Existing;
 
@@ -10,17 +11,17 @@ use crate::plan::ManifestHead;
 /// What a write does with an existing object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WriteTreatment<'a> {
-    /// It is the design's own.
+    /// The object already belongs to the design.
     Update,
-    /// It has no ownership label, and becomes the design's.
+    /// The object has no ownership label, and becomes the design's.
     Adopt,
-    /// It has no ownership label, and the run adopts nothing.
+    /// The object has no ownership label, and the run adopts nothing.
     RefuseUnlabelled,
-    /// It is taken from this design.
+    /// The object is taken from the design with this ID.
     TakeOver(&'a str),
-    /// It stays with this design, and is used if it matches the manifest.
+    /// The object stays with the design with this ID, and is used if it matches the manifest.
     Share(&'a str),
-    /// It stays with this design, and the step fails.
+    /// The object stays with the design with this ID, and the step fails.
     Refuse(&'a str),
 }
 
@@ -29,16 +30,16 @@ pub(crate) enum WriteTreatment<'a> {
 pub(crate) struct ApplyConflictFacts<'a> {
     /// The other design that the object belongs to.
     pub(crate) design: Option<&'a str>,
-    /// Whether a manager that is no design owns one of the fields.
+    /// Whether a field manager that is not a design's owns one of the fields.
     pub(crate) with_others: bool,
     /// Whether all the fields are Switchyard's own annotations, which get another manager when a
     /// backup is restored.
     pub(crate) only_annotations: bool,
-    /// Whether the run may take the fields from those managers.
+    /// Whether the run may take the fields from the conflicting managers.
     pub(crate) may_force: bool,
 }
 
-/// What is done about a [`ApplyConflictFacts`].
+/// What is done about a conflict over fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Resolution<'a> {
     /// The apply is repeated with force.

@@ -9,40 +9,52 @@ use std::collections::{BTreeSet, HashSet};
 /// A namespaced object of the design, as it was before the run.
 pub(crate) struct ExistingObject<'a> {
     pub(crate) namespace: &'a str,
-    /// The default namespaces of the runs that have applied it.
+    /// The default namespaces of the runs that have applied the object.
     pub(crate) defaults: BTreeSet<String>,
     pub(crate) is_planned: bool,
-    /// Whether the plan has its component in another namespace.
+    /// Whether the plan has the object's component in another namespace.
     pub(crate) is_elsewhere: bool,
 }
 
-/// Returns the other default namespaces that stand for this same deployment. `own` is that of the
-/// run, and `planned` are the namespaces of the plan's objects. When in doubt, it is a second copy.
+/// Returns the other default namespaces that stand for this same deployment. `run_default` is the
+/// run's default namespace, and `planned` are the namespaces of the plan's objects. Without
+/// evidence, another default namespace counts as a second copy.
 pub(super) fn same_deployments(
-    own: &str,
+    run_default: &str,
     planned: &HashSet<&str>,
-    found: &[ExistingObject<'_>],
+    existing: &[ExistingObject<'_>],
 ) -> BTreeSet<String> {
     // Objects outside the run's default namespace may be what two copies share, so they prove
     // something only if there are no others.
-    let witnesses = found
-        .iter()
-        .filter(|object| object.is_planned && (object.namespace == own || !planned.contains(own)));
-    let candidates: BTreeSet<_> =
-        witnesses.flat_map(|witness| &witness.defaults).filter(|other| *other != own).collect();
-    let shows_a_copy =
-        |other: &String, object: &ExistingObject<'_>| match object.defaults.contains(other) {
-            true => {
-                object.is_elsewhere
-                    || (object.namespace == other && !planned.contains(object.namespace))
-            }
-            false => object.namespace == own,
-        };
+    let witnesses = existing.iter().filter(|object| {
+        object.is_planned && (object.namespace == run_default || !planned.contains(run_default))
+    });
+    let candidates: BTreeSet<_> = witnesses
+        .flat_map(|witness| &witness.defaults)
+        .filter(|other| *other != run_default)
+        .collect();
+
     candidates
         .into_iter()
-        .filter(|other| !found.iter().any(|object| shows_a_copy(other, object)))
+        .filter(|other| {
+            !existing.iter().any(|object| shows_a_copy(object, other, run_default, planned))
+        })
         .cloned()
         .collect()
+}
+
+/// Reports whether an object shows that the default namespace `other` stands for a second copy.
+fn shows_a_copy(
+    object: &ExistingObject<'_>,
+    other: &str,
+    run_default: &str,
+    planned: &HashSet<&str>,
+) -> bool {
+    if object.defaults.contains(other) {
+        object.is_elsewhere || (object.namespace == other && !planned.contains(object.namespace))
+    } else {
+        object.namespace == run_default
+    }
 }
 
 #[cfg(test)]

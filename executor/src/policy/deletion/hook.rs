@@ -31,11 +31,13 @@ pub(crate) struct HookDeletionFacts {
     pub(crate) deletes_before: bool,
     /// Whether the manifest or the live object has a keep annotation.
     pub(crate) is_kept: bool,
-    /// Whether the plan has an ordinary object with its name, which the run applies afterwards.
+    /// Whether the plan has an ordinary object with the hook's name, which the run applies
+    /// afterwards.
     pub(crate) stands_in: bool,
-    /// Whether an ordinary object with its name is to stay as it is.
+    /// Whether an ordinary object with the hook's name must stay unchanged.
     pub(crate) spares_ordinary: bool,
-    /// Whether it is repeated for an install whose objects may use what it created the first time.
+    /// Whether the hook is repeated for an install whose objects may use what the hook created the
+    /// first time.
     pub(crate) is_repeated: bool,
     pub(crate) takes_over: bool,
 }
@@ -54,13 +56,13 @@ pub(crate) enum HookKind {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Present {
     pub(crate) whose: HookObjectOwner,
-    /// Whether it is paused or create-only.
+    /// Whether the object is paused or create-only.
     pub(crate) is_held: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HookObjectOwner {
-    /// This run has written it for this hook.
+    /// This run has written the object for this hook.
     ThisRun,
     /// A hook of the design, or of no design.
     Hook,
@@ -76,7 +78,7 @@ pub(crate) enum HookTreatment {
     Apply,
     /// The present object is deleted first.
     Replace,
-    /// It has been written already.
+    /// The object has been written already.
     Await,
     /// The hook does not run, for this reason.
     Leave(&'static str),
@@ -133,39 +135,43 @@ pub(crate) fn may_delete_after(facts: HookDeletionFacts, is_new: bool, is_crd: b
 }
 
 impl Permit {
-    /// Returns the permit for the object of a hook that this module lets go, or for the record of
-    /// the hooks.
+    /// Returns the permit to delete the object of a hook, once this module has allowed that, or to
+    /// delete the record of the hooks.
     pub(crate) fn of_hook(uid: &str) -> Self {
         Self { uid: uid.to_owned(), resource_version: None }
     }
 }
 
 impl Live<'_> {
-    fn annotation(&self, key: &str) -> Option<&str> {
+    pub(super) fn annotation(&self, key: &str) -> Option<&str> {
         self.metadata.annotations.get(key).map(String::as_str)
     }
 
-    /// Reports whether the object was deployed from the manifest of a hook: as one or, by an
+    /// Reports whether the object was deployed from the manifest of a hook: as a hook or, by an
     /// earlier release, as an ordinary object.
     pub(crate) fn is_hook(&self) -> bool {
-        let is_of_manifest = |id: &str| {
-            let metadata = self.metadata;
-            let group = group(self.api_version);
-            // The id has a namespace if the planner did not know that the kind is cluster-scoped.
-            id == derived::manifest_id(group, self.kind, &metadata.namespace, &metadata.name)
-                || (id.starts_with(self.kind) && id.ends_with(&format!("/{}", metadata.name)))
-                || hooks::split_id(id).is_some()
-        };
         Role::of(|key| self.annotation(key)) != Role::Ordinary
-            && self.annotation(COMPONENT_ID).is_none_or(is_of_manifest)
+            && self.annotation(COMPONENT_ID).is_none_or(|id| self.is_id_of_manifest(id))
+    }
+
+    /// Reports whether a component id was derived from a manifest of this object, or is that of a
+    /// hook's step.
+    fn is_id_of_manifest(&self, id: &str) -> bool {
+        let metadata = self.metadata;
+        let group = group(self.api_version);
+        // The id has a namespace if the planner did not know that the kind is cluster-scoped.
+        id == derived::manifest_id(group, self.kind, &metadata.namespace, &metadata.name)
+            || (id.starts_with(self.kind) && id.ends_with(&format!("/{}", metadata.name)))
+            || hooks::split_id(id).is_some()
     }
 
     pub(super) fn is_hook_of(&self, instance: &Instance) -> bool {
         owner(self.metadata, &instance.id) == Owner::Ours && self.is_hook()
     }
 
-    /// Reports whether the object is a record that may go with its namespace. The Lease of another
-    /// design only describes objects, which keep the namespace themselves if there are any.
+    /// Reports whether the object is a record that may be deleted with its namespace. The Lease of
+    /// another design only describes objects; if any of these objects exist, they keep the
+    /// namespace themselves.
     pub(crate) fn is_record_of(&self, instance: &Instance) -> bool {
         let labels = &self.metadata.labels;
         [RECORD_OF, REVISION_OF].iter().any(|label| labels.get(*label) == Some(&instance.id))
@@ -187,8 +193,8 @@ impl Live<'_> {
         self.keep(DeletionTrigger { is_dropped: true, undeploys: true }).is_some()
     }
 
-    /// Returns whose the object is, to the hook that has its name. `run` is the value of [`RUN`]
-    /// for that hook.
+    /// Returns the owner of the object, from the point of view of the hook that has its name. `run`
+    /// is the value of [`RUN`] for that hook.
     pub(crate) fn whose(&self, instance: &Instance, run: &str) -> HookObjectOwner {
         match owner(self.metadata, &instance.id) {
             Owner::Ours if self.annotation(RUN) == Some(run) => HookObjectOwner::ThisRun,

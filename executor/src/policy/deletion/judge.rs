@@ -14,7 +14,7 @@ use super::{
 use crate::{
     plan::{
         self, kind,
-        relations::{may_have_pods, may_serve_an_operator},
+        relations::{Name, may_have_pods, may_serve_an_operator},
         target::{ClusterIx, Clusters, StepIx},
     },
     policy::{
@@ -35,14 +35,14 @@ pub(crate) struct DeletionJudge<'a> {
 /// What an object means for the deletion of its Namespace or CRD.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ContentClass {
-    /// It is gone, or goes anyway.
+    /// The object is gone, or is deleted anyway.
     NoLoss,
-    /// It is a left-over of the design and may be deleted with it.
+    /// The object is a left-over of the design, and may be deleted with the Namespace or CRD.
     LeftOver,
     Foreign,
-    /// It is meant to stay.
+    /// The object is meant to stay.
     Kept,
-    /// It is the design's, and the run has not removed it.
+    /// The object is the design's, and the run has not removed it.
     Remaining,
 }
 
@@ -56,7 +56,7 @@ impl DeletionJudge<'_> {
         self.state.plan.undeploys() && !self.state.plan.partial
     }
 
-    /// Reports whether foreign objects may go with their Namespace or CRD.
+    /// Reports whether foreign objects may be deleted with their Namespace or CRD.
     pub(crate) fn deletes_foreign(&self) -> bool {
         self.removes_all() && self.state.plan.options.delete_foreign
     }
@@ -76,6 +76,7 @@ impl DeletionJudge<'_> {
         let clusters = self.state.lock();
         let state = &clusters[self.at];
         let metadata = object.metadata;
+
         let role = match self.step.map(|step| &plan.steps[step]) {
             Some(step) => PlanRelation::Planned {
                 keep: step
@@ -88,55 +89,59 @@ impl DeletionJudge<'_> {
                 is_current: state.current.contains(&metadata.uid),
                 may_be_copy: state.copies.contains(&metadata.namespace)
                     || self.state.planned_elsewhere(self.at, object).is_some(),
-                plan: match plan.options.allow_prune_all {
-                    false if plan.is_empty_for(self.at) => Plausible::Empty,
-                    false if instance.is_derived => Plausible::Of(&state.origins),
-                    _ => Plausible::Yes,
+                plan: if plan.options.allow_prune_all {
+                    Plausible::Yes
+                } else if plan.is_empty_for(self.at) {
+                    Plausible::Empty
+                } else if instance.is_derived {
+                    Plausible::Of(&state.origins)
+                } else {
+                    Plausible::Yes
                 },
                 hold: state.hold.as_ref(),
             },
         };
+
         // A rollback deletes only what the run has created, and a recreation only what it creates
         // again.
         let is_deployed = self.step.is_some() && !plan.undeploys();
-        let tracked = state
-            .tracked_deployment
-            .as_deref()
-            .filter(|_| !metadata.annotations.contains_key(TRACKING));
-        let unrecorded_user = state.untracked_deployment.as_deref().or(tracked);
-        let unrecorded_user =
-            unrecorded_user.filter(|_| !is_deployed && metadata.namespace.is_empty());
+        let unrecorded_user = if is_deployed || !metadata.namespace.is_empty() {
+            None
+        } else if metadata.annotations.contains_key(TRACKING) {
+            state.untracked_deployment.as_deref()
+        } else {
+            state.untracked_deployment.as_deref().or(state.tracked_deployment.as_deref())
+        };
+
         let by_pods = object.name().and_then(|name| state.by_pods.get(&name)).cloned();
         let need =
             self.need(&clusters, object).into_iter().chain(by_pods).max_by_key(|need| need.stay);
-        let is_create_only = || {
-            let planned = self.step.and_then(|step| plan.steps[step].object_on(self.at));
-            planned.is_some_and(|planned| Policy::of(&planned.manifest).is_create_only)
+
+        let facts = DeletionFacts {
+            instance,
+            same: &state.same,
+            trigger: self.trigger(),
+            keeps_objects: plan.options.keep_objects,
+            role,
+            unrecorded_user,
+            need,
+            contents,
         };
-        let same = &state.same;
-        let trigger = self.trigger();
-        let keeps_objects = plan.options.keep_objects;
-        match decide(
-            object,
-            &DeletionFacts {
-                instance,
-                same,
-                trigger,
-                keeps_objects,
-                role,
-                unrecorded_user,
-                need,
-                contents,
-            },
-        ) {
-            // A deployment accepts such an object without adopting it.
+        match decide(object, &facts) {
+            // A deployment accepts an existing create-only object without adopting it, so keeping
+            // the object is no failure.
             DeletionDecision::Keep(kept)
-                if kept.reason == KeepReason::NotOurs && is_create_only() =>
+                if kept.reason == KeepReason::NotOurs && self.is_create_only() =>
             {
                 DeletionDecision::Keep(KeepDecision { failure: None, ..kept })
             }
             decision => decision,
         }
+    }
+
+    fn is_create_only(&self) -> bool {
+        let planned = self.step.and_then(|step| self.state.plan.steps[step].object_on(self.at));
+        planned.is_some_and(|planned| Policy::of(&planned.manifest).is_create_only)
     }
 
     fn need(
@@ -146,26 +151,29 @@ impl DeletionJudge<'_> {
     ) -> Option<DependentObject> {
         let steps = &self.state.plan.steps;
         let is_own_right =
-            self.state.own_rights.get().is_some_and(|own| own.include(object.to_remove()));
+            self.state.own_rights.get().is_some_and(|rights| rights.include(object.to_remove()));
         let roles = [
             (may_serve_an_operator(object.api_version, object.kind), DeletionKey::Operators),
             (is_own_right, DeletionKey::OwnRights),
         ];
         let roles = roles.into_iter().filter_map(|(has, key)| has.then_some(key));
+
         if self.step.is_some() && !self.state.plan.undeploys() {
-            // The order of a rollback keeps what an object uses that was not reverted, and a
-            // recreated object is back at once.
+            // The order of a rollback already keeps whatever is used by an object that was not
+            // reverted, and a recreated object is back at once.
             let needs = roles
                 .filter(|_| self.state.is_rolling_back())
                 .filter_map(|key| clusters[self.at].needs.get(&key));
             return needs.max_by_key(|need| need.stay).cloned();
         }
+
         if let Some(by) = self.step.and_then(|step| self.state.withheld_by(clusters, step)) {
             return Some(DependentObject {
                 by: format!("{}, which would not be removed", steps[by].component.name),
                 stay: Stay::Withheld,
             });
         }
+
         let (component, _) = object.component(&self.instance().id);
         let dropped = self.step.is_none().then(|| DeletionKey::DroppedComponent(component.clone()));
         let keys =
@@ -186,8 +194,9 @@ impl DeletionJudge<'_> {
         let is_here = plan.steps[dependent].variant_on(self.at).is_some();
         let placed = if is_here { &[] } else { plan.steps[dependent].clusters() };
         // A dependent that is placed on other clusters needs the object from there. But where
-        // clusters have designs of their own, it uses the object on its own cluster if there is
-        // one. Otherwise one kept object would stop the undeploy on all clusters.
+        // clusters have designs of their own, the dependent uses the object on its own cluster, if
+        // that cluster has the object. Otherwise one kept object would stop the undeploy on all
+        // clusters.
         let elsewhere = placed
             .iter()
             .filter(move |&&at| !plan.clusters_differ || plan.steps[step].variant_on(at).is_none());
@@ -197,10 +206,12 @@ impl DeletionJudge<'_> {
     /// Judges an object in the Namespace or CRD that is to be deleted.
     pub(crate) fn content(&self, object: Live<'_>, deletes_foreign: bool) -> ContentClass {
         let is_owned = !object.metadata.owner_references.is_empty();
-        let is_gone = |key: DeletionKey| self.state.lock()[self.at].gone.contains(&key);
-        if object.keys().any(is_gone) || (is_owned && object.owners().all(is_gone)) {
+        if object.keys().any(|key| self.is_gone(&key))
+            || (is_owned && object.owners().all(|key| self.is_gone(&key)))
+        {
             return ContentClass::NoLoss;
         }
+
         let step = self.state.step_of(self.at, object);
         if step.is_none() && object.is_record_of(self.instance()) {
             return ContentClass::NoLoss;
@@ -213,14 +224,20 @@ impl DeletionJudge<'_> {
                 _ => ContentClass::Kept,
             };
         }
-        let had_its_turn = self.step.zip(step).is_some_and(|(own, its)| {
-            self.state.plan.steps[own].before().any(|earlier_step| earlier_step == its)
+
+        let had_its_turn = self.step.zip(step).is_some_and(|(container_step, object_step)| {
+            self.state.plan.steps[container_step]
+                .before()
+                .any(|earlier_step| earlier_step == object_step)
         });
-        let foreign = match deletes_foreign {
-            false => ContentClass::Foreign,
-            true if self.is_asked_to_keep(object) => ContentClass::Kept,
-            true => ContentClass::NoLoss,
+        let foreign = if !deletes_foreign {
+            ContentClass::Foreign
+        } else if self.is_asked_to_keep(object) {
+            ContentClass::Kept
+        } else {
+            ContentClass::NoLoss
         };
+
         match (DeletionJudge { step, ..*self }).decide(object, None) {
             DeletionDecision::Delete(_) | DeletionDecision::ListContents
                 if !self.removes_all() || had_its_turn || object.is_terminating() =>
@@ -248,18 +265,19 @@ impl DeletionJudge<'_> {
         }
     }
 
+    fn is_gone(&self, key: &DeletionKey) -> bool {
+        self.state.lock()[self.at].gone.contains(key)
+    }
+
     /// Records that the object is gone.
     pub(crate) fn removed(&self, object: Live<'_>) {
         self.state.lock()[self.at].gone.extend(object.keys());
         self.state.note_gone(self.at, object.keys());
     }
 
-    /// Records what an object needs that a decision keeps. Objects that were not the instance's
-    /// need nothing of it.
+    /// If a decision keeps an object, records what the object needs. An object that was not the
+    /// instance's needs none of the instance's objects.
     pub(crate) fn record(&self, object: Live<'_>, decision: &DeletionDecision) {
-        let is_withheld = || {
-            self.step.is_some_and(|step| self.state.withheld_by(&self.state.lock(), step).is_some())
-        };
         match decision {
             DeletionDecision::Delete(_) if kind::is_crd(object.api_version, object.kind) => {
                 self.state.lock()[self.at].going.insert(object.metadata.name.clone());
@@ -280,11 +298,16 @@ impl DeletionJudge<'_> {
                 reason: KeepReason::StillNeeded,
                 failure: None,
                 ..
-            }) if !is_withheld() => {
+            }) if !self.is_withheld() => {
                 self.stays(object, Stay::Kept, "which is kept");
             }
             _ => {}
         }
+    }
+
+    /// Reports whether a dry run has found that the step would be withheld.
+    fn is_withheld(&self) -> bool {
+        self.step.is_some_and(|step| self.state.withheld_by(&self.state.lock(), step).is_some())
     }
 
     /// Records that an object is paused, so that it still needs what it was last deployed with.
@@ -302,9 +325,9 @@ impl DeletionJudge<'_> {
         );
     }
 
-    /// Records that a left-over stays because an undeploy does not prune. If the plan
-    /// `has_its_crd`, it may have its operator too. Keeping all workloads for that is far from what
-    /// was asked, so it counts as a failure.
+    /// Records that a left-over stays because an undeploy does not prune. If the plan has the
+    /// left-over's CRD (`has_its_crd`), the plan may have its operator too. Keeping all workloads
+    /// for that operator is far from what was asked, so it counts as a failure.
     pub(crate) fn not_pruned(&self, object: Live<'_>, has_its_crd: bool) {
         let why = "which an earlier version left; set `prune` to PRUNE_DELETE to remove both";
         if has_its_crd && !object.metadata.finalizers.is_empty() {
@@ -325,16 +348,11 @@ impl DeletionJudge<'_> {
             may_have_pods(object.api_version, object.kind)
                 .then(|| DeletionKey::PodsOf(uid.clone())),
         );
+
         let listed = self.state.lock()[self.at].uses.get(uid).cloned();
-        let planned = || {
-            Some(
-                self.state
-                    .plan
-                    .relations(self.state.plan.steps[self.step?].object_on(self.at)?)
-                    .uses,
-            )
-        };
-        keys.extend(listed.or_else(planned).into_iter().flatten().map(DeletionKey::Named));
+        let uses = listed.or_else(|| self.find_planned_uses());
+        keys.extend(uses.into_iter().flatten().map(DeletionKey::Named));
+
         let depends_on = object.component(&self.instance().id).1.into_iter();
         match self.step {
             // The plan knows better than the annotation which of its steps the object depends on.
@@ -343,14 +361,21 @@ impl DeletionJudge<'_> {
             ),
             None => keys.extend(depends_on.map(DeletionKey::Component)),
         }
+
         let need = DependentObject { by: format!("{}, {why}", object.label()), stay };
         self.state.note_needed(self.at, &keys, &need);
         self.state.lock()[self.at].need(keys, &need);
     }
+
+    /// Returns what the step's object uses according to its manifest.
+    fn find_planned_uses(&self) -> Option<Vec<Name>> {
+        let plan = &self.state.plan;
+        Some(plan.relations(plan.steps[self.step?].object_on(self.at)?).uses)
+    }
 }
 
-/// Reports whether a planned object is a CRD that no run deletes, as are those in the `crds` folder
-/// of a chart.
+/// Reports whether a planned object is a CRD that no run deletes, such as a CRD in the `crds`
+/// folder of a chart.
 pub(crate) fn is_kept_crd(object: &plan::DirectObject) -> bool {
     object.head.is_crd()
         && declared_keep(object, DeletionTrigger { undeploys: true, is_dropped: false }).is_some()
@@ -361,17 +386,19 @@ fn declared_keep(object: &plan::DirectObject, trigger: DeletionTrigger) -> Optio
     struct Manifest {
         metadata: Value,
     }
+
     if Policy::of(&object.manifest).is_paused {
         return Some(format!("{}: paused", fields::APPLY));
     }
+
     let Manifest { metadata } = serde_json::from_slice(&object.manifest).ok()?;
     let entries =
         ["annotations", "labels"].into_iter().filter_map(|map| metadata[map].as_object()).flatten();
-    // No API server sees the manifest of an undeploy, so a value may be an unquoted `true` or
-    // `false`.
-    let unquoted = |value: &Value| if *value == false { "false" } else { "true" };
-    keep::requested(
-        entries.map(|(key, value)| (key.as_str(), value.as_str().unwrap_or(unquoted(value)))),
-        trigger,
-    )
+    keep::requested(entries.map(|(key, value)| (key.as_str(), read_value(value))), trigger)
+}
+
+/// Returns the value of an annotation or label as text. No API server sees the manifest of an
+/// undeploy, so a value may be an unquoted `true` or `false`.
+fn read_value(value: &Value) -> &str {
+    value.as_str().unwrap_or(if *value == false { "false" } else { "true" })
 }

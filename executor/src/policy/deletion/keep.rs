@@ -12,10 +12,11 @@ const ALWAYS: [(&str, &str); 5] = [
 const OURS: &str = "switchyard.dev/keep";
 const ARGO_CD: &str = "argocd.argoproj.io/sync-options";
 
-/// Why an object is to go. Both are true of a left-over in an undeploy.
+/// The reasons to delete an object. An undeploy can have both, if the design no longer contains the
+/// object.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DeletionTrigger {
-    /// The version that is wanted does not have the object: a prune, or a rollback.
+    /// The wanted version of the design does not have the object, as in a prune or a rollback.
     pub(crate) is_dropped: bool,
     /// The design is undeployed.
     pub(crate) undeploys: bool,
@@ -27,10 +28,9 @@ pub(crate) fn requested<'a>(
     trigger: DeletionTrigger,
 ) -> Option<String> {
     entries.find_map(|(key, value)| {
-        let is = |value: &str, wanted: &str| value.trim().eq_ignore_ascii_case(wanted);
-        let found = match key {
+        let matched = match key {
             // Whoever writes `yes` or `ture` does not want the object deleted.
-            OURS => return (!is(value, "false")).then(|| OURS.to_owned()),
+            OURS => return (!is_value(value, "false")).then(|| OURS.to_owned()),
             ARGO_CD => {
                 // Nobody can confirm here, so an object that needs a confirmation stays.
                 let of_prune =
@@ -39,10 +39,20 @@ pub(crate) fn requested<'a>(
                     ["Delete=false", "Delete=confirm"].into_iter().filter(|_| trigger.undeploys);
                 of_prune
                     .chain(of_undeploy)
-                    .find(|wanted| value.split(',').any(|option| is(option, wanted)))?
+                    .find(|wanted| value.split(',').any(|option| is_value(option, wanted)))?
             }
-            _ => ALWAYS.iter().find(|(known, wanted)| *known == key && is(value, wanted))?.1,
+            _ => {
+                ALWAYS
+                    .iter()
+                    .find(|(keep_key, wanted)| *keep_key == key && is_value(value, wanted))?
+                    .1
+            }
         };
-        Some(format!("{key}: {found}"))
+        Some(format!("{key}: {matched}"))
     })
+}
+
+/// Compares a value without regard to case and surrounding whitespace.
+fn is_value(value: &str, wanted: &str) -> bool {
+    value.trim().eq_ignore_ascii_case(wanted)
 }

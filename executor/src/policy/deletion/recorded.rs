@@ -1,5 +1,5 @@
 //! Records the facts that a later list would not show, and restores them for the run's next owner.
-//! The numbers are stored.
+//! The numbers in this module are stored in checkpoints.
 
 use switchyard_proto::{references::Kind, v1::KeepReason};
 
@@ -19,12 +19,12 @@ use crate::{
     },
 };
 
-/// By their stored numbers.
+/// The reasons to stay, indexed by their stored numbers.
 const STAYS: [Stay; 5] = [Stay::Passed, Stay::Failed, Stay::Kept, Stay::Planned, Stay::Withheld];
 
 impl DeletionState {
-    /// Restores what earlier owners have found, removed and kept, and records from now on what this
-    /// one does.
+    /// Restores what earlier owners of the run have found, removed and kept. From now on,
+    /// `recorder` records what the present owner does.
     pub(crate) fn resume(&self, earlier: &ResumeState, recorder: Recorder) {
         for (at, fact) in &earlier.facts {
             let state = &mut self.lock()[*at];
@@ -39,13 +39,16 @@ impl DeletionState {
                 state.hold.get_or_insert(KeepDecision::not_attempted(reason, &fact.why));
             }
         }
+
         for (at, listed) in &earlier.listed {
             self.lock()[*at].origins.extend(listed.origins.iter().cloned());
         }
+
         for unit in &earlier.units {
             let (step, Target::Cluster(at)) = unit.at else { continue };
-            if let Some(object) =
-                unit.own().object.as_ref().filter(|_| self.plan.prunes() && !self.plan.undeploys())
+            if let Some(object) = &unit.own().object
+                && self.plan.prunes()
+                && !self.plan.undeploys()
             {
                 self.applied(at, &object.uid);
             }
@@ -53,6 +56,7 @@ impl DeletionState {
                 self.predict(step, at, unit.outcome == UnitOutcome::Failed);
             }
         }
+
         self.recorder.get_or_init(|| recorder);
     }
 

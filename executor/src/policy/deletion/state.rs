@@ -34,10 +34,10 @@ pub(crate) struct DeletionState {
     pub(super) plan: Arc<Plan>,
     pub(crate) instance: Instance,
     clusters: Mutex<Clusters<ClusterDeletionState>>,
-    /// Steps by the name of their object and by their id. Most runs never need it.
+    /// Steps by the name of their object and by their id. Most runs never need this index.
     steps: OnceLock<HashMap<String, Vec<StepIx>>>,
     pub(super) recorder: OnceLock<Recorder>,
-    /// Those of the plan's objects that give the run its rights.
+    /// The objects of the plan that give the run its rights.
     pub(crate) own_rights: OnceLock<Arc<OwnRights>>,
     is_rolling_back: AtomicBool,
 }
@@ -45,9 +45,9 @@ pub(crate) struct DeletionState {
 #[derive(Default)]
 pub(super) struct ClusterDeletionState {
     pub(super) needs: HashMap<DeletionKey, DependentObject>,
-    /// What each listed object uses that may be deleted, by its uid.
+    /// The deletable objects that each listed object uses, by the listed object's uid.
     pub(super) uses: HashMap<String, Vec<Name>>,
-    /// What pods use. Unlike `needs`, this is looked up when it is asked for, and again by the
+    /// The objects that pods use. Unlike `needs`, these are looked up on demand, and again by the
     /// run's next owner.
     pub(super) by_pods: HashMap<Name, DependentObject>,
     /// What the plan's objects used before the run, each with one of its users.
@@ -73,7 +73,8 @@ pub(super) struct ClusterDeletionState {
     /// Default namespace of another deployment of the design whose objects have no tracking
     /// annotation.
     pub(super) untracked_deployment: Option<String>,
-    /// The same for one whose objects have it.
+    /// Default namespace of another deployment of the design whose objects have the tracking
+    /// annotation.
     pub(super) tracked_deployment: Option<String>,
     pub(super) hold: Option<KeepDecision>,
 }
@@ -137,6 +138,7 @@ impl DeletionState {
         let Self { plan, instance, .. } = self;
         let used: HashSet<_> =
             plan.objects_of(at).map(|object| plan.namespace_of(object)).collect();
+
         let state = &mut self.lock()[at];
         state.origins.extend(origins);
         for object in dropped {
@@ -168,22 +170,22 @@ impl DeletionState {
         &self,
         at: ClusterIx,
         planned: &HashSet<&str>,
-        found: &[ExistingObject<'_>],
+        existing: &[ExistingObject<'_>],
     ) {
         self.lock()[at].same =
-            copies::same_deployments(&self.instance.default_namespace, planned, found);
+            copies::same_deployments(&self.instance.default_namespace, planned, existing);
     }
 
-    /// Records what a listed object uses, for the case that it stays.
+    /// Records what a listed object uses, in case the object stays.
     pub(crate) fn uses(&self, at: ClusterIx, uid: &str, uses: &[Name]) {
         if !uses.is_empty() {
             self.lock()[at].uses.insert(uid.to_owned(), uses.to_vec());
         }
     }
 
-    /// Records what an object of a deployment used when it was listed. If it `is_held`, the run
-    /// does not write it, so it goes on to. A claim keeps the volume that it was bound to in any
-    /// case.
+    /// Records what an object of a deployment used when it was listed. The run does not write an
+    /// object that `is_held`, so such an object goes on using the same objects. A claim keeps the
+    /// volume that it was bound to in any case.
     pub(crate) fn used_before(
         &self,
         at: ClusterIx,
@@ -193,6 +195,7 @@ impl DeletionState {
     ) {
         let state = &mut self.lock()[at];
         let label = object.label();
+
         if is_held || object.kind == "PersistentVolumeClaim" {
             let pods = may_have_pods(object.api_version, object.kind)
                 .then(|| DeletionKey::PodsOf(object.metadata.uid.clone()));
@@ -207,19 +210,21 @@ impl DeletionState {
     }
 
     /// Records that the object of a step is still there although an undeploy or a rollback was to
-    /// delete it. `kept` is why, if the decision said so. What is not the design's needs nothing of
-    /// it.
+    /// delete it. `kept` is the decision to keep the object, if there was one. An object that is
+    /// not the design's needs none of the design's objects.
     pub(crate) fn not_removed(&self, at: ClusterIx, step: StepIx, kept: Option<&KeepDecision>) {
         let is_foreign =
             kept.is_some_and(|kept| matches!(kept.reason, KeepReason::NotOurs | KeepReason::Copy));
         if is_foreign {
             return;
         }
+
         let Some(object) = self.plan.steps[step].object_on(at) else { return };
         let uses = self.plan.relations(object).uses.into_iter().map(DeletionKey::Named);
         let keys: Vec<_> = uses.chain(to_delete_later(&object.head.api_version)).collect();
         let by = format!("{} {}, which is not gone", object.head.kind, object.head.metadata.name);
         let need = DependentObject { by, stay: Stay::Failed };
+
         self.note_needed(at, &keys, &need);
         self.lock()[at].need(keys, &need);
     }
@@ -248,8 +253,8 @@ impl DeletionState {
         self.lock()[at].need(keys, &DependentObject { by, stay: Stay::Planned });
     }
 
-    /// Records the owners of an object that the plan deploys. The garbage collector would delete it
-    /// with them.
+    /// Records the owners of an object that the plan deploys. The garbage collector would delete
+    /// the object with its owners.
     pub(crate) fn deploys_owned(&self, at: ClusterIx, object: Live<'_>) {
         let need = DependentObject {
             by: format!("{}, which it owns and the plan deploys", object.label()),
@@ -263,14 +268,16 @@ impl DeletionState {
         self.lock()[at].current.insert(uid.to_owned());
     }
 
-    /// Records the result of a step in a dry run, and reports whether a run would withhold it.
+    /// Records the result of a step in a dry run, and reports whether a real run would withhold the
+    /// step.
     pub(crate) fn predict(&self, step: StepIx, at: ClusterIx, fails: bool) -> bool {
         let mut clusters = self.lock();
         let is_withheld = self.withheld_by(&clusters, step).is_some();
-        match fails || is_withheld {
-            true => clusters[at].failed.insert(step),
-            false => clusters[at].failed.remove(&step),
-        };
+        if fails || is_withheld {
+            clusters[at].failed.insert(step);
+        } else {
+            clusters[at].failed.remove(&step);
+        }
         is_withheld
     }
 
@@ -292,7 +299,7 @@ impl DeletionState {
         before.find(|before| clusters.iter().any(|state| state.failed.contains(before)))
     }
 
-    /// Prunes nothing more on a cluster. The first reason counts.
+    /// Stops the pruning on a cluster. Only the first reason is kept.
     pub(crate) fn hold(&self, at: ClusterIx, why: KeepDecision) {
         self.lock()[at].hold.get_or_insert_with(|| {
             self.note_hold(at, &why);
@@ -300,7 +307,7 @@ impl DeletionState {
         });
     }
 
-    /// Returns the number of objects that are needed on a cluster, which only grows.
+    /// Returns the number of objects that are needed on a cluster. The number only grows.
     pub(crate) fn needed(&self, at: ClusterIx) -> usize {
         self.lock()[at].needs.len()
     }
@@ -310,7 +317,7 @@ impl DeletionState {
         self.lock()[at].needs.contains_key(&DeletionKey::After(step))
     }
 
-    /// Reports whether an object went with its Namespace or CRD.
+    /// Reports whether an object was deleted with its Namespace or CRD.
     pub(crate) fn went_with_another(&self, at: ClusterIx, object: Live<'_>) -> bool {
         let state = &self.lock()[at];
         object.containers().iter().any(|key| state.gone.contains(key))
@@ -335,10 +342,11 @@ impl DeletionState {
             }
             steps
         });
-        let found = steps.get(key).into_iter().flatten().filter_map(move |&ix| {
+
+        let candidates = steps.get(key).into_iter().flatten().filter_map(move |&ix| {
             Some((ix, self.plan.work_for(&self.plan.steps[ix], at)?.object()?))
         });
-        found.filter(move |(_, planned)| {
+        candidates.filter(move |(_, planned)| {
             planned.head.kind == object.kind && planned.head.group() == group(object.api_version)
         })
     }
@@ -347,12 +355,11 @@ impl DeletionState {
     pub(crate) fn step_of(&self, at: ClusterIx, object: Live<'_>) -> Option<StepIx> {
         let namespace = &object.metadata.namespace;
         let name = &object.metadata.name;
-        let is_same = |planned: &plan::DirectObject| {
+        let same_objects = self.steps(at, object, name).filter(|(_, planned)| {
             planned.head.metadata.name == *name
                 && (namespace.is_empty() || self.plan.namespace_of(planned) == namespace)
-        };
-        let mut steps =
-            self.steps(at, object, name).filter(|(_, planned)| is_same(planned)).map(|(ix, _)| ix);
+        });
+        let mut steps = same_objects.map(|(ix, _)| ix);
         steps.find(|&ix| self.plan.steps[ix].variant_on(at).is_some())
     }
 
@@ -381,7 +388,7 @@ impl ClusterDeletionState {
     ) {
         for key in keys {
             self.keeps_pods |= matches!(key, DeletionKey::PodsOf(_));
-            if self.needs.get(&key).is_none_or(|known| known.stay < need.stay) {
+            if self.needs.get(&key).is_none_or(|recorded| recorded.stay < need.stay) {
                 self.needs.insert(key, need.clone());
             }
         }
@@ -404,19 +411,19 @@ impl<'a> Live<'a> {
         label(self.plural, &self.metadata.namespace, &self.metadata.name)
     }
 
-    /// Returns the name by which other objects refer to this one, if they can.
+    /// Returns the name by which other objects refer to this object, if they can.
     pub(crate) fn name(&self) -> Option<Name> {
         Name::of(self.api_version, self.kind, &self.metadata.namespace, &self.metadata.name)
     }
 
-    /// Returns the keys by which Kubernetes objects refer to this one.
+    /// Returns the keys by which Kubernetes objects refer to this object.
     pub(super) fn keys(&self) -> impl Iterator<Item = DeletionKey> {
-        let name = || self.metadata.name.clone();
+        let name = &self.metadata.name;
         let by_name = match (self.api_version, self.kind) {
             (version, kind) if kind::is_namespace(version, kind) => {
-                Some(DeletionKey::Namespace(name()))
+                Some(DeletionKey::Namespace(name.clone()))
             }
-            (version, kind) if kind::is_crd(version, kind) => Some(DeletionKey::Crd(name())),
+            (version, kind) if kind::is_crd(version, kind) => Some(DeletionKey::Crd(name.clone())),
             _ => self.name().map(DeletionKey::Named),
         };
         by_name.into_iter().chain([DeletionKey::Uid(self.metadata.uid.clone())])

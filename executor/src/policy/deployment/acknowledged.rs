@@ -14,7 +14,8 @@ use crate::{plan::Work, policy::proof::DESIGN_VERSION};
 #[serde(transparent)]
 pub(crate) struct Acknowledged(BTreeMap<String, String>);
 
-/// What a run has learnt of one component: its key, and its digest unless it has to be forgotten.
+/// What a run has learned of one component: the component's key, and its digest unless the
+/// component has to be forgotten.
 #[derive(Clone, Debug)]
 pub(crate) struct ComponentAcknowledgement(String, Option<String>);
 
@@ -28,12 +29,14 @@ impl ComponentAcknowledgement {
             metadata.namespace.as_deref().unwrap_or_default(),
             &metadata.name,
         );
+
         // The annotations have the version of the design, which changes although the component does
         // not.
         let mut manifest: serde_json::Value = serde_json::from_slice(&object.manifest).ok()?;
         manifest["metadata"]["annotations"]
             .as_object_mut()
             .and_then(|all| all.shift_remove(DESIGN_VERSION));
+
         Some(Self(
             key,
             is_acknowledged.then(|| hex::encode(&Sha256::digest(manifest.to_string())[..4])),
@@ -53,8 +56,8 @@ impl Acknowledged {
         self.0.contains_key(&key(kind, namespace, name))
     }
 
-    /// Reports whether the adapter has acknowledged the component as a step has it; `None` if it
-    /// has not in any form.
+    /// Reports whether the adapter has acknowledged the component in the form that a step has;
+    /// `None` if the adapter has not acknowledged it in any form.
     pub(crate) fn is_as_planned(&self, work: &Work) -> Option<bool> {
         let ComponentAcknowledgement(key, digest) = ComponentAcknowledgement::of(work, true)?;
         Some(Some(self.0.get(&key)?) == digest.as_ref())

@@ -34,8 +34,8 @@ pub(crate) fn of_object(readiness: Readiness) -> Health {
     }
 }
 
-/// Returns the health of a deployment from that of the objects which count. Without any, nothing is
-/// known.
+/// Returns the health of a deployment from the health of the objects that count. Without any such
+/// object, the health is unknown.
 pub(crate) fn of_deployment(all: &[Health]) -> Health {
     match all {
         _ if all.contains(&Health::Unhealthy) => Health::Unhealthy,
@@ -46,51 +46,63 @@ pub(crate) fn of_deployment(all: &[Health]) -> Health {
 
 impl Deployment {
     /// Reports whether an object of the design, which the last plan does not have, belongs to this
-    /// copy of it.
+    /// copy of the design.
     pub(crate) fn has(&self, metadata: &Metadata, address: &str) -> bool {
-        let is_own = |tracking: &Tracking| {
-            self.namespace.is_empty()
-                || self
-                    .default_namespaces
-                    .iter()
-                    .any(|namespace| tracking.default_namespaces.contains(namespace))
-        };
-        Tracking::on(metadata)
-            .is_none_or(|tracking| tracking.names(&self.design, address) && is_own(&tracking))
+        Tracking::on(metadata).is_none_or(|tracking| {
+            tracking.names(&self.design, address) && self.is_named_in(&tracking)
+        })
+    }
+
+    /// Reports whether a tracking annotation has one of this copy's default namespaces. A copy that
+    /// only an earlier release has deployed matches any annotation.
+    fn is_named_in(&self, tracking: &Tracking) -> bool {
+        self.namespace.is_empty()
+            || self
+                .default_namespaces
+                .iter()
+                .any(|namespace| tracking.default_namespaces.contains(namespace))
     }
 }
 
-/// Returns who owns fields of an object that no design owns, and the paths of these fields; the
-/// latest write first.
+/// Returns the managers of an object's fields that no design owns, each with the paths of its
+/// fields. The latest write comes first.
 pub(crate) fn foreign_changes(object: &Value) -> Vec<(FieldOwner, Vec<String>)> {
-    let entries = || managed_fields::entries(object);
-    let ours: Vec<_> = entries()
+    let ours: Vec<_> = managed_fields::entries(object)
         .filter(|entry| is_of_a_design(entry.manager))
         .filter_map(|entry| entry.fields())
         .collect();
-    let others = entries().filter(|entry| !is_of_a_design(entry.manager) && !entry.is_of_status());
+    let others = managed_fields::entries(object)
+        .filter(|entry| !is_of_a_design(entry.manager) && !entry.is_of_status());
     // All fields of an object that an adapter has written are another manager's.
     let others = others.filter(|entry| !ours.is_empty() && !OF_KUBERNETES.contains(&entry.manager));
-    let change = |entry: managed_fields::ManagedFieldsEntry<'_>| {
-        let mut paths = Vec::new();
-        leaves(&set::sole(entry.fields()?, &ours), &mut Vec::new(), &mut paths);
-        let [manager, operation, subresource, time] =
-            [entry.manager, entry.operation, entry.subresource, entry.time].map(String::from);
-        (!paths.is_empty()).then_some((FieldOwner { manager, operation, subresource, time }, paths))
-    };
-    let mut changes: Vec<_> = others.filter_map(change).collect();
+
+    let mut changes: Vec<_> = others.filter_map(|entry| find_change(entry, &ours)).collect();
     changes.sort_by(|(one, _), (other, _)| other.time.cmp(&one.time));
     changes
 }
 
-/// The recursion is bounded: serde_json parses at most 128 levels.
-fn leaves(fields: &Fields, above: &mut Vec<String>, found: &mut Vec<String>) {
+/// Returns the manager of an entry and the paths of its fields that are not in `ours`; `None` if
+/// there are no such fields.
+fn find_change(
+    entry: managed_fields::ManagedFieldsEntry<'_>,
+    ours: &[&Fields],
+) -> Option<(FieldOwner, Vec<String>)> {
+    let mut paths = Vec::new();
+    leaves(&set::sole(entry.fields()?, ours), &mut Vec::new(), &mut paths);
+    let [manager, operation, subresource, time] =
+        [entry.manager, entry.operation, entry.subresource, entry.time].map(String::from);
+    (!paths.is_empty()).then_some((FieldOwner { manager, operation, subresource, time }, paths))
+}
+
+/// Collects the paths of the leaves of `fields`, outside the status. The recursion is bounded:
+/// serde_json parses at most 128 levels.
+fn leaves(fields: &Fields, above: &mut Vec<String>, paths: &mut Vec<String>) {
     for (member, below) in member::all(fields) {
         above.push(member.clone());
         match below.as_object().filter(|below| !member::is_leaf(below)) {
-            Some(below) => leaves(below, above, found),
+            Some(below) => leaves(below, above, paths),
             None if path::is_in(above, "status") => {}
-            None => found.push(path::name(above)),
+            None => paths.push(path::name(above)),
         }
         above.pop();
     }

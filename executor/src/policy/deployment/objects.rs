@@ -1,5 +1,5 @@
-//! The names of the objects that were applied, small enough for an annotation. They show which
-//! objects are missing or left over, also to those who may not read a revision.
+//! The names of the objects that were applied, packed to fit into an annotation. They show which
+//! objects are missing or left over, also to users who may not read a revision.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ pub(crate) struct RecordedObject {
     /// Empty if the manifest names none.
     pub(crate) namespace: String,
     pub(crate) name: String,
-    /// Whether it is a Job that is deleted when it has ended.
+    /// Whether the object is a Job that is deleted when it has ended.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) expires: bool,
 }
@@ -42,7 +42,7 @@ pub(crate) fn of_plan(plan: &Plan, at: ClusterIx) -> BTreeSet<RecordedObject> {
 }
 
 impl CompressedObjectList {
-    /// Returns `None` if there are too many.
+    /// Returns `None` if there are too many objects.
     pub(crate) fn pack<'a>(objects: impl IntoIterator<Item = &'a RecordedObject>) -> Option<Self> {
         let json = serde_json::to_vec(&Vec::from_iter(objects))
             .ok()

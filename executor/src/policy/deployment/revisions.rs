@@ -12,7 +12,8 @@ use super::{Deployment, state_by_name};
 #[serde(default)]
 pub(crate) struct Revision {
     pub(crate) number: u32,
-    /// Digest of what it deploys. The Secrets are named after it, so equal revisions share them.
+    /// Digest of what the revision deploys. The Secrets are named after the digest, so equal
+    /// revisions share their Secrets.
     pub(crate) digest: String,
     /// A short digest that leaves out the order of the steps, which depends on the other clusters
     /// of a run. Empty in a revision of an earlier release.
@@ -28,16 +29,16 @@ pub(crate) struct Revision {
     pub(crate) caller: String,
     pub(crate) run: String,
     pub(crate) is_rollback: bool,
-    /// Whether a rollout has deployed it, and its soak or its tests have not passed on this
-    /// cluster.
+    /// Whether a rollout has deployed the revision, and the rollout's soak or tests have not passed
+    /// on this cluster.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unverified: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) source: Option<StoredRevisionSource>,
 }
 
-/// What the plan of a revision was made from. It has Secrets of its own, since other values may
-/// give the same objects.
+/// What the plan of a revision was made from. The source has Secrets of its own, since other values
+/// may give the same objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct StoredRevisionSource {
@@ -58,7 +59,8 @@ pub(crate) struct RevisionLocation<'a> {
 }
 
 impl StoredRevisionSource {
-    /// Takes the encoded source. The digest is short, since a Lease has one for each revision.
+    /// Returns the digest of an encoded source. It is short, since a Lease holds a digest for each
+    /// revision.
     pub(crate) fn digest_of(encoded: &[u8]) -> String {
         hex::encode(&Sha256::digest(encoded)[..16])
     }
@@ -69,7 +71,8 @@ impl StoredRevisionSource {
 }
 
 impl RevisionLocation<'_> {
-    /// The number of Secrets does not count, since another release may compress differently.
+    /// Reports whether two locations are the same. The number of Secrets does not count, since
+    /// another release may compress differently.
     pub(crate) fn is_same(self, other: RevisionLocation<'_>) -> bool {
         (self.digest, self.namespace) == (other.digest, other.namespace)
     }
@@ -80,7 +83,7 @@ impl Revision {
         self.state == State::Deployed && !self.is_unverified
     }
 
-    /// Returns the place of its steps.
+    /// Returns the location of the revision's steps.
     pub(crate) fn place(&self) -> RevisionLocation<'_> {
         RevisionLocation { namespace: &self.namespace, digest: &self.digest, parts: self.parts }
     }
@@ -91,8 +94,8 @@ impl Revision {
 }
 
 impl Deployment {
-    /// Returns the revision that a plan with this digest repeats: the one that was last applied, or
-    /// the newest.
+    /// Returns the revision that a plan with this digest repeats, which is either the last applied
+    /// or the newest revision.
     pub(crate) fn repeated(&self, digest: &str) -> Option<&Revision> {
         self.applied()
             .into_iter()
@@ -104,8 +107,8 @@ impl Deployment {
     pub(crate) fn reordered(&self, digest: &str, unordered_digest: &str) -> Option<&Revision> {
         self.revisions
             .iter()
-            .rfind(|known| known.unordered_digest == unordered_digest)
-            .filter(|known| known.digest != digest)
+            .rfind(|revision| revision.unordered_digest == unordered_digest)
+            .filter(|revision| revision.digest != digest)
     }
 
     pub(crate) fn applied(&self) -> Option<&Revision> {
@@ -120,6 +123,7 @@ impl Deployment {
         for revision in &mut next.revisions {
             revision.source.take_if(|source| is_lost(source.place()));
         }
+
         if next.applied().is_none() {
             next.revision = 0;
             next.attempted = 0;
@@ -129,8 +133,8 @@ impl Deployment {
         next
     }
 
-    /// Notes that what this run has deployed has passed its soak and its tests. Reports whether
-    /// that has changed the record.
+    /// Notes that what this run has deployed has passed its soak and its tests. Reports whether the
+    /// record has changed.
     pub(crate) fn verify(&mut self, run: &str) -> bool {
         let applied = self.revisions.iter_mut().find(|revision| revision.number == self.revision);
         let Some(applied) = applied else { return false };
@@ -139,21 +143,23 @@ impl Deployment {
         if self.run != run || !applied.is_unverified {
             return false;
         }
+
         applied.is_unverified = false;
         self.serial += 1;
         true
     }
 
-    /// Returns the revision to go back to. After a run that was rolled back, that is the one in
-    /// place: going further back would surprise whoever has not noticed that rollback. After a
-    /// rollback that has failed, it is the same one again: the newest good revision is then the one
-    /// that the user wants to leave.
+    /// Returns the revision to go back to. After a run that was rolled back, this is the revision
+    /// in place: going further back would surprise whoever has not noticed that rollback. After a
+    /// rollback that has failed, it is that rollback's target again, because the newest good
+    /// revision is then what the user wants to leave.
     pub(crate) fn last_good(&self) -> Option<&Revision> {
         if let Some(target) =
             self.revisions.iter().find(|revision| Some(revision.number) == self.rollback_target)
         {
             return Some(target);
         }
+
         let unwanted = self.applied().filter(|applied| applied.number == self.attempted);
         self.revisions.iter().rfind(|revision| {
             revision.is_good() && unwanted.is_none_or(|unwanted| unwanted.digest != revision.digest)
@@ -161,32 +167,34 @@ impl Deployment {
     }
 }
 
-/// Notes a run of a revision, and returns its number. A new one gets at least the number that it
-/// comes with.
+/// Notes a run of a revision, and returns the revision's number. A new revision gets at least the
+/// number that it comes with.
 pub(super) fn add(deployment: &mut Deployment, mut revision: Revision) -> u32 {
     revision.is_unverified &= revision.state == State::Deployed;
     let repeated = deployment.repeated(&revision.digest).map(|earlier| earlier.number);
     let all = &mut deployment.revisions;
-    if let Some(known) = all.iter_mut().find(|recorded| Some(recorded.number) == repeated) {
+
+    if let Some(existing) = all.iter_mut().find(|recorded| Some(recorded.number) == repeated) {
         // A revision keeps the best result of its runs.
-        if known.state != State::Deployed {
-            known.state = revision.state;
-            known.is_unverified = revision.is_unverified;
+        if existing.state != State::Deployed {
+            existing.state = revision.state;
+            existing.is_unverified = revision.is_unverified;
         } else if revision.is_good() {
-            known.is_unverified = false;
+            existing.is_unverified = false;
         }
         if revision.source.is_some() {
-            known.source = revision.source;
+            existing.source = revision.source;
         }
-        return known.number;
+        return existing.number;
     }
+
     let number = all.last().map_or(0, |last| last.number).saturating_add(1).max(revision.number);
     all.push(Revision { number, ..revision });
     number
 }
 
-/// Returns the number of the newest good revision that deploys the same as this one, or else its
-/// own.
+/// Returns the number of the newest good revision that deploys the same as revision `number`, or
+/// else `number` itself.
 pub(super) fn original_of(Deployment { revisions, .. }: &Deployment, number: u32) -> Option<u32> {
     let copy = revisions.iter().find(|revision| revision.number == number)?;
     Some(
@@ -198,9 +206,9 @@ pub(super) fn original_of(Deployment { revisions, .. }: &Deployment, number: u32
     )
 }
 
-/// Drops revisions until `most` are left: first those that a later one repeats, then the oldest.
-/// The newest, the one that is applied, the newest good one and the target of a failed rollback
-/// stay, so that failures never use up the way back.
+/// Drops revisions until `most` are left: first the revisions that a later revision repeats, then
+/// the oldest. The newest, the applied and the newest good revision stay, and so does the target of
+/// a failed rollback, so that failures never use up the way back.
 pub(super) fn limit(
     Deployment { revisions: all, revision: applied, rollback_target, .. }: &mut Deployment,
     most: usize,
@@ -208,19 +216,13 @@ pub(super) fn limit(
     while all.len() > most {
         let needed = [all.last(), all.iter().rfind(|revision| revision.is_good())]
             .map(|revision| revision.map_or(0, |revision| revision.number));
-        let is_needed = |number| {
-            number == *applied || needed.contains(&number) || Some(number) == *rollback_target
-        };
-        let mut spare = all.iter().filter(|revision| !is_needed(revision.number));
-        let is_repeated = |revision: &&Revision| {
-            let replaces = |later: &Revision| {
-                later.digest == revision.digest && (later.is_good() || !revision.is_good())
-            };
-            all.iter().any(|later| later.number > revision.number && replaces(later))
-        };
+        let mut spare = all.iter().filter(|Revision { number, .. }| {
+            *number != *applied && !needed.contains(number) && Some(*number) != *rollback_target
+        });
+
         let Some(number) = spare
             .clone()
-            .find(is_repeated)
+            .find(|revision| is_repeated(revision, all))
             .or_else(|| spare.next())
             .map(|revision| revision.number)
         else {
@@ -228,4 +230,13 @@ pub(super) fn limit(
         };
         all.retain(|revision| revision.number != number);
     }
+}
+
+/// Reports whether a later revision deploys the same as `revision`, and is at least as good.
+fn is_repeated(revision: &Revision, all: &[Revision]) -> bool {
+    all.iter().any(|later| {
+        later.number > revision.number
+            && later.digest == revision.digest
+            && (later.is_good() || !revision.is_good())
+    })
 }

@@ -7,7 +7,7 @@ use crate::wire::Metadata;
 
 /// The label that Helm gives every ordinary object of a release.
 pub(crate) const LABEL: (&str, &str) = ("app.kubernetes.io/managed-by", "Helm");
-/// The annotations with which it names the release.
+/// The annotations with which Helm names the release.
 pub(crate) const RELEASE_NAME: &str = "meta.helm.sh/release-name";
 const RELEASE_NAMESPACE: &str = "meta.helm.sh/release-namespace";
 /// The field managers of the helm program and of Flux.
@@ -19,7 +19,7 @@ pub(crate) struct Release<'a> {
     namespace: &'a str,
 }
 
-/// Reports whether a field manager is Helm. It has the name of the program that uses Helm's
+/// Reports whether a field manager is Helm. The manager is named after the program that uses Helm's
 /// library, such as `terraform-provider-helm`.
 pub(crate) fn is_manager(manager: &str) -> bool {
     manager.contains("helm") && !is_of_a_design(manager)
@@ -35,8 +35,8 @@ impl<'a> Release<'a> {
         })
     }
 
-    /// Returns that release only if Helm has written the object too. The annotations alone may come
-    /// from an exported manifest.
+    /// Returns the release that the annotations name, but only if Helm has written the object too.
+    /// The annotations alone may come from an exported manifest.
     pub(crate) fn managing(metadata: &'a Metadata) -> Option<Self> {
         let is_written_by_helm =
             metadata.managed_fields.iter().any(|entry| is_manager(&entry.manager));

@@ -1,7 +1,7 @@
 //! The records on an object that say who applied it and who else uses it. Pure.
 //!
 //! Backups and operators copy labels, annotations and managed fields. So each record names the
-//! object that it was written to, and counts only there.
+//! object that it was written to, and counts only on that object.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -24,8 +24,9 @@ pub(crate) struct Tracking {
     instance: String,
     /// Default namespaces of the deployments that use the object.
     pub(crate) default_namespaces: BTreeSet<String>,
-    /// Tells designs apart that have the same derived id: a digest of the first plan, which later
-    /// versions inherit from the objects that they have in common with it. Empty for other designs.
+    /// Tells designs apart that have the same derived id. It is a digest of the first plan, which
+    /// later versions inherit from the objects that they have in common with that plan. Empty for
+    /// designs whose id is not derived.
     pub(crate) origin: String,
     /// See [`address`].
     pub(crate) object: String,
@@ -53,8 +54,8 @@ pub(crate) fn user_key(id: &str) -> String {
 }
 
 impl Tracking {
-    /// Returns the record for a write. Deployments with other default namespaces that the `present`
-    /// record has stay in it.
+    /// Returns the record for a write. The default namespaces in the `present` record are kept,
+    /// since other deployments use the object too.
     pub(crate) fn new(
         instance: &Instance,
         origin: &str,
@@ -65,6 +66,7 @@ impl Tracking {
         let mut default_namespaces =
             present.map(|present| present.default_namespaces.clone()).unwrap_or_default();
         default_namespaces.insert(instance.default_namespace.clone());
+
         Self {
             id: instance.id.clone(),
             instance: instance.name.clone(),
@@ -85,7 +87,7 @@ impl Tracking {
         Self::on(metadata).into_iter().chain(users).find(|tracking| tracking.names(id, object))
     }
 
-    /// Reads a record. One that is damaged names no object.
+    /// Reads a record. A damaged record names no object.
     pub(crate) fn parse(text: &str) -> Self {
         let mut parts = text.splitn(5, ':');
         let [id, instance, namespaces, origin, object] =

@@ -7,7 +7,7 @@ use super::{
     cause::PodProblem,
     containers::Container,
     pods::{Culprit, PodRole},
-    status::{condition, describe, is_behind, list, text},
+    status::{condition, describe, is_behind, is_true, list, text, true_condition},
 };
 use crate::plan::kind::group;
 
@@ -36,12 +36,10 @@ fn is_job(object: &Value) -> bool {
     object["apiVersion"] == "batch/v1" && object["kind"] == "Job"
 }
 
-/// Reports whether the object is a Job that has ended. Its result stands even if it is deleted.
-/// That of a Pod does not: its containers may have ended because of the deletion.
+/// Reports whether the object is a Job that has ended. A Job's result stands even if the Job is
+/// deleted. A Pod's result does not: its containers may have ended because of the deletion.
 pub(crate) fn has_ended(object: &Value) -> bool {
-    let is =
-        |kind: &str| condition(object, kind).is_some_and(|condition| condition["status"] == "True");
-    is_job(object) && (is("Complete") || is("Failed"))
+    is_job(object) && (is_true(object, "Complete") || is_true(object, "Failed"))
 }
 
 /// Reports whether Kubernetes deletes the object after it has ended.
@@ -49,8 +47,8 @@ pub(crate) fn expires(object: &Value) -> bool {
     is_job(object) && object["spec"]["ttlSecondsAfterFinished"].is_i64()
 }
 
-/// Returns how many pods of a workload are in each stage. Numbers that it has not had before mean
-/// progress.
+/// Returns how many pods of a workload are in each stage. Counts that the workload has not had
+/// before mean progress.
 pub(crate) fn pod_counts(workload: &Value) -> [i64; 7] {
     const FIELDS: [&str; 7] = [
         "replicas",
@@ -68,21 +66,22 @@ pub(crate) fn pod_counts(workload: &Value) -> [i64; 7] {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Idle {
     ScaledToZero,
-    /// Its strategy leaves the pods of the former version in place.
+    /// The workload's update strategy leaves the pods of the former version in place.
     NotUpdated,
 }
 
 /// Returns `None` if the object has a pod of its present version, or is not meant to have any.
 pub(crate) fn idleness(object: &Value) -> Option<Idle> {
-    let has_none = |field: &str| count(object, "status", field, 0) == 0;
     let is_of_pods = object["spec"]["template"]["spec"].is_object();
     if is_of_pods && object["spec"]["replicas"] == 0 {
         return Some(Idle::ScaledToZero);
     }
+
     let is_not_updated = match (text(&object["apiVersion"]), text(&object["kind"])) {
-        ("apps/v1", "StatefulSet") => has_none("updatedReplicas"),
+        ("apps/v1", "StatefulSet") => count(object, "status", "updatedReplicas", 0) == 0,
         ("apps/v1", "DaemonSet") => {
-            has_none("updatedNumberScheduled") && !has_none("desiredNumberScheduled")
+            count(object, "status", "updatedNumberScheduled", 0) == 0
+                && count(object, "status", "desiredNumberScheduled", 0) != 0
         }
         _ => false,
     };
@@ -91,16 +90,19 @@ pub(crate) fn idleness(object: &Value) -> Option<Idle> {
 
 fn by_condition(object: &Value, kind: &str, generation: i64) -> Option<ReadinessState> {
     let condition = condition(object, kind)?;
-    Some(match condition["status"] == "True" && !is_behind(condition, generation) {
-        true => ReadinessState::Ready,
-        false => ReadinessState::Progressing(describe(condition)),
+    Some(if condition["status"] == "True" && !is_behind(condition, generation) {
+        ReadinessState::Ready
+    } else {
+        ReadinessState::Progressing(describe(condition))
     })
 }
 
 fn deployment(object: &Value) -> ReadinessState {
     let wanted = count(object, "spec", "replicas", 1);
-    let [updated, all, available] = ["updatedReplicas", "replicas", "availableReplicas"]
-        .map(|field| count(object, "status", field, 0));
+    let updated = count(object, "status", "updatedReplicas", 0);
+    let all = count(object, "status", "replicas", 0);
+    let available = count(object, "status", "availableReplicas", 0);
+
     let waits = if updated < wanted {
         format!("{updated} of {wanted} replicas are updated")
     } else if all > updated {
@@ -112,6 +114,7 @@ fn deployment(object: &Value) -> ReadinessState {
     } else {
         return ReadinessState::Ready;
     };
+
     let waits =
         if object["spec"]["paused"] == true { format!("{waits}; it is paused") } else { waits };
     match condition(object, "Progressing")
@@ -131,7 +134,7 @@ fn surplus(object: &Value) -> Option<String> {
 
 /// Adds why pods cannot be created, such as a quota.
 fn with_replica_failure(object: &Value, text: String) -> String {
-    match condition(object, "ReplicaFailure").filter(|failure| failure["status"] == "True") {
+    match true_condition(object, "ReplicaFailure") {
         Some(why) => format!("{text}; {}", describe(why)),
         None => text,
     }
@@ -143,6 +146,7 @@ fn stateful_set(object: &Value) -> ReadinessState {
     if ready < wanted {
         return ReadinessState::Progressing(format!("{ready} of {wanted} replicas are ready"));
     }
+
     // A pod is available once it has been ready for `minReadySeconds`.
     let available = count(object, "status", "availableReplicas", 0);
     if available < wanted {
@@ -150,18 +154,22 @@ fn stateful_set(object: &Value) -> ReadinessState {
             "{available} of {wanted} replicas are available"
         ));
     }
+
     if let Some(surplus) = surplus(object) {
         return ReadinessState::Progressing(surplus);
     }
+
     let strategy = &object["spec"]["updateStrategy"];
     // With `OnDelete`, pods are updated only when somebody deletes them.
     if strategy["type"] == "OnDelete" {
         return ReadinessState::Ready;
     }
+
     let kept = strategy["rollingUpdate"]["partition"].as_i64().unwrap_or_default();
     let updated = count(object, "status", "updatedReplicas", 0);
     let due = (wanted - kept).max(0);
-    // After a rollback the current revision is the wanted one, while pods may still be on another.
+    // The pods are counted, because after a rollback the current revision is already the wanted
+    // revision, while pods may still be on another.
     if updated < due {
         return ReadinessState::Progressing(format!("{updated} of {due} replicas are updated"));
     }
@@ -186,26 +194,32 @@ fn daemon_set(object: &Value) -> ReadinessState {
 fn replicas(object: &Value) -> ReadinessState {
     let wanted = count(object, "spec", "replicas", 1);
     let available = count(object, "status", "availableReplicas", 0);
-    match available < wanted {
-        true => ReadinessState::Progressing(with_replica_failure(
+    if available < wanted {
+        ReadinessState::Progressing(with_replica_failure(
             object,
             format!("{available} of {wanted} replicas are available"),
-        )),
-        false => surplus(object).map_or(ReadinessState::Ready, ReadinessState::Progressing),
+        ))
+    } else {
+        surplus(object).map_or(ReadinessState::Ready, ReadinessState::Progressing)
     }
 }
 
 /// Judges a job, which is ready once it has completed: its dependents need its result.
 fn job(object: &Value) -> ReadinessState {
-    let is = |kind: &str| condition(object, kind).filter(|condition| condition["status"] == "True");
-    if is("Complete").is_some() || is("Suspended").is_some() && object["spec"]["suspend"] == true {
+    if is_true(object, "Complete")
+        || is_true(object, "Suspended") && object["spec"]["suspend"] == true
+    {
         return ReadinessState::Ready;
     }
-    if let Some(why) = is("Failed").or_else(|| is("FailureTarget")) {
+    if let Some(why) =
+        true_condition(object, "Failed").or_else(|| true_condition(object, "FailureTarget"))
+    {
         return ReadinessState::Stalled(describe(why));
     }
+
     let wanted = count(object, "spec", "completions", 1);
-    let [done, failed] = ["succeeded", "failed"].map(|field| count(object, "status", field, 0));
+    let done = count(object, "status", "succeeded", 0);
+    let failed = count(object, "status", "failed", 0);
     ReadinessState::Progressing(format!(
         "{done} of {wanted} pods have succeeded, {failed} have failed"
     ))
@@ -219,12 +233,10 @@ fn pod(object: &Value) -> ReadinessState {
             Some(message) => format!("the pod failed: {message}"),
             None => "the pod failed".into(),
         }),
-        "Running" if condition(object, "Ready").is_some_and(|ready| ready["status"] == "True") => {
-            ReadinessState::Ready
-        }
+        "Running" if is_true(object, "Ready") => ReadinessState::Ready,
         phase => {
-            // A pod may recover from a failed image pull or a crash, so these are
-            // reported but not final.
+            // A pod may recover from a failed image pull or a crash, so such problems are reported
+            // but not final.
             let phase = if phase.is_empty() { "Pending" } else { phase };
             let cause = PodProblem::of(
                 Culprit { pod: object, role: PodRole::Late },
@@ -243,9 +255,10 @@ fn service(object: &Value) -> ReadinessState {
 }
 
 fn balanced(object: &Value) -> ReadinessState {
-    match list(&object["status"]["loadBalancer"]["ingress"]).is_empty() {
-        true => ReadinessState::Progressing("no load balancer has assigned it an address".into()),
-        false => ReadinessState::Ready,
+    if list(&object["status"]["loadBalancer"]["ingress"]).is_empty() {
+        ReadinessState::Progressing("no load balancer has assigned it an address".into())
+    } else {
+        ReadinessState::Ready
     }
 }
 
@@ -270,12 +283,13 @@ fn phase(object: &Value, ready: &[&str], lost: &[&str]) -> ReadinessState {
     }
 }
 
-/// Judges a workload once its controller has observed it. These controllers always set
-/// `observedGeneration`.
+/// Judges a workload once its controller has observed it. The controllers of the built-in workloads
+/// always set `observedGeneration`.
 fn once_observed(object: &Value, judge: fn(&Value) -> ReadinessState) -> ReadinessState {
-    match object["status"]["observedGeneration"].is_i64() {
-        true => judge(object),
-        false => ReadinessState::Progressing("its controller has not observed it yet".into()),
+    if object["status"]["observedGeneration"].is_i64() {
+        judge(object)
+    } else {
+        ReadinessState::Progressing("its controller has not observed it yet".into())
     }
 }
 

@@ -16,8 +16,8 @@ use crate::mask::Secrets;
 const LONGEST_QUOTE: usize = 600;
 /// Number of events in a cause.
 const MOST_EVENTS: usize = 3;
-/// Length from which the kubelet may have cut off the start of a termination message, and so of a
-/// secret value in it.
+/// Length from which the kubelet may have cut off the start of a termination message. A secret
+/// value that has lost its start cannot be masked.
 const MAY_BE_CUT: usize = 2000;
 /// Reasons to wait whose messages may quote a container's command, with the values of its
 /// variables.
@@ -37,8 +37,23 @@ struct CausePart {
     output: Option<String>,
 }
 
+impl CausePart {
+    /// Returns the fact, followed by the masked output if there are `secrets` to mask it with.
+    fn render(&self, secrets: Option<&Secrets>) -> String {
+        let Self { fact, output } = self;
+        match output.as_ref().zip(secrets) {
+            Some((output, secrets)) => {
+                let masked = secrets.mask_within(output, LONGEST_QUOTE);
+                format!("{fact}: {}", masked.split_whitespace().collect::<Vec<_>>().join(" "))
+            }
+            None => fact.clone(),
+        }
+    }
+}
+
 impl PodProblem {
-    /// `container` is the one to blame, and `events` are those of the pod.
+    /// Finds the problem of a pod. `container` is the container to blame, and `events` are the
+    /// pod's events.
     pub(crate) fn of(
         Culprit { pod, role }: Culprit<'_>,
         container: Option<Container<'_>>,
@@ -49,7 +64,7 @@ impl PodProblem {
             let end = text(&pod["metadata"]["deletionTimestamp"]);
             cause.add(format!("it is still Terminating, and its grace period ends at {end}"), None);
         } else if let Some(unscheduled) =
-            condition(pod, "PodScheduled").filter(|found| found["status"] == "False")
+            condition(pod, "PodScheduled").filter(|scheduled| scheduled["status"] == "False")
         {
             cause.add(describe(unscheduled), None);
         } else if pod["status"]["reason"].is_string() {
@@ -60,7 +75,8 @@ impl PodProblem {
             container.into_iter().for_each(|container| cause.add_container(container));
             cause.add_events(container, events);
         }
-        // Its containers may all be ready while a readiness gate is not.
+
+        // A pod's containers may all be ready while a readiness gate is not.
         let gate = condition(pod, "Ready")
             .filter(|ready| ready["status"] == "False" && ready["message"].is_string());
         if cause.0.is_empty()
@@ -75,17 +91,11 @@ impl PodProblem {
         self.0.iter().any(|part| part.output.is_some())
     }
 
-    /// Returns the cause as a text, if there is one. Without the `secrets` of the pod, it lacks
-    /// what containers have written.
+    /// Returns the cause as a text, if there is one. Without the `secrets` of the pod, the text
+    /// leaves out what containers have written.
     pub(crate) fn text(&self, secrets: Option<&Secrets>) -> Option<String> {
-        let part = |CausePart { fact, output }: &CausePart| match output.as_ref().zip(secrets) {
-            Some((output, secrets)) => {
-                let masked = secrets.mask_within(output, LONGEST_QUOTE);
-                format!("{fact}: {}", masked.split_whitespace().collect::<Vec<_>>().join(" "))
-            }
-            None => fact.clone(),
-        };
-        (!self.0.is_empty()).then(|| self.0.iter().map(part).collect::<Vec<_>>().join("; "))
+        let parts = self.0.iter().map(|part| part.render(secrets));
+        (!self.0.is_empty()).then(|| parts.collect::<Vec<_>>().join("; "))
     }
 
     fn add(&mut self, fact: String, output: Option<&str>) {
@@ -102,6 +112,7 @@ impl PodProblem {
         let restarts = container.restarts();
         let end = container.last_end();
         let end_message = end.and_then(termination_message);
+
         match (waiting, end.map(exit)) {
             (Some("CrashLoopBackOff"), Some(exit)) => {
                 self.add(
@@ -149,6 +160,7 @@ impl PodProblem {
             latest
                 .insert((text(&event["reason"]), text(&event["message"]).split(' ').next()), event);
         }
+
         let room = self.0.len() + MOST_EVENTS;
         for event in latest.into_values() {
             let reason = text(&event["reason"]);
@@ -159,6 +171,7 @@ impl PodProblem {
             {
                 continue;
             }
+
             match reason {
                 "Unhealthy" if container.is_some_and(has_exec_probe) => {
                     self.add(summary.into(), Some(details))
@@ -206,10 +219,10 @@ pub(crate) fn is_on_its_way(culprit: Culprit<'_>, events: &[Value], now: SystemT
     }
 }
 
-/// Reports whether an event is a warning about the present trouble of a pod, which is that of
-/// `container`.
+/// Reports whether an event is a warning about the present trouble of a pod. `container` is the
+/// container to blame for that trouble.
 fn is_relevant(event: &Value, container: Option<Container<'_>>) -> bool {
-    // The status tells these better.
+    // The pod's status explains these reasons better than their events do.
     let is_in_status = matches!(text(&event["reason"]), "BackOff" | "FailedScheduling");
     let is_about_it = match event["involvedObject"]["fieldPath"].as_str() {
         Some(path) => {

@@ -21,11 +21,11 @@ pub(crate) struct Container<'a> {
 /// The state of a container, ordered by how much it tells about a pod that is not ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ContainerState {
-    /// It has done its work, or is a sidecar that is ready.
+    /// The container has done its work, or is a sidecar that is ready.
     Done,
-    /// It runs and is ready, as that of a Job that has not completed.
+    /// The container runs and is ready, as in a Job that has not completed.
     Running,
-    /// It waits for its image, its volumes or an init container.
+    /// The container waits for its image, its volumes or an init container.
     NotStarted,
     NotReady,
     CannotStart,
@@ -48,22 +48,22 @@ impl<'a> Container<'a> {
         })
     }
 
-    /// Returns the container with the worst trouble, and of those that failed the first. The
-    /// kubelet stops a sidecar because another container has ended, often within the same second.
+    /// Returns the container with the worst trouble. Among failed containers, the first to end is
+    /// to blame, and a sidecar comes last: the kubelet stops a sidecar because another container
+    /// has ended, often within the same second.
     pub(crate) fn to_blame(pod: &'a Value) -> Option<Self> {
-        let rank = |container: &Self| {
-            let trouble = container.trouble();
-            let has_failed = trouble == ContainerState::Failed;
-            let ended = if has_failed {
-                container.last_end().map(|end| text(&end["finishedAt"]))
-            } else {
-                None
-            };
-            (Reverse(trouble), ended, has_failed && container.is_sidecar())
-        };
         Self::all(pod)
             .filter(|container| container.trouble() != ContainerState::Done)
-            .min_by_key(rank)
+            .min_by_key(|container| container.rank())
+    }
+
+    /// Returns the key by which the container to blame sorts first.
+    fn rank(self) -> (Reverse<ContainerState>, Option<&'a str>, bool) {
+        let trouble = self.trouble();
+        let has_failed = trouble == ContainerState::Failed;
+        let ended =
+            if has_failed { self.last_end().map(|end| text(&end["finishedAt"])) } else { None };
+        (Reverse(trouble), ended, has_failed && self.is_sidecar())
     }
 
     pub(crate) fn name(self) -> &'a str {
@@ -95,7 +95,7 @@ impl<'a> Container<'a> {
         }
     }
 
-    /// Returns the state in which it has last ended, if it ever has.
+    /// Returns the state in which the container has last ended, if it ever has.
     pub(super) fn last_end(self) -> Option<&'a Value> {
         ["state", "lastState"]
             .into_iter()
@@ -103,7 +103,8 @@ impl<'a> Container<'a> {
             .find(|end| end.is_object())
     }
 
-    /// Reports whether a line of this time was written after its last end, and so by a later run.
+    /// Reports whether a log line of this time was written after the container's last end, and so
+    /// by a later run of the container.
     pub(crate) fn had_ended_at(self, written: SystemTime) -> bool {
         let finished = self.last_end().and_then(|end| time(&end["finishedAt"]));
         // The status has whole seconds.
@@ -118,32 +119,33 @@ impl<'a> Container<'a> {
         self.status["state"]["running"].is_object()
     }
 
-    /// Reports whether it has ever run, so that it can have a log.
+    /// Reports whether the container has ever run, so that it can have a log.
     pub(crate) fn has_run(self) -> bool {
         self.is_running() || self.last_end().is_some()
     }
 
-    /// Reports whether the log of its failure is the one that `kubectl logs --previous` shows.
+    /// Reports whether `kubectl logs --previous` shows the log of the container's failure.
     pub(crate) fn has_failed_before(self) -> bool {
         self.status["state"]["terminated"].is_null() && self.last_end().is_some()
     }
 
-    /// Returns the start of the run whose output tells about its trouble: the last that has ended,
-    /// or else the present one.
+    /// Returns the start of the container's run whose output explains its trouble: the last run
+    /// that has ended, or else the present run.
     pub(crate) fn output_since(self) -> Option<SystemTime> {
-        // A container that could not start has the start time 0.
-        let started =
-            |end: &Value| time(&end["startedAt"]).filter(|start| *start > SystemTime::UNIX_EPOCH);
-        self.last_end()
-            .map_or(self.running_since(), |end| started(end).or(time(&end["finishedAt"])))
+        self.last_end().map_or(self.running_since(), |end| {
+            // A container that could not start has the start time 0.
+            let started = time(&end["startedAt"]).filter(|start| *start > SystemTime::UNIX_EPOCH);
+            started.or(time(&end["finishedAt"]))
+        })
     }
 
-    /// Reports whether it runs for the first time, and nothing says that it should be ready by now.
+    /// Reports whether the container runs for the first time, and nothing says that it should be
+    /// ready by now.
     pub(super) fn may_still_start(self, now: SystemTime) -> bool {
         let delay = Duration::from_secs(
             self.spec["readinessProbe"]["initialDelaySeconds"].as_u64().unwrap_or_default(),
         );
-        // The kubelet restarts it when the time of its startup probe is over.
+        // The kubelet restarts the container when the time of its startup probe is over.
         let is_in_startup =
             self.spec["startupProbe"].is_object() && self.status["started"] == false;
         let is_delayed = self

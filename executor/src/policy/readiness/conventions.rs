@@ -12,8 +12,8 @@ use super::{
     words::{Meaning, Words},
 };
 
-/// Conditions that count even beside a true `Ready`. That one sums up the others, which may be
-/// about optional features.
+/// Conditions that count even beside a true `Ready`. `Ready` sums up all other conditions, which
+/// may be about optional features.
 const ESSENTIAL: [&str; 8] = [
     "Ready",
     "Available",
@@ -24,11 +24,11 @@ const ESSENTIAL: [&str; 8] = [
     "Programmed",
     "ResolvedRefs",
 ];
-/// Conditions that are about the object as a whole. Others, such as `Synced`, are often reported
-/// before these.
+/// Conditions that are about the object as a whole. Other conditions, such as `Synced`, are often
+/// reported earlier.
 const SUMMARIES: [&str; 7] =
     ["Ready", "Available", "Healthy", "Programmed", "Succeeded", "Complete", "Completed"];
-/// Number of fields that are named of a status that is not understood.
+/// Number of conditions and fields that a message names if a status is not understood.
 const NAMED: usize = 6;
 
 /// What the parts of a status say.
@@ -51,28 +51,35 @@ pub(super) fn judge(object: &Value, generation: i64, hints: &Hints) -> Readiness
     if status::is_silent(object) {
         return ReadinessState::Silent;
     }
-    let mut found =
+
+    let mut findings =
         Findings { replicas: object["spec"]["replicas"].as_u64(), ..Findings::default() };
-    let is_summed_up = found.conditions(status::conditions(object), generation, "");
+    let is_summed_up = findings.conditions(status::conditions(object), generation, "");
     if !is_summed_up {
-        found.parts(object, generation);
-        found.columns(object, hints);
+        findings.parts(object, generation);
+        findings.columns(object, hints);
     }
+
     // Conditions are more exact than a phase, so a phase that is not understood does not outweigh
     // them.
-    let has_good_condition = found.is_good;
-    found.fields(&object["status"], is_summed_up);
-    for pointer in hints.fields.iter().filter(|_| !is_summed_up) {
-        match object.pointer(pointer) {
-            Some(value) => {
-                found.value(&pointer["/status/".len()..].replace('/', "."), value, is_summed_up)
+    let has_good_condition = findings.is_good;
+    findings.fields(&object["status"], is_summed_up);
+    if !is_summed_up {
+        for pointer in &hints.fields {
+            match object.pointer(pointer) {
+                Some(value) => findings.value(
+                    &pointer["/status/".len()..].replace('/', "."),
+                    value,
+                    is_summed_up,
+                ),
+                None if findings.is_good => {}
+                None => findings.wait(format!("it has no {} yet", pointer[1..].replace('/', "."))),
             }
-            None if found.is_good => {}
-            None => found.wait(format!("it has no {} yet", pointer[1..].replace('/', "."))),
         }
     }
-    found.replicas(&object["spec"], &object["status"]);
-    match found {
+    findings.replicas(&object["spec"], &object["status"]);
+
+    match findings {
         Findings { failed: Some(why), .. } => ReadinessState::Stalled(why),
         Findings { waits: Some(why), .. } => ReadinessState::Progressing(why),
         Findings { unclear: Some(why), .. } if !has_good_condition => ReadinessState::Unclear(why),
@@ -108,29 +115,31 @@ impl Findings {
     /// Reads a list of conditions, and reports whether it has a true `Ready`. `place` is put before
     /// a reason.
     fn conditions(&mut self, all: &[Value], generation: i64, place: &str) -> bool {
-        let last = |kind: &str| {
-            all.iter().rfind(|condition| text(&condition["type"]).eq_ignore_ascii_case(kind))
-        };
-        let summary = last("Ready");
+        let summary = find_last(all, "Ready");
         let ready = summary.filter(|condition| {
             truth(&condition["status"]) == Some(true) && !is_behind(condition, generation)
         });
         let current = all.iter().filter(|condition| {
-            last(text(&condition["type"])).is_some_and(|last| std::ptr::eq(*condition, last))
+            find_last(all, text(&condition["type"]))
+                .is_some_and(|last| std::ptr::eq(*condition, last))
         });
-        // `Ready` has the best explanation.
+
+        // `Ready` is read first, because it has the best explanation and the first reason to wait
+        // is kept.
         for condition in summary.into_iter().chain(current) {
             let kind = text(&condition["type"]);
             let Some(meaning) = Words::of(kind.rsplit('/').next().unwrap_or(kind)).as_condition()
             else {
                 continue;
             };
+
             let holds = truth(&condition["status"]);
             let is_old = is_behind(condition, generation);
             let why = format!("{place}{}", explain(condition));
             let is_summary = place.is_empty()
                 && SUMMARIES.iter().any(|summary_type| summary_type.eq_ignore_ascii_case(kind));
             self.is_whole |= is_summary && holds == Some(true) && !is_old;
+
             match meaning {
                 Meaning::Good | Meaning::Stage if ready.is_some() && !ESSENTIAL.contains(&kind) => {
                     self.is_good = true
@@ -140,7 +149,8 @@ impl Findings {
                 }
                 _ if is_old => {}
                 Meaning::Good | Meaning::Stage if holds == Some(true) => self.note(meaning, why),
-                // Tekton and Knative keep it Unknown while the work goes on, so False is the end.
+                // Tekton and Knative keep `Succeeded` Unknown while the work goes on, so False is
+                // the end.
                 Meaning::Good if kind == "Succeeded" && is_summary && holds == Some(false) => {
                     self.note(Meaning::Final, why)
                 }
@@ -179,15 +189,14 @@ impl Findings {
         for (field, part) in status::parts(object) {
             let conditions = list(&part["conditions"]);
             let parent = &part["parentRef"];
-            let is_parent = |named_parent: &Value| {
-                is_about(parent, named_parent, object)
-                    && named_parent["sectionName"] == parent["sectionName"]
-            };
             // Controllers leave behind what they wrote about a parent that the route no longer
             // names.
             let is_left_behind = parent.is_object()
                 && conditions.iter().all(|condition| is_behind(condition, generation))
-                && !named.iter().any(is_parent);
+                && !named.iter().any(|named_parent| {
+                    is_about(parent, named_parent, object)
+                        && named_parent["sectionName"] == parent["sectionName"]
+                });
             if !is_left_behind {
                 let name = [part, parent, &part["ancestorRef"]]
                     .into_iter()
@@ -198,12 +207,19 @@ impl Findings {
                 reported.extend((!conditions.is_empty()).then_some(parent));
             }
         }
-        // Nobody writes an entry for a parent that does not exist.
-        for parent in named.iter().filter(|_| object["status"]["parents"].is_array()) {
-            match reported.iter().any(|reported_parent| is_about(reported_parent, parent, object)) {
-                true => self.is_whole = true,
-                false => self
-                    .wait(format!("its parent {} has not reported on it", text(&parent["name"]))),
+
+        if object["status"]["parents"].is_array() {
+            // No controller writes an entry for a parent that does not exist.
+            for parent in named {
+                if reported.iter().any(|reported_parent| is_about(reported_parent, parent, object))
+                {
+                    self.is_whole = true;
+                } else {
+                    self.wait(format!(
+                        "its parent {} has not reported on it",
+                        text(&parent["name"])
+                    ));
+                }
             }
         }
     }
@@ -258,6 +274,7 @@ impl Findings {
                 _ => {}
             }
         }
+
         let message = text(&status["message"]);
         let reasons = [&mut self.failed, &mut self.waits].into_iter().flatten();
         for why in reasons.filter(|why| !why.contains(message)) {
@@ -273,14 +290,16 @@ impl Findings {
             "its {name} is {}",
             value.as_str().map_or_else(|| value.to_string(), str::to_owned)
         );
-        let number = |text: &str| text.trim().parse::<u64>().ok();
-        let count = phase.split_once('/').and_then(|(have, all)| number(have).zip(number(all)));
+
+        let count =
+            phase.split_once('/').and_then(|(have, all)| parse_count(have).zip(parse_count(all)));
         // The second number may count the pods that exist so far, so the spec counts too, and `0/0`
         // alone is no evidence.
-        let wanted = self.replicas.filter(|_| !is_summed_up);
+        let wanted = if is_summed_up { None } else { self.replicas };
         if count == Some((0, 0)) && wanted.is_none() {
             return;
         }
+
         let is_complete = count.map(|(have, all)| have >= all.max(wanted.unwrap_or_default()));
         let words = Words::of(phase);
         match (truth(value).or(is_complete), words.as_phase()) {
@@ -290,25 +309,26 @@ impl Findings {
             (None, None) if is_summed_up || phase.is_empty() => {}
             (None, None) if words.names_activity() => self.wait(why),
             (None, None) => {
-                drop(self.unclear.get_or_insert(format!("{why}, which is not known to mean ready")))
+                self.unclear.get_or_insert(format!("{why}, which is not known to mean ready"));
             }
         }
     }
 
     fn replicas(&mut self, spec: &Value, status: &Value) {
-        let first =
-            |part: &Value, names: &[&str]| names.iter().find_map(|name| part[*name].as_i64());
-        let wanted = first(spec, &["replicas", "instances"])
-            .or_else(|| first(status, &["desiredReplicas", "desiredNumberScheduled", "replicas"]));
+        let wanted = find_count(spec, &["replicas", "instances"]).or_else(|| {
+            find_count(status, &["desiredReplicas", "desiredNumberScheduled", "replicas"])
+        });
         let Some(wanted) = wanted else { return };
-        let updated = first(status, &["updatedReplicas", "updatedNumberScheduled"]);
-        let ready = first(status, &["readyReplicas", "readyInstances", "numberReady"]);
-        let available = first(status, &["availableReplicas", "numberAvailable"]);
+
+        let updated = find_count(status, &["updatedReplicas", "updatedNumberScheduled"]);
+        let ready = find_count(status, &["readyReplicas", "readyInstances", "numberReady"]);
+        let available = find_count(status, &["availableReplicas", "numberAvailable"]);
         for (count, what) in [(updated, "updated"), (ready, "ready"), (available, "available")] {
             if let Some(count) = count.filter(|count| *count < wanted) {
                 self.wait(format!("{count} of {wanted} replicas are {what}"));
             }
         }
+
         if let Some((all, updated)) =
             status["replicas"].as_i64().zip(updated).filter(|(all, updated)| all > updated)
         {
@@ -317,6 +337,7 @@ impl Findings {
                 all.saturating_sub(updated)
             ));
         }
+
         // Counts of zero are no evidence, unless the spec asks for none.
         if ready.or(available).is_some() && (wanted > 0 || spec["replicas"] == 0) {
             self.works();
@@ -324,18 +345,35 @@ impl Findings {
     }
 }
 
+/// Returns the last condition of a type, whatever the case of its letters.
+fn find_last<'a>(conditions: &'a [Value], kind: &str) -> Option<&'a Value> {
+    conditions.iter().rfind(|condition| text(&condition["type"]).eq_ignore_ascii_case(kind))
+}
+
+fn parse_count(text: &str) -> Option<u64> {
+    text.trim().parse().ok()
+}
+
+/// Returns the first of these fields of a spec or status that holds an integer.
+fn find_count(part: &Value, names: &[&str]) -> Option<i64> {
+    names.iter().find_map(|name| part[*name].as_i64())
+}
+
 /// Reports whether a reference in the status of a route is to a parent that its spec names.
 /// Controllers may add or omit defaults.
 fn is_about(reported: &Value, named: &Value, route: &Value) -> bool {
-    let is_same = |field: &str, default: &str| {
-        reported[field].as_str().unwrap_or(default) == named[field].as_str().unwrap_or(default)
-    };
-    let agrees = |field: &str| {
-        reported[field].is_null() || named[field].is_null() || reported[field] == named[field]
-    };
-    is_same("name", "")
-        && route["metadata"]["namespace"].as_str().is_none_or(|own| is_same("namespace", own))
-        && ["kind", "sectionName", "port"].into_iter().all(agrees)
+    has_same_field(reported, named, "name", "")
+        && route["metadata"]["namespace"]
+            .as_str()
+            .is_none_or(|namespace| has_same_field(reported, named, "namespace", namespace))
+        && ["kind", "sectionName", "port"].into_iter().all(|field| {
+            reported[field].is_null() || named[field].is_null() || reported[field] == named[field]
+        })
+}
+
+/// Compares a field of two references, with `default` in place of a missing value.
+fn has_same_field(reported: &Value, named: &Value, field: &str, default: &str) -> bool {
+    reported[field].as_str().unwrap_or(default) == named[field].as_str().unwrap_or(default)
 }
 
 fn truth(value: &Value) -> Option<bool> {
@@ -353,9 +391,10 @@ fn is_earlier(condition: &Value, other: &Value) -> bool {
 fn explain(condition: &Value) -> String {
     let kind = text(&condition["type"]);
     let why = describe(condition);
-    match text(&condition["reason"]).is_empty() && text(&condition["message"]).is_empty() {
-        true => why,
-        false => format!("its condition {kind} is {} ({why})", text(&condition["status"])),
+    if text(&condition["reason"]).is_empty() && text(&condition["message"]).is_empty() {
+        why
+    } else {
+        format!("its condition {kind} is {} ({why})", text(&condition["status"]))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Decides whether a status is about the object as it was written, or about an earlier generation.
 //!
-//! Most controllers report the generation that they have observed. If one does not, its status
-//! counts once it has changed.
+//! Most controllers report the generation that they have observed. If a controller does not, the
+//! status counts once it has changed.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use super::{
 };
 use crate::policy::managed_fields::{ManagedFieldsEntry, entries};
 
-/// Least time that a controller gets to notice that the cause of a failure is gone. It tries again
-/// at growing intervals.
+/// Least time that a controller gets to notice that the cause of a failure is gone. Controllers
+/// retry at growing intervals.
 const RECOVERY: Duration = Duration::from_secs(60);
 
 /// What is known of the write whose result is awaited.
@@ -56,13 +56,14 @@ impl<'a> SinceWrite<'a> {
     pub(crate) fn state(&mut self, object: &Value) -> ReadinessState {
         let is_first = std::mem::take(&mut self.is_first);
         self.old_failure = self.old_failure.take().filter(|why| self.repeats(object, why));
+
         // The other kinds of Kubernetes always name the generation, or have a status that does not
         // depend on it.
         let may_lag =
             (self.judge.is_custom || object["kind"] == "Pod") && !self.judge.is_configuration();
         match self.judge.state(object) {
-            // A controller may name the new generation and keep the condition: that of Deployments
-            // does until a pod changes.
+            // A controller may name the new generation and keep the old condition. The controller
+            // of Deployments does so until a pod changes.
             ReadinessState::Stalled(why) if self.old_failure.is_some() => {
                 ReadinessState::Progressing(format!(
                     "it still reports the failure from before the write: {why}"
@@ -88,20 +89,18 @@ impl<'a> SinceWrite<'a> {
     /// renewed its condition.
     fn repeats(&self, object: &Value, why: &str) -> bool {
         let before = self.written.object.as_ref().map_or(&[][..], conditions);
-        let is_renewed =
-            |condition: &Value| why.contains(&describe(condition)) && !before.contains(condition);
         matches!(self.judge.state_at(object, 0), ReadinessState::Stalled(now) if now == why)
-            && !conditions(object).iter().any(is_renewed)
+            && !conditions(object)
+                .iter()
+                .any(|condition| why.contains(&describe(condition)) && !before.contains(condition))
     }
 
-    /// Reports whether the object is ready because of its status, and not for lack of one.
+    /// Reports whether the object is ready because of its status, and not for lack of a status.
     fn has_reported(&self, object: &Value) -> bool {
-        let is_ready = |object: &Value| {
-            ReadinessJudge { has_status: true, ..*self.judge }.state_at(object, 0).is_good()
-        };
+        let judge = ReadinessJudge { has_status: true, ..*self.judge };
         let mut silent = object.clone();
         silent["status"].take();
-        is_ready(object) && !is_ready(&silent)
+        judge.state_at(object, 0).is_good() && !judge.state_at(&silent, 0).is_good()
     }
 }
 
@@ -130,17 +129,19 @@ impl AwaitedWrite {
         // Conditions, and other lists such as the reports of each of the controller's pods.
         let items = status.as_object().into_iter().flatten().flat_map(|(_, field)| list(field));
         let mut parts = std::iter::once(status).chain(items).chain(nested);
+
         if !self.made_generation(object)
             || parts.any(|part| observed(part) >= Some(generation(object)))
         {
             return true;
         }
+
         let (reported, changed) = times(object);
         match (&self.object, &self.listed) {
             (None, _) => reported >= changed,
             (Some(written), _) if written["status"] != *status => true,
-            // A step may write twice, and a fast controller in between. Times have whole seconds,
-            // so the list breaks a tie.
+            // A step may write twice, and a fast controller may report between the two writes.
+            // Times have whole seconds, so the listed object breaks a tie.
             (Some(_), Some(listed)) => {
                 self.generations_since_list() == Some(1)
                     && listed["status"] != *status
@@ -166,13 +167,15 @@ pub(crate) fn time_to_recover(object: &Value) -> Option<Duration> {
 /// Returns when the status and the spec were last written. Times are RFC 3339 in UTC, so they sort
 /// as text.
 fn times(object: &Value) -> (&str, &str) {
-    let newest = |wanted: fn(&ManagedFieldsEntry<'_>) -> bool| {
-        entries(object).filter(wanted).map(|entry| entry.time).filter(|time| !time.is_empty()).max()
-    };
-    let reported = newest(|entry| entry.is_of_status() || entry.has(&["status"]));
-    // Controllers update objects to add finalizers and annotations, so those who apply it are
+    let reported = find_last_write(object, |entry| entry.is_of_status() || entry.has(&["status"]));
+    // Controllers update objects to add finalizers and annotations, so the time of an apply is
     // preferred.
-    let changed = newest(|entry| entry.is_apply() && entry.is_of_object())
-        .or_else(|| newest(|entry| entry.is_of_object()));
+    let changed = find_last_write(object, |entry| entry.is_apply() && entry.is_of_object())
+        .or_else(|| find_last_write(object, |entry| entry.is_of_object()));
     (reported.unwrap_or_default(), changed.unwrap_or_default())
+}
+
+/// Returns the latest time among the `wanted` entries of the managed fields.
+fn find_last_write(object: &Value, wanted: fn(&ManagedFieldsEntry<'_>) -> bool) -> Option<&str> {
+    entries(object).filter(wanted).map(|entry| entry.time).filter(|time| !time.is_empty()).max()
 }

@@ -23,7 +23,7 @@ pub(crate) struct Hints {
 
 /// Last words of the names of fields and columns that hold a state.
 pub(super) const STATES: &str = "phase state status health";
-/// The same for those that hold a truth value.
+/// Words in the names of fields and columns that hold a truth value.
 const FLAGS: &str = "ready available healthy readytouse";
 
 impl Hints {
@@ -40,12 +40,9 @@ impl Hints {
         else {
             return Self::default();
         };
+
         let root = &version["schema"]["openAPIV3Schema"];
         let status = &root["properties"]["status"];
-        let is_open = |schema: &Value| {
-            schema["x-kubernetes-preserve-unknown-fields"] == true
-                || !schema["additionalProperties"].is_null()
-        };
         let names: Vec<_> = status["properties"]
             .as_object()
             .into_iter()
@@ -53,10 +50,12 @@ impl Hints {
             .map(|(name, _)| Words::of(name))
             .collect();
         let is_pruned = root.is_object() && crd["spec"]["preserveUnknownFields"] != true;
-        let is_empty = match status.is_null() {
-            true => !is_open(root),
-            false => status["type"] == "object" && names.is_empty() && !is_open(status),
+        let is_empty = if status.is_null() {
+            !allows_unknown_fields(root)
+        } else {
+            status["type"] == "object" && names.is_empty() && !allows_unknown_fields(status)
         };
+
         let mut hints = Self {
             stores_no_status: is_pruned && is_empty,
             has_fields: names.iter().any(|name| {
@@ -66,6 +65,7 @@ impl Hints {
             }),
             ..Self::default()
         };
+
         // Columns with a priority are details, shown only on request.
         for column in list(&version["additionalPrinterColumns"])
             .iter()
@@ -99,4 +99,9 @@ impl Hints {
     pub(super) fn shows_readiness(&self) -> bool {
         !self.conditions.is_empty() || !self.fields.is_empty()
     }
+}
+
+fn allows_unknown_fields(schema: &Value) -> bool {
+    schema["x-kubernetes-preserve-unknown-fields"] == true
+        || !schema["additionalProperties"].is_null()
 }

@@ -23,7 +23,7 @@ const KUBELET_ERRORS: [&str; 4] = [
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct LogTail {
     pub(crate) text: String,
-    /// When the first of them was written.
+    /// When the first of these lines was written.
     pub(crate) began: Option<SystemTime>,
 }
 
@@ -55,18 +55,18 @@ pub(super) fn stamped(line: &str) -> Option<(SystemTime, &str)> {
 pub(crate) fn lines(log: &str, secrets: &Secrets) -> Vec<String> {
     let parts: Vec<_> =
         log.lines().map(|line| &line[..line.floor_char_boundary(MASKED_PART)]).collect();
-    // All lines at once, since a secret value may have several.
+    // All lines are masked at once, since a secret value may span several lines.
     secrets.mask_by_line(&parts.join("\n")).lines().map(|line| capped(line, LONGEST_LINE)).collect()
 }
 
 /// Returns as many of the last lines as fit into `bytes`.
 pub(crate) fn end(lines: &[String], bytes: usize) -> String {
     let mut size = 0;
-    let fits = |line: &&String| {
+    let fitting = lines.iter().rev().take_while(|line| {
         size += line.len() + 1;
         size <= bytes
-    };
-    let kept = lines.iter().rev().take_while(fits).count();
+    });
+    let kept = fitting.count();
     lines[lines.len() - kept..].join("\n").trim_end().to_owned()
 }
 

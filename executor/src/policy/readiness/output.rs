@@ -19,22 +19,23 @@ const EVENT: usize = 256;
 pub(crate) struct LogPosition(Option<SystemTime>);
 
 impl LogPosition {
-    /// Returns the parameter of a request for all that follows. It takes whole seconds, so the
-    /// response repeats some lines.
+    /// Returns the query parameter that asks for the rest of the log. The parameter takes whole
+    /// seconds, so the response repeats some lines.
     pub(crate) fn query(self) -> String {
         self.0
             .map(|time| format!("&sinceTime={}", humantime::format_rfc3339_seconds(time)))
             .unwrap_or_default()
     }
 
-    /// Returns the new lines of a log that has timestamps, without those, and moves past them.
+    /// Returns the new lines of a log, without their timestamps, and moves the position past these
+    /// lines.
     pub(crate) fn advance(&mut self, log: &str) -> String {
-        let known = self.0;
+        let last_read = self.0;
         let mut new = String::new();
         // A last line without its end has been cut, perhaps in the middle of a secret that could
         // then not be masked.
         let whole = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
-        for (time, line) in whole.filter_map(stamped).filter(|(time, _)| Some(*time) > known) {
+        for (time, line) in whole.filter_map(stamped).filter(|(time, _)| Some(*time) > last_read) {
             // Standard output and standard error may overtake each other.
             self.0 = self.0.max(Some(time));
             new += line;
@@ -50,11 +51,11 @@ pub(crate) struct OutputByteCount(AtomicUsize);
 impl OutputByteCount {
     /// Counts the lines of one event, and returns how many of them stay within `most`.
     pub(crate) fn admit(&self, lines: &[String], most: usize) -> usize {
-        let fits = |line: &&String| {
-            self.0.fetch_add(line.len() + 1, Ordering::Relaxed) + line.len() < most
-        };
         self.0.fetch_add(EVENT, Ordering::Relaxed);
-        lines.iter().take_while(fits).count()
+        let fitting = lines.iter().take_while(|line| {
+            self.0.fetch_add(line.len() + 1, Ordering::Relaxed) + line.len() < most
+        });
+        fitting.count()
     }
 }
 

@@ -1,10 +1,10 @@
-//! Tells the trouble that a pod has by itself from that which its node causes.
+//! Tells a pod's own trouble from the trouble that its node causes.
 
 use serde_json::Value;
 
 use super::{
     containers::{Container, ContainerState},
-    status::{condition, text},
+    status::{is_true, text},
 };
 
 /// The state of a pod that is meant to keep running.
@@ -12,18 +12,18 @@ use super::{
 pub(crate) enum PodHealth {
     #[default]
     Ready,
-    /// It is starting, or a probe fails.
+    /// The pod is starting, or a probe fails.
     NotReady,
-    /// It is being deleted or drained, or its node does not report or has restarted.
+    /// The pod is being deleted or drained, or its node does not report or has restarted.
     Disrupted,
     CrashLoop,
-    /// The kubelet has ended it for exceeding its own limits, with this message.
+    /// The kubelet has ended the pod for exceeding its own limits, with this message.
     Evicted(String),
 }
 
 impl PodHealth {
-    /// Returns `None` for a pod that is meant to end, and for one that has ended without a fault of
-    /// its own.
+    /// Returns `None` for a pod that is meant to end, and for a pod that has ended without a fault
+    /// of its own.
     pub(crate) fn of(pod: &Value) -> Option<Self> {
         if pod["spec"]["restartPolicy"] != "Always" {
             return None;
@@ -32,19 +32,19 @@ impl PodHealth {
         if has_ended(pod) {
             return eviction_for_own_limits(status).map(Self::Evicted);
         }
-        let is = |kind| condition(pod, kind).is_some_and(|condition| condition["status"] == "True");
-        let is_in_backoff = |container: Container<'_>| {
-            container.status["state"]["waiting"]["reason"] == "CrashLoopBackOff"
-        };
+
         // When a node stops reporting, Kubernetes marks its pods as not ready, and leaves the
         // states of their containers.
         let statuses =
             status["containerStatuses"].as_array().filter(|statuses| !statuses.is_empty());
         let are_containers_ready =
             statuses.is_some_and(|all| all.iter().all(|container| container["ready"] == true));
-        Some(if pod["metadata"]["deletionTimestamp"].is_string() || is("DisruptionTarget") {
+        let is_leaving =
+            pod["metadata"]["deletionTimestamp"].is_string() || is_true(pod, "DisruptionTarget");
+
+        Some(if is_leaving {
             Self::Disrupted
-        } else if is("Ready") {
+        } else if is_true(pod, "Ready") {
             Self::Ready
         } else if are_containers_ready || was_restarted_by_node(pod) {
             Self::Disrupted
@@ -54,6 +54,10 @@ impl PodHealth {
             Self::NotReady
         })
     }
+}
+
+fn is_in_backoff(container: Container<'_>) -> bool {
+    container.status["state"]["waiting"]["reason"] == "CrashLoopBackOff"
 }
 
 pub(crate) fn has_ended(pod: &Value) -> bool {

@@ -7,13 +7,13 @@ use serde_json::Value;
 
 use super::{
     containers::{Container, ContainerState},
-    status::{self, condition, list, text, time},
+    status::{self, condition, is_true, list, text, time},
 };
 
 /// The pods of one workload. A Pod is its own workload.
 pub(crate) struct WorkloadPods<'a> {
     workload: &'a Value,
-    /// The pods that it owns.
+    /// The pods that the workload owns.
     owned: Vec<&'a Value>,
     /// The ReplicaSet of a Deployment's present version, if that is known.
     replica_set: Option<&'a str>,
@@ -29,11 +29,11 @@ pub(crate) struct Culprit<'a> {
 /// Ordered by how much such a pod tells about its workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum PodRole {
-    /// The workload waits until it is gone.
+    /// The workload waits until the pod is gone.
     ShuttingDown,
-    /// It is of the present version, and is not ready or has not completed.
+    /// The pod is of the present version, and is not ready or has not completed.
     Late,
-    /// It is of another version and not ready, and its StatefulSet will never replace it.
+    /// The pod is of another version and not ready, and its StatefulSet will never replace it.
     Stuck,
 }
 
@@ -46,7 +46,9 @@ pub(crate) fn selector(workload: &Value) -> Option<String> {
         ("v1", "ReplicationController") => selector,
         _ => return None,
     };
-    // The pods are told by their owners, so the expressions of the selector are not needed.
+
+    // The pods are recognized by their owner references, so the expressions of the selector are not
+    // needed.
     let labels =
         labels.as_object().or(workload["spec"]["template"]["metadata"]["labels"].as_object())?;
     Some(
@@ -62,13 +64,11 @@ pub(crate) fn is_pod(object: &Value) -> bool {
     object["apiVersion"] == "v1" && object["kind"] == "Pod"
 }
 
-/// Reports whether an object is a Job or Pod, unless it had ended before. Its output would then be
-/// that of an earlier run.
+/// Reports whether an object is a Pod, or a Job that has not ended. The output of a Job that has
+/// ended is that of an earlier run.
 pub(crate) fn has_output_to_come(object: &Value) -> bool {
     let is_job = object["apiVersion"] == "batch/v1" && object["kind"] == "Job";
-    let has_ended =
-        |end| condition(object, end).is_some_and(|condition| condition["status"] == "True");
-    is_pod(object) || (is_job && !has_ended("Complete") && !has_ended("Failed"))
+    is_pod(object) || (is_job && !is_true(object, "Complete") && !is_true(object, "Failed"))
 }
 
 /// Reports whether only its ReplicaSets tell which pods of a workload are of its present version.
@@ -76,8 +76,8 @@ pub(crate) fn needs_replica_sets(workload: &Value) -> bool {
     workload["kind"] == "Deployment" && !is_updated(workload)
 }
 
-/// Reports whether only events tell why the pods of a workload cannot be created. The others have a
-/// condition for that.
+/// Reports whether only events tell why the pods of a workload cannot be created. Other workloads
+/// have a condition for that.
 pub(crate) fn needs_events(workload: &Value) -> bool {
     matches!(text(&workload["kind"]), "StatefulSet" | "DaemonSet" | "Job")
 }
@@ -98,7 +98,7 @@ impl<'a> WorkloadPods<'a> {
         self.owned.iter().copied().filter(|pod| !is_deleted(pod) && self.is_current(pod))
     }
 
-    /// Returns the pod with the worst trouble, and of those the newest.
+    /// Returns the pod with the worst trouble. Among equals, it returns the newest pod.
     pub(crate) fn culprit(&self) -> Option<Culprit<'a>> {
         let culprits =
             self.owned.iter().filter_map(|&pod| Some(Culprit { pod, role: self.role_of(pod)? }));
@@ -117,7 +117,7 @@ impl<'a> WorkloadPods<'a> {
     }
 
     fn role_of(&self, pod: &Value) -> Option<PodRole> {
-        let is_ready = condition(pod, "Ready").is_some_and(|ready| ready["status"] == "True");
+        let is_ready = is_true(pod, "Ready");
         let has_to_complete = self.workload["kind"] == "Job" || is_pod(self.workload);
         if is_deleted(pod) {
             Some(PodRole::ShuttingDown)
@@ -132,7 +132,7 @@ impl<'a> WorkloadPods<'a> {
 
     fn trouble_of(&self, pod: &Value) -> Option<ContainerState> {
         // An evicted pod stays for a long time after it was replaced, and must not hide what is
-        // wrong with a newer one.
+        // wrong with a newer pod.
         if pod["status"]["phase"] == "Failed" && self.workload["kind"] != "Job" {
             return Some(ContainerState::NotReady);
         }
@@ -180,7 +180,7 @@ fn owners(object: &Value) -> &[Value] {
 pub(crate) fn is_owned(pod: &Value, workload: &Value) -> bool {
     let metadata = &workload["metadata"];
     if workload["kind"] == "Deployment" {
-        // A Deployment names its ReplicaSets by itself and the hash of the template.
+        // The name of a ReplicaSet is the name of its Deployment and the hash of the template.
         let name = format!(
             "{}-{}",
             text(&metadata["name"]),
@@ -190,6 +190,7 @@ pub(crate) fn is_owned(pod: &Value, workload: &Value) -> bool {
             .iter()
             .any(|owner| owner["kind"] == "ReplicaSet" && owner["name"] == name);
     }
+
     pod["metadata"]["uid"] == metadata["uid"]
         || owners(pod).iter().any(|owner| owner["uid"] == metadata["uid"])
 }
@@ -198,28 +199,29 @@ pub(crate) fn is_owned(pod: &Value, workload: &Value) -> bool {
 /// present version.
 fn is_updated(workload: &Value) -> bool {
     let status = &workload["status"];
-    let are_equal =
-        |all: &str, updated: &str| status[all].is_i64() && status[all] == status[updated];
     !status::is_behind(status, status::generation(workload))
-        && (are_equal("replicas", "updatedReplicas")
-            || are_equal("currentNumberScheduled", "updatedNumberScheduled"))
+        && (has_equal_counts(status, "replicas", "updatedReplicas")
+            || has_equal_counts(status, "currentNumberScheduled", "updatedNumberScheduled"))
+}
+
+fn has_equal_counts(status: &Value, all: &str, updated: &str) -> bool {
+    status[all].is_i64() && status[all] == status[updated]
 }
 
 fn newest_replica_set<'a>(deployment: &'a Value, replica_sets: &'a [Value]) -> Option<&'a str> {
-    let revision = |set: &&Value| {
-        text(&set["metadata"]["annotations"]["deployment.kubernetes.io/revision"])
-            .parse::<u64>()
-            .ok()
-    };
-    let is_its_own = |set: &&Value| {
+    let owned = replica_sets.iter().filter(|set| {
         owners(set).iter().any(|owner| owner["uid"] == deployment["metadata"]["uid"])
-    };
-    match replica_sets.iter().filter(is_its_own).max_by_key(revision) {
+    });
+    match owned.max_by_key(|set| read_revision(set)) {
         Some(newest) => newest["metadata"]["name"].as_str(),
-        // For credentials that may not list ReplicaSets: the controller names the newest in
-        // `ReplicaSet "web-5d" is progressing.`
+        // The credentials may not be allowed to list ReplicaSets. The controller also names the
+        // newest ReplicaSet in a message such as `ReplicaSet "web-5d" is progressing.`
         None => text(&condition(deployment, "Progressing")?["message"]).split('"').nth(1),
     }
+}
+
+fn read_revision(replica_set: &Value) -> Option<u64> {
+    text(&replica_set["metadata"]["annotations"]["deployment.kubernetes.io/revision"]).parse().ok()
 }
 
 fn is_on_unwanted_revision(pod: &Value, set: &Value) -> bool {

@@ -24,9 +24,10 @@ const START: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stability {
     Stable,
-    /// It has not yet run for twice as long as before its restart, so it may be in a crash loop.
+    /// The container has not yet run for twice as long as before its restart, so it may be in a
+    /// crash loop.
     OnTrial,
-    /// It has ended after the run had found its workload ready.
+    /// The container has ended after the run had found its workload ready.
     Crashed,
 }
 
@@ -45,8 +46,8 @@ pub(crate) struct Unstable<'a> {
 }
 
 impl Unstable<'_> {
-    /// Reports whether more time may be all that it needs. One that keeps crashing must not get all
-    /// the time there is.
+    /// Reports whether more time may be all that the container needs. A container that keeps
+    /// crashing must not get all the time there is.
     pub(crate) fn is_on_its_way(&self) -> bool {
         self.stability == Stability::OnTrial && self.container.restarts() <= 4
     }
@@ -76,8 +77,8 @@ fn judge(
     waited: Option<Waited>,
     now: SystemTime,
 ) -> Stability {
-    // The status of a workload follows that of its pods, so it can still count a container that has
-    // just ended.
+    // The status of a workload lags behind the status of its pods, so it can still count a
+    // container that has just ended.
     let will_restart =
         pod["status"]["phase"] == "Running" && pod["spec"]["restartPolicy"] == "Always";
     if will_restart && !container.is_running() && container.trouble() == ContainerState::Failed {
@@ -87,20 +88,23 @@ fn judge(
     if container.restarts() == 0 || container.status["state"]["running"].is_null() {
         return Stability::Stable;
     }
+
     let end = container.last_end().unwrap_or(&Value::Null);
     let Some((started, ended)) = time(&end["startedAt"]).zip(time(&end["finishedAt"])) else {
         // The kubelet has removed the container that ended. Only the age of the pod can show that
-        // this was during the run.
+        // the container ended during the run.
         let is_new = waited.is_some_and(|waited| {
             time(&pod["metadata"]["creationTimestamp"]) >= Some(waited.changed)
         });
         return if is_new { Stability::Crashed } else { Stability::Stable };
     };
+
     let ran = ended.duration_since(started).unwrap_or_default();
     let had_started = has_probe(container.spec) || ran >= START;
     if had_started && waited.is_some_and(|waited| ended >= waited.ready) {
         return Stability::Crashed;
     }
+
     let trial = if ran < NO_LOOP { SHORTEST_TRIAL.max(2 * ran) } else { SHORTEST_TRIAL };
     let runs = now.duration_since(container.running_since().unwrap_or(ended)).unwrap_or_default();
     if runs < trial { Stability::OnTrial } else { Stability::Stable }

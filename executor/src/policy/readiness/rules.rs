@@ -21,14 +21,14 @@ const VARIABLES: [&str; 6] = ["apiVersion", "kind", "metadata", "spec", "status"
 /// Names that CEL itself defines.
 const TYPES: [&str; 10] =
     ["bool", "bytes", "double", "int", "list", "map", "null_type", "string", "type", "uint"];
-/// Prefixes of the functions of its libraries.
+/// Prefixes of the functions in CEL's libraries.
 const NAMESPACES: [&str; 4] = ["lists", "math", "optional", "strings"];
 
 const QUOTE_NEGATIONS: &str =
     "YAML reads a value that begins with `!` as a tag, so put such an expression in quotes";
 
-/// Read when the first custom resource is waited for. Each expression is compiled when it is first
-/// needed.
+/// The shipped rules, read when the first custom resource is waited for. Each expression is
+/// compiled when it is first needed.
 static SHIPPED: LazyLock<Vec<Rule>> =
     LazyLock::new(|| read(include_str!("rules.yaml")).expect("a test checks the shipped rules"));
 
@@ -43,7 +43,7 @@ static ENV: LazyLock<Arc<Env>> = LazyLock::new(|| {
 /// The rules of an installation.
 #[derive(Default)]
 pub(crate) struct HealthRules {
-    /// They take precedence over the shipped ones.
+    /// The installation's own rules, which take precedence over the shipped rules.
     own: Vec<Rule>,
     omits_shipped: bool,
 }
@@ -52,13 +52,13 @@ pub(crate) struct HealthRules {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Rule {
-    /// Only the group counts. `*` in it matches any characters.
+    /// Only the group counts. A `*` in the group matches any characters.
     api_version: String,
-    /// Every kind of the group if it is absent.
+    /// Without a kind, the rule is for every kind of the group.
     kind: Option<String>,
     in_progress: Option<Expression>,
     failed: Option<Expression>,
-    /// Only a shipped rule may leave this to the conventions.
+    /// Only a shipped rule may omit this expression and leave the result to the conventions.
     current: Option<Expression>,
 }
 
@@ -70,7 +70,7 @@ struct Expression {
 }
 
 impl HealthRules {
-    /// Reports whether they are the shipped ones and no others.
+    /// Reports whether these are the shipped rules and no others.
     pub(crate) fn are_default(&self) -> bool {
         self.own.is_empty() && !self.omits_shipped
     }
@@ -83,10 +83,10 @@ impl HealthRules {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let own = read(text)?;
         for (at, rule) in own.iter().enumerate() {
-            let is_same = |other: &Rule| {
+            let duplicate = own[..at].iter().position(|other| {
                 other.kind == rule.kind && group(&other.api_version) == group(&rule.api_version)
-            };
-            let checked = match own[..at].iter().position(is_same) {
+            });
+            let checked = match duplicate {
                 Some(first) => {
                     Err(format!("rule {} is for the same kind; versions do not count", first + 1))
                 }
@@ -103,38 +103,34 @@ impl HealthRules {
         Self { own: Vec::new(), omits_shipped: true }
     }
 
-    /// Returns the rule for a kind. One that names the kind goes before one for its whole group.
+    /// Returns the rule for a kind. A rule that names the kind goes before a rule for its whole
+    /// group.
     pub(super) fn find(&self, api_version: &str, kind: &str) -> Option<&Rule> {
-        let shipped =
-            || (!self.omits_shipped && is_custom(api_version)).then(|| SHIPPED.as_slice());
-        best(&self.own, api_version, kind).or_else(|| best(shipped()?, api_version, kind))
+        best(&self.own, api_version, kind).or_else(|| {
+            if self.omits_shipped || !is_custom(api_version) {
+                return None;
+            }
+            best(&SHIPPED, api_version, kind)
+        })
     }
 }
 
 fn best<'a>(rules: &'a [Rule], api_version: &str, kind: &str) -> Option<&'a Rule> {
-    let of = |kind: Option<&str>| {
-        let mut rules = rules.iter().filter(|rule| rule.kind.as_deref() == kind);
-        rules.find(|rule| WildMatch::new(group(&rule.api_version)).matches(group(api_version)))
-    };
-    of(Some(kind)).or_else(|| of(None))
+    find_exact(rules, api_version, Some(kind)).or_else(|| find_exact(rules, api_version, None))
+}
+
+/// Returns the first rule that matches the group and has exactly this `kind`. `None` finds a rule
+/// for the whole group.
+fn find_exact<'a>(rules: &'a [Rule], api_version: &str, kind: Option<&str>) -> Option<&'a Rule> {
+    let mut rules = rules.iter().filter(|rule| rule.kind.as_deref() == kind);
+    rules.find(|rule| WildMatch::new(group(&rule.api_version)).matches(group(api_version)))
 }
 
 /// Reads the lists of rules in all documents. A list may be the value of `healthCheckExprs`.
 fn read(text: &str) -> Result<Vec<Rule>, String> {
     const NOT_A_LIST: &str = "expected a list of rules, each with apiVersion, kind and current";
-    let parse = |options| file::documents::<Value>(text, options);
-    let documents =
-        parse(serde_saphyr::options! { with_snippet: false, reject_unsupported_tags: true })
-            .map_err(|error| {
-                let has_tag = parse(serde_saphyr::options! { with_snippet: false }).is_ok();
-                let has_negation = text.split(':').any(|value| value.trim_start().starts_with('!'));
-                let advice = if has_tag || has_negation {
-                    format!("; {QUOTE_NEGATIONS}")
-                } else {
-                    String::new()
-                };
-                format!("not valid YAML: {error}{advice}")
-            })?;
+
+    let documents = parse_documents(text)?;
     let lists = documents
         .iter()
         .map(|document| document.as_array().or(document["healthCheckExprs"].as_array()));
@@ -142,9 +138,24 @@ fn read(text: &str) -> Result<Vec<Rule>, String> {
     if lists.is_empty() {
         return Err(NOT_A_LIST.into());
     }
-    let read =
-        |(at, rule)| Rule::deserialize(rule).map_err(|error| format!("rule {}: {error}", at + 1));
-    lists.into_iter().flatten().enumerate().map(read).collect()
+
+    let rules = lists.into_iter().flatten().enumerate().map(|(at, rule)| {
+        Rule::deserialize(rule).map_err(|error| format!("rule {}: {error}", at + 1))
+    });
+    rules.collect()
+}
+
+/// Parses YAML. If an unquoted `!` may be the mistake, the error says so.
+fn parse_documents(text: &str) -> Result<Vec<Value>, String> {
+    let strict = serde_saphyr::options! { with_snippet: false, reject_unsupported_tags: true };
+    file::documents(text, strict).map_err(|error| {
+        let lenient = serde_saphyr::options! { with_snippet: false };
+        let has_tag = file::documents::<Value>(text, lenient).is_ok();
+        let has_negation = text.split(':').any(|value| value.trim_start().starts_with('!'));
+        let advice =
+            if has_tag || has_negation { format!("; {QUOTE_NEGATIONS}") } else { String::new() };
+        format!("not valid YAML: {error}{advice}")
+    })
 }
 
 /// Refuses a kind that no object has, since its rule would never apply.
@@ -159,8 +170,9 @@ fn check_kind(group: &str, kind: &str) -> Result<(), String> {
                     in `apiVersion`"
             .into());
     }
+
     let right_group =
-        ["apps", "batch"].into_iter().find(|known| references::is_workload(known, kind));
+        ["apps", "batch"].into_iter().find(|candidate| references::is_workload(candidate, kind));
     match right_group.filter(|right| *right != group && !group.contains(['.', '*'])) {
         Some(right) => Err(format!("the apiVersion of {kind} is {right}/v1")),
         None => Ok(()),
@@ -185,6 +197,7 @@ impl Rule {
         if let Some(kind) = &self.kind {
             check_kind(group(&self.api_version), kind)?;
         }
+
         for (name, expression) in [
             ("inProgress", &self.in_progress),
             ("failed", &self.failed),
@@ -216,27 +229,41 @@ impl Rule {
         for name in VARIABLES.into_iter().filter(|name| !object[*name].is_null()) {
             context.add_variable_from_value(name, convert(&object[name]));
         }
-        let why = |otherwise: &str, expression: &Expression| match &general {
-            ReadinessState::Progressing(why) | ReadinessState::Stalled(why) => why.clone(),
-            _ => format!("the health rule for {} {otherwise}: {}", self.name(), expression.source),
-        };
+
         // An expression that fails, as on a field that is not there yet, decides nothing.
-        let holds = |expression: &&Expression| expression.evaluate(&context) == Ok(true);
-        if let Some(expression) = self.in_progress.as_ref().filter(holds) {
-            return ReadinessState::Progressing(why("finds it in progress", expression));
+        if let Some(expression) = &self.in_progress
+            && expression.evaluate(&context) == Ok(true)
+        {
+            return ReadinessState::Progressing(self.explain(
+                &general,
+                "finds it in progress",
+                expression,
+            ));
         }
-        if let Some(expression) = self.failed.as_ref().filter(holds) {
-            return ReadinessState::Stalled(why("finds it failed", expression));
+        if let Some(expression) = &self.failed
+            && expression.evaluate(&context) == Ok(true)
+        {
+            return ReadinessState::Stalled(self.explain(&general, "finds it failed", expression));
         }
+
         let Some(current) = &self.current else { return general };
         match current.evaluate(&context) {
             Ok(true) => ReadinessState::Ready,
             _ if status::is_silent(object) => ReadinessState::Silent,
-            Ok(false) => ReadinessState::Progressing(why("is not met", current)),
+            Ok(false) => ReadinessState::Progressing(self.explain(&general, "is not met", current)),
             Err(error) => ReadinessState::Unclear(format!(
                 "the health rule for {} cannot be evaluated: {error}",
                 self.name()
             )),
+        }
+    }
+
+    /// Returns why an object is not ready: the reason in the `general` result if it has one, or
+    /// else the rule's `finding` and expression.
+    fn explain(&self, general: &ReadinessState, finding: &str, expression: &Expression) -> String {
+        match general {
+            ReadinessState::Progressing(why) | ReadinessState::Stalled(why) => why.clone(),
+            _ => format!("the health rule for {} {finding}: {}", self.name(), expression.source),
         }
     }
 }
@@ -256,15 +283,14 @@ impl TryFrom<Value> for Expression {
 
 impl Expression {
     fn program(&self) -> Result<&Program, String> {
-        let compile = || {
-            ENV.compile(&self.source).map_err(|errors| match errors.errors.first() {
-                Some(error) => {
-                    format!("line {}, column {}: {}", error.pos.0, error.pos.1, error.msg)
-                }
-                None => "not a CEL expression".to_owned(),
-            })
-        };
-        self.program.get_or_init(compile).as_ref().map_err(String::clone)
+        self.program.get_or_init(|| self.compile()).as_ref().map_err(String::clone)
+    }
+
+    fn compile(&self) -> Result<Program, String> {
+        ENV.compile(&self.source).map_err(|errors| match errors.errors.first() {
+            Some(error) => format!("line {}, column {}: {}", error.pos.0, error.pos.1, error.msg),
+            None => "not a CEL expression".to_owned(),
+        })
     }
 
     /// Finds the mistakes that would make the expression fail on every object. The library has no
@@ -272,33 +298,19 @@ impl Expression {
     fn check(&self) -> Result<(), String> {
         let program = self.program()?;
         let references = program.references();
-        let is_name = |name: &&str| name.starts_with(|first: char| first.is_ascii_alphabetic());
+
         let compact: String = self.source.split_whitespace().collect();
-        let is_bound = |name: &str| {
-            ["(", ","].iter().any(|before| compact.contains(&format!("{before}{name},")))
-        };
-        let is_known = |name: &str| {
-            VARIABLES.contains(&name) || TYPES.contains(&name) || NAMESPACES.contains(&name)
-        };
-        if let Some(name) = references
-            .variables()
-            .into_iter()
-            .filter(is_name)
-            .find(|variable| !is_known(variable) && !is_bound(variable))
+        let mut variables = references.variables().into_iter().filter(|name| is_name(name));
+        if let Some(name) = variables.find(|name| !is_predefined(name) && !is_bound(name, &compact))
         {
             return Err(format!("unknown variable `{name}`; there are {}", VARIABLES.join(", ")));
         }
-        // A function can be added only if there is none of its name.
-        let is_free =
-            |name: &str| Context::with_env(ENV.clone()).add_function(name, || true).is_ok();
-        let is_unknown = |name: &&str| {
-            !["or", "orValue"].contains(name)
-                && is_free(name)
-                && NAMESPACES.iter().all(|namespace| is_free(&format!("{namespace}.{name}")))
-        };
-        if let Some(name) = references.functions().into_iter().filter(is_name).find(is_unknown) {
+
+        let mut functions = references.functions().into_iter().filter(|name| is_name(name));
+        if let Some(name) = functions.find(|name| is_unknown_function(name)) {
             return Err(format!("unknown function `{name}`"));
         }
+
         match program.execute(&Context::with_env(ENV.clone())) {
             Ok(cel::Value::Bool(_)) | Err(_) => Ok(()),
             Ok(_) => Err("its result is not true or false".into()),
@@ -311,6 +323,32 @@ impl Expression {
             _ => Err("its result is not true or false".into()),
         }
     }
+}
+
+/// Reports whether a reference in a program begins with a letter, which an operator does not.
+fn is_name(reference: &str) -> bool {
+    reference.starts_with(|first: char| first.is_ascii_alphabetic())
+}
+
+fn is_predefined(name: &str) -> bool {
+    VARIABLES.contains(&name) || TYPES.contains(&name) || NAMESPACES.contains(&name)
+}
+
+/// Reports whether a macro may bind the variable, as `all(c, …)` binds `c`. `compact` is the
+/// expression without whitespace.
+fn is_bound(name: &str, compact: &str) -> bool {
+    ["(", ","].iter().any(|before| compact.contains(&format!("{before}{name},")))
+}
+
+fn is_unknown_function(name: &str) -> bool {
+    !["or", "orValue"].contains(&name)
+        && is_free(name)
+        && NAMESPACES.iter().all(|namespace| is_free(&format!("{namespace}.{name}")))
+}
+
+/// Reports whether no function has this name. The library adds a function only in that case.
+fn is_free(name: &str) -> bool {
+    Context::with_env(ENV.clone()).add_function(name, || true).is_ok()
 }
 
 /// Converts JSON as Kubernetes does. The library's own conversion makes numbers unsigned, which

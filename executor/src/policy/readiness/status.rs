@@ -49,10 +49,20 @@ pub(super) fn conditions(object: &Value) -> &[Value] {
     list(&object["status"]["conditions"])
 }
 
-/// Returns a condition. Some controllers append conditions and never replace them, so the last one
-/// counts.
+/// Returns a condition. Some controllers append conditions and never replace them, so the last
+/// condition of the type counts.
 pub(super) fn condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
     conditions(object).iter().rfind(|condition| condition["type"] == kind)
+}
+
+/// Returns a condition if its status is `True`.
+pub(super) fn true_condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
+    condition(object, kind).filter(|condition| condition["status"] == "True")
+}
+
+/// Reports whether the object has a condition of this type with the status `True`.
+pub(super) fn is_true(object: &Value, kind: &str) -> bool {
+    true_condition(object, kind).is_some()
 }
 
 /// Returns the parts of a status that have conditions of their own, such as a route's parents, with

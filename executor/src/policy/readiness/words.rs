@@ -20,7 +20,8 @@ const GOOD: &str = "ready available healthy synced synchronized succeeded succes
                     complete completed valid admitted bound provisioned applied resolved uptodate \
                     insync operational reachable online connected active issued released stable \
                     ok green";
-/// As a phase these mean that the object works. As a condition they may be false on one that does.
+/// As a phase, these words mean that the object works. As a condition, they may be false on an
+/// object that works.
 const GOOD_PHASES: &str = "running serving listening up done finished enabled created current \
                            normal started exists published registered configured promoted passed \
                            live true";
@@ -55,6 +56,7 @@ impl Words {
             }
             spaced.push(if letter.is_alphanumeric() { letter.to_ascii_lowercase() } else { ' ' });
         }
+
         let mut spaced = spaced.split_whitespace().collect::<Vec<_>>().join(" ");
         for phrase in ["up to date", "out of sync", "in sync", "back off"] {
             spaced = spaced.replace(phrase, &phrase.replace(' ', ""));
@@ -93,6 +95,7 @@ impl Words {
         } else {
             return None;
         };
+
         match (self.is_negated(), meaning) {
             (false, meaning) => Some(meaning),
             (true, Meaning::Good | Meaning::Stage) => Some(Meaning::Bad),

@@ -2,9 +2,9 @@
 //!
 //! Success is proven, never inferred: only a 2xx response with the object that was sent counts, and
 //! `apply` checks that. The responses that come here did not prove success. A request is retried
-//! only if the same request may succeed, and only for as long as its class of trouble deserves. All
-//! requests that the engine sends are repeatable (server-side apply; a POST is only ever a dry
-//! run).
+//! only if the same request may succeed, and only for as long as the retry policy of its class of
+//! failure allows. All requests that the engine sends are repeatable (server-side apply; a POST is
+//! only ever a dry run).
 
 mod adapter;
 mod discovery;
@@ -81,8 +81,8 @@ pub(crate) struct Subject<'a> {
 }
 
 impl<'a> Subject<'a> {
-    /// Returns an object that is no component, so that the design provides neither its kind nor its
-    /// namespace.
+    /// Returns the subject for an object that is not a component. The design provides neither its
+    /// kind nor its namespace.
     pub(crate) fn new(
         cluster: &'a str,
         api_version: &'a str,
@@ -119,23 +119,23 @@ const OVERLOAD: RetryPolicy = retry_policy(30, 100);
 const UNKNOWN_KIND: RetryPolicy = retry_policy(4, 100);
 /// An API server that restarts is back within seconds.
 const UNREACHABLE: RetryPolicy = retry_policy(15, 100);
-/// A lost response is worth five more requests: each shows whether the first was applied. A
-/// connection that breaks loses the responses to everything in flight on it, so a few breaks in a
-/// row say nothing about this request.
+/// A request whose response was lost is sent up to five more times, and each response shows whether
+/// the first request was applied. A connection that breaks loses the responses to everything in
+/// flight on it, so a few breaks in a row say nothing about this request.
 const LOST: RetryPolicy = retry_policy(300, 6);
-/// Not worth retrying, but no proof either that an earlier attempt, whose response was lost, was
-/// refused.
+/// For a failure that is not worth retrying, but does not prove that an earlier attempt, whose
+/// response was lost, was refused.
 const NEVER: RetryPolicy = retry_policy(0, 1);
-/// An object that this one refers to may be applied at the same time, such as a role and its
+/// An object that the subject refers to may be applied at the same time, as a role is with its
 /// binding.
 const MISSING_REFERENCE: RetryPolicy = retry_policy(10, 100);
-/// Work that a controller of the cluster does within seconds.
+/// For work that a controller of the cluster does within seconds.
 const CONTROLLER: RetryPolicy = retry_policy(10, 100);
-/// Errors that do not show how long they last.
+/// For errors that do not show how long they last.
 const UNKNOWN_DURATION: RetryPolicy = retry_policy(10, 3);
 
-/// Returns the verdict on a 2xx response without the object (202, 204). A retry shows whether it
-/// was applied.
+/// Returns the verdict on a 2xx response without the object (202, 204). A retry shows whether the
+/// object was applied.
 pub(crate) fn unproven(subject: &Subject<'_>, status: StatusCode) -> Verdict {
     let failure = Failure::new(
         Reason::UnexpectedAnswer,
@@ -171,8 +171,8 @@ pub(crate) fn unexpected_response(subject: &Subject<'_>, what: &str) -> Verdict 
     Verdict::Refused(Failure::new(Reason::UnexpectedAnswer, text))
 }
 
-/// Returns the verdict on a CRD or namespace whose contents
-/// cannot be checked. It is not deleted, to put nothing at risk.
+/// Returns the verdict on a CRD or namespace whose contents cannot be checked. It is not deleted,
+/// since objects of others could be deleted with it.
 pub(crate) fn contents_unknown(subject: &Subject<'_>, why: &str) -> Verdict {
     let text = format!(
         "{} is kept: cannot check what it holds outside the design: {}",
@@ -202,9 +202,9 @@ pub(crate) fn gone_meanwhile(conflict: Failure) -> Verdict {
     }
 }
 
-/// Returns the verdict on a Service once the `pruned` ones that were in its way are gone. It is
-/// tried again for all of its `timeout`: a load balancer can take long to go, and giving up then
-/// would leave neither Service.
+/// Returns the verdict on a Service once the `pruned` Services that held its node port or address
+/// are gone. The write is retried for all of `timeout`: removing a load balancer can take long, and
+/// giving up then would leave neither Service.
 pub(crate) fn room_made(subject: &Subject<'_>, pruned: &str, timeout: Duration) -> Verdict {
     let text = format!(
         "{} is not written yet, and Service {pruned} has been pruned to free its node port or \
@@ -217,7 +217,7 @@ pub(crate) fn room_made(subject: &Subject<'_>, pruned: &str, timeout: Duration) 
 }
 
 /// Returns the verdict on a Service that was refused as invalid. If its node port or address is
-/// taken, it is tried again for about ten seconds: the API server frees both only after their
+/// taken, the write is retried for about ten seconds: the API server frees both only after their
 /// former Service is gone, and giving up then would leave neither Service.
 ///
 /// The attempts are counted, not timed, because the first one may have spent most of `timeout` on
@@ -258,6 +258,7 @@ pub(crate) fn owned_by_design(
     // The CRDs of a chart outlive its undeploy.
     let undeploy =
         if subject.kind == "CustomResourceDefinition" { "" } else { " undeploy that design," };
+
     let text = format!(
         "{} belongs to {design}{difference}; remove the component from one of the two \
          designs,{undeploy} or set `existing` to EXISTING_TAKE_OVER",
@@ -280,7 +281,8 @@ pub(crate) fn unowned(subject: &Subject<'_>) -> Verdict {
     Verdict::Refused(Failure::new(Reason::NotOurs, text))
 }
 
-/// Returns the verdict on an object that was applied while it is being deleted: it will be gone.
+/// Returns the verdict on an object that was applied while it is being deleted. Such an apply is no
+/// success, because the object will be gone.
 pub(crate) fn being_deleted(subject: &Subject<'_>) -> Verdict {
     let Subject { cluster, kind, name, .. } = subject;
     let failure = Failure::new(

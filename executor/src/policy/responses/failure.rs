@@ -107,8 +107,8 @@ impl Reason {
         matches!(self, Self::Throttled | Self::ApiUnavailable | Self::Timeout)
     }
 
-    /// Reports whether any version of a design would have failed: something does not respond, or
-    /// the credentials are not enough.
+    /// Reports whether the failure lies outside the design, so that any version of the design would
+    /// have failed: something does not respond, or the credentials are not enough.
     pub(crate) fn is_of_surroundings(self) -> bool {
         self.is_overload()
             || matches!(
@@ -165,13 +165,13 @@ impl Failure {
     }
 }
 
-/// Returns the first causes, followed by the number of those left out.
+/// Returns the first causes, followed by an entry with the number of causes that were left out.
 pub(crate) fn first_causes(
     mut causes: impl ExactSizeIterator<Item = FailureCause>,
 ) -> Vec<FailureCause> {
-    let mut first: Vec<FailureCause> = Vec::new();
+    let mut listed: Vec<FailureCause> = Vec::new();
     let mut size = 0;
-    while first.len() < MAX_CAUSES
+    while listed.len() < MAX_CAUSES
         && size < MAX_CAUSES_TEXT
         && let Some(cause) = causes.next()
     {
@@ -180,13 +180,14 @@ pub(crate) fn first_causes(
             ..cause
         };
         size += cause.field.len() + cause.reason.len() + cause.message.len();
-        first.push(cause);
+        listed.push(cause);
     }
+
     if causes.len() > 0 {
         let message = format!("and {} more", causes.len());
-        first.push(FailureCause { field: String::new(), reason: String::new(), message });
+        listed.push(FailureCause { field: String::new(), reason: String::new(), message });
     }
-    first
+    listed
 }
 
 /// Cuts one of our own messages to the maximum length. Texts from outside go through

@@ -47,7 +47,7 @@ pub(crate) enum Checkpoint {
     /// A rollback has to revert this unit.
     #[prost(message, tag = "8")]
     Changed(CheckpointUnit),
-    /// Committed before the rollback begins that this step has caused.
+    /// Committed before a rollback begins. The number is the step that has caused the rollback.
     #[prost(uint32, tag = "9")]
     RollingBack(u32),
     #[prost(message, tag = "10")]
@@ -74,18 +74,18 @@ pub(crate) enum Checkpoint {
     /// `null`.
     #[prost(string, tag = "17")]
     OfRollout(String),
-    /// The same for the record of the hooks, committed before such a run changes that. May hold
-    /// secrets.
+    /// The cluster's record of the hooks as JSON, committed before a rollout's run changes that
+    /// record. May hold secrets.
     #[prost(string, tag = "18")]
     FormerHooks(String),
-    /// An event of the run whose steps this one prunes after, or rolls back.
+    /// An event of the earlier run that this run prunes after, or rolls back.
     #[prost(bytes, tag = "19")]
     Inherited(Bytes),
     /// Why the inherited steps are rolled back.
     #[prost(string, tag = "20")]
     Reverts(String),
-    /// The rollback keeps bound claims. An executor that does not know this cannot continue the
-    /// run, and so deletes none.
+    /// The rollback keeps bound claims. An executor that does not know this checkpoint cannot
+    /// continue the run, and so deletes no claim.
     #[prost(message, tag = "21")]
     KeepsClaims(()),
 }
@@ -113,7 +113,7 @@ pub(crate) struct HookDone {
     /// Whether the object is to be deleted after the other hooks of the event.
     #[prost(bool, tag = "4")]
     pub(crate) is_temporary: bool,
-    /// Whether that waits until the hooks of all events have ended.
+    /// Whether the deletion waits until the hooks of all events have ended.
     #[prost(bool, tag = "5")]
     pub(crate) lasts_for_the_run: bool,
 }
@@ -134,7 +134,7 @@ pub(crate) struct Stopped {
     pub(crate) by: i32,
     #[prost(string, tag = "2")]
     pub(crate) reason: String,
-    /// Sequence number of the last event before it.
+    /// Sequence number of the last event before the cancel.
     #[prost(uint64, tag = "3")]
     pub(crate) after: u64,
     #[prost(bool, tag = "4")]
@@ -173,8 +173,8 @@ pub(crate) struct BeforeCall {
     pub(crate) taken_from: Option<String>,
 }
 
-/// The result of an adapter and those of its clusters. As events, only some of them may get
-/// committed.
+/// The result of an adapter and the results of its clusters. They are stored together, because only
+/// some of their events may get committed.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Called {
     #[prost(uint32, tag = "1")]
@@ -188,7 +188,7 @@ pub(crate) struct Called {
 pub(crate) struct SnapshotCheckpoint {
     #[prost(message, required, tag = "1")]
     pub(crate) unit: CheckpointUnit,
-    /// JSON; `None` if it did not exist.
+    /// The object as JSON; `None` if it did not exist.
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub(crate) object: Option<Bytes>,
     #[prost(bytes = "bytes", optional, tag = "3")]
@@ -205,7 +205,7 @@ pub(crate) struct Fact {
     pub(crate) gone: Vec<CheckpointKey>,
     #[prost(message, repeated, tag = "3")]
     pub(crate) needed: Vec<CheckpointKey>,
-    /// Why the object stays that needs them.
+    /// Why the object that needs the keys in `needed` stays.
     #[prost(uint32, tag = "4")]
     pub(crate) stay: u32,
     /// A `KeepReason`, if nothing more is pruned on the cluster.
@@ -233,7 +233,7 @@ pub(crate) struct InventoryCheckpoint {
     pub(crate) cluster: u32,
     #[prost(string, repeated, tag = "2")]
     pub(crate) origins: Vec<String>,
-    /// By step; only in an undeploy.
+    /// The uids of the objects by step; only in an undeploy.
     #[prost(btree_map = "uint32, string", tag = "3")]
     pub(crate) uids: std::collections::BTreeMap<u32, String>,
     /// Whether a step without a uid had no object.
@@ -243,7 +243,7 @@ pub(crate) struct InventoryCheckpoint {
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Pruning {
-    /// Without outcomes.
+    /// The left-overs, without outcomes.
     #[prost(message, repeated, tag = "1")]
     pub(crate) objects: Vec<v1::LeftOver>,
 }
@@ -282,7 +282,7 @@ pub(crate) trait Sink: Send + Sync {
 }
 
 /// Records the checkpoints of a run. The default is for a run without a store, and does not even
-/// build them.
+/// build the checkpoints.
 #[derive(Clone, Default)]
 pub(crate) struct Recorder(pub(crate) Option<Arc<dyn Sink>>);
 
@@ -294,7 +294,8 @@ impl Recorder {
         }
     }
 
-    /// Waits until a checkpoint is committed. If this fails, what it announces must not be done.
+    /// Waits until a checkpoint is committed. If the commit fails, the action that the checkpoint
+    /// announces must not be carried out.
     pub(crate) async fn commit(
         &self,
         checkpoint: impl FnOnce() -> Checkpoint,

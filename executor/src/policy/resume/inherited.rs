@@ -1,8 +1,8 @@
 //! The checkpoints that the runs of a rollout begin with.
 //!
 //! A rollout prunes, or rolls back, long after the run that has deployed. A new run then inherits
-//! the record of that one up to its last step, and goes on as it would have. So there is one way to
-//! prune and one to roll back, and no step is carried out twice.
+//! the record of the deploying run up to its last step, and goes on as that run would have. So
+//! there is one way to prune and one to roll back, and no step is carried out twice.
 
 use std::collections::HashMap;
 
@@ -37,13 +37,13 @@ pub(crate) fn formers_in(checkpoints: &[Bytes]) -> HashMap<StepIx, Bytes> {
     formers
 }
 
-/// Returns the checkpoint that has a rollback keep bound claims.
+/// Returns the checkpoint that makes a rollback keep bound claims.
 pub(crate) fn keeping_claims() -> Bytes {
     encoded(Checkpoint::KeepsClaims(()))
 }
 
-/// Returns the checkpoints of a run that follows the one with this record. It rolls back if there
-/// is a reason for that.
+/// Returns the checkpoints of a run that follows the run with these events and checkpoints. The new
+/// run rolls back if `reverts` gives a reason.
 pub(crate) fn after(
     events: Vec<Event>,
     mut checkpoints: Vec<Bytes>,
@@ -64,6 +64,7 @@ pub(crate) fn after(
         // A prune keeps the former objects too, to mask the former values of Secrets.
         _ => true,
     });
+
     let of_steps = events.into_iter().filter(|event| match event {
         Event::StepResult(result) => result.rolled_back.is_empty(),
         other => matches!(other, Event::StepStarted(_) | Event::TargetResult(_)),
@@ -73,6 +74,7 @@ pub(crate) fn after(
     checkpoints.extend(
         inherited.map(|response| encoded(Checkpoint::Inherited(response.encode_to_vec().into()))),
     );
+
     checkpoints.extend(reverts.map(|why| encoded(Checkpoint::Reverts(why))));
     checkpoints
 }

@@ -30,8 +30,8 @@ pub(crate) fn adapter_did_nothing(error: &Error) -> Verdict {
     Verdict::Refused(Failure::new(reason, error.to_string()))
 }
 
-/// Returns the verdict on a call that was made, if the state of
-/// the clusters does not decide. `text` describes that state.
+/// Returns the verdict on a call that was made, if the state of the clusters does not show its
+/// outcome. `text` describes that state.
 pub(crate) fn adapter_did_not_finish(error: &Error, text: String) -> Verdict {
     match error {
         Error::Lost { .. } => Verdict::Unknown(Failure::new(Reason::AnswerLost, text)),

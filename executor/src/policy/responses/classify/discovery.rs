@@ -9,7 +9,7 @@ use crate::{
 /// Returns the verdict on a kind that discovery does not know.
 ///
 /// `near` is a kind with a similar name in the same version. `elsewhere` is another version of the
-/// group that serves the kind; if there is one, waiting for the requested version is useless.
+/// group that serves the kind; if it is set, waiting for the requested version is useless.
 pub(crate) fn kind_unknown(
     subject: &Subject<'_>,
     near: Option<&str>,
@@ -26,6 +26,7 @@ pub(crate) fn kind_unknown(
         Reason::KindUnknown,
         format!("cluster {cluster} does not serve kind {kind} of {api_version}{hint}"),
     );
+
     match elsewhere {
         Some(_) => Verdict::Refused(failure),
         None => Verdict::Again {

@@ -6,8 +6,8 @@ use crate::policy::responses::failure::FailureCause;
 /// The API server's words for a field that the schema does not have.
 pub(crate) const UNKNOWN: &str = "field not declared in schema";
 
-/// Returns the fields that a message names; none if it is about something else. `text` is masked
-/// already.
+/// Returns the fields that a message names, or none if the message is about something else. `text`
+/// is masked already.
 ///
 /// The message is `failed to create typed patch object (OBJECT): .PATH:
 /// WHAT`, or has `errors:` and one line per field.
@@ -16,39 +16,43 @@ pub(super) fn causes(text: &str) -> Vec<FailureCause> {
         .strip_prefix("failed to create typed patch object (")
         .and_then(|rest| rest.split_once("): "));
     let Some((_, rest)) = rest else { return Vec::new() };
-    let cause = |line: &str| {
-        let line = line.trim_start().strip_prefix('.')?;
-        // The name of an unknown field may itself contain the separator.
-        let unknown =
-            line.strip_suffix(UNKNOWN).and_then(|field| Some((field.strip_suffix(": ")?, UNKNOWN)));
-        let (field, message) = unknown.or_else(|| line.split_once(": "))?;
-        Some(FailureCause {
-            field: field.to_owned(),
-            reason: "FieldValueInvalid".into(),
-            message: message.to_owned(),
-        })
-    };
+
     let causes: Option<Vec<_>> =
-        rest.strip_prefix("errors:\n").unwrap_or(rest).lines().map(cause).collect();
+        rest.strip_prefix("errors:\n").unwrap_or(rest).lines().map(parse_cause).collect();
     let mut causes = causes.unwrap_or_default();
     // The server's order differs from request to request.
     causes.sort_by(|one, other| one.field.cmp(&other.field));
     causes
 }
 
+/// Reads a line of the form `.PATH: WHAT`.
+fn parse_cause(line: &str) -> Option<FailureCause> {
+    let line = line.trim_start().strip_prefix('.')?;
+    // The name of an unknown field may itself contain the separator.
+    let unknown =
+        line.strip_suffix(UNKNOWN).and_then(|field| Some((field.strip_suffix(": ")?, UNKNOWN)));
+    let (field, message) = unknown.or_else(|| line.split_once(": "))?;
+    Some(FailureCause {
+        field: field.to_owned(),
+        reason: "FieldValueInvalid".into(),
+        message: message.to_owned(),
+    })
+}
+
 /// Returns the message for an object with these fields. `what` names the object.
 pub(super) fn sentence(what: &str, causes: &[FailureCause]) -> String {
-    let each = causes.iter().map(|FailureCause { field, message, .. }| match message.as_str() {
-        UNKNOWN => format!("unknown field {field}"),
-        _ => format!("{field}: {message}"),
-    });
+    let problems =
+        causes.iter().map(|FailureCause { field, message, .. }| match message.as_str() {
+            UNKNOWN => format!("unknown field {field}"),
+            _ => format!("{field}: {message}"),
+        });
     let has_unknown = causes.iter().any(|cause| cause.message == UNKNOWN);
     let hint = if has_unknown {
         "; check spelling, indentation and apiVersion, or remove the field"
     } else {
         ""
     };
-    format!("{what} is invalid: {}{hint}", each.collect::<Vec<_>>().join("; "))
+    format!("{what} is invalid: {}{hint}", problems.collect::<Vec<_>>().join("; "))
 }
 
 #[cfg(test)]

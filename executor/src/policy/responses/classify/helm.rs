@@ -36,11 +36,10 @@ fn in_the_way(message: &str) -> Option<String> {
         .rsplit_once(": ")
         .map_or(object, |(_, object)| object)
         .replace(" in namespace \"\"", "");
-    let owner = |key: &str| {
-        let (_, rest) = why.split_once(&format!("key \"meta.helm.sh/{key}\" must equal "))?;
-        rest.split_once("current value is \"")?.1.split('"').next()
-    };
-    let whose = match (owner("release-name"), owner("release-namespace")) {
+
+    let owner_name = find_annotation(why, "release-name");
+    let owner_namespace = find_annotation(why, "release-namespace");
+    let whose = match (owner_name, owner_namespace) {
         (Some(name), Some(namespace)) => {
             format!("belongs to release {name} in namespace {namespace}")
         }
@@ -51,6 +50,12 @@ fn in_the_way(message: &str) -> Option<String> {
         (None, None) => "belongs to no release".into(),
     };
     Some(format!("{object} already exists and {whose}, so helm does not take it over"))
+}
+
+/// Returns the current value of the annotation `meta.helm.sh/KEY`, as helm's message quotes it.
+fn find_annotation<'a>(message: &'a str, key: &str) -> Option<&'a str> {
+    let (_, rest) = message.split_once(&format!("key \"meta.helm.sh/{key}\" must equal "))?;
+    rest.split_once("current value is \"")?.1.split('"').next()
 }
 
 #[cfg(test)]

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::{LOST, Subject, UNKNOWN_DURATION, UNREACHABLE, Verdict, name};
 use crate::policy::responses::failure::{Failure, Reason};
 
-/// Cause of a missing response, taken from the types of the errors. Their texts are for people
-/// only.
+/// The cause of a missing response. It is taken from the types of the errors, because their texts
+/// are for people only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Obstacle {
     /// Nothing listens at the address.
@@ -15,7 +15,7 @@ pub(crate) enum Obstacle {
     NotResolved,
     /// One side does not accept the other's certificate.
     Certificate,
-    /// It took too long.
+    /// The attempt took too long.
     Timeout,
     /// The connection was established and then broke.
     Reset,
@@ -27,8 +27,8 @@ pub(crate) enum Obstacle {
 }
 
 impl Obstacle {
-    /// Reports whether a connection with another HTTP version, or one right afterwards, would fail
-    /// in the same way.
+    /// Reports whether another connection would fail in the same way, if it used another HTTP
+    /// version or were made right afterwards.
     pub(crate) fn stays(self) -> bool {
         match self {
             Self::Refused
@@ -87,6 +87,7 @@ pub(crate) fn classify_no_response(
         RequestEffect::Deletes => "the object may have been deleted",
         RequestEffect::Nothing => "the request was a dry run, so it has changed nothing",
     };
+
     let (reason, message, retry_policy, lost) = match what {
         NoResponse::Fenced => {
             return Verdict::Refused(Failure::new(Reason::Cancelled, lock_lost(cluster)));
@@ -111,6 +112,7 @@ pub(crate) fn classify_no_response(
             true,
         ),
     };
+
     Verdict::Again { failure: Failure::new(reason, message), after: None, retry_policy, lost }
 }
 

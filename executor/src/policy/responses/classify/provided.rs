@@ -3,8 +3,8 @@
 use super::{Subject, Verdict};
 use crate::policy::responses::failure::{Failure, Reason};
 
-/// A component of the design that another one needs: it defines
-/// the kind, creates the namespace, or is referred to by name.
+/// A component of the design that another component needs, because it defines the kind, creates the
+/// namespace, or is referred to by name.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Provider<'a> {
     pub(crate) component: &'a str,
@@ -14,12 +14,12 @@ pub(crate) struct Provider<'a> {
 /// State of a provider on the cluster in question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProviderState {
-    /// It succeeded, or may still succeed.
+    /// The provider succeeded, or may still succeed.
     Sound,
-    /// It failed, or would fail.
+    /// The provider failed, or would fail.
     Failed,
-    /// It ended without success and without a failure of its own: withheld, cancelled, or with an
-    /// unknown outcome.
+    /// The provider ended without success and without a failure of its own: withheld, cancelled, or
+    /// with an unknown outcome.
     Missing,
 }
 
@@ -40,7 +40,8 @@ impl Referred<'_> {
             "RuntimeClass" => message.contains(&format!("RuntimeClass \"{name}\"")),
             "PriorityClass" => message.contains(&format!("PriorityClass with name {name} ")),
             "Role" | "ClusterRole" => message.contains(name.as_str()),
-            // An API server accepts an object whatever else it lacks.
+            // An API server accepts an object even if objects of other kinds that it refers to are
+            // missing.
             _ => false,
         }
     }
@@ -57,14 +58,14 @@ pub(crate) struct Provided<'a> {
     /// namespace.
     pub(crate) chart: bool,
     /// Whether an adapter carries out the component. The adapter may provide the kind or the
-    /// namespace, or be the only one that knows them.
+    /// namespace, or they may be known only to the adapter.
     pub(crate) adapter: bool,
     /// Whether the run, or a deployment before it, creates the namespace if it is missing.
     pub(crate) creates_namespaces: bool,
 }
 
-/// Adjusts a verdict to what the design provides: nothing waits for a component that will not
-/// succeed.
+/// Adjusts a verdict to what the design provides, so that no request is retried for a component
+/// that will not succeed.
 pub(crate) fn in_light_of(
     provided: Provided<'_>,
     verdict: Verdict,
@@ -75,6 +76,7 @@ pub(crate) fn in_light_of(
     else {
         return verdict;
     };
+
     let how = match state {
         ProviderState::Sound => return verdict,
         ProviderState::Failed => "failed",
@@ -85,8 +87,8 @@ pub(crate) fn in_light_of(
     refused(verdict.failure().clone(), message)
 }
 
-/// Adjusts the verdict of a dry run. If something fails only because
-/// nothing was created before it, the result is unknown.
+/// Adjusts the verdict of a dry run. If an object fails only because the dry run has not created
+/// what the object needs, the result is unknown.
 pub(crate) fn in_light_of_dry_run(
     provided: Provided<'_>,
     verdict: Verdict,
@@ -98,6 +100,7 @@ pub(crate) fn in_light_of_dry_run(
         let undecided = failure.message.contains("does not support dry run");
         return if undecided { undetermined(&failure, &failure.message) } else { verdict };
     };
+
     match by {
         Some(Provider { component, state: ProviderState::Failed }) => {
             let message = format!(
@@ -129,7 +132,7 @@ pub(crate) fn in_light_of_dry_run(
 
 /// Something that an object lacks on a cluster.
 struct Missed<'a> {
-    /// The component that provides it, if any.
+    /// The component that provides what is lacking, if any.
     by: Option<Provider<'a>>,
     /// The beginning of a sentence that ends with the component's name; empty without a component.
     what: String,

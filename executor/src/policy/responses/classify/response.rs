@@ -37,6 +37,7 @@ pub(crate) fn classify_response(
     if text.is_empty() {
         text.push_str(response.status.canonical_reason().unwrap_or("without a reason"));
     }
+
     let class = Class::of(response.status, &status.reason, &status.message, &details, subject);
     let after = response.retry_after.or_else(|| {
         (details.retry_after_seconds > 0).then(|| Duration::from_secs(details.retry_after_seconds))
@@ -44,6 +45,7 @@ pub(crate) fn classify_response(
     if let (Reason::Throttled, Some(level)) = (class.reason, response.priority_level) {
         text.push_str(&format!(" (the request's priority level has the uid {level})"));
     }
+
     let fields = if class.reason == Reason::Invalid { fields::causes(&text) } else { Vec::new() };
     let (message, causes) = if fields.is_empty() {
         let causes = details.causes.into_iter().map(|cause| FailureCause {
@@ -55,6 +57,7 @@ pub(crate) fn classify_response(
     } else {
         (fields::sentence(&name(subject), &fields), first_causes(fields.into_iter()))
     };
+
     let failure = Failure {
         causes,
         // A retry resolves a race, but not a conflict with another field manager.
@@ -62,6 +65,7 @@ pub(crate) fn classify_response(
             || (class.reason == Reason::Conflict && class.retry_policy.is_some()),
         ..Failure::new(class.reason, message)
     };
+
     match class.retry_policy {
         None => Verdict::Refused(failure),
         Some(retry_policy) => match after {
@@ -109,16 +113,17 @@ impl Class {
         if message.contains("admission webhook") && message.contains("denied the request") {
             return Self::refused(Reason::WebhookDenied);
         }
-        // So does a policy. Its message names policy and binding.
+        // An admission policy chooses the status code too. Its message names the policy and the
+        // binding.
         if (message.contains("AdmissionPolicy '") || message.contains("with binding '"))
             && message.contains("denied request")
         {
             return Self::refused(Reason::PolicyDenied);
         }
-        let has_cause = |wanted: &str| details.causes.iter().any(|cause| cause.reason.is(wanted));
+
         match code.as_u16() {
             401 => Self::again(Reason::CredentialsRejected, NEVER),
-            403 if has_cause("NamespaceTerminating") => {
+            403 if has_cause(details, "NamespaceTerminating") => {
                 Self::again(Reason::NamespaceTerminating, OVERLOAD)
             }
             403 if is_about_what_comes_later(message) => {
@@ -133,12 +138,12 @@ impl Class {
                 Self::again(Reason::NamespaceNotFound, UNKNOWN_DURATION)
             }
             404 if details.kind == "namespaces" => Self::refused(Reason::NamespaceNotFound),
-            // If the API server knows the path, it names the missing object: one that this object
+            // If the API server knows the path, it names the missing object, which the subject
             // refers to, such as the role of a binding. Some versions return the role's name with
             // the binding's kind.
             404 if !details.name.is_empty() => Self::again(Reason::NotFound, MISSING_REFERENCE),
             404 => Self::again(Reason::KindUnknown, kind_retry_policy(subject)),
-            409 if has_cause("FieldManagerConflict") => Self::refused(Reason::Conflict),
+            409 if has_cause(details, "FieldManagerConflict") => Self::refused(Reason::Conflict),
             409 if is_about_another_uid(message) => Self::refused(Reason::Stale),
             409 => Self::again(Reason::Conflict, UNKNOWN_DURATION),
             413 => Self::refused(Reason::TooLarge),
@@ -257,6 +262,10 @@ impl Class {
     }
 }
 
+fn has_cause(details: &Details, reason: &str) -> bool {
+    details.causes.iter().any(|cause| cause.reason.is(reason))
+}
+
 /// Reports whether an object could not be converted because its managed fields name a version that
 /// its CRD no longer has.
 fn names_a_version_that_is_gone(contains: impl Fn(&str) -> bool) -> bool {
@@ -287,8 +296,7 @@ fn is_the_objects_fault(message: &Unmasked) -> bool {
     .any(|phrase| message.contains(phrase))
 }
 
-/// Reports whether a conflict is about an object that replaced
-/// the expected one, or about the absence of the expected one.
+/// Reports whether a conflict says that the expected object has been replaced or is absent.
 fn is_about_another_uid(message: &Unmasked) -> bool {
     ["UID in precondition", "UID in the precondition", "uid mismatch"]
         .iter()
