@@ -1,9 +1,9 @@
 //! The adapter path: checks the clusters, calls the adapter, and checks the clusters again.
 //!
 //! The first check keeps the adapter away from objects that are not the design's, and from clusters
-//! where there is nothing to remove. The second one shows the result of the call. Both read one
-//! object on each cluster, and write only the record of who shares it. The adapter's response and
-//! the second check together make the verdict. The table for that is in `judge`, which is pure.
+//! where there is nothing to remove. The second check shows the result of the call. Both read one
+//! object on each cluster, and write only the record of who shares it. The pure module `judge`
+//! derives the verdict from the adapter's response and the second check.
 
 mod before;
 mod judge;
@@ -68,15 +68,11 @@ impl ByAdapter<'_> {
         let adapter = self.adapters.at(&work.host, work.port);
         let removes = self.cx.plan.operation == Operation::Undeploy;
         let task = AdapterTask { work, order, address: adapter.address(), removes };
-        let is_of_variant = |call: &&Vec<checkpoint::BeforeCall>| {
-            call.iter()
-                .any(|before| work.clusters.iter().any(|at| u32::from(at.0) == before.cluster))
-        };
-        if let Some(recorded) =
-            self.cx.earlier.calls.get(&order.step).into_iter().flatten().rfind(is_of_variant)
-        {
+
+        if let Some(recorded) = self.earlier_call(task) {
             return self.check_earlier_call(task, recorded).await;
         }
+
         let left = order.deadline.saturating_duration_since(Instant::now());
         let deadline = order.deadline - (left / LOOK_SHARE).min(LONGEST_LOOK);
         let mut turn = match adapter.turn(deadline, &order.stop).await {
@@ -84,7 +80,9 @@ impl ByAdapter<'_> {
             Err(error) => return self.attempt(task, judge::not_called(&error), 0, Vec::new()),
         };
         let note = turn.note.take();
-        // During our turn no other call of this executor comes between the check and the call.
+
+        // While the turn is held, no other call of this executor comes between the check and the
+        // call.
         let before = self
             .look_before(task, &work.clusters, deadline.min(Instant::now() + LONGEST_LOOK))
             .await;
@@ -97,6 +95,7 @@ impl ByAdapter<'_> {
             }
             return attempt;
         }
+
         let (idle, called): (Vec<_>, Vec<_>) =
             before.iter().partition(|(_, before)| before.is_idle(removes));
         let kubeconfigs =
@@ -112,13 +111,12 @@ impl ByAdapter<'_> {
             deadline,
             hindrance: &|| self.hindrance(work, &order.stop),
         };
-        let announced = || {
-            let clusters = called.iter().map(|(at, before)| before.stored(*at)).collect();
-            Checkpoint::Call(checkpoint::AdapterCallCheckpoint { step: order.step.0, clusters })
-        };
-        if let Err(failure) = self.cx.recorder.commit(announced).await {
+
+        let committed = self.cx.recorder.commit(|| checkpoint_call(order, &called)).await;
+        if let Err(failure) = committed {
             return AttemptResult::ended(Verdict::Refused(failure));
         }
+
         let response = turn.call(&call).await;
         if let Err(error) = &response
             && !error.may_have_acted()
@@ -129,6 +127,16 @@ impl ByAdapter<'_> {
         self.conclude(task, &response, &called, &idle, note).await
     }
 
+    /// Returns the state of the clusters before the last call for this variant, if an earlier owner
+    /// of the run has recorded such a call.
+    fn earlier_call(&self, task: AdapterTask<'_>) -> Option<&Vec<checkpoint::BeforeCall>> {
+        let AdapterTask { work, order, .. } = task;
+        self.cx.earlier.calls.get(&order.step)?.iter().rfind(|call| {
+            call.iter()
+                .any(|before| work.clusters.iter().any(|at| u32::from(at.0) == before.cluster))
+        })
+    }
+
     /// Finds out from the clusters what became of a call that an earlier owner of the run has made.
     /// The adapter may still be at work, so it is not called again.
     async fn check_earlier_call(
@@ -136,19 +144,15 @@ impl ByAdapter<'_> {
         task: AdapterTask<'_>,
         recorded: &[checkpoint::BeforeCall],
     ) -> AttemptResult {
-        let restored = |&at: &ClusterIx| {
-            let recorded =
-                recorded.iter().find(|before_call| before_call.cluster == u32::from(at.0));
-            recorded.map(|before_call| (at, StateBeforeCall::restored(before_call))).ok_or(at)
-        };
         let mut called = Vec::new();
         let mut others = Vec::new();
-        for cluster in task.work.clusters.iter().map(restored) {
-            match cluster {
-                Ok(before) => called.push(before),
-                Err(at) => others.push(at),
+        for &at in &task.work.clusters {
+            match recorded.iter().find(|before| before.cluster == u32::from(at.0)) {
+                Some(before) => called.push((at, StateBeforeCall::restored(before))),
+                None => others.push(at),
             }
         }
+
         let idle = self
             .look_before(task, &others, task.order.deadline.min(Instant::now() + LONGEST_LOOK))
             .await;
@@ -170,6 +174,7 @@ impl ByAdapter<'_> {
         let looks = self.look_after(task, response, called).await;
         let mut judged = judge::judge(task, response, &looks);
         judged.warnings.extend(note);
+
         let otherwise = if matches!(response, Err(Error::Failed { .. })) {
             UnitOutcome::Failed
         } else {
@@ -179,6 +184,7 @@ impl ByAdapter<'_> {
             looks.iter().map(|look| look.account(removes, otherwise)).collect();
         checked.extend(idle.iter().map(|(at, before)| before.account(*at, removes)));
         let mut attempt = self.attempt(task, judged, 1, checked);
+
         if removes
             && attempt.result.is_ok()
             && let Some(plan::DirectObject { head, .. }) = &work.object
@@ -195,6 +201,7 @@ impl ByAdapter<'_> {
                 self.cx.judge(*at, Some(order.step)).removed(object);
             }
         }
+
         if !removes && attempt.result.is_ok() {
             for look in &looks {
                 attempt.warnings.extend(look.taken(self.cx.cluster(look.at), called).await);
@@ -223,6 +230,7 @@ impl ByAdapter<'_> {
         if stop.is_cancelled() {
             return Some("the run was stopped".into());
         }
+
         let mut clusters = work.clusters.iter().map(|at| self.cx.cluster(*at));
         clusters
             .find(|cluster| !cluster.may_be_written())
@@ -243,6 +251,7 @@ impl ByAdapter<'_> {
         else {
             return declaration;
         };
+
         for &at in &work.clusters {
             let cluster = self.cx.cluster(at);
             let place = cluster.locate(&self.cx.subject(object, cluster), deadline).await;
@@ -253,8 +262,8 @@ impl ByAdapter<'_> {
         declaration
     }
 
-    /// Waits until a CRD is served, because objects of its kind cannot be written earlier.
-    /// The check after the call finds out whether it is.
+    /// If the object is a CRD, waits until it is served, because objects of its kind cannot be
+    /// written earlier. The check after the call finds out whether the wait has succeeded.
     async fn await_crd(
         &self,
         work: &plan::AdapterWork,
@@ -266,6 +275,7 @@ impl ByAdapter<'_> {
         else {
             return;
         };
+
         let deadline = deadline.min(Instant::now() + LONGEST_LOOK);
         let waits = work.clusters.iter().map(|&at| {
             let cluster = self.cx.cluster(at);
@@ -283,10 +293,9 @@ impl ByAdapter<'_> {
         else {
             return;
         };
+
         let ObjectLocation { subject, resource } = &place;
         let design_id = &self.cx.plan.design.id;
-        let secrets = || Secrets::around(&object.manifest, &self.cx.secrets);
-        let show = |report| order.progress.waiting(Ready::masked(report, &secrets()));
         let changed = (checked.change != Some(v1::Change::Unchanged)).then(Instant::now);
         let written = AwaitedWrite { is_unchanged: changed.is_none(), ..AwaitedWrite::default() };
         let is_required = self.cx.plan.options.require_ready;
@@ -299,8 +308,9 @@ impl ByAdapter<'_> {
             is_required,
             extension: None,
             last_repair: &|| None,
-            report: &show,
+            report: &|report| order.progress.waiting(Ready::masked(report, &self.secrets(object))),
         };
+
         let report = readiness::until_ready(cluster, awaited, &order.stop, order.deadline).await;
         if report.readiness == v1::Readiness::Ready {
             let declared = serde_json::from_slice(&object.manifest).unwrap_or_default();
@@ -312,8 +322,20 @@ impl ByAdapter<'_> {
             };
             self.cx.ready_observations.note((order.step, checked.cluster), observation);
         }
-        checked.readiness = Some(Ready::with_log(cluster, report, secrets, &order.stop).await);
+        checked.readiness =
+            Some(Ready::with_log(cluster, report, || self.secrets(object), &order.stop).await);
     }
+
+    /// Returns the values that are masked in messages about the object.
+    fn secrets(&self, object: &plan::DirectObject) -> Secrets {
+        Secrets::around(&object.manifest, &self.cx.secrets)
+    }
+}
+
+/// Returns the checkpoint from which a successor learns that the adapter may have been called.
+fn checkpoint_call(order: &AttemptRequest, called: &[&(ClusterIx, StateBeforeCall)]) -> Checkpoint {
+    let clusters = called.iter().map(|(at, before)| before.stored(*at)).collect();
+    Checkpoint::Call(checkpoint::AdapterCallCheckpoint { step: order.step.0, clusters })
 }
 
 fn done(work: &plan::AdapterWork, change: v1::Change) -> UnitSuccess {

@@ -1,6 +1,6 @@
-//! What applying an object does. A deployment and its dry run take this one path, and differ only
-//! in their [`ApplyWriter`]. A comparison asks the same functions, but stops at the object's state
-//! and gets past no refusal.
+//! Applies an object. A deployment and its dry run take this one path, and differ only in their
+//! [`ApplyWriter`]. A comparison calls the same functions, but stops at the object's state and
+//! tries no remedy for a refusal.
 //!
 //! Before the apply, [`hold`] finds the objects that are not written at all. The common case is
 //! then one PATCH. Only if the API server refuses it is the object read, to see whether the run may
@@ -39,8 +39,8 @@ pub(super) trait ApplyWriter {
     /// Applies the object.
     async fn send(&mut self, task: &ObjectTask<'_>, force: bool) -> PatchOutcome<Self::Applied>;
 
-    /// Moves the fields of former managers to the design's own, if they may be why an apply was
-    /// `refused`. Reports whether it has.
+    /// Moves the fields of former field managers to the design's own, if those fields may be why an
+    /// apply was `refused`. Reports whether any were moved.
     async fn migrate(&mut self, task: &ObjectTask<'_>, refused: &Verdict) -> Result<bool, Verdict>;
 
     /// Records that the design uses an object of another design.
@@ -50,8 +50,8 @@ pub(super) trait ApplyWriter {
         shared: SharedObject,
     ) -> Result<Self::Applied, Verdict>;
 
-    /// Takes over the fields of `live` that make the object invalid, and applies it, which removes
-    /// them.
+    /// Takes over the fields of `live` that make the object invalid. Then applies the object, which
+    /// removes those fields.
     async fn clear(
         &mut self,
         task: &ObjectTask<'_>,
@@ -73,12 +73,12 @@ pub(super) trait ApplyWriter {
     -> PatchOutcome<Self::Applied>;
 }
 
-/// The end of an apply that was not held back.
+/// The outcome of applying an object, after all remedies for a refusal.
 pub(super) struct ApplyOutcome<T> {
     pub(super) outcome: PatchOutcome<T>,
     /// The other design that the object belongs to, if it was only shared.
     pub(super) shared_with: Option<Box<str>>,
-    /// Whether it conflicted with values of a manager that is no design.
+    /// Whether the apply conflicted with the values of a field manager that is not a design.
     pub(super) has_conflicted: bool,
 }
 
@@ -86,8 +86,8 @@ pub(super) struct ApplyOutcome<T> {
 pub(super) enum NoRemedyReason {
     /// The object has turned out to be paused.
     Paused(Box<UntouchedObject>),
-    /// Its fields could not be migrated. That refusal is not about the manifest, so it is no reason
-    /// to remove or recreate anything.
+    /// The object's fields could not be migrated. This refusal is not about the manifest, so it is
+    /// no reason to remove or recreate anything.
     NotMigrated(Box<Verdict>),
 }
 
@@ -122,6 +122,7 @@ async fn resolve_refusals<W: ApplyWriter>(
     {
         outcome = writer.send(task, false).await;
     }
+
     let mut force = false;
     if let Some(failure) = refusal::of(&outcome, Reason::Conflict) {
         if let Some(paused) = hold::in_conflict(task).await {
@@ -146,23 +147,27 @@ async fn resolve_refusals<W: ApplyWriter>(
             Err(verdict) => outcome.result = Err(verdict),
         }
     }
-    // A refusal lists only its first causes.
+
+    // A refusal lists only its first causes, so the next refusal may name more nulls.
     while let Some(failure) = refusal::of(&outcome, Reason::Invalid)
         && let Some(warning) = refusal::drop_nulls(task, &failure).await
     {
         outcome.warnings.push(warning);
         outcome = after(outcome.warnings, writer.send(task, force).await);
     }
+
     if let Some(failure) = refusal::of(&outcome, Reason::Invalid)
         && let Some((live, edits)) = refusal::to_empty(task, &failure).await
     {
         outcome = after(outcome.warnings, writer.empty(task, force, live, edits).await);
     }
+
     if let Some(failure) = refusal::of(&outcome, Reason::Invalid)
         && let Some(live) = refusal::to_clear(task, &failure).await
     {
         outcome = after(outcome.warnings, writer.clear(task, force, live).await);
     }
+
     if let Some(failure) = refusal::of(&outcome, Reason::Immutable) {
         match refusal::to_recreate(task, &failure).await {
             Ok(Some(live)) => outcome = after(outcome.warnings, writer.recreate(task, live).await),
@@ -170,10 +175,11 @@ async fn resolve_refusals<W: ApplyWriter>(
             Err(verdict) => outcome.result = Err(verdict),
         }
     }
+
     Ok(ApplyOutcome { outcome, shared_with, has_conflicted })
 }
 
-/// Returns the outcome of a further request, with the warnings of those before it.
+/// Returns the outcome of a further request, with the warnings of the earlier requests.
 fn after<T>(mut warnings: Vec<String>, next: PatchOutcome<T>) -> PatchOutcome<T> {
     warnings.extend(next.warnings);
     PatchOutcome { result: next.result, warnings }

@@ -44,8 +44,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// takes at most 1/`REST_SHARE` of the next call's time.
 const REST_AFTER_TIMEOUT: Duration = Duration::from_secs(30);
 const REST_SHARE: u32 = 3;
-/// Number of adapters above which unused ones are forgotten. Requests name adapters, so their
-/// number is unbounded.
+/// Number of adapters above which unused adapters are forgotten. Requests name adapters, so their
+/// number would otherwise be unbounded.
 const KNOWN: usize = 1024;
 /// Largest request that adapters accept, in bytes: gRPC's default.
 const MAX_REQUEST: usize = 4 * 1024 * 1024;
@@ -63,8 +63,7 @@ pub(crate) struct AdapterCall<'a> {
     pub(crate) declaration: &'a str,
     /// One per cluster. There is at least one, and none is empty.
     pub(crate) kubeconfigs: &'a [String],
-    /// Run and step of the call. An adapter that is called again for the same step of the same run
-    /// can recognize it.
+    /// Run and step of the call, by which an adapter can recognize that a call is repeated.
     pub(crate) run_id: &'a str,
     pub(crate) step_id: &'a str,
     pub(crate) deadline: Instant,
@@ -133,7 +132,7 @@ impl Error {
 /// The adapters of this process.
 #[derive(Default)]
 pub(crate) struct Adapters {
-    /// None: plaintext.
+    /// `None` means plaintext.
     tls: Option<ClientTlsConfig>,
     /// Adapters that the installation names.
     allowed: Vec<AddressPattern>,
@@ -146,19 +145,14 @@ pub(crate) struct Adapters {
 struct AdapterCache {
     /// By address.
     adapters: BTreeMap<String, Arc<Adapter>>,
-    /// By place: addresses that are spelled differently and mean one adapter share one turn.
+    /// By [`place`]: addresses that are spelled differently and mean one adapter share one turn.
     turns: BTreeMap<String, Arc<tokio::sync::Mutex<Unfinished>>>,
 }
 
 impl AdapterCache {
     /// Forgets the adapters that nobody uses and that need no pause.
     fn forget(&mut self) {
-        let rests = |adapter: &Adapter| {
-            let unfinished = adapter.turn.try_lock();
-            unfinished
-                .is_ok_and(|since| since.is_some_and(|since| since.elapsed() < REST_AFTER_TIMEOUT))
-        };
-        self.adapters.retain(|_, adapter| Arc::strong_count(adapter) > 1 || rests(adapter));
+        self.adapters.retain(|_, adapter| Arc::strong_count(adapter) > 1 || adapter.needs_rest());
         self.turns.retain(|_, turn| Arc::strong_count(turn) > 1);
     }
 }
@@ -185,7 +179,7 @@ pub(crate) struct Adapter {
 pub(crate) struct AdapterGuard<'a> {
     adapter: &'a Adapter,
     turn: tokio::sync::OwnedMutexGuard<Unfinished>,
-    /// Warning for the caller beside the response.
+    /// A warning that the previous call timed out, and that the adapter may still be working on it.
     pub(crate) note: Option<String>,
 }
 
@@ -218,11 +212,12 @@ impl Adapters {
     /// Returns the adapter at `host:port`.
     pub(crate) fn at(&self, host: &str, port: u16) -> Arc<Adapter> {
         let address = address(host, port.into());
-        let mut known = self.known.lock().expect("nothing panics while it holds the lock");
-        if known.adapters.len() >= KNOWN && !known.adapters.contains_key(&address) {
-            known.forget();
+        let mut cache = self.known.lock().expect("nothing panics while it holds the lock");
+        if cache.adapters.len() >= KNOWN && !cache.adapters.contains_key(&address) {
+            cache.forget();
         }
-        let AdapterCache { adapters, turns } = &mut *known;
+
+        let AdapterCache { adapters, turns } = &mut *cache;
         let adapter = adapters.entry(address.clone()).or_insert_with(|| {
             let named = self.allowed.iter().any(|pattern| pattern.matches(host, port));
             Arc::new(Adapter {
@@ -264,6 +259,7 @@ impl Adapter {
             let why = "other calls to it did not end in time; nothing was sent".to_owned();
             Error::Busy { address: self.address.clone(), why }
         })?;
+
         let note = self.rest(&mut turn, deadline, stop).await?;
         Ok(AdapterGuard { adapter: self, turn, note })
     }
@@ -277,6 +273,7 @@ impl Adapter {
         stop: &CancellationToken,
     ) -> Result<Option<String>, Error> {
         let Some(since) = *unfinished else { return Ok(None) };
+
         let now = Instant::now();
         let until = (since + REST_AFTER_TIMEOUT)
             .min(now + deadline.saturating_duration_since(now) / REST_SHARE);
@@ -288,6 +285,7 @@ impl Adapter {
                                          call"));
             }
         }
+
         *unfinished = None;
         Ok(Some(format!(
             "the previous call to the adapter at {} timed out {:.0?} ago; the adapter may still \
@@ -295,6 +293,13 @@ impl Adapter {
             self.address,
             since.elapsed()
         )))
+    }
+
+    /// Reports whether nobody holds the turn, and the last call timed out only recently.
+    fn needs_rest(&self) -> bool {
+        let unfinished = self.turn.try_lock();
+        unfinished
+            .is_ok_and(|since| since.is_some_and(|since| since.elapsed() < REST_AFTER_TIMEOUT))
     }
 
     fn stopped(&self, why: impl Into<String>) -> Error {
@@ -323,6 +328,7 @@ impl Adapter {
                 !self.only_process_oam.load(Ordering::Relaxed)
             }
         };
+
         if provision {
             let request = ProvisionRequest {
                 username: USERNAME.into(),
@@ -332,6 +338,7 @@ impl Adapter {
             };
             let mut client = MeshServiceClient::new(channel.clone());
             let request = self.small(request)?;
+
             let sent = self
                 .send("Provision", request, call, async |request| client.provision(request).await)
                 .await;
@@ -351,6 +358,7 @@ impl Adapter {
                 }
             }
         }
+
         let request = ProcessOamRequest {
             username: USERNAME.into(),
             delete_op: call.removes,
@@ -360,6 +368,7 @@ impl Adapter {
         };
         let request = self.small(request)?;
         let mut client = MeshServiceClient::new(channel);
+
         let sent = self
             .send("ProcessOAM", request, call, async |request| client.process_oam(request).await)
             .await;
@@ -412,21 +421,25 @@ impl Adapter {
             { common::SERVER_ADDRESS } = self.host,
             { common::SERVER_PORT } = i64::from(self.port),
         );
+
         let mut request = Request::new(message);
         telemetry::inject_metadata(&span, request.metadata_mut());
         for (key, value) in [(RUN_ID, call.run_id), (STEP_ID, call.step_id)] {
-            // An id that is not ASCII comes from a foreign plan. The adapter does without it.
+            // Only a foreign plan has an id that is not ASCII. Such an id is left out.
             if let Ok(value) = value.parse() {
                 request.metadata_mut().insert(key, value);
             }
         }
+
         let left = call.deadline.saturating_duration_since(Instant::now());
         request.set_timeout(left);
-        // The timeout of the request binds the peer; this one binds us, whatever the peer does.
+        // The timeout in the request only asks the adapter to stop. This timeout ends the call even
+        // if the adapter hangs.
         let response = tokio::time::timeout(left, send(request)).instrument(span.clone()).await;
         let response = response.unwrap_or_else(|_| {
             Err(Status::deadline_exceeded("no answer within the time of the step"))
         });
+
         let late = call.deadline <= Instant::now();
         let code =
             response.as_ref().map_or_else(|status| response::code(status, late), |_| Code::Ok);
@@ -447,14 +460,16 @@ impl AdapterGuard<'_> {
         let Self { adapter, mut turn, .. } = self;
         let began = Instant::now();
         let mut line = adapter.line.lock().await;
-        let known = line.is_open();
+
+        let was_open = line.is_open();
         let mut result = adapter.attempt(&mut line, call).await;
-        if known && matches!(result, Err(Error::Unreachable { .. })) {
+        if was_open && matches!(result, Err(Error::Unreachable { .. })) {
             // The adapter has closed the connection since the last call, and may be back. Nothing
             // was sent, so try once more.
             line.close();
             result = adapter.attempt(&mut line, call).await;
         }
+
         let has_no_response = matches!(result, Err(Error::Lost { .. } | Error::Late { .. }));
         if has_no_response
             || matches!(result, Err(Error::Unreachable { .. } | Error::NotGrpc { .. }))
@@ -462,8 +477,9 @@ impl AdapterGuard<'_> {
             // A broken channel is not used for the next call.
             line.close();
         }
-        // This holds whether our timeout fires first or the adapter's. An adapter that broke off
-        // earlier is no longer working.
+
+        // An adapter that has used up nearly all of the time may still be working, whether the
+        // executor's timeout or its own fired first. An adapter that broke off earlier is not.
         if has_no_response && began.elapsed() >= (call.deadline - began) * 9 / 10 {
             *turn = Some(Instant::now());
         }

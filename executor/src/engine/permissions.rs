@@ -10,13 +10,14 @@ use switchyard_service::auth::{Permission, Verb};
 
 use crate::kubernetes::client::access::AccessSource;
 
-/// Stands among contexts for a kubeconfig of the request, whose names mean nothing to the executor.
+/// The context name for a cluster that is reached by a kubeconfig of the request. The names in such
+/// a kubeconfig mean nothing to the executor.
 pub(super) const UNNAMED: &str = "";
 
 /// Who started a run, and where.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Origin {
-    /// Empty if its executor did not authenticate callers.
+    /// Empty if the run's executor did not authenticate callers.
     pub(crate) caller: String,
     /// Empty if there is no caller.
     pub(crate) contexts: BTreeSet<String>,
@@ -37,12 +38,14 @@ impl Origin {
         !self.caller.is_empty() && self.caller == caller
     }
 
-    /// Returns what `caller` needs to get, cancel or go back to the run.
+    /// Returns the permissions that `caller` needs to get, cancel or go back to the run.
     pub(super) fn needs(&self, caller: &str, verb: Verb) -> Vec<Permission> {
-        match (self.is_of(caller), self.contexts.is_empty()) {
-            (true, _) => Vec::new(),
-            (false, true) => vec![on(verb, UNNAMED)],
-            (false, false) => self.contexts.iter().map(|context| on(verb, context)).collect(),
+        if self.is_of(caller) {
+            Vec::new()
+        } else if self.contexts.is_empty() {
+            vec![on(verb, UNNAMED)]
+        } else {
+            self.contexts.iter().map(|context| on(verb, context)).collect()
         }
     }
 }
@@ -60,8 +63,8 @@ pub(super) fn on(verb: Verb, context: &str) -> Permission {
     Permission::on_cluster(verb, Some(context).filter(|context| *context != UNNAMED))
 }
 
-/// Returns what a plan needs, each once. It does not depend on which contexts exist, so a refusal
-/// does not reveal that.
+/// Returns the permissions that a plan needs, each once. They do not depend on which contexts
+/// exist, so a refusal does not reveal the executor's contexts.
 pub(super) fn of_plan<'a>(
     operation: Operation,
     dry_run: bool,
@@ -72,6 +75,7 @@ pub(super) fn of_plan<'a>(
         Operation::Undeploy => Verb::Undeploy,
         Operation::Deploy | Operation::Test | Operation::Unspecified => Verb::Deploy,
     };
+
     let needed = clusters.map(|(name, source)| {
         context(name, source).map_or_else(Permission::use_kubeconfigs, |name| on(verb, name))
     });
@@ -91,11 +95,11 @@ pub(super) fn request_key(caller: &str, request_id: &str) -> String {
 /// Whose rights a run has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rights {
-    /// The executor's, for anybody.
+    /// The executor's rights, for anybody.
     Unchecked,
-    /// The executor's, for a caller with permissions.
+    /// The executor's rights, for a caller with permissions.
     Checked,
-    /// The caller's.
+    /// The caller's rights.
     Impersonated,
 }
 

@@ -1,7 +1,7 @@
 //! Proofs that a caller may do something with a run or a cluster.
 //!
 //! The engine reads, cancels and repeats a run only for a permit, and nothing outside this module
-//! can make one. So a new entry point cannot forget the check.
+//! can make a permit. So a new entry point cannot forget the check.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use super::{
 /// Allows reading a run.
 pub(crate) struct ReadPermit {
     run_id: String,
-    /// The permissions behind the permit. A stream has to end when the caller loses one.
+    /// The permissions behind the permit. A stream has to end when the caller loses any of them.
     pub(crate) permissions: Vec<Permission>,
 }
 
@@ -68,14 +68,14 @@ impl Engine {
         caller: Option<&Identity>,
         run_id: &str,
     ) -> Result<Option<ReadPermit>, Error> {
-        let permit = |permissions| Some(ReadPermit { run_id: run_id.to_owned(), permissions });
         let Some((auth, caller)) = self.callers.to_check(caller)? else {
-            return Ok(permit(Vec::new()));
+            return Ok(Some(ReadPermit { run_id: run_id.to_owned(), permissions: Vec::new() }));
         };
         let Some(origin) = self.origin(run_id).await? else { return Ok(None) };
+
         let needed = origin.needs(&caller.name, Verb::Get);
         match auth.require(caller, &needed).await {
-            Ok(()) => Ok(permit(needed)),
+            Ok(()) => Ok(Some(ReadPermit { run_id: run_id.to_owned(), permissions: needed })),
             Err(auth::Error::Denied { .. }) => Ok(None),
             Err(error) => Err(error.into()),
         }
@@ -89,6 +89,7 @@ impl Engine {
         let permit = Some(CancelPermit(run_id.to_owned()));
         let Some((auth, caller)) = self.callers.to_check(caller)? else { return Ok(permit) };
         let Some(origin) = self.origin(run_id).await? else { return Ok(None) };
+
         match auth.require(caller, &origin.needs(&caller.name, Verb::Cancel)).await {
             Ok(()) => Ok(permit),
             Err(denied @ auth::Error::Denied { .. }) => {
@@ -109,6 +110,7 @@ impl Engine {
         let permit = Some(RepeatPermit(run_id.to_owned()));
         let Some((auth, caller)) = self.callers.to_check(caller)? else { return Ok(permit) };
         let Some(origin) = self.origin(run_id).await? else { return Ok(None) };
+
         match auth.require(caller, &origin.needs(&caller.name, Verb::Get)).await {
             Err(auth::Error::Denied { .. }) => return Ok(None),
             checked => checked?,
@@ -117,8 +119,8 @@ impl Engine {
         Ok(permit)
     }
 
-    /// Returns a permit for each named cluster, or fails if one is denied. Without names, returns
-    /// one for each cluster that the caller may read.
+    /// Returns a permit for each named cluster, or fails if the caller may not read one of them.
+    /// Without names, returns a permit for each cluster that the caller may read.
     pub(crate) async fn may_read_clusters(
         &self,
         caller: Option<&Identity>,
@@ -128,6 +130,7 @@ impl Engine {
             if named.is_empty() { self.access.clusters_to_list() } else { named.to_vec() };
         let mut distinct = BTreeSet::new();
         clusters.retain(|name| distinct.insert(name.clone()));
+
         if let Some((auth, caller)) = self.callers.to_check(caller)? {
             let auth = if named.is_empty() { auth.for_lists() } else { auth.clone() };
             let mut denied = distinct;
@@ -135,6 +138,7 @@ impl Engine {
                 let granted = allowed(&auth, caller, verb, &denied).await?;
                 denied.retain(|name| !granted.contains(name));
             }
+
             if !named.is_empty() {
                 let missing: Vec<_> =
                     denied.iter().map(|name| permissions::on(Verb::Get, name)).collect();
@@ -142,6 +146,7 @@ impl Engine {
             }
             clusters.retain(|name| !denied.contains(name));
         }
+
         Ok(clusters.into_iter().map(ClusterPermit).collect())
     }
 
@@ -149,6 +154,7 @@ impl Engine {
         if let Some(run) = self.runs.find(run_id) {
             return Ok(Some(run.origin.clone()));
         }
+
         let Some(history) = &self.history else { return Ok(None) };
         let Some(info) = history.counted(history.store.find(run_id).await)? else {
             return Ok(None);

@@ -56,7 +56,7 @@ pub(super) struct Recording {
 }
 
 /// The revision on each cluster, or why it could not be stored; `None` where there is to be none.
-type RevisionWriteResults = Arc<Vec<Option<Result<WrittenRevisions, Failure>>>>;
+pub(super) type RevisionWriteResults = Arc<Vec<Option<Result<WrittenRevisions, Failure>>>>;
 
 /// Returns what a run says of its deployment on each cluster when it begins.
 pub(super) fn deployments(

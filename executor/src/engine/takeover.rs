@@ -31,16 +31,16 @@ use crate::{
     telemetry::attributes,
 };
 
-/// Number of executors that a run may lose and still go on. Without a limit, one plan that ends its
-/// executor would end them all in turn.
+/// Number of executors that a run may lose and still go on. Without a limit, one plan that crashes
+/// its executor would crash all executors in turn.
 const MAX_TAKEOVERS: u32 = 3;
-/// Number of further executors that its rollback may use.
+/// Number of further executors that the rollback of such a run may use.
 const FOR_ROLLBACK: u32 = 2;
-/// Number of takeovers that may fail to continue a run. Each waits for the claim of the one before
-/// to expire.
+/// Number of takeovers that may fail to continue a run. Each waits until the claim of the previous
+/// takeover has expired.
 const ATTEMPTS: u32 = 3;
-/// The same if a run that can be rolled back reaches none of its clusters: ending it would erase
-/// the former states.
+/// Replaces [`ATTEMPTS`] if a run that can be rolled back reaches none of its clusters. Ending the
+/// run would erase the former states of its objects, which the rollback needs.
 const ATTEMPTS_WITH_ROLLBACK: u32 = 40;
 /// Pause before a run that has to wait for something is offered to all executors again.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -50,7 +50,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 enum TakeoverDecision {
     Continue,
     End,
-    /// It has failed, and is continued only to be rolled back.
+    /// The run has failed, and is continued only to be rolled back.
     RollBack,
     GiveUp,
 }
@@ -59,7 +59,7 @@ enum TakeoverDecision {
 enum Postponed {
     /// Something that is not the run's fault, such as an outage of the store or the auth cluster.
     Waits(String),
-    /// This counts towards the run's attempts.
+    /// A failure that counts towards the run's attempts.
     Failed(String),
 }
 
@@ -69,9 +69,9 @@ impl From<store::Error> for Postponed {
     }
 }
 
-/// `lost` is the number of executors that the run has lost. `goes_on` states whether it continues
-/// without its client or is due to be rolled back, and `rolls_back` whether a failure is rolled
-/// back.
+/// Decides what becomes of a run. `lost` is the number of executors that the run has lost.
+/// `goes_on` states whether the run continues without its client or is due to be rolled back, and
+/// `rolls_back` whether a failure is rolled back.
 fn decide(role: ProgramKind, lost: u32, goes_on: bool, rolls_back: bool) -> TakeoverDecision {
     match role {
         ProgramKind::Server if goes_on && lost <= MAX_TAKEOVERS => TakeoverDecision::Continue,
@@ -83,8 +83,8 @@ fn decide(role: ProgramKind, lost: u32, goes_on: bool, rolls_back: bool) -> Take
     }
 }
 
-/// Returns the store for reading. A command does not look for abandoned runs all the time, so it
-/// ends them now.
+/// Returns the store for reading. Unlike a server, a command does not keep looking for abandoned
+/// runs, so it ends them here, before they are read.
 pub(super) async fn history_to_read(engine: &Arc<Engine>) -> Option<&Arc<History>> {
     let history = engine.history.as_ref()?;
     while history.role == ProgramKind::Command
@@ -116,6 +116,7 @@ pub(super) async fn take_over(
         why,
         "cannot take the run over now"
     );
+
     if let Postponed::Failed(_) = postponed {
         claim.abandon(true, &engine.shutdown).await;
     } else {
@@ -132,12 +133,14 @@ async fn continue_or_end(
     let history = &claim.history;
     let run_id = &claim.stored.run_id;
     let epoch = claim.stored.epoch;
+
     let FormerOwnerCounts { lost, failed } =
         history.counted(history.store.enter(&claim.stored).await)?;
     tracing::info!({ attributes::RUN_ID } = run_id, epoch, takeovers = lost, "taking the run over");
+
     let Some(info) = &history.counted(history.store.find(run_id).await)? else { return Ok(()) };
-    let mut found = match load(engine, history, info).await {
-        Ok(found) => found,
+    let mut abandoned = match load(engine, history, info).await {
+        Ok(abandoned) => abandoned,
         Err(error) => {
             error.postpones(failed + 1)?;
             return end(
@@ -151,58 +154,65 @@ async fn continue_or_end(
             .await;
         }
     };
-    let plan = &found.accepted.plan;
+
+    let plan = &abandoned.accepted.plan;
     let started = info.started.and_then(|time| SystemTime::try_from(time).ok());
     if started < history.restored_at {
-        found.earlier.mark_rest_indeterminate(plan);
+        abandoned.earlier.mark_rest_indeterminate(plan);
         let why = "the store was restored from a backup (--restored-at), so the run may have got \
                    further than it shows";
-        return end(engine, claim, info, Some(found), why, false).await;
+        return end(engine, claim, info, Some(abandoned), why, false).await;
     }
-    let is_due =
-        found.earlier.must_roll_back(plan) || plan.rolls_back_after(v1::CancelledBy::ExecutorLost);
+
+    let is_due = abandoned.earlier.must_roll_back(plan)
+        || plan.rolls_back_after(v1::CancelledBy::ExecutorLost);
     let rolls_back = plan.rolls_back();
-    let has_caller = found.caller.is_some();
+    let has_caller = abandoned.caller.is_some();
     let too_often = format!("the run has lost its executor after {MAX_TAKEOVERS} takeovers");
     match decide(history.role, lost, plan.options.continues_without_client || is_due, rolls_back) {
         TakeoverDecision::End => {
-            return end(engine, claim, info, Some(found), "the run's executor was lost", false)
+            return end(engine, claim, info, Some(abandoned), "the run's executor was lost", false)
                 .await;
         }
         TakeoverDecision::GiveUp => {
-            return end(engine, claim, info, Some(found), &too_often, true).await;
+            return end(engine, claim, info, Some(abandoned), &too_often, true).await;
         }
-        TakeoverDecision::RollBack => found.earlier.given_up = Some(too_often),
+        TakeoverDecision::RollBack => abandoned.earlier.given_up = Some(too_often),
         TakeoverDecision::Continue => {}
     }
-    let Err(error) = carry_on(engine, claim.clone(), info, found, cancel).await else {
+
+    let Err(error) = carry_on(engine, claim.clone(), info, abandoned, cancel).await else {
         history.metrics.taken_over(true);
         return Ok(());
     };
-    let (why, gives_up) = after_refusal(&error, failed + 1, (rolls_back, has_caller))?;
-    let mut found =
+
+    let (why, gives_up) = after_refusal(&error, failed + 1, rolls_back, has_caller)?;
+    let mut abandoned =
         load(engine, history, info).await.map_err(|error| Postponed::Waits(error.to_string()))?;
     if let Error::AlreadyEnded(_) = error {
-        found.earlier.mark_rest_indeterminate(&found.accepted.plan);
+        abandoned.earlier.mark_rest_indeterminate(&abandoned.accepted.plan);
     }
     let why = format!("the run's executor was lost, and the run cannot be continued: {why}");
-    end(engine, claim, info, Some(found), &why, gives_up).await
+    end(engine, claim, info, Some(abandoned), &why, gives_up).await
 }
 
 /// Returns why a run that could not be continued is ended, and whether it has then failed.
 fn after_refusal(
     error: &Error,
     attempt: u32,
-    (rolls_back, has_caller): (bool, bool),
+    rolls_back: bool,
+    has_caller: bool,
 ) -> Result<(String, bool), Postponed> {
     let attempts = if rolls_back && matches!(error, Error::Unusable(_)) {
         ATTEMPTS_WITH_ROLLBACK
     } else {
         ATTEMPTS
     };
+
     match error {
-        // The run that holds the lock may be another team's, on a copy of the design. Whether it
-        // has superseded this run is known only from the Leases, after its end.
+        // The run that holds the lock may be another team's, on a copy of the design. Only the
+        // Leases show whether the holder has superseded this run, and only after the holder has
+        // ended.
         Error::Conflict(_) if has_caller => Err(Postponed::Waits(error.to_string())),
         Error::Superseded(_) | Error::AlreadyEnded(_) | Error::Conflict(_) => {
             Ok((error.to_string(), false))
@@ -233,9 +243,11 @@ enum NotLoaded {
 }
 
 impl NotLoaded {
+    /// Returns an error if the run is left to the next takeover instead of being ended.
+    ///
     /// A run that is ended unread loses its recorded results, so an outage of the store never ends
-    /// one. For other errors, another executor may have the key, the memory or the version that
-    /// this one lacks.
+    /// a run. After other errors there are further attempts, since another executor may have the
+    /// key, the memory or the version that this executor lacks.
     fn postpones(&self, attempt: u32) -> Result<(), Postponed> {
         match self {
             Self::Store(store::Error::Unavailable(_) | store::Error::Config(_)) => {
@@ -269,11 +281,13 @@ fn read(
     let (caller, secrets) = StoredCaller::split(&secrets)?;
     let mut accepted = intake::stored::restore(share, &plan.head, &plan.steps, secrets)?;
     accepted.start.labels = info.labels.clone();
-    // The stored plan of a comparison is one that deploys. Its record must not be read as that of a
-    // run that writes.
+
+    // A comparison is stored with a plan that deploys. Without this, its record would be read as
+    // the record of a run that writes.
     if info.comparison {
         accepted.compare_only();
     }
+
     let earlier = resume::load(&accepted.plan, &events, &checkpoints)?;
     Ok(AbandonedRun {
         accepted,
@@ -299,6 +313,7 @@ async fn carry_on(
         }
         sleep(Duration::from_millis(50)).await;
     }
+
     engine.callers.permit_takeover(caller.as_ref(), &accepted).await?;
     let mut preflight = Preflight::new(
         engine.clone(),
@@ -325,11 +340,11 @@ async fn end(
     engine: &Engine,
     claim: &HeldClaim,
     info: &v1::RunInfo,
-    found: Option<AbandonedRun>,
+    abandoned: Option<AbandonedRun>,
     why: &str,
     gives_up: bool,
 ) -> Result<(), Postponed> {
-    let (found, events, checkpoints) = match found {
+    let (recorded, events, checkpoints) = match abandoned {
         Some(AbandonedRun { accepted, earlier, stored, .. }) => {
             (Some((accepted.plan, Arc::new(earlier))), stored.events, stored.checkpoints)
         }
@@ -337,20 +352,23 @@ async fn end(
         None => (None, vec![Kept::default(); info.last_sequence as usize], 0),
     };
     let journal = Journal::stored(engine.budget.share(0), events, checkpoints);
-    // Its owner was lost before it had committed the first event.
+
+    // The run's owner was lost before it had committed the first event.
     if journal.last_sequence() == 0 {
         journal.append(Event::RunStarted(runs::started(
             info,
-            found.as_ref().map(|(plan, _)| &**plan),
+            recorded.as_ref().map(|(plan, _)| &**plan),
         )));
     }
+
     let ids = RunIds { run_id: info.run_id.clone(), trace_id: info.trace_id.clone() };
-    let finished = resume::conclude(found, ids, journal.clone(), why, gives_up);
+    let finished = resume::conclude(recorded, ids, journal.clone(), why, gives_up);
     journal.close();
     claim.commit(&journal).await;
     if let Some(lost) = journal.lost() {
         return Err(Postponed::Waits(lost.to_string()));
     }
+
     claim.history.metrics.taken_over(false);
     log::concluded(info, &finished, why);
     Ok(())
@@ -395,7 +413,7 @@ mod tests {
     #[test]
     fn a_run_with_a_rollback_waits_longer_for_its_cluster_and_any_run_for_an_outage() {
         let ends_at = |error: &Error, rolls_back| {
-            (1..100).find(|attempt| after_refusal(error, *attempt, (rolls_back, true)).is_ok())
+            (1..100).find(|attempt| after_refusal(error, *attempt, rolls_back, true).is_ok())
         };
         let down = Error::Unusable(vec![("east".into(), "no response".into())]);
         assert_eq!([ends_at(&down, false), ends_at(&down, true)], [Some(3), Some(40)]);

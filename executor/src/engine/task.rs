@@ -2,11 +2,15 @@
 
 use std::{convert::Infallible, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
-use futures::FutureExt;
+use futures::{
+    FutureExt,
+    future::{BoxFuture, Shared},
+};
 use switchyard_proto::v1::{self, CancelledBy, execute_response::Event};
 use switchyard_service::{budget::Share, shutdown::Shutdown, telemetry};
 use tokio::{
     sync::mpsc,
+    task::JoinHandle,
     time::{sleep, timeout},
 };
 use tracing::{Instrument, Span};
@@ -16,7 +20,7 @@ use super::{
     history::ProgramKind,
     log::Logged,
     preflight::{self, PreflightResult},
-    record::Recording,
+    record::{Recording, RevisionWriteResults},
     runs::{self, Run},
     state::Engine,
 };
@@ -29,16 +33,17 @@ use crate::{
     policy::resume::ResumeState,
     run::{
         driver::{self, RunEnding},
-        journal::Lost,
-        report::{RunIds, RunReport},
+        journal::{Journal, Lost},
+        limit::Limit,
+        report::{Finished, RunIds, RunReport},
     },
     telemetry::metrics::ActiveRun,
 };
 
 /// Time that the last commit, and then writes in flight, may take when a run leaves this executor.
 const LEAVING: Duration = Duration::from_secs(2);
-/// Time for which a run that has ended keeps its Leases while its results are not stored: longer
-/// than a claim lasts without the store.
+/// Time for which a run that has ended keeps its Leases while its results are not stored. It is
+/// longer than a claim lasts while the store is down.
 const UNSTORED: Duration = Duration::from_secs(15);
 /// Longest part of the grace period that is set aside for writes in flight and the summary.
 const WINDING_UP: Duration = Duration::from_secs(10);
@@ -72,12 +77,14 @@ impl RunTask {
         let engine = &self.engine;
         let plan = self.plan.clone();
         let recorder = self.run.journal.recorder();
+
         if let Some(claim) = &self.claim {
             for site in sites.iter() {
                 site.cluster.guard_with_claim(claim.fence.clone());
             }
         }
         direct.resume(self.earlier.clone(), recorder);
+
         let charts = ChartInstaller::new(
             &direct,
             (engine.helm.clone(), &self.run.origin.caller),
@@ -97,12 +104,18 @@ impl RunTask {
     }
 
     /// Writes the first event and starts the task. `actions` carries out the steps.
-    fn spawn_with(self, sites: &Clusters<ClusterHandle>, actions: impl Actions) {
+    fn spawn_with(mut self, sites: &Clusters<ClusterHandle>, actions: impl Actions) {
+        let epoch = self.claim.as_ref().map_or(0, |claim| claim.stored.epoch);
+        let logged = Logged::begin(&self.run, &self.plan, epoch, &self.span);
+        let has_begun = self.run.journal.last_sequence() > 0;
+        let first_event = self.first_event(sites, epoch, has_begun);
+        self.run.journal.append(first_event);
+
         let Self {
             engine,
             run,
             plan,
-            options,
+            options: _,
             controls,
             locks,
             recording,
@@ -111,140 +124,237 @@ impl RunTask {
             earlier,
             span,
         } = self;
-        let epoch = claim.as_ref().map_or(0, |claim| claim.stored.epoch);
-        let logged = Logged::begin(&run, &plan, epoch, &span);
-        let has_begun = run.journal.last_sequence() > 0;
-        let warnings = locks.warnings.clone();
-        run.journal.append(if has_begun {
-            let trace_id = telemetry::trace_id_of(&span).unwrap_or_default();
-            Event::RunResumed(v1::RunResumed { epoch, warnings, trace_id })
-        } else {
-            let clusters = sites.iter().map(|site| preflight::info(&site.cluster)).collect();
-            Event::RunStarted(v1::RunStarted {
-                clusters,
-                warnings,
-                options,
-                ..runs::started(&run.at_start, Some(&plan))
-            })
-        });
-        // The smaller limit of request and executor, and never more than the run's share.
-        let most = [plan.options.max_in_flight, engine.max_in_flight].into_iter().flatten().min();
-        let limit = |ClusterHandle { cluster, .. }: &ClusterHandle| {
-            let most = [most, cluster.most_in_flight()].into_iter().flatten().min();
-            engine.limits.share(&cluster.server, most)
+        let input = DriverInput {
+            limits: share_limits(&engine, &plan, sites),
+            ids: RunIds { run_id: run.id.clone(), trace_id: run.at_start.trace_id.clone() },
+            journal: run.journal.clone(),
+            earlier,
+            actions,
+            controls,
         };
-        let limits = sites.iter().map(limit).collect();
-        let ids = RunIds { run_id: run.id.clone(), trace_id: run.at_start.trace_id.clone() };
-        let journal = run.journal.clone();
-        let shutdown = engine.shutdown.clone();
-        let removes_all = plan.undeploys() && !plan.partial;
-        let tests = plan.tests();
+
         let has_successors =
             claim.as_ref().is_some_and(|claim| claim.history.role == ProgramKind::Server);
         let handover = Handover::of(&plan, has_successors);
-        let may_go_on = may_go_on(&plan, handover, engine.grace);
-        // Nothing is written before the first event is stored. A caller who gets an error before
-        // any event takes it for a refusal, and would believe that no object has changed.
-        let awaits_start = claim.is_some() && !has_begun && !plan.dry_run;
-        locks.begun();
-        // This task alone holds the claim, so that its renewal ends if the task panics.
+        let started = StartedRun {
+            shutdown: engine.shutdown.clone(),
+            may_go_on: may_go_on(&plan, handover, engine.grace),
+            awaits_start: claim.is_some() && !has_begun && !plan.dry_run,
+            has_successors,
+            handover,
+            recording,
+            plan,
+            locks,
+            run,
+            span,
+            logged,
+            engine,
+        };
+        started.locks.begun();
+
+        // The task that commits is the only holder of the claim, so that the claim's renewal ends
+        // if that task panics.
+        let tasks = started.engine.tasks.clone();
         let committing = claim.map(|claim| {
-            let journal = journal.clone();
-            engine.tasks.spawn(async move {
+            let journal = input.journal.clone();
+            tasks.spawn(async move {
                 claim.commit(&journal).await;
                 claim
             })
         });
-        engine.tasks.clone().spawn(async move {
-            let active = ActiveRun::begin();
-            let held = share;
-            let driving = async {
-                let stored = recording.store(&plan, &locks).boxed().shared();
-                // Released before the summary, so that a client can deploy again as soon as it has
-                // read that.
-                let release = async |ending: RunEnding| {
-                    // A run that a Lease shows as ended is not continued, so the store must have
-                    // its results first.
-                    if has_successors && !plan.dry_run {
-                        timeout(
-                            shutdown.time_left().map_or(UNSTORED, |left| left / 4),
-                            run.journal.flush(),
-                        )
-                        .await
-                        .ok();
-                    }
-                    let within = shutdown.time_left().map_or(Duration::MAX, |left| left / 2);
-                    let release_reason = match run.journal.lost() {
-                        Some(_) => ReleaseReason::Unknown,
-                        // The Lease goes on to show the last deployment.
-                        None if tests => ReleaseReason::NotBegun,
-                        None => release_reason(removes_all, &ending),
-                    };
-                    let mut warnings = Vec::new();
-                    if matches!(release_reason, ReleaseReason::Ended(_) | ReleaseReason::AllGone) {
-                        warnings = recording
-                            .end(&plan, &locks, (stored.clone(), &ending), within / 2)
-                            .await;
-                    }
-                    if matches!(release_reason, ReleaseReason::Ended(_)) {
-                        locks.note(&ending.inventories, within / 2).await;
-                    }
-                    locks.release(within, release_reason).await;
-                    warnings
-                };
-                let driver = async {
-                    if awaits_start {
-                        journal.flush().await;
-                    }
-                    let account = RunReport::new(plan.clone(), ids, journal, earlier);
-                    let beside = async {
-                        stored.clone().await;
-                        std::future::pending().await
-                    };
-                    tokio::select! {
-                        biased;
-                        finished = driver::run(
-                            account,
-                            Arc::new(actions),
-                            limits,
-                            controls,
-                            release,
-                        ) => {
-                            finished
-                        }
-                        never = beside => never,
-                    }
-                };
-                tokio::select! {
-                    // A panic must not look like a normal end: without a verdict, readers get an
-                    // error.
-                    finished = AssertUnwindSafe(driver).catch_unwind() => finished.ok(),
-                    never = stop_on_shutdown(&run, &shutdown, handover, may_go_on) => {
-                        match never {}
-                    }
-                    never = stop_on_lost_claim(&run) => match never {},
-                    never = stop_on_lost_lock(&run, &locks) => match never {},
-                }
-            };
-            // A span ends when it is last left. That has to be before the journal is closed, which
-            // ends the caller's span.
-            let finished = driving.instrument(span.clone()).await;
-            let Some(committing) = committing else {
-                span.in_scope(|| logged.end(&span, finished.as_ref()));
-                return run.end(finished);
-            };
-            run.end(finished);
-            let claim = committing.await;
-            engine.runs.forget(&run);
-            let Some(why) = run.journal.lost() else {
-                return span.in_scope(|| logged.end(&span, finished.as_ref()));
-            };
-            span.in_scope(|| logged.left(&why));
-            drop((active, held));
-            if has_successors && let Ok(claim) = claim {
-                claim.release(&shutdown).instrument(span).await;
+        tasks.spawn(started.carry_out(input, share, committing));
+    }
+
+    /// Returns this owner's first event: the run is resumed if it `has_begun`, and else started.
+    fn first_event(
+        &mut self,
+        sites: &Clusters<ClusterHandle>,
+        epoch: u32,
+        has_begun: bool,
+    ) -> Event {
+        let warnings = self.locks.warnings.clone();
+        if has_begun {
+            let trace_id = telemetry::trace_id_of(&self.span).unwrap_or_default();
+            return Event::RunResumed(v1::RunResumed { epoch, warnings, trace_id });
+        }
+
+        let clusters = sites.iter().map(|site| preflight::info(&site.cluster)).collect();
+        Event::RunStarted(v1::RunStarted {
+            clusters,
+            warnings,
+            options: self.options.take(),
+            ..runs::started(&self.run.at_start, Some(&self.plan))
+        })
+    }
+}
+
+/// Returns the run's share of each cluster's limit of writes in flight. A share never exceeds the
+/// limits of the request, the executor and the cluster.
+fn share_limits(engine: &Engine, plan: &Plan, sites: &Clusters<ClusterHandle>) -> Clusters<Limit> {
+    let most = [plan.options.max_in_flight, engine.max_in_flight].into_iter().flatten().min();
+    sites
+        .iter()
+        .map(|ClusterHandle { cluster, .. }| {
+            let most = [most, cluster.most_in_flight()].into_iter().flatten().min();
+            engine.limits.share(&cluster.server, most)
+        })
+        .collect()
+}
+
+/// What a run holds from its first event until its task ends. The fields are dropped in this order.
+struct StartedRun {
+    recording: Recording,
+    plan: Arc<Plan>,
+    locks: Locks,
+    shutdown: Shutdown,
+    run: Arc<Run>,
+    span: Span,
+    logged: Logged,
+    engine: Arc<Engine>,
+    /// Whether another executor can take the run over.
+    has_successors: bool,
+    handover: Handover,
+    /// How long the run goes on in a drain.
+    may_go_on: Duration,
+    /// Whether the run writes nothing before its first event is stored. A caller who gets an error
+    /// before any event takes it for a refusal, and would believe that no object has changed.
+    awaits_start: bool,
+}
+
+/// What the driver consumes. It is dropped when the driver ends, before the [`StartedRun`].
+struct DriverInput<A> {
+    ids: RunIds,
+    journal: Arc<Journal>,
+    earlier: Arc<ResumeState>,
+    actions: A,
+    limits: Clusters<Limit>,
+    controls: mpsc::Receiver<driver::Control>,
+}
+
+/// The writes that store the plan on the clusters. They go on beside the steps.
+type RevisionWrites<'a> = Shared<BoxFuture<'a, RevisionWriteResults>>;
+
+impl StartedRun {
+    /// Carries the run out and ends it. `committing` is the task that commits the journal of a
+    /// stored run.
+    async fn carry_out(
+        self,
+        input: DriverInput<impl Actions>,
+        share: Share,
+        committing: Option<JoinHandle<Arc<HeldClaim>>>,
+    ) {
+        let active = ActiveRun::begin();
+        let held = share;
+
+        // A span ends when it is last left. That has to be before the journal is closed, which ends
+        // the caller's span.
+        let finished = self.supervise(input).instrument(self.span.clone()).await;
+        let Some(committing) = committing else {
+            self.span.in_scope(|| self.logged.end(&self.span, finished.as_ref()));
+            return self.run.end(finished);
+        };
+
+        self.run.end(finished);
+        let claim = committing.await;
+        self.engine.runs.forget(&self.run);
+        let Some(why) = self.run.journal.lost() else {
+            return self.span.in_scope(|| self.logged.end(&self.span, finished.as_ref()));
+        };
+
+        // The run's end is not stored, so the run is left to another executor.
+        self.span.in_scope(|| self.logged.left(&why));
+        drop((active, held));
+        if self.has_successors
+            && let Ok(claim) = claim
+        {
+            claim.release(&self.shutdown).instrument(self.span).await;
+        }
+    }
+
+    /// Drives the run, and stops it on a shutdown or when its claim or a lock is lost. Returns
+    /// `None` if the driver has panicked.
+    async fn supervise(&self, input: DriverInput<impl Actions>) -> Option<Finished> {
+        let Self { recording, plan, locks, shutdown, run, .. } = self;
+        let revision_writes = recording.store(plan, locks).boxed().shared();
+        let driver = self.drive(input, &revision_writes);
+
+        tokio::select! {
+            // A panic must not look like a normal end: without a verdict, readers get an error.
+            finished = AssertUnwindSafe(driver).catch_unwind() => finished.ok(),
+            never = stop_on_shutdown(run, shutdown, self.handover, self.may_go_on) => {
+                match never {}
             }
-        });
+            never = stop_on_lost_claim(run) => match never {},
+            never = stop_on_lost_lock(run, locks) => match never {},
+        }
+    }
+
+    /// Runs the driver to its summary, and the writes of the revisions beside it.
+    async fn drive(
+        &self,
+        input: DriverInput<impl Actions>,
+        revision_writes: &RevisionWrites<'_>,
+    ) -> Finished {
+        let DriverInput { ids, journal, earlier, actions, limits, controls } = input;
+        if self.awaits_start {
+            journal.flush().await;
+        }
+
+        let report = RunReport::new(self.plan.clone(), ids, journal, earlier);
+        let beside = async {
+            revision_writes.clone().await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            finished = driver::run(
+                report,
+                Arc::new(actions),
+                limits,
+                controls,
+                |ending| self.release_locks(revision_writes, ending),
+            ) => finished,
+            never = beside => never,
+        }
+    }
+
+    /// Records the run's end on the clusters and releases its locks. Returns warnings.
+    ///
+    /// This comes before the summary, so that a client can deploy again as soon as it has read the
+    /// summary.
+    async fn release_locks(
+        &self,
+        revision_writes: &RevisionWrites<'_>,
+        ending: RunEnding,
+    ) -> Vec<String> {
+        let Self { recording, plan, locks, shutdown, run, .. } = self;
+
+        // A run that a Lease shows as ended is not continued, so the store must have its results
+        // first.
+        if self.has_successors && !plan.dry_run {
+            let within = shutdown.time_left().map_or(UNSTORED, |left| left / 4);
+            timeout(within, run.journal.flush()).await.ok();
+        }
+
+        let within = shutdown.time_left().map_or(Duration::MAX, |left| left / 2);
+        let release_reason = match run.journal.lost() {
+            Some(_) => ReleaseReason::Unknown,
+            // After a run of tests, the Lease goes on to show the last deployment.
+            None if plan.tests() => ReleaseReason::NotBegun,
+            None => release_reason(plan.undeploys() && !plan.partial, &ending),
+        };
+
+        let mut warnings = Vec::new();
+        if matches!(release_reason, ReleaseReason::Ended(_) | ReleaseReason::AllGone) {
+            warnings =
+                recording.end(plan, locks, (revision_writes.clone(), &ending), within / 2).await;
+        }
+        if matches!(release_reason, ReleaseReason::Ended(_)) {
+            locks.note(&ending.inventories, within / 2).await;
+        }
+
+        locks.release(within, release_reason).await;
+        warnings
     }
 }
 
@@ -279,8 +389,9 @@ fn may_go_on(plan: &Plan, handover: Handover, grace: Duration) -> Duration {
     }
 }
 
-/// Cancels the run once a drain has lasted `may_go_on`. Shortly before the process ends, makes it
-/// write its summary without waiting for work in flight. Instead of either, it may be handed over.
+/// Cancels the run once a drain has lasted `may_go_on`. Shortly before the process ends, makes the
+/// run write its summary without waiting for work in flight. A handover replaces both steps, or
+/// only the second.
 async fn stop_on_shutdown(
     run: &Run,
     shutdown: &Shutdown,
@@ -297,6 +408,7 @@ async fn stop_on_shutdown(
         run.cancel(CancelledBy::Shutdown, "the executor is shutting down").await;
         shutdown.last_call().await;
     }
+
     if handover != Handover::Never {
         run.journal.lose(Lost("this executor is shutting down".into()));
         shutdown.last_call().await;
@@ -305,8 +417,8 @@ async fn stop_on_shutdown(
     std::future::pending().await
 }
 
-/// Stops the run once nothing more of it is stored. Its fence is shut by then, and nobody sees its
-/// results.
+/// Stops the run once its events are no longer stored. Its fence is shut by then, and nobody sees
+/// its results.
 async fn stop_on_lost_claim(run: &Run) -> Infallible {
     run.journal.closed().await;
     run.cancel(CancelledBy::LockLost, "this executor no longer has the run").await;

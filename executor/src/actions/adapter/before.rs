@@ -37,9 +37,9 @@ use crate::{
 /// Previous owner of an object that becomes the design's.
 #[derive(Clone)]
 pub(super) enum PreviousOwner {
-    /// It had no ownership label.
+    /// The object had no ownership label.
     Unowned,
-    /// It belonged to the design with this id.
+    /// The object belonged to the design with this id.
     From(String),
 }
 
@@ -53,9 +53,10 @@ pub(super) enum StateBeforeCall {
         resource_version: String,
         taken: Option<PreviousOwner>,
     },
-    /// It belongs to the design with this id and is left as it is, which is not a failure.
+    /// The object belongs to the design with this id and is left as it is, which is not a failure.
     Shared(String),
-    /// It is not deleted. If that is a failure, the adapter must not be called.
+    /// The object is not deleted. If that is a failure, there is a verdict, and the adapter must
+    /// not be called.
     Kept(Box<KeepDecision>, Option<Verdict>),
     /// The adapter must not be called, or not now.
     Barred(Verdict),
@@ -98,6 +99,7 @@ impl StateBeforeCall {
                 (UnitOutcome::Cancelled, None, Some(Failure::new(Reason::Cancelled, text)))
             }
         };
+
         let kept = if let Self::Kept(kept, _) = self { Some(kept.clone()) } else { None };
         ClusterCheckResult {
             kept,
@@ -110,12 +112,14 @@ impl StateBeforeCall {
         }
     }
 
-    /// Returns the state of a cluster that the adapter is called for, as a successor needs it.
+    /// Returns the state of a cluster that the adapter is called for, as it is stored for an
+    /// executor that takes the run over.
     pub(super) fn stored(&self, at: ClusterIx) -> BeforeCall {
         let cluster = at.0.into();
         let Self::There { uid, resource_version, taken } = self else {
             return BeforeCall { cluster, ..BeforeCall::default() };
         };
+
         let taken_from = taken.as_ref().map(|taken| match taken {
             PreviousOwner::Unowned => String::new(),
             PreviousOwner::From(other) => other.clone(),
@@ -179,10 +183,12 @@ impl ByAdapter<'_> {
             Err(Unseen::NotServed) => return StateBeforeCall::NoObject,
             Err(Unseen::Unreadable(verdict)) => return StateBeforeCall::Barred(verdict),
         };
+
         // Whatever is written to an object that is being deleted is lost with it.
         if metadata.deletion_timestamp.is_some() {
             return StateBeforeCall::Barred(classify::being_deleted(&subject));
         }
+
         let owner = self.cx.state.instance.owner_of_planned(&metadata);
         let taken = match write::treatment(owner, self.cx.plan.options.existing, &object.head) {
             WriteTreatment::Update => None,
@@ -211,9 +217,9 @@ impl ByAdapter<'_> {
         let cluster = self.cx.cluster(at);
         let subject = self.cx.subject(object, cluster);
         match cluster.look::<Value>(&subject, "application/json", deadline).await {
-            Ok(ReadResult::There(found)) => {
-                let read = Metadata::of(&found);
-                let differs = self.differs(object, &ownership::without_ownership_metadata(found));
+            Ok(ReadResult::There(live)) => {
+                let metadata = Metadata::of(&live);
+                let differs = self.differs(object, &ownership::without_ownership_metadata(live));
                 let differs: Vec<_> = differs
                     .iter()
                     .map(|field| field.path.as_str())
@@ -222,6 +228,7 @@ impl ByAdapter<'_> {
                 if !differs.is_empty() {
                     return owned_by(cluster, &subject, other, &differs).await;
                 }
+
                 let Ok(ObjectLocation { subject, resource }) =
                     &cluster.locate(&subject, deadline).await
                 else {
@@ -235,7 +242,8 @@ impl ByAdapter<'_> {
                     deadline,
                 };
                 let recorded =
-                    record_use(&records, &read, (&self.cx.plan, task.order.step, object), "").await;
+                    record_use(&records, &metadata, (&self.cx.plan, task.order.step, object), "")
+                        .await;
                 recorded.map_or_else(StateBeforeCall::Barred, |_| {
                     StateBeforeCall::Shared(other.to_owned())
                 })
@@ -260,8 +268,8 @@ impl ByAdapter<'_> {
             Err(Unseen::Unreadable(verdict)) => StateBeforeCall::Barred(verdict),
             Err(Unseen::NotServed) => {
                 match cluster.absence(subject.api_version, subject.kind, deadline).await {
-                    // If the design contains the CRD of the kind and the kind is not served,
-                    // there is no object. Any other kind may be known to the adapter alone.
+                    // If the design contains the CRD of the kind and the kind is not served, there
+                    // is no object. Any other kind may be known to the adapter alone.
                     Ok(Absence::Proven) if object.kind_by.is_some() => StateBeforeCall::Absent,
                     Ok(Absence::Proven) => StateBeforeCall::NoObject,
                     Ok(Absence::Elsewhere(api_version, resource)) => {
@@ -301,6 +309,7 @@ impl ByAdapter<'_> {
             first_seen: &first_seen,
             stop: &task.order.stop,
         };
+
         match remove::examine(cluster, &removal, deadline).await {
             Ok(Ok(metadata)) => StateBeforeCall::there(metadata, None),
             Ok(Err(Removed { kept: None, .. })) => StateBeforeCall::Absent,

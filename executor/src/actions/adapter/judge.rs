@@ -1,5 +1,4 @@
-//! Derives the verdict on an adapter's work from its response and the state of the clusters.
-//! Pure.
+//! Derives the verdict on an adapter's work from its response and the state of the clusters. Pure.
 
 use switchyard_proto::v1;
 
@@ -57,13 +56,16 @@ pub(super) fn without_call(
         | StateBeforeCall::There { .. }
         | StateBeforeCall::Shared(_) => None,
     });
-    let is_final = |verdict: &&Verdict| matches!(verdict, Verdict::Refused(_));
-    let Some(lead) = barred.clone().find(is_final).or_else(|| barred.clone().next()) else {
+
+    // A refusal is final, so it takes precedence over a verdict that may change with a retry.
+    let refusal = barred.clone().find(|verdict| matches!(verdict, Verdict::Refused(_)));
+    let Some(lead) = refusal.or_else(|| barred.clone().next()) else {
         let nothing_to_do = before.iter().all(|(_, before)| before.is_idle(task.removes));
         let stays = before.iter().any(|(_, before)| before.is_idle(false));
         let change = if stays { Change::Unchanged } else { Change::Absent };
         return nothing_to_do.then(|| Judged::done(change.into()));
     };
+
     let why: Vec<_> = barred.map(|verdict| verdict.failure().message.as_str()).collect();
     let message = format!("the adapter at {} was not called: {}", task.address, why.join("; "));
     Some(Judged::not(lead.clone().with_message(message)))
@@ -88,9 +90,10 @@ pub(super) fn judge(
 }
 
 fn removed(address: &str, response: &Result<Unmasked, Error>, looks: &[StateAfterCall]) -> Judged {
-    let removed = || Judged::done(Change::Removed.into());
     match response {
-        Ok(_) if looks.iter().all(StateAfterCall::is_absent) => removed(),
+        Ok(_) if looks.iter().all(StateAfterCall::is_absent) => {
+            Judged::done(Change::Removed.into())
+        }
         Ok(_) if looks.iter().all(|look| look.is_absent() || look.is_unknown()) => {
             acknowledged(address, looks)
         }
@@ -103,7 +106,7 @@ fn removed(address: &str, response: &Result<Unmasked, Error>, looks: &[StateAfte
         }
         // The object is gone, whatever the adapter answered.
         Err(error) if looks.iter().all(StateAfterCall::is_absent) => {
-            removed().with_warning(with_state(error, looks))
+            Judged::done(Change::Removed.into()).with_warning(with_state(error, looks))
         }
         Err(error) => not_done(error, looks),
     }
@@ -127,7 +130,8 @@ fn written(address: &str, response: &Result<Unmasked, Error>, looks: &[StateAfte
             Reason::AdapterFailed,
             format!("the adapter at {address} answered OK, but {}", state(looks)),
         ),
-        // Only a change since the check before the call can be this call's work.
+        // Without a response, only an object that has changed since the check before the call shows
+        // that the adapter has done its work.
         (Err(error @ (Error::Lost { .. } | Error::Late { .. })), Some(changes))
             if !changes.contains(&Change::Unchanged) =>
         {

@@ -52,13 +52,13 @@ pub(super) enum ObjectPresence {
 
 /// An object that is there.
 pub(super) struct There {
-    /// Reason and description of its owner, if it is not this design's.
+    /// If the object is not this design's: the reason to report, and a description of its owner.
     pub(super) foreign: Option<(Reason, String)>,
     /// Change since the check before the call.
     pub(super) change: Change,
     /// Declared fields that differ in the cluster, masked.
     pub(super) differs: Vec<FieldDiff>,
-    /// Reason why it still exists, if it is being deleted.
+    /// Why the object still exists, if it is being deleted.
     pub(super) lingers: Option<String>,
     pub(super) object: ObjectId,
 }
@@ -113,7 +113,6 @@ impl StateAfterCall {
     /// Returns the cluster's own result. `otherwise` is the outcome if the object is not as
     /// declared.
     pub(super) fn account(&self, removes: bool, otherwise: UnitOutcome) -> ClusterCheckResult {
-        let because = |reason| Some(Failure::new(reason, self.describe()));
         let (outcome, change, failure) = match (&self.seen, removes) {
             (ObjectPresence::There(there), true) => {
                 let reason = if there.lingers.is_some() {
@@ -121,7 +120,7 @@ impl StateAfterCall {
                 } else {
                     Reason::AdapterFailed
                 };
-                (UnitOutcome::Failed, None, because(reason))
+                (UnitOutcome::Failed, None, self.failure(reason))
             }
             (ObjectPresence::Absent, true) => {
                 (UnitOutcome::Succeeded, Some(Change::Removed.into()), None)
@@ -130,17 +129,22 @@ impl StateAfterCall {
                 (UnitOutcome::Succeeded, Some(there.change.into()), None)
             }
             (ObjectPresence::There(there), false) => match (&there.foreign, &there.lingers) {
-                (_, Some(_)) => (UnitOutcome::Indeterminate, None, because(Reason::BeingDeleted)),
-                (Some((reason, _)), None) => (UnitOutcome::Indeterminate, None, because(*reason)),
-                (None, None) => (otherwise, None, because(Reason::AdapterFailed)),
+                (_, Some(_)) => {
+                    (UnitOutcome::Indeterminate, None, self.failure(Reason::BeingDeleted))
+                }
+                (Some((reason, _)), None) => {
+                    (UnitOutcome::Indeterminate, None, self.failure(*reason))
+                }
+                (None, None) => (otherwise, None, self.failure(Reason::AdapterFailed)),
             },
             (ObjectPresence::Absent, false) => {
-                (UnitOutcome::Failed, None, because(Reason::NotFound))
+                (UnitOutcome::Failed, None, self.failure(Reason::NotFound))
             }
             (ObjectPresence::Unknown(_), _) => {
-                (UnitOutcome::Indeterminate, None, because(Reason::KindUnknown))
+                (UnitOutcome::Indeterminate, None, self.failure(Reason::KindUnknown))
             }
         };
+
         let object = match &self.seen {
             ObjectPresence::There(there) => Some(there.object.clone()),
             ObjectPresence::Absent | ObjectPresence::Unknown(_) => None,
@@ -156,6 +160,11 @@ impl StateAfterCall {
         }
     }
 
+    /// Returns a failure whose message describes the state of the cluster.
+    fn failure(&self, reason: Reason) -> Option<Failure> {
+        Some(Failure::new(reason, self.describe()))
+    }
+
     /// Returns a warning if an existing object has become the design's.
     pub(super) async fn taken(
         &self,
@@ -166,6 +175,7 @@ impl StateAfterCall {
         let ObjectPresence::There(there) = &self.seen else { return None };
         let (_, before) = before.iter().find(|(at, _)| *at == self.at)?;
         let StateBeforeCall::There { taken: Some(taken), .. } = before else { return None };
+
         let cluster = &self.cluster;
         Some(match taken {
             PreviousOwner::Unowned => {
@@ -205,6 +215,7 @@ impl ByAdapter<'_> {
         if !task.removes && response.is_ok() {
             self.await_crd(task.work, &task.order.stop, task.order.deadline).await;
         }
+
         let looks = called.iter().map(|(at, before)| async move {
             let cluster = self.cx.cluster(*at);
             let seen = match &task.work.object {
@@ -240,7 +251,7 @@ impl ByAdapter<'_> {
                 Ok(Some(ReadResult::There(object))) if !is_another(&object.metadata, before) => {
                     object
                 }
-                // It is gone; another one may be in its place.
+                // The object is gone, although another with the same name may be in its place.
                 Ok(Some(ReadResult::There(_) | ReadResult::NotThere)) => {
                     return ObjectPresence::Absent;
                 }
@@ -251,6 +262,7 @@ impl ByAdapter<'_> {
                 Ok(None) => return unknown(&subject, Unseen::NotServed),
                 Err(verdict) => return unknown(&subject, Unseen::Unreadable(verdict)),
             };
+
             let is_deleted = object.metadata.deletion_timestamp.is_some();
             let limit = if is_deleted {
                 GONE
@@ -266,6 +278,7 @@ impl ByAdapter<'_> {
                     .there(cluster, &subject, object.metadata, before, Vec::new(), lingers)
                     .await;
             }
+
             if is_deleted {
                 task.order.progress.written();
             }
@@ -282,12 +295,13 @@ impl ByAdapter<'_> {
         deadline: Instant,
     ) -> ObjectPresence {
         let subject = self.cx.subject(object, cluster);
-        let found: Value = match cluster.look(&subject, "application/json", deadline).await {
-            Ok(ReadResult::There(found)) => found,
+        let live: Value = match cluster.look(&subject, "application/json", deadline).await {
+            Ok(ReadResult::There(live)) => live,
             Ok(ReadResult::NotThere) => return ObjectPresence::Absent,
             Err(unseen) => return unknown(&subject, unseen),
         };
-        match Metadata::deserialize(&found["metadata"]) {
+
+        match Metadata::deserialize(&live["metadata"]) {
             Ok(metadata) => {
                 let lingers = metadata
                     .deletion_timestamp
@@ -298,7 +312,7 @@ impl ByAdapter<'_> {
                     &subject,
                     metadata,
                     before,
-                    self.differs(object, &found),
+                    self.differs(object, &live),
                     lingers,
                 )
                 .await
@@ -308,19 +322,17 @@ impl ByAdapter<'_> {
     }
 
     /// Returns the declared fields that differ in the cluster, masked.
-    pub(super) fn differs(&self, object: &plan::DirectObject, found: &Value) -> Vec<FieldDiff> {
+    pub(super) fn differs(&self, object: &plan::DirectObject, live: &Value) -> Vec<FieldDiff> {
         let Ok(declared) = serde_json::from_slice::<Value>(&object.manifest) else {
             return Vec::new();
         };
-        let differs = compare::differences(&declared, found);
-        let as_spec = || {
-            oam::as_spec(&declared)
-                .is_some_and(|object| compare::differences(&object, found).is_empty())
-        };
-        if differs.is_empty() || as_spec() {
+
+        let differs = compare::differences(&declared, live);
+        if differs.is_empty() || is_stored_as_spec(&declared, live) {
             return Vec::new();
         }
-        let secrets = Secrets::between(&object.manifest, found, &self.cx.secrets);
+
+        let secrets = Secrets::between(&object.manifest, live, &self.cx.secrets);
         compare::to_diffs(&differs, &secrets)
     }
 
@@ -348,6 +360,7 @@ impl ByAdapter<'_> {
             | StateBeforeCall::Kept(..)
             | StateBeforeCall::Barred(_) => Change::Created,
         };
+
         let foreign = match owner(&metadata, &self.cx.plan.design.id) {
             Owner::Ours => None,
             Owner::Nobody => {
@@ -358,6 +371,7 @@ impl ByAdapter<'_> {
                 format!("an object of {}", cluster.describe(other, subject.namespace).await),
             )),
         };
+
         let object = ObjectId {
             api_version: subject.api_version.into(),
             kind: subject.kind.into(),
@@ -368,6 +382,11 @@ impl ByAdapter<'_> {
         };
         ObjectPresence::There(Box::new(There { foreign, change, differs, lingers, object }))
     }
+}
+
+/// Reports whether `live` is what adapters make of a declared object without a `spec`.
+fn is_stored_as_spec(declared: &Value, live: &Value) -> bool {
+    oam::as_spec(declared).is_some_and(|object| compare::differences(&object, live).is_empty())
 }
 
 fn is_another(metadata: &Metadata, before: &StateBeforeCall) -> bool {

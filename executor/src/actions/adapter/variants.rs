@@ -16,14 +16,16 @@ use crate::{
 const PAUSE: Duration = Duration::from_millis(500);
 
 impl ByAdapter<'_> {
-    /// Carries a step out on all of its clusters. As with clusters that are equal, a failure on one
-    /// keeps the adapter from those that it has not been called for.
+    /// Carries a step out on all of its clusters. After a failure, the adapter is not called for
+    /// the clusters of the remaining variants, just as one cluster prevents the call for the other
+    /// clusters of its variant.
     pub(in crate::actions) async fn carry_out(&self, order: &AttemptRequest) -> AttemptResult {
         let plan = &self.cx.plan;
         let mut variants = plan.steps[order.step].works().iter().filter_map(Work::adapter);
         let first = variants.next().expect("the step is that of an adapter");
-        let mut of_call = self.for_one_call(order);
-        let mut attempt = self.call(first, &of_call).await;
+
+        let mut call_order = self.for_one_call(order);
+        let mut attempt = self.call(first, &call_order).await;
         for work in variants {
             if attempt.result.is_err() {
                 attempt.checked.extend(
@@ -31,22 +33,25 @@ impl ByAdapter<'_> {
                 );
                 continue;
             }
-            of_call = self.for_one_call(order);
-            attempt = followed_by(attempt, self.call_until_final(work, &of_call).await);
+            call_order = self.for_one_call(order);
+            attempt = followed_by(attempt, self.call_until_final(work, &call_order).await);
         }
+
         if plan.options.wait_until_ready
             && !plan.undeploys()
             && attempt.result.is_ok()
             && attempt.sent > 0
         {
             order.progress.written();
-            join_all(attempt.checked.iter_mut().map(|checked| self.until_ready(checked, &of_call)))
-                .await;
+            join_all(
+                attempt.checked.iter_mut().map(|checked| self.until_ready(checked, &call_order)),
+            )
+            .await;
         }
         attempt
     }
 
-    /// Returns the order with the time of one call.
+    /// Returns a copy of the order whose deadline is limited to the time of one call.
     fn for_one_call(&self, order: &AttemptRequest) -> AttemptRequest {
         AttemptRequest {
             deadline: order.deadline.min(Instant::now() + self.cx.plan.time_of_call()),
@@ -57,8 +62,8 @@ impl ByAdapter<'_> {
         }
     }
 
-    /// Repeats a call that may pass later. The schedule would repeat the whole step, and so the
-    /// calls that have been made already.
+    /// Repeats a call that may succeed later. A retry by the schedule would repeat the whole step,
+    /// including the calls that have been made already.
     async fn call_until_final(
         &self,
         work: &plan::AdapterWork,
@@ -71,6 +76,7 @@ impl ByAdapter<'_> {
             let Err(Verdict::Again { failure, retry_policy, .. }) = &attempt.result else {
                 return attempt;
             };
+
             tries += 1;
             let has_time = Instant::now() + PAUSE < order.deadline.min(began + retry_policy.budget);
             if !has_time
@@ -83,7 +89,7 @@ impl ByAdapter<'_> {
     }
 }
 
-/// Returns the result of a step whose variants have succeeded so far, after one more.
+/// Combines the result of the variants that have succeeded so far with the result of the next.
 fn followed_by(mut earlier: AttemptResult, mut next: AttemptResult) -> AttemptResult {
     let change = earlier.result.as_ref().map(|done| done.change).unwrap_or_default();
     match &mut next.result {
@@ -94,10 +100,11 @@ fn followed_by(mut earlier: AttemptResult, mut next: AttemptResult) -> AttemptRe
                 done.shared_with = None;
             }
         }
-        // The results of the clusters show every other change.
+        // The results of the clusters show every change except one that was only acknowledged.
         Err(_) if change == Change::Acknowledged => next.changed = Some(change),
         Err(_) => {}
     }
+
     earlier.checked.append(&mut next.checked);
     earlier.warnings.append(&mut next.warnings);
     AttemptResult {
@@ -108,9 +115,9 @@ fn followed_by(mut earlier: AttemptResult, mut next: AttemptResult) -> AttemptRe
     }
 }
 
-fn together(one: Change, other: Change) -> Change {
-    match (one, other) {
-        _ if one == other => one,
+fn together(earlier: Change, next: Change) -> Change {
+    match (earlier, next) {
+        _ if earlier == next => earlier,
         (Change::Acknowledged, _) | (_, Change::Acknowledged) => Change::Acknowledged,
         (Change::Removed, _) | (_, Change::Removed) => Change::Removed,
         (Change::Absent, _) | (_, Change::Absent) => Change::Unchanged,

@@ -1,8 +1,8 @@
 //! Adjusts an apply, or its dry run, so that it leaves the fields of others alone.
 //!
-//! Most manifests are sent as they are. One that ignores fields, or drops a field that needs more
-//! than that, is adjusted to the object as a read has just shown it, and adjusted again if somebody
-//! writes the object in between.
+//! Most manifests are sent as they are. A manifest that ignores fields, or drops a field that an
+//! apply alone would not handle correctly, is adjusted to the object as a read has just shown it.
+//! If somebody writes the object between the read and the apply, the manifest is adjusted again.
 
 use serde_json::Value;
 
@@ -13,7 +13,7 @@ use crate::{
     policy::{
         fields::{self, Pointer, filled, ignore},
         responses::{
-            classify::{self, Verdict},
+            classify::{self, Subject, Verdict},
             failure::Reason,
         },
     },
@@ -26,8 +26,8 @@ pub(in crate::actions) const TRIES: u32 = 10;
 pub(in crate::actions) struct Adjusted<'a> {
     pub(in crate::actions) patch: Patch<'a>,
     pub(in crate::actions) live: Option<Value>,
-    /// Whether it has fields that the design does not have, only to overwrite what the API server
-    /// has filled in.
+    /// Whether the patch has fields that the design does not have, only to overwrite values that
+    /// the API server has filled in.
     pub(in crate::actions) overwrites: bool,
 }
 
@@ -40,19 +40,21 @@ pub(super) async fn ignored(
 ) -> Result<Vec<Pointer>, Verdict> {
     let ObjectTask { cluster, subject, order, .. } = task;
     let mut ignored = task.policy.ignored.clone();
-    let scales_it =
-        |autoscaler: &Value| fields::scale_target(autoscaler) == Some((subject.kind, subject.name));
     if task.resource.namespaced
         && task.drops_replicas(declared, live)
         && (task.has_autoscaler()
             || apply::autoscalers(cluster, subject, order.response_deadline)
                 .await?
                 .iter()
-                .any(scales_it))
+                .any(|autoscaler| scales(autoscaler, subject)))
     {
         ignored.push(fields::replicas());
     }
     Ok(ignored)
+}
+
+fn scales(autoscaler: &Value, subject: &Subject<'_>) -> bool {
+    fields::scale_target(autoscaler) == Some((subject.kind, subject.name))
 }
 
 /// Reports whether the object has to be read before it is applied.
@@ -66,7 +68,8 @@ pub(in crate::actions) fn needs_read(task: &ObjectTask<'_>) -> bool {
             || (may_exist && task.has_autoscaler()))
 }
 
-/// Reports whether only the response can show a service account that should have gone.
+/// Reports whether the object may have kept a service account that the design has dropped, and
+/// only the response to the apply can show that.
 pub(in crate::actions) fn may_hide_account(task: &ObjectTask<'_>) -> bool {
     task.signs.is_none()
         && filled::may_have_pods(task.subject.api_version, task.subject.kind)
@@ -88,9 +91,14 @@ pub(in crate::actions) async fn to_live<'a>(
     else {
         return Ok(Adjusted { patch: patch.clone(), live: None, overwrites: false });
     };
+
     let ignored = ignored(task, &manifest, &live).await?;
-    let account =
-        filled::stale_account(&task.declared_beside(&live), &live).filter(|_| may_overwrite);
+    let account = if may_overwrite {
+        filled::stale_account(&task.declared_beside(&live), &live)
+    } else {
+        None
+    };
+
     // Without force, a value that somebody has changed since the read is a conflict anyway.
     if ignore::adjust(&mut manifest, &live, &ignored, patch.manager) && patch.force {
         manifest["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"].clone();
@@ -98,6 +106,7 @@ pub(in crate::actions) async fn to_live<'a>(
     if let Some(account) = &account {
         account.set(&mut manifest);
     }
+
     let patch = Patch { manifest: manifest.to_string().into(), ..patch.clone() };
     Ok(Adjusted { patch, live: Some(live), overwrites: account.is_some() })
 }
@@ -111,22 +120,27 @@ pub(in crate::actions) async fn dry_run(
 ) -> PatchOutcome<DryRunApplied> {
     let cluster = task.cluster;
     let deadline = task.order.response_deadline;
+
     if !needs_read(task) {
         let outcome = apply::dry_run(cluster, patch, ownership_diff, before, deadline).await;
-        let after = outcome.result.as_ref().ok().and_then(|rehearsed| rehearsed.after.as_ref());
+        let after = outcome.result.as_ref().ok().and_then(|applied| applied.after.as_ref());
         if !(may_hide_account(task) && after.is_some_and(|after| has_stale_account(task, after))) {
             return outcome;
         }
     }
-    let mut last = None;
+
+    let mut last_manifest = None;
     let mut outcome = failed(classify::changed_meanwhile(&task.subject));
     for _ in 0..TRIES {
         let Adjusted { patch, live, .. } = match Box::pin(to_live(task, patch, true)).await {
             Ok(adjusted) => adjusted,
             Err(verdict) => return failed(verdict),
         };
-        // Nobody came in between, so the conflict is a real one.
-        if last.replace(patch.manifest.clone()).is_some_and(|last| last == patch.manifest) {
+
+        // The patch is the same as in the last attempt, so the conflict was not caused by a write
+        // between the read and the apply.
+        if last_manifest.replace(patch.manifest.clone()).is_some_and(|last| last == patch.manifest)
+        {
             return outcome;
         }
         outcome = Box::pin(apply::dry_run(cluster, &patch, ownership_diff, live, deadline)).await;

@@ -28,7 +28,7 @@ const NAMED: usize = 5;
 pub(in crate::actions) const ADOPTED: &str = "it existed before and carried no design's mark; it \
                                               now belongs to the design and is removed with it";
 
-/// The way past a conflict.
+/// The resolution of a conflict.
 pub(super) enum Settled {
     /// The request is repeated with force.
     Force {
@@ -41,13 +41,13 @@ pub(super) enum Settled {
 /// An object that stays as it is, because it belongs to another design and matches the manifest.
 pub(in crate::actions) struct SharedObject {
     pub(in crate::actions) applied: AppliedObject,
-    /// The design that it belongs to.
+    /// The design that the object belongs to.
     pub(in crate::actions) with: Box<str>,
     pub(in crate::actions) metadata: Metadata,
 }
 
-/// Refuses an existing object without an ownership label, if the run does not adopt those. The
-/// object is read for that, unless a list by the label has shown it.
+/// Refuses an existing object without an ownership label, if the run does not adopt such objects.
+/// The object is read, unless a list by the label has shown it.
 pub(in crate::actions) async fn refuse_unlabelled(task: &ObjectTask<'_>) -> Result<(), Verdict> {
     if task.options().existing != Existing::RefuseUnmarked
         || task.seen.is_some()
@@ -55,6 +55,7 @@ pub(in crate::actions) async fn refuse_unlabelled(task: &ObjectTask<'_>) -> Resu
     {
         return Ok(());
     }
+
     match Box::pin(task.read_metadata()).await? {
         Some(metadata) if task.treatment(&metadata) == WriteTreatment::RefuseUnlabelled => {
             Err(classify::unowned(&task.subject))
@@ -63,18 +64,18 @@ pub(in crate::actions) async fn refuse_unlabelled(task: &ObjectTask<'_>) -> Resu
     }
 }
 
-/// Finds the way past a conflict over fields.
+/// Decides how a conflict over fields is resolved, or returns the refusal.
 pub(super) async fn settle(task: &ObjectTask<'_>, failure: Failure) -> Result<Settled, Verdict> {
     let Some(conflict) = FieldConflict::of(&failure.causes) else {
         return Err(Verdict::Refused(failure));
     };
+
     let options = task.options();
-    let design = match !task.is_protected()
-        && (conflict.over_ownership_label || !conflict.designs.is_empty())
-    {
-        true => other_design(task, &conflict, &failure).await?,
-        false => None,
-    };
+    let may_be_of_a_design =
+        !task.is_protected() && (conflict.over_ownership_label || !conflict.designs.is_empty());
+    let design =
+        if may_be_of_a_design { other_design(task, &conflict, &failure).await? } else { None };
+
     let may_take = conflict.others
         && (design.is_none() || options.existing == Existing::TakeOver)
         && !options.take_over_managers.is_empty();
@@ -86,6 +87,7 @@ pub(super) async fn settle(task: &ObjectTask<'_>, failure: Failure) -> Result<Se
             || task.is_of_an_adapter()
             || (may_take && takes_over_all(task, &failure).await?),
     };
+
     match write::resolve(facts, options.existing, &task.object.head) {
         Resolution::Force => Ok(Settled::Force { from: design }),
         Resolution::Fail => Err(Verdict::Refused(failure)),
@@ -96,8 +98,8 @@ pub(super) async fn settle(task: &ObjectTask<'_>, failure: Failure) -> Result<Se
     }
 }
 
-/// Returns the other design that the object belongs to. If it has no ownership label at all, a
-/// design that owns fields counts.
+/// Returns the other design that the object belongs to. An object without any ownership label
+/// belongs to a design that owns conflicting fields.
 async fn other_design(
     task: &ObjectTask<'_>,
     conflict: &FieldConflict<'_>,
@@ -108,6 +110,7 @@ async fn other_design(
     if metadata.deletion_timestamp.is_some() {
         return Err(classify::being_deleted(&task.subject));
     }
+
     let other = match task.cx.state.instance.owner_of_planned(&metadata) {
         Owner::Ours => None,
         Owner::Design(other) => Some(other),
@@ -122,13 +125,17 @@ async fn other_design(
 async fn takes_over_all(task: &ObjectTask<'_>, conflict: &Failure) -> Result<bool, Verdict> {
     let taken = task.taken();
     let takes_objects = task.options().existing == Existing::TakeOver;
-    let is_taken = |manager: &str| taken.has(manager) || (takes_objects && is_of_a_design(manager));
     if !conflict.causes.iter().all(|cause| {
-        is_ownership_metadata(&cause.field) || manager_in(&cause.message).is_some_and(is_taken)
+        is_ownership_metadata(&cause.field)
+            || manager_in(&cause.message).is_some_and(|manager| {
+                taken.has(manager) || (takes_objects && is_of_a_design(manager))
+            })
     }) {
         return Ok(false);
     }
-    // A failure has only the first causes. A forced dry run shows everybody who would lose a field.
+
+    // A failure lists only its first causes. A forced dry run shows every manager that would lose a
+    // field.
     match adjust::dry_run(task, &task.patch(true).await, OwnershipDiff::Count, None).await.result {
         Ok(DryRunApplied { before: Some(before), after: Some(after), .. }) => {
             Ok(!taken.is_exceeded(&before, &after))
@@ -158,6 +165,7 @@ pub(in crate::actions) async fn share(
         }
         Err(verdict) => return Err(verdict),
     };
+
     if !diff.is_empty() {
         let differs: Vec<_> = diff.iter().take(NAMED).map(|field| field.path.as_str()).collect();
         return Err(classify::owned_by_design(
@@ -167,6 +175,7 @@ pub(in crate::actions) async fn share(
             conflict,
         ));
     }
+
     let metadata =
         before.as_ref().map(Metadata::of).filter(|metadata| metadata.deletion_timestamp.is_none());
     Ok(SharedObject {

@@ -1,5 +1,5 @@
-//! Finds the objects that are somebody else's although an apply would not conflict: those of a Helm
-//! release, and those of another copy of the design, which has the same field manager.
+//! Finds the objects that are somebody else's although an apply would not conflict. They belong to
+//! a Helm release, or to another copy of the design, which has the same field manager.
 
 use serde_json::Value;
 use switchyard_proto::v1::Existing;
@@ -34,6 +34,7 @@ pub(in crate::actions) async fn look(
     if task.seen.is_some() || task.tracking.is_some() {
         return refuse_of_copy(task).await.map(|()| None);
     }
+
     if !is_guarded(task)
         || !task
             .inventory
@@ -47,6 +48,7 @@ pub(in crate::actions) async fn look(
     {
         return Ok(None);
     }
+
     match task.read().await {
         Ok(Some(live)) => of_release(task, &live).await,
         Err(again @ Verdict::Again { .. }) => Err(again),
@@ -55,8 +57,9 @@ pub(in crate::actions) async fn look(
     }
 }
 
-/// A design with an id of its own is deployed without a list, and the charts of a registry may have
-/// objects of their design.
+/// Reports whether the object is checked for belonging to a Helm release. It is not if the design
+/// has an id of its own, since such a design is deployed without a list. Nor is it if the plan
+/// names charts of a registry, since their releases may contain objects of the design.
 fn is_guarded(task: &ObjectTask<'_>) -> bool {
     let is_direct = !task.is_of_an_adapter() && !task.is_protected() && !task.cx.plan.names_charts;
     is_direct && task.cx.state.instance.is_derived && !task.options().adopts_from_helm
@@ -70,12 +73,15 @@ pub(in crate::actions) async fn of_release(
     let metadata = Metadata::of(live);
     let instance = &task.cx.state.instance;
     let Some(release) = Release::of(&metadata) else { return Ok(None) };
-    // Whoever renders a chart has checked that a release of the same name is gone, or takes it
-    // over.
-    let is_own = release.is(instance) && task.cx.plan.sources.chart_on(task.at).is_some();
-    if is_own || !is_guarded(task) || instance.owner_of_planned(&metadata) != Owner::Nobody {
+
+    // The client that renders a chart has checked that a release of the same name is gone, or takes
+    // that release over.
+    let is_own_release = release.is(instance) && task.cx.plan.sources.chart_on(task.at).is_some();
+    if is_own_release || !is_guarded(task) || instance.owner_of_planned(&metadata) != Owner::Nobody
+    {
         return Ok(None);
     }
+
     // Helm too leaves an existing CRD alone that a chart has in its `crds` folder.
     let is_left = is_kept_crd(task.object)
         || (write::may_share(task.options().existing, &task.object.head)
@@ -84,6 +90,7 @@ pub(in crate::actions) async fn of_release(
         let warning = capped(&format!("it belongs to {release}, and was left as it is"));
         return Ok(Some(UntouchedObject::read(task, live, vec![warning]).into()));
     }
+
     let text = format!(
         "{} belongs to {release}; remove it from that release or from this deployment, or set \
          `existing` to EXISTING_TAKE_OVER",
@@ -98,6 +105,7 @@ pub(in crate::actions) async fn refuse_of_copy(task: &ObjectTask<'_>) -> Result<
     let (Some(tracking), Some(copies)) = (&task.tracking, task.cluster.copies.get()) else {
         return Ok(());
     };
+
     let is_only_of_copies = tracking.default_namespaces.is_subset(copies)
         && !tracking.default_namespaces.contains(&task.options().default_namespace);
     if !is_only_of_copies
@@ -106,10 +114,12 @@ pub(in crate::actions) async fn refuse_of_copy(task: &ObjectTask<'_>) -> Result<
     {
         return Ok(());
     }
+
     let fields = differing(task).await?;
     if fields.is_empty() {
         return Ok(());
     }
+
     let text = format!(
         "{} belongs to the deployment of the same name in namespace {}, and differs in {}; give \
          one of the two another name, or set `existing` to EXISTING_TAKE_OVER",
@@ -122,9 +132,9 @@ pub(in crate::actions) async fn refuse_of_copy(task: &ObjectTask<'_>) -> Result<
 
 /// Returns the first fields that an apply would change, apart from the ownership metadata.
 async fn differing(task: &ObjectTask<'_>) -> Result<Vec<String>, Verdict> {
-    let tried =
+    let applied =
         Box::pin(adjust::dry_run(task, &task.patch(true).await, OwnershipDiff::Aside, None))
             .await
             .result?;
-    Ok(tried.diff.into_iter().take(NAMED).map(|field| field.path).collect())
+    Ok(applied.diff.into_iter().take(NAMED).map(|field| field.path).collect())
 }

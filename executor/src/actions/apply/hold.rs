@@ -1,5 +1,4 @@
-//! Finds the objects that are not written at all: those that are paused, and those that are only
-//! created.
+//! Finds the existing objects that are not written at all, because they are paused or create-only.
 
 use serde_json::Value;
 use switchyard_proto::v1::{Evidence, Existing, Standing};
@@ -36,7 +35,7 @@ pub(in crate::actions) struct UntouchedObject {
     pub(in crate::actions) applied: AppliedObject,
     pub(in crate::actions) evidence: Evidence,
     pub(in crate::actions) warnings: Vec<String>,
-    /// Token for its state, in a dry run or a comparison.
+    /// Token for the object's state, in a dry run or a comparison.
     pub(in crate::actions) token: String,
 }
 
@@ -59,16 +58,19 @@ impl UntouchedObject {
     ) -> Self {
         let mut applied = unchanged(Metadata::of(live));
         let mut token = String::new();
-        // Only a run waits for the object, and only the others return a token.
-        match task.cx.plan.dry_run {
-            true => token = task.cx.token(task.object, Some(live)),
-            false => applied.body = live.to_string().into(),
+
+        // Only a deployment needs the body, to wait for the object. Only a dry run or a comparison
+        // returns a token.
+        if task.cx.plan.dry_run {
+            token = task.cx.token(task.object, Some(live));
+        } else {
+            applied.body = live.to_string().into();
         }
         Self { applied, evidence: Evidence::Read, warnings, token }
     }
 
-    /// Returns the result of a step that waits for nothing. That of a dry run or a comparison has
-    /// the token.
+    /// Returns the result of a step that waits for nothing. In a dry run or a comparison, the
+    /// result has the token.
     pub(in crate::actions) fn into_attempt(self, task: &ObjectTask<'_>) -> AttemptResult {
         let plan = &task.cx.plan;
         let standing = if plan.compares { Standing::AsAsked } else { Standing::Unspecified };
@@ -87,7 +89,7 @@ impl UntouchedObject {
 }
 
 /// Completes the task with what is known of its object, and returns the object if it stays as it
-/// is. It is read only if it is paused or create-only, or the list of its kind has failed.
+/// is. The object is read only if it is paused or create-only, or the list of its kind has failed.
 pub(in crate::actions) async fn look(
     task: &mut ObjectTask<'_>,
 ) -> Result<Option<Box<UntouchedObject>>, Verdict> {
@@ -96,13 +98,16 @@ pub(in crate::actions) async fn look(
     {
         return Ok(None);
     }
+
     let Some(seen) = Box::pin(task.listed()).await else {
         let reads = is_create_only || task.is_unlisted();
         return if reads { Box::pin(read(task, is_create_only)).await } else { Ok(None) };
     };
+
     task.seen = Some(seen);
     task.signs = Some(seen.signs);
     task.tracking = seen.tracking.clone();
+
     let Signs { is_paused, is_terminating, is_create_only: has_create_only_marker, .. } =
         seen.signs;
     if is_paused
@@ -114,8 +119,8 @@ pub(in crate::actions) async fn look(
     Ok(is_create_only.then(|| UntouchedObject::listed(seen).into()))
 }
 
-/// Reads the object and decides whether it stays as it is. Unless it `may_stay`, a refused read
-/// does not keep it from being applied.
+/// Reads the object and decides whether it stays as it is. Unless the object `may_stay`, a refused
+/// read does not prevent the apply.
 async fn read(
     task: &mut ObjectTask<'_>,
     may_stay: bool,
@@ -127,23 +132,26 @@ async fn read(
         }
         Ok(None) | Err(_) => return Ok(None),
     };
+
     if task.seen.is_none() {
         task.tracking =
             Tracking::of(&task.cx.plan.design.id, &Metadata::of(&live), &task.address());
-        // An earlier attempt may have written what is read now. Applying it again shows whether it
-        // has.
+        // An earlier attempt, whose response was lost, may have written the object that was just
+        // read. Another apply shows whether that attempt succeeded.
         if task.order.lost_since.is_some() && !fields::is_paused(&live) && task.tracking.is_some() {
             return Ok(None);
         }
+
         let signs = Signs::of(&task.object.manifest, &live, &task.cx.manager, false);
-        task.signs =
-            Some(Signs { content: signs.content.filter(|_| task.order.attempt == 1), ..signs });
+        let content = if task.order.attempt == 1 { signs.content } else { None };
+        task.signs = Some(Signs { content, ..signs });
     }
+
     decide(task, &live)
 }
 
-/// Returns an object that no list has shown if it is paused, and the run would get past a conflict
-/// with it.
+/// Returns a paused object that no list has shown, if the run would otherwise resolve a conflict
+/// with that object by force.
 pub(super) async fn in_conflict(task: &ObjectTask<'_>) -> Option<Box<UntouchedObject>> {
     let options = task.options();
     let may_force = options.force_conflicts
@@ -152,6 +160,7 @@ pub(super) async fn in_conflict(task: &ObjectTask<'_>) -> Option<Box<UntouchedOb
     if !may_force || task.signs.is_some() || task.is_of_an_adapter() {
         return None;
     }
+
     decide(task, &task.read().await.ok()??).ok()?
 }
 
@@ -161,23 +170,26 @@ pub(in crate::actions) fn decide(
     live: &Value,
 ) -> Result<Option<Box<UntouchedObject>>, Verdict> {
     let is_paused = fields::is_paused(live) || task.policy.is_paused;
-    let marker = fields::create_only_marker(live).filter(|_| !task.policy.is_create_only);
+    let marker = if task.policy.is_create_only { None } else { fields::create_only_marker(live) };
     if !is_paused && !task.policy.is_create_only && marker.is_none() {
         return Ok(None);
     }
+
     let metadata = Metadata::of(live);
     let subject = &task.subject;
     if metadata.deletion_timestamp.is_some() {
         return Err(classify::being_deleted(subject));
     }
+
     let is_ours = match task.treatment(&metadata) {
         _ if task.is_protected() => true,
         WriteTreatment::Update => true,
         WriteTreatment::Adopt | WriteTreatment::TakeOver(_) => false,
         WriteTreatment::RefuseUnlabelled => return Err(classify::unowned(subject)),
-        // It is refused or shared, as any other object of another design.
+        // The object is refused or shared, like any other object of another design.
         WriteTreatment::Share(_) | WriteTreatment::Refuse(_) => return Ok(None),
     };
+
     if is_paused {
         let api_version = subject.api_version;
         let kind = subject.kind;
@@ -189,6 +201,7 @@ pub(in crate::actions) fn decide(
             metadata: &metadata,
         });
     }
+
     let warning = match marker {
         _ if is_paused => Some(PAUSED.into()),
         _ if !is_ours => Some(NOT_ADOPTED.into()),

@@ -1,5 +1,5 @@
-//! The fields that other managers have in an applied object and the design does not: which of them
-//! go, and the warnings about them.
+//! Fields of an applied object that other field managers own and the design does not declare: which
+//! of these fields are removed, and the warnings about them.
 
 use serde_json::Value;
 
@@ -15,7 +15,8 @@ use crate::{
     },
 };
 
-/// Returns the fields that go, because the run takes their managers over, and those that stay.
+/// Returns the undeclared fields in two lists: the fields that are removed, because the run takes
+/// their managers over, and the fields that stay.
 pub(in crate::actions) async fn undeclared(
     task: &ObjectTask<'_>,
     object: &Value,
@@ -23,6 +24,7 @@ pub(in crate::actions) async fn undeclared(
     let declared = serde_json::from_slice(task.declared()).unwrap_or_default();
     let mut ignored = adjust::ignored(task, &declared, object).await?;
     ignored.extend(task.has_autoscaler().then(fields::replicas));
+
     Ok(task.taken().undeclared(
         object,
         &task.cx.manager,
@@ -30,8 +32,8 @@ pub(in crate::actions) async fn undeclared(
     ))
 }
 
-/// Returns the warnings about fields. The keys of list items are values of the object, and may be
-/// secret.
+/// Returns the warnings about `fields`. They are masked, because the path of a field contains the
+/// keys of list items, which are values of the object and may be secret.
 pub(in crate::actions) fn warnings(
     task: &ObjectTask<'_>,
     object: &Value,

@@ -1,5 +1,5 @@
-//! Finds out whether the run may get past an apply that was refused as invalid, or for an immutable
-//! field.
+//! Finds a remedy that the run may use for an apply that was refused as invalid, or for an
+//! immutable field.
 //!
 //! Nothing is removed or deleted before the API server has accepted the new object in a dry run,
 //! and a deletion is judged like any other.
@@ -37,9 +37,9 @@ pub(super) fn of<T>(outcome: &PatchOutcome<T>, reason: Reason) -> Option<Failure
     }
 }
 
-/// Returns the object if former field managers may be why an apply was refused: that of format
-/// version 1, or that of a former owner. Beside conflicting, they keep fields that the manifest has
-/// dropped, and these can make the object invalid.
+/// Returns the live object if a former field manager may be why an apply was refused: the manager
+/// of format version 1, or of a former owner. Such managers cause conflicts. They also keep fields
+/// that the manifest has dropped, which can make the object invalid.
 pub(in crate::actions) async fn to_migrate(
     task: &ObjectTask<'_>,
     verdict: &Verdict,
@@ -48,6 +48,7 @@ pub(in crate::actions) async fn to_migrate(
     if !(*reason == Reason::Invalid || causes.iter().any(is_with_a_design)) {
         return None;
     }
+
     task.read()
         .await
         .ok()?
@@ -67,6 +68,7 @@ pub(super) async fn to_clear(task: &ObjectTask<'_>, invalid: &Failure) -> Option
     if !may_be || task.is_of_an_adapter() {
         return None;
     }
+
     let live = task.read().await.ok()??;
     let is_obstructed = task.taken().is_in(&live) || stale_strategy(task, &live).is_some();
     if is_obstructed { if_valid_as_new(task, live).await } else { None }
@@ -81,6 +83,7 @@ async fn if_valid_as_new(task: &ObjectTask<'_>, live: Value) -> Option<Value> {
     if fields::is_paused(&live) || stays_with_another {
         return None;
     }
+
     match validate_as_new(task, std::slice::from_ref(&live)).await {
         // Updating needs no permission to create, and no quota.
         Err(verdict) if verdict.failure().reason != Reason::Forbidden => None,
@@ -88,12 +91,15 @@ async fn if_valid_as_new(task: &ObjectTask<'_>, live: Value) -> Option<Value> {
     }
 }
 
-/// Takes the nulls that make a custom resource `invalid` out of what the task sends. Returns a
-/// warning if there were any.
+/// Removes the nulls that make a custom resource `invalid` from the manifest that the task sends.
+/// Returns a warning if there were any.
 pub(super) async fn drop_nulls(task: &ObjectTask<'_>, invalid: &Failure) -> Option<String> {
     let mut manifest = custom_resource(task).await?;
     let fields = refused::drop_nulls(&mut manifest, &invalid.causes);
-    fields.first()?;
+    if fields.is_empty() {
+        return None;
+    }
+
     *task.without_nulls.lock().expect("nothing panics while it holds the lock") =
         Some(manifest.to_string().into());
     Some(capped(&format!(
@@ -110,15 +116,24 @@ pub(super) async fn to_empty(
 ) -> Option<(Value, Vec<Value>)> {
     let manifest = custom_resource(task).await?;
     let mut places = refused::empty(&manifest, &invalid.causes);
-    places.first()?;
+    if places.is_empty() {
+        return None;
+    }
+
     let live = task.read().await.ok()??;
     places.retain(|place| {
         live.pointer(place).is_some_and(|held| Some(held) != manifest.pointer(place))
     });
-    places.first()?;
-    let replace =
-        |place: &String| json!({"op": "replace", "path": place, "value": manifest.pointer(place)});
-    Some((if_valid_as_new(task, live).await?, places.iter().map(replace).collect()))
+    if places.is_empty() {
+        return None;
+    }
+
+    let live = if_valid_as_new(task, live).await?;
+    let edits = places
+        .iter()
+        .map(|place| json!({"op": "replace", "path": place, "value": manifest.pointer(place)}))
+        .collect();
+    Some((live, edits))
 }
 
 async fn custom_resource(task: &ObjectTask<'_>) -> Option<Value> {
@@ -135,7 +150,7 @@ pub(in crate::actions) fn stale_strategy(task: &ObjectTask<'_>, live: &Value) ->
 ///
 /// # Errors
 ///
-/// Returns the verdict if that is asked for and not possible.
+/// Fails if recreating the object is asked for and not possible.
 pub(super) async fn to_recreate(
     task: &ObjectTask<'_>,
     immutable: &Failure,
@@ -145,6 +160,7 @@ pub(super) async fn to_recreate(
     if task.is_of_an_adapter() || !(by_run || task.policy.recreates(head, &Value::Null, false)) {
         return Ok(None);
     }
+
     let live = task.read().await?.ok_or_else(|| classify::gone_meanwhile(immutable.clone()))?;
     let metadata = Metadata::of(&live);
     if !task.policy.asks_to_recreate() {
@@ -161,6 +177,7 @@ pub(super) async fn to_recreate(
             return Err(not_recreated(task, immutable, &why));
         }
     }
+
     validate_as_new(task, std::slice::from_ref(&live)).await.map_err(|verdict| {
         let text = format!(
             "the new object is not accepted, so the present one stays: {}",
@@ -168,10 +185,13 @@ pub(super) async fn to_recreate(
         );
         verdict.with_message(capped(&text))
     })?;
-    // Anything else is back at once, but a claim would be terminating for as long as its pods run.
+
+    // Any other object can be created again at once, but a claim would be terminating for as long
+    // as its pods run.
     if head.kind == "PersistentVolumeClaim" {
         pods::before_step(task.cx, task.at, task.order).await;
     }
+
     let uid = OnceLock::from(metadata.uid);
     match remove::dry_run(task.cluster, &task.removal(&uid), task.order.response_deadline)
         .await
@@ -182,13 +202,14 @@ pub(super) async fn to_recreate(
     }
 }
 
-/// Says which claims would be deleted with an object, or that this is not known; `None` if there
-/// are none.
+/// Describes the PersistentVolumeClaims that would be deleted with an object, or says that they
+/// could not be checked. Returns `None` if there are none.
 pub(in crate::actions) async fn claims_at_risk(
     task: &ObjectTask<'_>,
     object: &Metadata,
 ) -> Result<Option<String>, Verdict> {
     const NAMED: usize = 5;
+
     Ok(match owners::claims_of(task.cluster, object, task.order.response_deadline).await {
         Ok(claims) if claims.is_empty() => None,
         Ok(claims) => {
@@ -202,7 +223,7 @@ pub(in crate::actions) async fn claims_at_risk(
                 "deleting it would delete the PersistentVolumeClaims that it owns ({names}{more})"
             ))
         }
-        // Of the kinds of Kubernetes only a StatefulSet owns claims, and its spec says so.
+        // Of the built-in kinds only a StatefulSet owns claims, and its spec shows whether it does.
         Err(ListError::Forbidden(_)) if !is_custom(task.subject.api_version) => None,
         Err(ListError::Forbidden(why)) => {
             Some(format!("it may own PersistentVolumeClaims, which could not be checked ({why})"))
@@ -211,7 +232,7 @@ pub(in crate::actions) async fn claims_at_risk(
     })
 }
 
-/// Checks that the object could be created, if those that are `gone` did not exist.
+/// Checks that the object could be created if the objects in `gone` did not exist.
 pub(in crate::actions) async fn validate_as_new(
     task: &ObjectTask<'_>,
     gone: &[Value],
@@ -223,6 +244,7 @@ pub(in crate::actions) async fn validate_as_new(
             &gone.iter().flat_map(fields::allocated).collect::<Vec<_>>(),
         );
     }
+
     let patch = Patch { manifest: manifest.to_string().into(), ..task.patch(false).await };
     apply::validate_as_new(task.cluster, &patch, task.order.response_deadline).await
 }

@@ -14,7 +14,8 @@ use super::{
 };
 use crate::{clients::user_agent, mask::Unmasked};
 
-/// Time for which the same run does not dial an unreachable address again.
+/// Time for which the same run does not dial an unreachable address again. Otherwise each component
+/// behind that address would wait for a timeout of its own.
 const REST: Duration = Duration::from_secs(5);
 
 /// Connection to an adapter, or the reason why there is none.
@@ -48,6 +49,7 @@ impl Line {
         if !error.may_have_acted() && !matches!(error, Error::Unreachable { .. }) {
             return error;
         }
+
         let address = adapter.address.clone();
         match self.greeting.peer() {
             Some(Peer::Stranger(what)) => Error::NotGrpc { address, what: what.into() },
@@ -68,14 +70,13 @@ impl Line {
         if let Some(channel) = &self.channel {
             return Ok(channel.clone());
         }
-        let unreachable =
-            |why: String| Error::Unreachable { address: adapter.address.clone(), why };
         if let Some(Rest { run_id, until, why }) = &self.rest
             && run_id == call.run_id
             && Instant::now() < *until
         {
-            return Err(self.explain(adapter, unreachable(call.render(why))));
+            return Err(self.explain_unreachable(adapter, call.render(why)));
         }
+
         let span = tracing::info_span!(
             "connect",
             { common::OTEL_NAME } = "connect to adapter",
@@ -98,6 +99,7 @@ impl Line {
             }
             Err(why) => why,
         };
+
         let shown = call.render(&why);
         crate::telemetry::errors::call_ended(&span, Some("unreachable"));
         span.in_scope(|| {
@@ -105,7 +107,11 @@ impl Line {
         });
         self.rest =
             Some(Rest { run_id: call.run_id.to_owned(), until: Instant::now() + REST, why });
-        Err(self.explain(adapter, unreachable(shown)))
+        Err(self.explain_unreachable(adapter, shown))
+    }
+
+    fn explain_unreachable(&self, adapter: &Adapter, why: String) -> Error {
+        self.explain(adapter, Error::Unreachable { address: adapter.address.clone(), why })
     }
 }
 
@@ -116,6 +122,7 @@ async fn connect(
     deadline: Instant,
 ) -> Result<Channel, Unmasked> {
     adapter.reach.check(&adapter.host).map_err(|denied| Unmasked::from(denied.to_string()))?;
+
     let scheme = if adapter.tls.is_some() { "https" } else { "http" };
     let endpoint = Endpoint::from_shared(format!("{scheme}://{}", adapter.address))
         .and_then(|endpoint| match adapter.tls.clone() {
@@ -124,9 +131,10 @@ async fn connect(
         })
         .and_then(|endpoint| endpoint.user_agent(user_agent::program()))
         .map_err(|error| crate::mask::sources::innermost(&error))?
-        // For the reconnects that the channel makes by itself. The first dial has its own limit
-        // below, and should end there, where its error is described.
+        // This timeout is for the reconnects that the channel makes by itself. It is longer than
+        // the limit of the first dial below, which describes the error better.
         .connect_timeout(CONNECT_TIMEOUT + Duration::from_secs(1));
+
     let mut http = adapter.reach.connector();
     http.enforce_http(false);
     http.set_nodelay(true);
@@ -142,6 +150,7 @@ async fn connect(
             Ok::<_, tower::BoxError>(TokioIo::new(io))
         }
     });
+
     // The limit is set here and not only on the endpoint: a lazy or custom connector would lose it.
     let deadline = deadline.min(Instant::now() + CONNECT_TIMEOUT);
     match tokio::time::timeout_at(deadline, endpoint.connect_with_connector(connector)).await {

@@ -22,15 +22,15 @@ const SETTINGS: u8 = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Peer {
     Http2,
-    /// It closed the connection before the first frame, which a server sends before it reads a
-    /// request.
+    /// The server closed the connection before its first frame, which it would have sent before it
+    /// read a request.
     Silent,
-    /// It speaks another protocol, which the text describes.
+    /// The server speaks another protocol, which the text describes.
     Stranger(&'static str),
 }
 
 /// Kind of server on a channel's first connection. Later connections of the channel prove nothing
-/// about a request on the first one.
+/// about a request on the first connection.
 #[derive(Clone, Default)]
 pub(super) struct Greeting(Arc<OnceLock<Peer>>);
 
@@ -72,7 +72,7 @@ fn peer(begun: &[u8]) -> Peer {
 /// Connection whose first bytes are inspected.
 pub(super) type GreetingStream<T> = Join<GreetingReader<ReadHalf<T>>, WriteHalf<T>>;
 
-/// Read half of such a connection.
+/// Read half of a [`GreetingStream`].
 pub(super) struct GreetingReader<T> {
     io: T,
     begun: Vec<u8>,
@@ -91,12 +91,14 @@ impl<T: AsyncRead + Unpin> AsyncRead for GreetingReader<T> {
         if missing == 0 {
             return Poll::Ready(read);
         }
+
         let new = &buf.filled()[before..];
         let ended = read.is_err() || new.is_empty();
         self.begun.extend(new.iter().take(missing));
         if self.begun.len() < TO_TYPE && !ended {
             return Poll::Ready(Ok(()));
         }
+
         let peer = peer(&self.begun);
         self.greeting.0.set(peer).ok();
         match peer {

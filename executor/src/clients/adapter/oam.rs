@@ -18,27 +18,30 @@ pub(crate) fn component(declaration: &str) -> Result<String, serde_json::Error> 
     let (model, model_version) = model(&declaration);
     let configuration = &declaration["configuration"];
     let metadata = &configuration["metadata"];
+
     let mut annotations = metadata["annotations"].as_object().cloned().unwrap_or_default();
-    for (of_version, of_kind) in ANNOTATIONS {
-        annotations.insert(of_version.into(), api_version.into());
-        annotations.insert(of_kind.into(), kind.into());
+    for (version_key, kind_key) in ANNOTATIONS {
+        annotations.insert(version_key.into(), api_version.into());
+        annotations.insert(kind_key.into(), kind.into());
     }
     annotations.insert("design.meshmodel.io.model.name".into(), model.into());
     annotations.insert("design.meshmodel.io.model.version".into(), model_version.into());
-    let mut of_object = Map::new();
-    of_object.insert("name".into(), name.into());
+
+    let mut object_metadata = Map::new();
+    object_metadata.insert("name".into(), name.into());
     if let Some(namespace) = metadata["namespace"].as_str() {
-        of_object.insert("namespace".into(), namespace.into());
+        object_metadata.insert("namespace".into(), namespace.into());
     }
-    of_object.insert(
+    object_metadata.insert(
         "labels".into(),
         metadata.get("labels").filter(|labels| labels.is_object()).cloned().unwrap_or(json!({})),
     );
-    of_object.insert("annotations".into(), annotations.into());
+    object_metadata.insert("annotations".into(), annotations.into());
+
     let component = json!({
         "apiVersion": "core.oam.dev/v1alpha1",
         "kind": "Component",
-        "metadata": of_object,
+        "metadata": object_metadata,
         "spec": {
             "type": kind,
             "version": model_version,
@@ -62,6 +65,7 @@ pub(crate) fn configuration(declaration: &str) -> Result<String, serde_json::Err
         .filter(|(name, _)| *name != "meshmap")
         .map(|(name, properties)| json!({"Name": name, "Properties": properties}))
         .collect();
+
     let configuration = json!({
         "apiVersion": "core.oam.dev/v1alpha1",
         "kind": "ApplicationConfiguration",
@@ -81,12 +85,17 @@ pub(crate) fn identity(declaration: &Value) -> (&str, &str, &str) {
 }
 
 fn model(declaration: &Value) -> (&str, &str) {
-    let of = |key: &str, path: &str| {
-        declaration[key].pointer(path).and_then(Value::as_str).filter(|text| !text.is_empty())
-    };
-    let either =
-        |path: &str| of("model", path).or_else(|| of("modelReference", path)).unwrap_or_default();
-    (either("/name"), either("/model/version"))
+    (model_field(declaration, "/name"), model_field(declaration, "/model/version"))
+}
+
+/// Returns the text at `path` in the component's `model`, or else in its `modelReference`.
+fn model_field<'a>(declaration: &'a Value, path: &str) -> &'a str {
+    ["model", "modelReference"]
+        .into_iter()
+        .find_map(|key| {
+            declaration[key].pointer(path).and_then(Value::as_str).filter(|text| !text.is_empty())
+        })
+        .unwrap_or_default()
 }
 
 /// Returns the component without a namespace, for a cluster-scoped kind.
@@ -100,14 +109,15 @@ pub(crate) fn without_namespace(declaration: &str) -> Result<String, serde_json:
     Ok(declaration.to_string())
 }
 
-/// Returns the object that adapters make of one without a `spec`: everything but its head becomes
-/// the spec. None if it has a `spec`.
+/// Returns what adapters make of an object without a `spec`: everything but apiVersion, kind and
+/// metadata becomes the spec. Returns `None` if the object has a `spec`.
 pub(crate) fn as_spec(object: &Value) -> Option<Value> {
     let (head, rest): (Map<_, _>, Map<_, _>) = object
         .as_object()?
         .clone()
         .into_iter()
         .partition(|(key, _)| matches!(key.as_str(), "apiVersion" | "kind" | "metadata"));
+
     let mut object = head;
     (!rest.contains_key("spec")).then(|| {
         object.insert("spec".into(), rest.into());
@@ -115,8 +125,8 @@ pub(crate) fn as_spec(object: &Value) -> Option<Value> {
     })
 }
 
-/// Returns the `settings`, which adapters use as the object's whole `spec`. So a declared spec is
-/// not nested in itself.
+/// Returns the `settings`, which adapters use as the object's whole `spec`. A declared spec is
+/// therefore passed alone, or it would end up nested in itself.
 fn settings(configuration: &Value) -> Value {
     if let Some(spec) = configuration.get("spec") {
         return spec.clone();

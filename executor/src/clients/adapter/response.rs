@@ -11,7 +11,7 @@ use crate::mask::{
 };
 
 /// Returns the error of a call that did not return OK. `late` means that its deadline has passed.
-/// The adapter knows the deadline too, and may have cancelled the call before we did.
+/// The adapter knows the deadline too, and may have cancelled the call before the executor did.
 pub(super) fn judge(
     adapter: &Adapter,
     status: &Status,
@@ -22,13 +22,15 @@ pub(super) fn judge(
     if was_not_sent(status) {
         return Error::Unreachable { address, why: call.render(&why_no_connection(status)) };
     }
+
     let why = match status.message() {
         "" => "it gave no reason".to_owned(),
         text => call.render(&text.into()),
     };
     if let Some(http) = http_status(status) {
         let what = format!("it answered HTTP status {http} without a gRPC status");
-        // Gateways answer so if the server behind them has received the request and did not answer.
+        // A gateway sends these statuses if the server behind it has received the request and did
+        // not respond.
         let is_of_a_gateway = http >= 500 || http == 408;
         return if is_of_a_gateway {
             Error::Lost { address, why: what }
@@ -36,6 +38,7 @@ pub(super) fn judge(
             Error::NotGrpc { address, what }
         };
     }
+
     match code(status, late) {
         Code::Unimplemented => Error::NotOffered { address, methods: "ProcessOAM" },
         Code::DeadlineExceeded => Error::Late { address, why },
@@ -86,19 +89,20 @@ pub(super) fn no_response() -> Unmasked {
 
 /// Returns the reason why a connection failed.
 pub(super) fn why_no_connection(error: &(dyn StdError + 'static)) -> Unmasked {
-    let is_late = |error: &(dyn StdError + 'static)| {
-        error.is::<tokio::time::error::Elapsed>()
-            || error
-                .downcast_ref::<io::Error>()
-                .is_some_and(|error| error.kind() == io::ErrorKind::TimedOut)
-    };
-    if sources(error).any(is_late) { no_response() } else { innermost(error) }
+    if sources(error).any(is_timeout) { no_response() } else { innermost(error) }
+}
+
+fn is_timeout(error: &(dyn StdError + 'static)) -> bool {
+    error.is::<tokio::time::error::Elapsed>()
+        || error
+            .downcast_ref::<io::Error>()
+            .is_some_and(|error| error.kind() == io::ErrorKind::TimedOut)
 }
 
 /// Reports whether the request was never sent, so that the adapter cannot have seen it.
 fn was_not_sent(status: &Status) -> bool {
-    // hyper only cancels requests that it has not sent yet. One that was sent ends with another
-    // error.
+    // hyper only cancels requests that it has not sent yet. A request that was sent ends with
+    // another error.
     sources(status).any(|error| {
         error.is::<tonic::ConnectError>()
             || error.downcast_ref().is_some_and(hyper::Error::is_canceled)
