@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 
 use futures::{StreamExt as _, future::join_all, stream};
-use switchyard_proto::v1::{self, DeploymentState as State, Operation, PlanRequest, RunOptions};
+use switchyard_proto::v1::{self, DeploymentState, Operation, PlanRequest, RunOptions};
 use tonic::Code;
 
 use super::calls::Calls;
@@ -117,7 +117,7 @@ pub(super) async fn read(
 
     let reads = search.clusters.iter().map(async |cluster| {
         let recorded = match deployments.get(cluster) {
-            Some(deployment) if deployment.state() != State::Undeployed => {
+            Some(deployment) if deployment.state() != DeploymentState::Undeployed => {
                 recorded(calls, cluster, deployment).await
             }
             _ => RecordedHistory::default(),
@@ -179,7 +179,7 @@ async fn recorded(calls: Calls<'_>, cluster: &str, deployment: &v1::Deployment) 
         return RecordedHistory { history, has_lost_namespace: false };
     };
     if revision.chart.is_empty() {
-        if revision.state() != State::Deployed && deployment.revisions[0].number == 1 {
+        if revision.state() != DeploymentState::Deployed && deployment.revisions[0].number == 1 {
             history.stage = InstallStage::Installing;
         }
         return RecordedHistory {
@@ -199,9 +199,12 @@ async fn recorded(calls: Calls<'_>, cluster: &str, deployment: &v1::Deployment) 
     };
     history.last = match records::revision(calls.executor, request).await {
         Ok((source, _)) => {
-            let has_failed = matches!(deployment.state(), State::PartlyChanged | State::Unknown);
+            let has_failed = matches!(
+                deployment.state(),
+                DeploymentState::PartlyChanged | DeploymentState::Unknown
+            );
             // After a partial run, no revision is the current one.
-            let is_in_place = revision.state() == State::Deployed
+            let is_in_place = revision.state() == DeploymentState::Deployed
                 && !has_failed
                 && [0, revision.number].contains(&deployment.revision);
             Last::Known {
@@ -231,8 +234,11 @@ async fn recorded(calls: Calls<'_>, cluster: &str, deployment: &v1::Deployment) 
 /// Returns the revision whose values count, as with Helm: the current revision if it has succeeded,
 /// else the latest successful revision, else the latest revision.
 fn with_values(deployment: &v1::Deployment) -> Option<&v1::Revision> {
-    let mut succeeded =
-        deployment.revisions.iter().rev().filter(|revision| revision.state() == State::Deployed);
+    let mut succeeded = deployment
+        .revisions
+        .iter()
+        .rev()
+        .filter(|revision| revision.state() == DeploymentState::Deployed);
     let current = succeeded.clone().find(|revision| revision.number == deployment.revision);
     current.or(succeeded.next()).or(deployment.revisions.last())
 }

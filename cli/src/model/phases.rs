@@ -9,7 +9,7 @@
 use std::{collections::HashMap, time::Duration};
 
 use switchyard_proto::v1::{
-    self, CheckResult, RolloutCluster, RolloutClusterState as State, watch_rollout_response::Event,
+    self, CheckResult, RolloutCluster, RolloutClusterState, watch_rollout_response::Event,
 };
 use switchyard_service::rollout::purpose_name;
 
@@ -36,7 +36,7 @@ pub(crate) struct ClusterHistory {
 #[derive(Debug, PartialEq)]
 pub(crate) struct ClusterPhase {
     /// The state of the cluster during the phase, which says what the phase is for.
-    pub(crate) purpose: State,
+    pub(crate) purpose: RolloutClusterState,
     /// The start of the phase, since 1970.
     pub(crate) began: Duration,
     /// The length of the phase; `None` while the phase is in progress.
@@ -95,7 +95,7 @@ impl ClusterHistory {
         let since_last_event = time.saturating_sub(std::mem::replace(&mut self.latest_time, time));
 
         // The clock of a soak stands still while the cluster waits for something.
-        if before.state() == State::Soaking
+        if before.state() == RolloutClusterState::Soaking
             && !before.waits_for.is_empty()
             && let Some(soak) = self.open_phase()
         {
@@ -119,9 +119,12 @@ impl ClusterHistory {
     /// Adds the results of checks that the previous event did not have. Must be called before
     /// `latest` is replaced.
     fn take_results(&mut self, cluster: &RolloutCluster) {
-        let deployment = self.phases.iter().rposition(|phase| phase.purpose == State::Deploying);
+        let deployment =
+            self.phases.iter().rposition(|phase| phase.purpose == RolloutClusterState::Deploying);
         let trigger = match deployment {
-            Some(position) if self.latest.state() != State::Passed => CheckTrigger::Soak(position),
+            Some(position) if self.latest.state() != RolloutClusterState::Passed => {
+                CheckTrigger::Soak(position)
+            }
             Some(_) | None => CheckTrigger::Recheck,
         };
 
@@ -155,7 +158,7 @@ impl ClusterHistory {
 
     /// Begins a phase if the state stands for a run or a soak. Other states, such as waiting, have
     /// no phase.
-    fn begin_phase(&mut self, purpose: State, began: Duration) {
+    fn begin_phase(&mut self, purpose: RolloutClusterState, began: Duration) {
         if !purpose_name(purpose).is_empty() {
             self.phases.push(ClusterPhase {
                 purpose,
@@ -173,7 +176,7 @@ impl ClusterHistory {
 
         // A pause or a failure can end a phase before its run has started. Nothing has happened on
         // the cluster then, so the phase is dropped.
-        if phase.purpose != State::Soaking && phase.run_id.is_empty() {
+        if phase.purpose != RolloutClusterState::Soaking && phase.run_id.is_empty() {
             self.phases.pop();
         }
     }
@@ -191,7 +194,7 @@ pub(crate) mod tests {
     }
 
     impl Story {
-        pub(crate) fn enters(&mut self, second: u64, state: State) -> &mut Self {
+        pub(crate) fn enters(&mut self, second: u64, state: RolloutClusterState) -> &mut Self {
             self.cluster.set_state(state);
             self.history.take(&self.cluster, Duration::from_secs(second));
             self
@@ -219,7 +222,7 @@ pub(crate) mod tests {
                 time,
                 ..Default::default()
             };
-            if self.cluster.state() == State::Checking {
+            if self.cluster.state() == RolloutClusterState::Checking {
                 self.cluster.checks_before = vec![result];
             } else {
                 self.cluster.checks = vec![result];
@@ -231,22 +234,25 @@ pub(crate) mod tests {
     #[test]
     fn each_run_and_soak_is_a_phase_and_a_run_that_never_started_is_none() {
         let mut story = Story::default();
-        story.enters(0, State::Checking).lists("dry").enters(1, State::Waiting);
-        story.enters(2, State::Deploying).enters(3, State::Waiting);
         story
-            .enters(10, State::Deploying)
+            .enters(0, RolloutClusterState::Checking)
+            .lists("dry")
+            .enters(1, RolloutClusterState::Waiting);
+        story.enters(2, RolloutClusterState::Deploying).enters(3, RolloutClusterState::Waiting);
+        story
+            .enters(10, RolloutClusterState::Deploying)
             .lists("deploy")
-            .enters(12, State::Deploying)
-            .enters(15, State::Soaking);
+            .enters(12, RolloutClusterState::Deploying)
+            .enters(15, RolloutClusterState::Soaking);
         story.cluster.waits_for = "no data".into();
-        story.enters(20, State::Soaking);
+        story.enters(20, RolloutClusterState::Soaking);
         story.cluster.waits_for.clear();
-        story.enters(27, State::Soaking).enters(40, State::RollingBack);
+        story.enters(27, RolloutClusterState::Soaking).enters(40, RolloutClusterState::RollingBack);
         story
             .lists("lost")
-            .enters(42, State::RollingBack)
+            .enters(42, RolloutClusterState::RollingBack)
             .lists("again")
-            .enters(50, State::RollingBack);
+            .enters(50, RolloutClusterState::RollingBack);
 
         let shown = |phase: &ClusterPhase| {
             let ClusterPhase { purpose, began, took, stood_still, run_id } = phase;
@@ -266,16 +272,16 @@ pub(crate) mod tests {
     fn each_result_is_kept_once_with_its_trigger() {
         let mut story = Story::default();
         story
-            .enters(0, State::Checking)
+            .enters(0, RolloutClusterState::Checking)
             .measures(1, Some(0.1))
             .lists("dry")
-            .enters(1, State::Deploying);
+            .enters(1, RolloutClusterState::Deploying);
         story
             .lists("deploy")
-            .enters(5, State::Soaking)
+            .enters(5, RolloutClusterState::Soaking)
             .measures(6, Some(0.2))
-            .enters(7, State::Passed);
-        story.measures(900, Some(2.0)).enters(901, State::RollingBack);
+            .enters(7, RolloutClusterState::Passed);
+        story.measures(900, Some(2.0)).enters(901, RolloutClusterState::RollingBack);
 
         let results: Vec<_> = story
             .history

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use switchyard_proto::v1::{Change, RolloutCluster, RolloutClusterState as State, StageState};
+use switchyard_proto::v1::{Change, RolloutCluster, RolloutClusterState, StageState};
 
 use super::{names::object_label, rollout::View, run::Run};
 
@@ -18,7 +18,7 @@ pub(crate) struct Reversal {
 impl Reversal {
     /// Returns what reverting `run` does. `run` is the deployment to the cluster, or its dry run.
     pub(crate) fn of(cluster: &RolloutCluster, run: &Run<'_>) -> Self {
-        let has_passed = cluster.has_passed || cluster.state() == State::Passed;
+        let has_passed = cluster.has_passed || cluster.state() == RolloutClusterState::Passed;
         let mut reversal = Self::default();
         for result in run.targets.iter().filter(|result| result.hook.is_none()) {
             let Some(object) = &result.object else { continue };
@@ -59,20 +59,20 @@ pub(crate) fn runs_to_revert(view: &View) -> Vec<(&RolloutCluster, &str)> {
 fn run_to_revert(cluster: &RolloutCluster) -> Option<&str> {
     let purpose = match cluster.state() {
         // The deployment has not ended, so only its dry run shows all changes.
-        State::Deploying => State::Checking,
-        State::Soaking
-        | State::Testing
-        | State::Passed
-        | State::Deployed
-        | State::RollingBack
-        | State::NotRolledBack => State::Deploying,
-        State::Unspecified
-        | State::Checking
-        | State::Waiting
-        | State::Pruning
-        | State::RolledBack
-        | State::Untouched
-        | State::Superseded => return None,
+        RolloutClusterState::Deploying => RolloutClusterState::Checking,
+        RolloutClusterState::Soaking
+        | RolloutClusterState::Testing
+        | RolloutClusterState::Passed
+        | RolloutClusterState::Deployed
+        | RolloutClusterState::RollingBack
+        | RolloutClusterState::NotRolledBack => RolloutClusterState::Deploying,
+        RolloutClusterState::Unspecified
+        | RolloutClusterState::Checking
+        | RolloutClusterState::Waiting
+        | RolloutClusterState::Pruning
+        | RolloutClusterState::RolledBack
+        | RolloutClusterState::Untouched
+        | RolloutClusterState::Superseded => return None,
     };
     Some(&cluster.runs.iter().rfind(|run| run.purpose() == purpose)?.run_id)
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use switchyard_proto::v1::{
-    self, OnStageFailure, PlannedStage, RolloutCluster, RolloutClusterState as State, RolloutStage,
+    self, OnStageFailure, PlannedStage, RolloutCluster, RolloutClusterState, RolloutStage,
     RolloutState, StageState, watch_rollout_response::Event,
 };
 use switchyard_service::rollout::{has_failed, has_stuck_cluster, is_unknown};
@@ -123,7 +123,10 @@ impl View {
         groups.sort_by_key(|(_, clusters)| self.positions[&clusters[0].name]);
 
         let with_dry_run = groups.into_iter().filter_map(|(_, clusters)| {
-            let dry_run = clusters[0].runs.iter().rfind(|run| run.purpose() == State::Checking)?;
+            let dry_run = clusters[0]
+                .runs
+                .iter()
+                .rfind(|run| run.purpose() == RolloutClusterState::Checking)?;
             Some((dry_run.run_id.as_str(), clusters))
         });
         with_dry_run.collect()
@@ -208,23 +211,23 @@ impl View {
     fn badge_after_rollback(&self, stage: &RolloutStage) -> Option<Badge> {
         // Clusters that have failed within the stage's budget are rolled back while the others keep
         // the new version.
-        let keeps_version =
-            self.has_member_in(stage, State::Passed) || self.has_member_in(stage, State::Pruning);
+        let keeps_version = self.has_member_in(stage, RolloutClusterState::Passed)
+            || self.has_member_in(stage, RolloutClusterState::Pruning);
 
-        if self.has_member_in(stage, State::RollingBack) {
+        if self.has_member_in(stage, RolloutClusterState::RollingBack) {
             Some(Badge::new(Tone::Warn, "rolling back"))
         } else if keeps_version {
             None
-        } else if self.has_member_in(stage, State::NotRolledBack) {
+        } else if self.has_member_in(stage, RolloutClusterState::NotRolledBack) {
             Some(Badge::new(Tone::Bad, INCOMPLETE))
-        } else if self.has_member_in(stage, State::RolledBack) {
+        } else if self.has_member_in(stage, RolloutClusterState::RolledBack) {
             Some(Badge::new(Tone::Warn, "rolled back"))
         } else {
             None
         }
     }
 
-    fn has_member_in(&self, stage: &RolloutStage, state: State) -> bool {
+    fn has_member_in(&self, stage: &RolloutStage, state: RolloutClusterState) -> bool {
         self.members(stage).iter().any(|cluster| cluster.state() == state)
     }
 
@@ -274,8 +277,12 @@ pub(crate) fn rollout_badge(info: &v1::RolloutInfo) -> Badge {
 /// Returns the warnings of a cluster, in words that are the same for all clusters that have them.
 pub(crate) fn warnings(cluster: &RolloutCluster) -> Vec<String> {
     // An object that was kept is part of the version again once the cluster has been retried.
-    let is_back =
-        matches!(cluster.state(), State::RolledBack | State::Untouched | State::NotRolledBack);
+    let is_back = matches!(
+        cluster.state(),
+        RolloutClusterState::RolledBack
+            | RolloutClusterState::Untouched
+            | RolloutClusterState::NotRolledBack
+    );
     let kept = if is_back { &cluster.kept[..] } else { &[] };
 
     let of_checks = checks::warnings(cluster);
@@ -287,16 +294,25 @@ pub(crate) fn warnings(cluster: &RolloutCluster) -> Vec<String> {
 
 pub(crate) fn cluster_badge(cluster: &RolloutCluster) -> Badge {
     let state = cluster.state();
-    let name =
-        if state == State::NotRolledBack { INCOMPLETE.into() } else { words(state.as_str_name()) };
+    let name = if state == RolloutClusterState::NotRolledBack {
+        INCOMPLETE.into()
+    } else {
+        words(state.as_str_name())
+    };
     let tone = match state {
-        State::NotRolledBack | State::Superseded => Tone::Bad,
-        State::Passed => Tone::Good,
-        State::RollingBack | State::RolledBack | State::Deployed => Tone::Warn,
-        State::Waiting | State::Untouched | State::Unspecified => Tone::Idle,
-        State::Checking | State::Deploying | State::Soaking | State::Testing | State::Pruning => {
-            Tone::Info
-        }
+        RolloutClusterState::NotRolledBack | RolloutClusterState::Superseded => Tone::Bad,
+        RolloutClusterState::Passed => Tone::Good,
+        RolloutClusterState::RollingBack
+        | RolloutClusterState::RolledBack
+        | RolloutClusterState::Deployed => Tone::Warn,
+        RolloutClusterState::Waiting
+        | RolloutClusterState::Untouched
+        | RolloutClusterState::Unspecified => Tone::Idle,
+        RolloutClusterState::Checking
+        | RolloutClusterState::Deploying
+        | RolloutClusterState::Soaking
+        | RolloutClusterState::Testing
+        | RolloutClusterState::Pruning => Tone::Info,
     };
 
     if cluster.skipped {

@@ -7,7 +7,7 @@ use std::{
 
 use indicatif::{ProgressBar, ProgressStyle};
 use switchyard_proto::v1::{
-    self, CheckState, RolloutCluster, RolloutClusterState as State, RolloutState, StageState,
+    self, CheckState, RolloutCluster, RolloutClusterState, RolloutState, StageState,
     watch_rollout_response::Event,
 };
 
@@ -149,7 +149,10 @@ impl<'a> LiveRollout<'a> {
             // A dry run is not listed before its end, and a soak has no run.
             let needs_run = matches!(
                 cluster.state(),
-                State::Deploying | State::Testing | State::Pruning | State::RollingBack
+                RolloutClusterState::Deploying
+                    | RolloutClusterState::Testing
+                    | RolloutClusterState::Pruning
+                    | RolloutClusterState::RollingBack
             );
             // A cluster lists no run at all, not even its dry run, if the caller may see only its
             // state.
@@ -207,7 +210,7 @@ impl<'a> LiveRollout<'a> {
             });
         }
 
-        let is_quiet = badge.tone == Tone::Idle || cluster.state() == State::Checking;
+        let is_quiet = badge.tone == Tone::Idle || cluster.state() == RolloutClusterState::Checking;
         let is_known = before.is_some_and(|before| cluster_badge(before) == badge);
         if let Some(detail) = before.and_then(|before| news_of_checks(before, cluster)) {
             return Some(News { subject, badge, detail });
@@ -279,14 +282,19 @@ mod tests {
     /// Returns the view of a rollout whose 300 clusters deploy. The first five wait for a pod, the
     /// runs of the last 268 have not begun, and the caller sees only the state of one.
     fn deploying(screen: &Screen) -> LiveRollout<'_> {
-        let run = |purpose: State| v1::RolloutRun { purpose: purpose.into(), ..Default::default() };
+        let run = |purpose: RolloutClusterState| v1::RolloutRun {
+            purpose: purpose.into(),
+            ..Default::default()
+        };
         let cluster = |number: usize| RolloutCluster {
             name: format!("c{number}"),
-            state: State::Deploying.into(),
+            state: RolloutClusterState::Deploying.into(),
             runs: match number {
-                ..31 => vec![run(State::Checking), run(State::Deploying)],
+                ..31 => {
+                    vec![run(RolloutClusterState::Checking), run(RolloutClusterState::Deploying)]
+                }
                 31 => Vec::new(),
-                32.. => vec![run(State::Checking)],
+                32.. => vec![run(RolloutClusterState::Checking)],
             },
             waits_for: if number < 5 {
                 format!("web is waiting for pod {number}")
@@ -325,7 +333,7 @@ mod tests {
     fn time_of_a_soak_is_a_lower_limit_and_none_before_its_first_step() {
         for (seconds, wanted) in [([0, 120], "soaking"), ([240, 120], "soaking, over 2m done")] {
             let clusters = seconds.map(|seconds| RolloutCluster {
-                state: State::Soaking.into(),
+                state: RolloutClusterState::Soaking.into(),
                 soaked: Some(prost_types::Duration { seconds, nanos: 0 }),
                 ..Default::default()
             });

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anstyle::{AnsiColor, Style};
-use switchyard_proto::v1::{self, RolloutCluster, RolloutClusterState as State, RolloutState};
+use switchyard_proto::v1::{self, RolloutCluster, RolloutClusterState, RolloutState};
 use switchyard_service::rollout::{Pause, command};
 
 use super::{
@@ -59,7 +59,8 @@ pub(super) fn by_state<'a>(
 ) -> Vec<(Badge, Vec<&'a RolloutCluster>)> {
     let mut groups = grouped(clusters, |cluster| Some(cluster_badge(cluster)));
     for (badge, clusters) in &mut groups {
-        let soaking = clusters.iter().filter(|cluster| cluster.state() == State::Soaking);
+        let soaking =
+            clusters.iter().filter(|cluster| cluster.state() == RolloutClusterState::Soaking);
         let soaked = soaking.map(|cluster| cluster.soaked.unwrap_or_default());
         // The time is stored in steps of a tenth of the soak, so it is only a lower limit.
         if let Some(least) = soaked.min_by_key(|soaked| soaked.seconds)

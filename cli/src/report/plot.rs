@@ -223,7 +223,7 @@ impl Axes {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use switchyard_proto::v1::RolloutClusterState as State;
+    use switchyard_proto::v1::RolloutClusterState;
 
     use super::*;
     use crate::model::phases::tests::Story;
@@ -237,11 +237,11 @@ mod tests {
     fn soaked(change: u64, values: &[Option<f64>]) -> Story {
         let mut story = Story::default();
         story
-            .enters(0, State::Checking)
+            .enters(0, RolloutClusterState::Checking)
             .measures(1, Some(0.0))
             .lists("dry")
-            .enters(change, State::Deploying);
-        story.lists("deploy").enters(change + 1, State::Soaking);
+            .enters(change, RolloutClusterState::Deploying);
+        story.lists("deploy").enters(change + 1, RolloutClusterState::Soaking);
         for (value, number) in values.iter().zip(1..) {
             story.measures(change + 10 * number, *value);
         }
@@ -252,7 +252,7 @@ mod tests {
     fn clusters_are_aligned_at_their_change_and_missing_data_breaks_the_line() {
         let early = soaked(100, &[Some(0.0), Some(1.0), None, Some(2.0)]);
         let mut late = soaked(90_000, &[Some(0.0), Some(1.0)]);
-        late.enters(90_021, State::Passed).measures(500_000, Some(1.0));
+        late.enters(90_021, RolloutClusterState::Passed).measures(500_000, Some(1.0));
 
         let plot = of(&check(), &[("early", &early.history), ("late", &late.history)]).unwrap();
 

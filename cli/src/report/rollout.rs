@@ -211,7 +211,7 @@ fn as_sentence(text: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use switchyard_proto::v1::{self, RolloutClusterState as State, watch_rollout_response::Event};
+    use switchyard_proto::v1::{self, RolloutClusterState, watch_rollout_response::Event};
 
     use super::*;
 
@@ -227,7 +227,7 @@ mod tests {
                 diff_id: number.to_string(),
                 runs: vec![v1::RolloutRun {
                     run_id: format!("\"<img>{number}"),
-                    purpose: State::Checking.into(),
+                    purpose: RolloutClusterState::Checking.into(),
                 }],
                 checks_before: vec![v1::CheckResult {
                     name: check.name.clone(),

@@ -10,7 +10,7 @@ mod store;
 use std::{sync::Arc, time::Duration};
 
 use futures::future::{OptionFuture, join_all};
-use switchyard_proto::v1::DeploymentState as State;
+use switchyard_proto::v1::DeploymentState;
 use tokio::time::{Instant, timeout_at};
 
 use self::store::{Decoded, Drafts, RevisionWriteAttempt, WrittenRevisions};
@@ -207,7 +207,7 @@ impl Recording {
         let cluster = &record.cluster;
         let state = ending.states[at];
         let mut warnings = Vec::new();
-        let has_effect = !matches!(state, State::Untouched | State::RolledBack);
+        let has_effect = !matches!(state, DeploymentState::Untouched | DeploymentState::RolledBack);
         if has_effect && matches!(stored, Some(Err(_))) {
             // The run may meanwhile have created the revisions' namespace, or given itself the
             // permission to write Secrets there.

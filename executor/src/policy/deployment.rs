@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use switchyard_proto::{
     PROJECT_LABEL, derived,
-    v1::{self, DeploymentState as State},
+    v1::{self, DeploymentState},
 };
 
 use self::{
@@ -53,7 +53,7 @@ pub(crate) struct Deployment {
     /// RFC 3339.
     pub(crate) time: String,
     #[serde(with = "state_by_name")]
-    pub(crate) state: State,
+    pub(crate) state: DeploymentState,
     pub(crate) partial: bool,
     /// Whether the deployment is recorded in the lock namespace too, where some users cannot write.
     pub(crate) is_shared: bool,
@@ -89,7 +89,7 @@ pub(crate) struct Deployment {
 pub(crate) struct DeploymentResult {
     pub(crate) undeploys: bool,
     pub(crate) partial: bool,
-    pub(crate) state: State,
+    pub(crate) state: DeploymentState,
     pub(crate) time: String,
     /// The objects of the plan.
     pub(crate) objects: BTreeSet<objects::RecordedObject>,
@@ -168,7 +168,7 @@ pub(crate) fn merge(all: &mut Vec<Deployment>, more: Vec<Deployment>) {
             }
             // Another team's run has noted this deployment's run while it was still open. The open
             // run has then recorded its end only in the Lease beside its objects.
-            Some(ix) if all[ix].run == other.run && all[ix].state == State::Unknown => {
+            Some(ix) if all[ix].run == other.run && all[ix].state == DeploymentState::Unknown => {
                 all[ix] = other
             }
             Some(_) => {}
@@ -246,7 +246,7 @@ impl Deployment {
             default_namespaces: vec![default.clone()],
             version: if of_application.is_empty() { of_design } else { of_application }.clone(),
             plan: plan.id.clone(),
-            state: State::Unknown,
+            state: DeploymentState::Unknown,
             is_rollback: plan.options.is_rollback,
             is_installing: plan.deploys() && plan.sources.is_install_on(at) == Some(true),
             fleet_name: plan.options.fleet_name.clone(),
@@ -287,7 +287,8 @@ impl Deployment {
 
         // Deploying the whole design by hand takes the deployment out of its project, which could
         // otherwise prune it.
-        let has_changed_nothing = matches!(end.state, State::Untouched | State::RolledBack);
+        let has_changed_nothing =
+            matches!(end.state, DeploymentState::Untouched | DeploymentState::RolledBack);
         let stays_in_project =
             self.is_rollback || end.undeploys || end.partial || has_changed_nothing;
         let labels = if stays_in_project {
@@ -336,13 +337,13 @@ impl Deployment {
         }
         next.default_namespaces.retain(|namespace| namespace != self.default_namespace());
         next.default_namespaces.push(self.default_namespace().to_owned());
-        if end.left.is_nothing && !end.partial && end.state == State::Deployed {
+        if end.left.is_nothing && !end.partial && end.state == DeploymentState::Deployed {
             next.namespaces.clear();
         }
         next.namespaces.extend(self.namespaces.iter().cloned());
 
         next.is_installing =
-            end.state != State::Deployed && (next.is_installing || self.is_installing);
+            end.state != DeploymentState::Deployed && (next.is_installing || self.is_installing);
         if let Some(replaced) = &end.replaced
             && next.revisions.iter().all(|revision| revision.digest != replaced.digest)
         {
@@ -356,11 +357,11 @@ impl Deployment {
             None if next.plan == self.plan => next.revision,
             None => 0,
         };
-        if self.is_rollback && end.state != State::Deployed {
+        if self.is_rollback && end.state != DeploymentState::Deployed {
             next.rollback_target = revisions::original_of(&next, next.attempted);
         }
 
-        if !matches!(end.state, State::Untouched | State::RolledBack) {
+        if !matches!(end.state, DeploymentState::Untouched | DeploymentState::RolledBack) {
             next.revision = next.attempted;
             next.plan = self.plan.clone();
             next.partial = end.partial;
@@ -390,7 +391,7 @@ impl Deployment {
         others.retain(|namespace| namespace != self.default_namespace());
 
         match end.state {
-            State::Undeployed
+            DeploymentState::Undeployed
                 if end.left.of_copies && (!others.is_empty() || former.namespace.is_empty()) =>
             {
                 // The objects stay, for the runs with another default namespace.
@@ -400,21 +401,21 @@ impl Deployment {
                     ..former.clone()
                 });
             }
-            State::Undeployed if end.partial => {
+            DeploymentState::Undeployed if end.partial => {
                 let all = former.objects.as_ref().and_then(CompressedObjectList::unpack);
                 next.objects =
                     all.and_then(|all| CompressedObjectList::pack(all.difference(&end.objects)));
                 next.state = former.state;
                 next.partial = true;
             }
-            State::Undeployed if end.left.of_its_own => {
+            DeploymentState::Undeployed if end.left.of_its_own => {
                 next.objects = CompressedObjectList::pack([]);
                 // The revisions hold the values of Secrets that are gone, and a later deployment
                 // with this name must not go back to these values.
                 next.revisions.clear();
             }
-            State::Undeployed => return None,
-            State::Untouched => return Some(next),
+            DeploymentState::Undeployed => return None,
+            DeploymentState::Untouched => return Some(next),
             _ => {}
         }
         Some(Self { revision: 0, plan: String::new(), ..next })
@@ -422,19 +423,24 @@ impl Deployment {
 
     /// Takes back what a run has recorded as its success, since a later run has rolled it back and
     /// left this `state`. `before` is the record before both runs.
-    pub(crate) fn taken_back(&self, before: Option<&Self>, state: State) -> Self {
+    pub(crate) fn taken_back(&self, before: Option<&Self>, state: DeploymentState) -> Self {
         let mut next = self.clone();
         let before = before.cloned().unwrap_or_default();
-        let is_back = matches!(state, State::Untouched | State::RolledBack);
+        let is_back = matches!(state, DeploymentState::Untouched | DeploymentState::RolledBack);
 
         for revision in
-            next.revisions.iter_mut().filter(|revision| revision.state == State::Deployed)
+            next.revisions.iter_mut().filter(|revision| revision.state == DeploymentState::Deployed)
         {
             let earlier = before.revisions.iter().find(|earlier| earlier.number == revision.number);
-            if let Some(Revision { state: State::Deployed, is_unverified, .. }) = earlier {
+            if let Some(Revision { state: DeploymentState::Deployed, is_unverified, .. }) = earlier
+            {
                 revision.is_unverified = *is_unverified;
             } else {
-                revision.state = if is_back { State::RolledBack } else { State::PartlyChanged };
+                revision.state = if is_back {
+                    DeploymentState::RolledBack
+                } else {
+                    DeploymentState::PartlyChanged
+                };
                 revision.is_unverified = false;
             }
         }
@@ -477,16 +483,21 @@ pub(crate) fn ids_of(
 /// knows is read as unknown.
 mod state_by_name {
     use serde::{Deserialize as _, Deserializer, Serializer};
-    use switchyard_proto::v1::DeploymentState as State;
+    use switchyard_proto::v1::DeploymentState;
 
     const PREFIX: &str = "DEPLOYMENT_STATE_";
 
-    pub(super) fn serialize<S: Serializer>(state: &State, to: S) -> Result<S::Ok, S::Error> {
+    pub(super) fn serialize<S: Serializer>(
+        state: &DeploymentState,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
         to.serialize_str(state.as_str_name().trim_start_matches(PREFIX))
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<State, D::Error> {
-        Ok(State::from_str_name(&format!("{PREFIX}{}", String::deserialize(from)?))
-            .unwrap_or(State::Unknown))
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<DeploymentState, D::Error> {
+        Ok(DeploymentState::from_str_name(&format!("{PREFIX}{}", String::deserialize(from)?))
+            .unwrap_or(DeploymentState::Unknown))
     }
 }

@@ -3,9 +3,7 @@
 use std::{collections::BTreeMap, ops::Range, time::SystemTime};
 
 use sha2::{Digest as _, Sha256};
-use switchyard_proto::v1::{
-    self, OnStageFailure, RolloutClusterState as State, RolloutState, StageState,
-};
+use switchyard_proto::v1::{self, OnStageFailure, RolloutClusterState, RolloutState, StageState};
 
 use super::{
     state::{Machine, RolloutClusterEntry, RolloutLogEntry, RolloutPhase, Snapshot, only},
@@ -162,8 +160,8 @@ impl Machine {
                 self.verify_deployed(stage);
                 let activity = self.start_tasks(
                     stage,
-                    |cluster| cluster.state() == State::Waiting,
-                    State::Deploying,
+                    |cluster| cluster.state() == RolloutClusterState::Waiting,
+                    RolloutClusterState::Deploying,
                 );
                 if activity == StageActivity::Finished {
                     self.stages[stage].set_state(StageState::Passed);
@@ -171,7 +169,9 @@ impl Machine {
             }
             StageState::Passed if stage + 1 < self.stages.len() => self.head.current += 1,
             StageState::Passed => {
-                self.mark_due(|cluster| cluster.state() == State::Passed && cluster.removals > 0);
+                self.mark_due(|cluster| {
+                    cluster.state() == RolloutClusterState::Passed && cluster.removals > 0
+                });
                 self.head.set_phase(RolloutPhase::Pruning);
             }
             StageState::AwaitingApproval | StageState::Stopped | StageState::Unspecified => {}
@@ -192,7 +192,7 @@ impl Machine {
         // The first dry runs may be days old by now, and a person must not approve an outdated
         // diff.
         if self.needs_approval(stage) && stage > 0 {
-            self.move_all(State::Waiting, State::Checking);
+            self.move_all(RolloutClusterState::Waiting, RolloutClusterState::Checking);
         }
         self.stages[stage].set_state(StageState::Checking);
     }
@@ -201,12 +201,13 @@ impl Machine {
         // The stage must have no tasks left: a cluster whose run is interrupted waits again, and
         // the approval has to cover its diff too. Also, a recheck may make an earlier stage the
         // current one again.
-        self.move_all(State::Soaking, State::Deployed);
+        self.move_all(RolloutClusterState::Soaking, RolloutClusterState::Deployed);
         if self.has_tasks_in(only(stage)) {
             return;
         }
 
-        if self.needs_approval(stage) && !self.in_states(only(stage), &[State::Waiting]).is_empty()
+        if self.needs_approval(stage)
+            && !self.in_states(only(stage), &[RolloutClusterState::Waiting]).is_empty()
         {
             self.stages[stage].digest = self.digest_of_diffs(stage);
             self.stages[stage].set_state(StageState::AwaitingApproval);
@@ -219,7 +220,7 @@ impl Machine {
     fn recheck_and_run(&mut self, stage: usize) {
         if !self.head.has_begun_rechecks {
             self.head.has_begun_rechecks = true;
-            for ix in self.in_states(0..stage, &[State::Passed]) {
+            for ix in self.in_states(0..stage, &[RolloutClusterState::Passed]) {
                 self.cluster_mut(ix).begin_recheck();
             }
         }
@@ -251,7 +252,7 @@ impl Machine {
     fn verify_deployed(&mut self, stage: usize) {
         let mut active = self.find(only(stage), RolloutClusterEntry::has_task).len();
         for ix in self.find(only(stage), |cluster| {
-            cluster.state() == State::Deployed && !cluster.shown.failed
+            cluster.state() == RolloutClusterState::Deployed && !cluster.shown.failed
         }) {
             if active >= self.at_once(stage) {
                 return;
@@ -266,7 +267,7 @@ impl Machine {
     /// Returns the digest that an approval of the stage has to name.
     fn digest_of_diffs(&self, stage: usize) -> String {
         let mut names_and_digests = Vec::new();
-        for ix in self.in_states(only(stage), &[State::Waiting]) {
+        for ix in self.in_states(only(stage), &[RolloutClusterState::Waiting]) {
             names_and_digests.push(&self.clusters[ix].shown.name);
             names_and_digests.push(&self.clusters[ix].digest);
         }
@@ -283,13 +284,13 @@ impl Machine {
             < seconds_and_nanos(settings.soak.unwrap_or_default());
 
         let state = if !needs_soak && !settings.run_tests {
-            State::Passed
+            RolloutClusterState::Passed
         } else if !self.is_stage_running() {
-            State::Deployed
+            RolloutClusterState::Deployed
         } else if needs_soak {
-            State::Soaking
+            RolloutClusterState::Soaking
         } else {
-            State::Testing
+            RolloutClusterState::Testing
         };
 
         if cluster.state() != state {
@@ -302,7 +303,7 @@ impl Machine {
         &mut self,
         stage: usize,
         wanted: impl Fn(&RolloutClusterEntry) -> bool,
-        state: State,
+        state: RolloutClusterState,
     ) -> StageActivity {
         let active = self.find(only(stage), RolloutClusterEntry::has_task).len();
         let candidates = self.find(only(stage), |cluster| !cluster.has_task() && wanted(cluster));
@@ -332,7 +333,7 @@ impl Machine {
             return;
         }
         for stage in self.all_stages() {
-            if self.start_tasks(stage, |cluster| cluster.is_due, State::Pruning)
+            if self.start_tasks(stage, |cluster| cluster.is_due, RolloutClusterState::Pruning)
                 == StageActivity::Busy
             {
                 return;
@@ -344,7 +345,7 @@ impl Machine {
     fn complete(&mut self) {
         let failed = self.find(self.all_stages(), |cluster| cluster.shown.failed);
         let unpruned = self.find(self.all_stages(), |cluster| {
-            cluster.state() == State::Passed && !cluster.shown.cause.is_empty()
+            cluster.state() == RolloutClusterState::Passed && !cluster.shown.cause.is_empty()
         });
         let flaws =
             [self.failures(failed), self.sentences([(unpruned, "could not be pruned")])].concat();
@@ -362,8 +363,8 @@ impl Machine {
     pub(super) fn go_back(&mut self, first: usize, because: String) {
         self.stop_watching();
         self.mark_due(|cluster| {
-            let may_have_changes =
-                !cluster.deployed_by.is_empty() || cluster.state() == State::Deploying;
+            let may_have_changes = !cluster.deployed_by.is_empty()
+                || cluster.state() == RolloutClusterState::Deploying;
             cluster.stage as usize >= first && may_have_changes
         });
         // A cluster that was skipped so that the rollout could go on is rolled back all the same.
@@ -385,7 +386,7 @@ impl Machine {
         }
 
         for stage in self.all_stages().rev() {
-            if self.start_tasks(stage, is_due_for_rollback, State::RollingBack)
+            if self.start_tasks(stage, is_due_for_rollback, RolloutClusterState::RollingBack)
                 == StageActivity::Busy
             {
                 return;
@@ -393,9 +394,18 @@ impl Machine {
         }
 
         let remains = self.sentences([
-            (self.clusters_in(&[State::NotRolledBack]), "could not be fully rolled back"),
-            (self.clusters_in(&[State::Superseded]), "had a run from outside, which stays"),
-            (self.clusters_in(&[State::Passed, State::Deployed]), "kept the new version"),
+            (
+                self.clusters_in(&[RolloutClusterState::NotRolledBack]),
+                "could not be fully rolled back",
+            ),
+            (
+                self.clusters_in(&[RolloutClusterState::Superseded]),
+                "had a run from outside, which stays",
+            ),
+            (
+                self.clusters_in(&[RolloutClusterState::Passed, RolloutClusterState::Deployed]),
+                "kept the new version",
+            ),
         ]);
 
         let unchanged = self.find(
@@ -426,7 +436,7 @@ impl Machine {
         }
     }
 
-    fn clusters_in(&self, states: &[State]) -> Vec<usize> {
+    fn clusters_in(&self, states: &[RolloutClusterState]) -> Vec<usize> {
         self.in_states(self.all_stages(), states)
     }
 
@@ -434,7 +444,7 @@ impl Machine {
     pub(super) fn stuck(&self) -> Vec<usize> {
         let stages = self.head.back_to as usize..self.stages.len();
         self.find(stages, |cluster| {
-            cluster.state() == State::NotRolledBack && !cluster.shown.skipped
+            cluster.state() == RolloutClusterState::NotRolledBack && !cluster.shown.skipped
         })
     }
 
@@ -445,8 +455,8 @@ impl Machine {
     }
 
     fn end(&mut self, state: RolloutState, message: String) {
-        for ix in self.in_states(self.all_stages(), &[State::Waiting]) {
-            self.cluster_mut(ix).enter(State::Untouched);
+        for ix in self.in_states(self.all_stages(), &[RolloutClusterState::Waiting]) {
+            self.cluster_mut(ix).enter(RolloutClusterState::Untouched);
         }
         self.head.info.set_state(state);
         self.head.info.message = message;
@@ -455,15 +465,15 @@ impl Machine {
 
     /// Ends the soaks and the rechecks. They begin again when the rollout goes on.
     fn stop_watching(&mut self) {
-        self.move_all(State::Soaking, State::Deployed);
+        self.move_all(RolloutClusterState::Soaking, RolloutClusterState::Deployed);
         for ix in self.find(self.all_stages(), |cluster| cluster.is_rechecked) {
-            self.cluster_mut(ix).enter(State::Passed);
+            self.cluster_mut(ix).enter(RolloutClusterState::Passed);
         }
         self.head.has_begun_rechecks = false;
     }
 
     /// Changes the state of clusters of the current stage.
-    pub(super) fn move_all(&mut self, from: State, to: State) {
+    pub(super) fn move_all(&mut self, from: RolloutClusterState, to: RolloutClusterState) {
         for ix in self.in_states(only(self.current()), &[from]) {
             self.cluster_mut(ix).enter(to);
         }

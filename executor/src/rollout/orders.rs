@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use switchyard_proto::v1::{FailedClusters, RolloutClusterState as State, StageState};
+use switchyard_proto::v1::{FailedClusters, RolloutClusterState, StageState};
 
 use super::state::{Machine, RolloutClusterEntry, RolloutLogEntry, RolloutPhase, only};
 
@@ -88,7 +88,7 @@ impl Machine {
         stage.approved_by = by.to_owned();
         // The approval may have taken days, so new dry runs have to show that the diffs still hold.
         stage.set_state(StageState::Checking);
-        self.move_all(State::Waiting, State::Checking);
+        self.move_all(RolloutClusterState::Waiting, RolloutClusterState::Checking);
         if !self.head.is_paused {
             self.head.info.message.clear();
         }
@@ -147,7 +147,7 @@ impl Machine {
             is_meant
                 && cluster.counts_as_failed()
                 && has_plan
-                && cluster.state() != State::Superseded
+                && cluster.state() != RolloutClusterState::Superseded
         };
         if let Some(stop) =
             self.stop_of(stage, |cluster| cluster.counts_as_failed() && !is_retried(cluster))
@@ -174,14 +174,14 @@ impl Machine {
         cluster.forget_failure();
         cluster.losses = 0;
         // An unknown cluster that has the version goes on with its soak.
-        if cluster.state() != State::Deployed {
+        if cluster.state() != RolloutClusterState::Deployed {
             cluster.digest.clear();
             // The changes of the failed attempt have to be gone before the next one begins with its
             // dry run.
-            if cluster.state() == State::NotRolledBack {
-                cluster.enter(State::RollingBack);
-            } else if cluster.state() != State::RollingBack {
-                cluster.enter(State::Checking);
+            if cluster.state() == RolloutClusterState::NotRolledBack {
+                cluster.enter(RolloutClusterState::RollingBack);
+            } else if cluster.state() != RolloutClusterState::RollingBack {
+                cluster.enter(RolloutClusterState::Checking);
             }
         }
         let stage = cluster.stage as usize;

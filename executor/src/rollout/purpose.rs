@@ -1,6 +1,6 @@
 //! The kinds of work that a cluster of a rollout can have.
 
-use switchyard_proto::v1::RolloutClusterState as State;
+use switchyard_proto::v1::RolloutClusterState;
 
 /// What a task does on its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,22 +17,22 @@ pub(crate) enum Purpose {
 
 impl Purpose {
     /// Returns the work that a cluster in this state has; `None` if the cluster rests.
-    pub(crate) fn of(state: State) -> Option<Self> {
+    pub(crate) fn of(state: RolloutClusterState) -> Option<Self> {
         match state {
-            State::Checking => Some(Self::DryRun),
-            State::Deploying => Some(Self::Deploy),
-            State::Soaking => Some(Self::Soak),
-            State::Testing => Some(Self::Test),
-            State::Pruning => Some(Self::Prune),
-            State::RollingBack => Some(Self::RollBack),
-            State::Unspecified
-            | State::Waiting
-            | State::Deployed
-            | State::Passed
-            | State::Untouched
-            | State::RolledBack
-            | State::NotRolledBack
-            | State::Superseded => None,
+            RolloutClusterState::Checking => Some(Self::DryRun),
+            RolloutClusterState::Deploying => Some(Self::Deploy),
+            RolloutClusterState::Soaking => Some(Self::Soak),
+            RolloutClusterState::Testing => Some(Self::Test),
+            RolloutClusterState::Pruning => Some(Self::Prune),
+            RolloutClusterState::RollingBack => Some(Self::RollBack),
+            RolloutClusterState::Unspecified
+            | RolloutClusterState::Waiting
+            | RolloutClusterState::Deployed
+            | RolloutClusterState::Passed
+            | RolloutClusterState::Untouched
+            | RolloutClusterState::RolledBack
+            | RolloutClusterState::NotRolledBack
+            | RolloutClusterState::Superseded => None,
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use switchyard_proto::v1::{self, RolloutClusterState as State, StageState};
+use switchyard_proto::v1::{self, RolloutClusterState, StageState};
 use switchyard_service::status::capped;
 
 use super::{
@@ -119,7 +119,7 @@ impl Machine {
                 add_warning(&mut self.cluster_mut(ix).shown.warning, &capped(&warning, MAX_CAUSE))
             }
             TaskOutcome::Unchanged if self.clusters[ix].shown.unchanged => {
-                self.cluster_mut(ix).enter(State::Passed)
+                self.cluster_mut(ix).enter(RolloutClusterState::Passed)
             }
             TaskOutcome::Done | TaskOutcome::Unchanged => self.done(ix, purpose),
             TaskOutcome::NothingToRevert => self.gone_back(ix, ClusterChangeState::Untouched),
@@ -150,7 +150,7 @@ impl Machine {
                 self.verify(ix);
             }
             Purpose::Test | Purpose::Recheck | Purpose::Prune => {
-                self.cluster_mut(ix).enter(State::Passed)
+                self.cluster_mut(ix).enter(RolloutClusterState::Passed)
             }
             Purpose::RollBack => self.gone_back(ix, ClusterChangeState::RolledBack),
         }
@@ -159,7 +159,7 @@ impl Machine {
     fn superseded(&mut self, ix: usize, why: &str) {
         let cluster = self.cluster_mut(ix);
         cluster.deployed_by.clear();
-        cluster.enter(State::Superseded);
+        cluster.enter(RolloutClusterState::Superseded);
         self.blame(ix, why);
     }
 
@@ -169,7 +169,7 @@ impl Machine {
         // No dry run has this digest, so whatever the next one shows counts as new.
         cluster.digest = "outdated".into();
         cluster.shown.unchanged = false;
-        cluster.enter(State::Checking);
+        cluster.enter(RolloutClusterState::Checking);
         self.withdraw_approval(ix, HAS_CHANGED);
         if self.head.phase() == RolloutPhase::Stages && !self.settings(self.current()).approval {
             self.pause(format!("an object on {} has changed since its dry run", self.names(&[ix])));
@@ -199,7 +199,7 @@ impl Machine {
                     // run.
                     self.unknown(ix, purpose, why, ClusterChangeState::Untouched);
                 } else {
-                    self.cluster_mut(ix).enter(State::Waiting);
+                    self.cluster_mut(ix).enter(RolloutClusterState::Waiting);
                 }
             }
         }
@@ -239,10 +239,10 @@ impl Machine {
         if cluster.shown.failed {
             cluster.shown.unknown = is_unknown;
             cluster.is_refused = true;
-            cluster.enter(State::Untouched);
+            cluster.enter(RolloutClusterState::Untouched);
             return;
         }
-        cluster.enter(State::Waiting);
+        cluster.enter(RolloutClusterState::Waiting);
         if differs {
             self.withdraw_approval(ix, if begins_again { "is tried again" } else { HAS_CHANGED });
         }
@@ -272,7 +272,7 @@ impl Machine {
             Purpose::Prune => {
                 let cluster = self.cluster_mut(ix);
                 cluster.shown.cause = capped(&format!("it was not pruned: {why}"), MAX_CAUSE);
-                cluster.enter(State::Passed);
+                cluster.enter(RolloutClusterState::Passed);
             }
             Purpose::RollBack => {
                 if !self.clusters[ix].shown.failed {
@@ -282,7 +282,7 @@ impl Machine {
                 match left {
                     ClusterChangeState::RolledBack => self.restored(ix, left),
                     ClusterChangeState::Untouched | ClusterChangeState::Changed => {
-                        self.cluster_mut(ix).enter(State::NotRolledBack)
+                        self.cluster_mut(ix).enter(RolloutClusterState::NotRolledBack)
                     }
                 }
             }
@@ -295,10 +295,10 @@ impl Machine {
                 let cluster = self.cluster_mut(ix);
                 cluster.is_refused = purpose == Purpose::DryRun;
                 if !cluster.deployed_by.is_empty() {
-                    cluster.enter(State::RollingBack);
+                    cluster.enter(RolloutClusterState::RollingBack);
                 } else if purpose == Purpose::Deploy && left == ClusterChangeState::Changed {
                     // Its run cannot be found, so nothing says what to restore.
-                    cluster.enter(State::NotRolledBack);
+                    cluster.enter(RolloutClusterState::NotRolledBack);
                 } else {
                     self.restored(ix, left);
                 }
@@ -319,7 +319,7 @@ impl Machine {
                 self.blame(ix, why);
                 let cluster = self.cluster_mut(ix);
                 cluster.shown.unknown = true;
-                cluster.enter(State::Deployed);
+                cluster.enter(RolloutClusterState::Deployed);
             }
         }
     }
@@ -329,20 +329,20 @@ impl Machine {
         let goes_back = self.head.phase() == RolloutPhase::GoingBack;
         let cluster = self.cluster_mut(ix);
         match purpose {
-            Purpose::DryRun if goes_back => cluster.enter(State::Waiting),
-            Purpose::DryRun => cluster.enter(State::Checking),
+            Purpose::DryRun if goes_back => cluster.enter(RolloutClusterState::Waiting),
+            Purpose::DryRun => cluster.enter(RolloutClusterState::Checking),
             Purpose::Deploy => match left {
-                ClusterChangeState::Untouched => cluster.enter(State::Waiting),
+                ClusterChangeState::Untouched => cluster.enter(RolloutClusterState::Waiting),
                 ClusterChangeState::RolledBack => self.restored(ix, left),
-                ClusterChangeState::Changed => cluster.enter(State::RollingBack),
+                ClusterChangeState::Changed => cluster.enter(RolloutClusterState::RollingBack),
             },
-            Purpose::Soak | Purpose::Test => cluster.enter(State::Deployed),
+            Purpose::Soak | Purpose::Test => cluster.enter(RolloutClusterState::Deployed),
             Purpose::Recheck => cluster.begin_recheck(),
             Purpose::Prune => {
                 cluster.is_due = !goes_back;
-                cluster.enter(State::Passed);
+                cluster.enter(RolloutClusterState::Passed);
             }
-            Purpose::RollBack => cluster.enter(State::RollingBack),
+            Purpose::RollBack => cluster.enter(RolloutClusterState::RollingBack),
         }
     }
 
@@ -366,12 +366,14 @@ impl Machine {
         cluster.deployed_by.clear();
         if goes_on && !cluster.shown.failed {
             cluster.digest.clear();
-            cluster.enter(State::Checking);
+            cluster.enter(RolloutClusterState::Checking);
             return;
         }
         cluster.enter(match left {
-            ClusterChangeState::RolledBack => State::RolledBack,
-            ClusterChangeState::Untouched | ClusterChangeState::Changed => State::Untouched,
+            ClusterChangeState::RolledBack => RolloutClusterState::RolledBack,
+            ClusterChangeState::Untouched | ClusterChangeState::Changed => {
+                RolloutClusterState::Untouched
+            }
         });
         if cluster.shows_regression() && cluster.has_version_from_before() {
             self.blame(ix, NOTHING_TO_REVERT);
@@ -414,7 +416,7 @@ fn list_run(cluster: &mut RolloutClusterEntry, run_id: &str) {
         // The cluster's record may name any run but a dry run, and a run that is not listed would
         // look like one from outside.
         let oldest_dry_run =
-            runs[..MOST_RUNS].iter().position(|run| run.purpose() == State::Checking);
+            runs[..MOST_RUNS].iter().position(|run| run.purpose() == RolloutClusterState::Checking);
         runs.remove(oldest_dry_run.unwrap_or(0));
     }
 }

@@ -9,9 +9,7 @@ use std::{
 
 use prost::{Enumeration, Message, Oneof};
 use prost_types::Timestamp;
-use switchyard_proto::v1::{
-    self, RolloutClusterState as State, StageState, watch_rollout_response::Event,
-};
+use switchyard_proto::v1::{self, RolloutClusterState, StageState, watch_rollout_response::Event};
 
 use super::{purpose::Purpose, soak::Counters};
 
@@ -151,7 +149,7 @@ pub(crate) struct ClusterTask {
 }
 
 impl RolloutClusterEntry {
-    pub(crate) fn state(&self) -> State {
+    pub(crate) fn state(&self) -> RolloutClusterState {
         self.shown.state()
     }
 
@@ -170,9 +168,10 @@ impl RolloutClusterEntry {
     }
 
     /// Ends the current task, and begins a new one if the state has one.
-    pub(super) fn enter(&mut self, state: State) {
+    pub(super) fn enter(&mut self, state: RolloutClusterState) {
         // Earlier releases have not stored `has_passed`, so the former state counts too.
-        self.shown.has_passed |= state == State::Passed || self.state() == State::Passed;
+        self.shown.has_passed |=
+            state == RolloutClusterState::Passed || self.state() == RolloutClusterState::Passed;
         self.shown.set_state(state);
         self.is_rechecked = false;
         self.stop_waiting();
@@ -205,7 +204,8 @@ impl RolloutClusterEntry {
     /// Reports whether the cluster has the rollout's version from an earlier run, and no changes of
     /// the rollout.
     pub(super) fn has_version_from_before(&self) -> bool {
-        self.had_version && matches!(self.state(), State::Waiting | State::Untouched)
+        self.had_version
+            && matches!(self.state(), RolloutClusterState::Waiting | RolloutClusterState::Untouched)
     }
 
     pub(super) fn counts_as_failed(&self) -> bool {
@@ -293,7 +293,11 @@ impl Machine {
                     stage: position,
                     ..RolloutClusterEntry::default()
                 };
-                cluster.enter(if failed { State::Untouched } else { State::Checking });
+                cluster.enter(if failed {
+                    RolloutClusterState::Untouched
+                } else {
+                    RolloutClusterState::Checking
+                });
                 clusters.push(cluster);
             }
         }
@@ -396,7 +400,11 @@ impl Machine {
     }
 
     /// Returns the positions of those clusters of some stages that are in one of these states.
-    pub(super) fn in_states(&self, stages: Range<usize>, states: &[State]) -> Vec<usize> {
+    pub(super) fn in_states(
+        &self,
+        stages: Range<usize>,
+        states: &[RolloutClusterState],
+    ) -> Vec<usize> {
         self.find(stages, |cluster| states.contains(&cluster.state()))
     }
 

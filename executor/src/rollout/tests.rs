@@ -10,9 +10,7 @@ use proptest::{
     test_runner::{RngAlgorithm, TestRng},
 };
 use prost::Message as _;
-use switchyard_proto::v1::{
-    self, FailedClusters, RolloutClusterState as State, RolloutState, StageState,
-};
+use switchyard_proto::v1::{self, FailedClusters, RolloutClusterState, RolloutState, StageState};
 
 use super::{
     Machine, Purpose, RolloutCommand, RolloutLogEntry, TaskReport,
@@ -178,7 +176,10 @@ impl World {
             let is_active = |cluster: &&RolloutClusterEntry| {
                 matches!(
                     cluster.state(),
-                    State::Deploying | State::Soaking | State::Testing | State::Pruning
+                    RolloutClusterState::Deploying
+                        | RolloutClusterState::Soaking
+                        | RolloutClusterState::Testing
+                        | RolloutClusterState::Pruning
                 )
             };
             let active: Vec<_> = self
@@ -221,13 +222,15 @@ impl World {
         self.check(machine.has_ended() == info.finished.is_some(), "its end has a time");
         for (ix, (cluster, truth)) in machine.clusters.iter().zip(&self.truths).enumerate() {
             let is_true = match cluster.state() {
-                State::Passed | State::Pruning => self.has_passed(ix),
-                State::Waiting | State::Checking | State::Untouched => !truth.has_changes,
-                State::RolledBack => !truth.has_changes && !truth.had_version,
+                RolloutClusterState::Passed | RolloutClusterState::Pruning => self.has_passed(ix),
+                RolloutClusterState::Waiting
+                | RolloutClusterState::Checking
+                | RolloutClusterState::Untouched => !truth.has_changes,
+                RolloutClusterState::RolledBack => !truth.has_changes && !truth.had_version,
                 _ => true,
             };
             self.check(
-                is_true && truth.is_foreign == (cluster.state() == State::Superseded),
+                is_true && truth.is_foreign == (cluster.state() == RolloutClusterState::Superseded),
                 "the state of a cluster is true",
             );
         }
@@ -313,8 +316,9 @@ impl World {
         let is_stale = self.below(5) == 0;
         let digest =
             if is_stale { "stale".into() } else { self.machine.stages[stage].digest.clone() };
-        let shown =
-            self.machine.find(stage..stage + 1, |cluster| cluster.state() == State::Waiting);
+        let shown = self
+            .machine
+            .find(stage..stage + 1, |cluster| cluster.state() == RolloutClusterState::Waiting);
         if self.order(&RolloutCommand::Approve { digest }, by) {
             self.check(
                 !is_stale && (by != "author" || !self.machine.settings(stage).separate_approver),
@@ -369,7 +373,7 @@ impl World {
         let stage = cluster.stage as usize;
         let settings = machine.settings(cluster.stage as usize);
         match cluster.state() {
-            State::Deploying => {
+            RolloutClusterState::Deploying => {
                 self.check(
                     (0..stage).all(|earlier| self.has_stage_passed(earlier)),
                     "earlier stages have passed",
@@ -387,16 +391,19 @@ impl World {
                     "it is checked and runs",
                 );
             }
-            State::Pruning => {
+            RolloutClusterState::Pruning => {
                 self.check(
                     machine.all_stages().all(|earlier| self.has_stage_passed(earlier)),
                     "pruning comes last",
                 );
                 self.has_pruned = true;
             }
-            State::RollingBack => {
+            RolloutClusterState::RollingBack => {
                 let later = machine.find(stage + 1..machine.stages.len(), |cluster| {
-                    matches!(cluster.state(), State::Passed | State::Deployed)
+                    matches!(
+                        cluster.state(),
+                        RolloutClusterState::Passed | RolloutClusterState::Deployed
+                    )
                 });
                 let is_in_order = later.is_empty() || truth.has_shown_regression || !truth.is_ready;
                 self.check(
@@ -443,7 +450,7 @@ impl World {
                     TaskOutcome::UnknownOwnRun("old store".into())
                 }
                 Some(1) => TaskOutcome::Superseded("foreign".into()),
-                _ if state == State::Deploying
+                _ if state == RolloutClusterState::Deploying
                     && is_reviewed
                     && truth.checked != Some(truth.edits) =>
                 {
@@ -457,7 +464,7 @@ impl World {
             }
         } else {
             match (state, trouble) {
-                (State::Deploying, _) => {
+                (RolloutClusterState::Deploying, _) => {
                     truth.is_ready = trouble.is_none();
                     truth.has_changes = !truth.had_version
                         && (trouble.is_none() || left == ClusterChangeState::Changed);
@@ -465,21 +472,21 @@ impl World {
                     truth.is_tested = false;
                     truth.is_broken = false;
                 }
-                (State::RollingBack, _) => {
+                (RolloutClusterState::RollingBack, _) => {
                     truth.is_ready = false;
                     truth.has_changes = !truth.had_version && trouble.is_some();
                     left = ClusterChangeState::Changed;
                 }
-                (State::Soaking, None) => truth.watched += seconds,
-                (State::Testing, None) => truth.is_tested = true,
-                (State::Checking, None | Some(5)) => {
+                (RolloutClusterState::Soaking, None) => truth.watched += seconds,
+                (RolloutClusterState::Testing, None) => truth.is_tested = true,
+                (RolloutClusterState::Checking, None | Some(5)) => {
                     truth.checked = Some(truth.edits);
                     truth.has_failed_with_it = false;
                 }
                 _ => left = ClusterChangeState::Untouched,
             }
             match (state, trouble) {
-                (State::Checking, None | Some(5)) => TaskOutcome::Checked(Preview {
+                (RolloutClusterState::Checking, None | Some(5)) => TaskOutcome::Checked(Preview {
                     digest: truth.edits.to_string(),
                     removals: ix as u32 % 2,
                     has_version: truth.had_version && trouble.is_none(),
@@ -488,22 +495,30 @@ impl World {
                     is_unknown: trouble.is_some() && seconds.is_multiple_of(2),
                     ..Preview::default()
                 }),
-                (State::Soaking, None) => TaskOutcome::Watched {
+                (RolloutClusterState::Soaking, None) => TaskOutcome::Watched {
                     soaked: Duration::from_secs(truth.watched),
                     counters: Default::default(),
                     warning: String::new(),
                 },
-                (State::RollingBack, None) if truth.had_version => TaskOutcome::NothingToRevert,
-                (State::Deploying, None) if truth.had_version => TaskOutcome::Unchanged,
-                (State::Passed, None) if truth.is_broken && seconds.is_multiple_of(2) => {
+                (RolloutClusterState::RollingBack, None) if truth.had_version => {
+                    TaskOutcome::NothingToRevert
+                }
+                (RolloutClusterState::Deploying, None) if truth.had_version => {
+                    TaskOutcome::Unchanged
+                }
+                (RolloutClusterState::Passed, None)
+                    if truth.is_broken && seconds.is_multiple_of(2) =>
+                {
                     TaskOutcome::Failed("crashed".into(), left)
                 }
-                (State::Passed, None) if truth.is_broken => {
+                (RolloutClusterState::Passed, None) if truth.is_broken => {
                     TaskOutcome::Unknown("scaled to zero".into(), left)
                 }
                 (_, None) => TaskOutcome::Done,
                 (_, Some(0 | 1)) => TaskOutcome::Interrupted(left),
-                (State::Checking, _) | (_, Some(2)) => TaskOutcome::Unknown("down".into(), left),
+                (RolloutClusterState::Checking, _) | (_, Some(2)) => {
+                    TaskOutcome::Unknown("down".into(), left)
+                }
                 _ => TaskOutcome::Failed("failed".into(), left),
             }
         };
@@ -537,7 +552,7 @@ impl World {
                 self.truths[ix].edits += 1;
                 // Nothing can notice what breaks between its recheck and the beginning of the
                 // stage.
-                let can_break = self.machine.clusters[ix].state() == State::Passed
+                let can_break = self.machine.clusters[ix].state() == RolloutClusterState::Passed
                     && !self.machine.head.has_begun_rechecks;
                 self.truths[ix].is_broken |= can_break && self.below(2) == 0;
             }
@@ -569,7 +584,10 @@ impl World {
             "an abort ends it",
         );
         let is_named = |cluster: &RolloutClusterEntry| {
-            matches!(cluster.state(), State::NotRolledBack | State::Superseded)
+            matches!(
+                cluster.state(),
+                RolloutClusterState::NotRolledBack | RolloutClusterState::Superseded
+            )
         };
         let mut all = self.truths.iter().zip(&self.machine.clusters);
         self.check(

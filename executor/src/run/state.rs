@@ -1,7 +1,7 @@
 //! The state in which a run has left its design, on each cluster and over all of them: the one
 //! place that decides it. Pure.
 
-use switchyard_proto::v1::{self, Change, DeploymentState as State, Outcome};
+use switchyard_proto::v1::{self, Change, DeploymentState, Outcome};
 
 use crate::policy::responses::failure::{Failure, Reason};
 
@@ -79,25 +79,27 @@ impl WorkResult {
 
 /// Returns the state of a cluster from the combined result of all work on it. `work_result` is
 /// `None` if the run had nothing to do there.
-pub(crate) fn of_cluster(work_result: Option<WorkResult>, run: RunFacts) -> State {
-    let goal = if run.undeploys { State::Undeployed } else { State::Deployed };
+pub(crate) fn of_cluster(work_result: Option<WorkResult>, run: RunFacts) -> DeploymentState {
+    let goal = if run.undeploys { DeploymentState::Undeployed } else { DeploymentState::Deployed };
     match work_result
         .unwrap_or(WorkResult { is_reached: run.has_succeeded, effect: ClusterEffect::None })
     {
-        WorkResult { effect: ClusterEffect::Unknown, .. } => State::Unknown,
-        WorkResult { effect: ClusterEffect::Reverted, .. } => State::RolledBack,
-        WorkResult { effect: ClusterEffect::Changed, is_reached: false } => State::PartlyChanged,
+        WorkResult { effect: ClusterEffect::Unknown, .. } => DeploymentState::Unknown,
+        WorkResult { effect: ClusterEffect::Reverted, .. } => DeploymentState::RolledBack,
+        WorkResult { effect: ClusterEffect::Changed, is_reached: false } => {
+            DeploymentState::PartlyChanged
+        }
         WorkResult { effect: ClusterEffect::None, is_reached }
             if !is_reached || run.is_rolled_back =>
         {
-            State::Untouched
+            DeploymentState::Untouched
         }
         WorkResult { .. } => goal,
     }
 }
 
 /// Returns the state over all clusters.
-pub(crate) fn of_run(work_results: &[Option<WorkResult>], run: RunFacts) -> State {
+pub(crate) fn of_run(work_results: &[Option<WorkResult>], run: RunFacts) -> DeploymentState {
     of_cluster(work_results.iter().flatten().copied().reduce(WorkResult::and), run)
 }
 
@@ -121,15 +123,15 @@ mod tests {
         let refused = WorkResult::of(Outcome::Failed, Change::Unspecified, Some(&error));
         let lost = WorkResult::of(Outcome::Indeterminate, Change::Unspecified, Some(&error));
         for (work_result, revert, state) in [
-            (written, Some(Outcome::Succeeded), State::RolledBack),
-            (written, Some(Outcome::Failed), State::PartlyChanged),
-            (written, Some(Outcome::Indeterminate), State::Unknown),
-            (written, Some(Outcome::Cancelled), State::Deployed),
-            (refused, None, State::Untouched),
-            (refused, Some(Outcome::Indeterminate), State::Untouched),
-            (lost, None, State::Untouched),
-            (lost, Some(Outcome::Succeeded), State::RolledBack),
-            (lost, Some(Outcome::Cancelled), State::Unknown),
+            (written, Some(Outcome::Succeeded), DeploymentState::RolledBack),
+            (written, Some(Outcome::Failed), DeploymentState::PartlyChanged),
+            (written, Some(Outcome::Indeterminate), DeploymentState::Unknown),
+            (written, Some(Outcome::Cancelled), DeploymentState::Deployed),
+            (refused, None, DeploymentState::Untouched),
+            (refused, Some(Outcome::Indeterminate), DeploymentState::Untouched),
+            (lost, None, DeploymentState::Untouched),
+            (lost, Some(Outcome::Succeeded), DeploymentState::RolledBack),
+            (lost, Some(Outcome::Cancelled), DeploymentState::Unknown),
         ] {
             let revert = revert.map(|outcome| result(outcome, Change::Configured));
             assert_eq!(
@@ -170,14 +172,14 @@ mod tests {
                 |work_result| work_result.effect >= ClusterEffect::Changed
             );
             match of_run(&work_results, run) {
-                State::Unknown => prop_assert!(states.contains(&State::Unknown)),
-                _ if states.contains(&State::Unknown) => prop_assert!(false, "{states:?}"),
-                State::Deployed => prop_assert!(
+                DeploymentState::Unknown => prop_assert!(states.contains(&DeploymentState::Unknown)),
+                _ if states.contains(&DeploymentState::Unknown) => prop_assert!(false, "{states:?}"),
+                DeploymentState::Deployed => prop_assert!(
                     work_results.iter().flatten().all(|work_result| work_result.is_reached)
                 ),
-                State::RolledBack => prop_assert!(!remains && states.contains(&State::RolledBack)),
-                State::Untouched => prop_assert!(!remains && !states.contains(&State::RolledBack)),
-                state => prop_assert!(state == State::PartlyChanged && remains),
+                DeploymentState::RolledBack => prop_assert!(!remains && states.contains(&DeploymentState::RolledBack)),
+                DeploymentState::Untouched => prop_assert!(!remains && !states.contains(&DeploymentState::RolledBack)),
+                state => prop_assert!(state == DeploymentState::PartlyChanged && remains),
             }
         }
     }

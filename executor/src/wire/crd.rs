@@ -43,18 +43,18 @@ pub(crate) struct CrdVersionEntry {
 /// served.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct New {
+pub(crate) struct WrittenCrd {
     pub(crate) metadata: Metadata,
-    pub(crate) spec: NewSpec,
+    pub(crate) spec: WrittenCrdSpec,
     pub(crate) status: Conditions,
 }
 
 /// Like [`Spec`].
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct NewSpec {
+pub(crate) struct WrittenCrdSpec {
     pub(crate) group: String,
-    pub(crate) names: NewNames,
+    pub(crate) names: WrittenCrdNames,
     #[serde(deserialize_with = "null_as_default")]
     pub(crate) versions: Vec<CrdVersionEntry>,
 }
@@ -62,6 +62,6 @@ pub(crate) struct NewSpec {
 /// Like [`CrdNames`].
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct NewNames {
+pub(crate) struct WrittenCrdNames {
     pub(crate) kind: String,
 }

@@ -3,7 +3,7 @@
 use std::{cell::RefCell, time::Duration};
 
 use switchyard_proto::v1::{
-    self, FailedClusters, RolloutCluster, RolloutClusterState as State, RolloutState,
+    self, FailedClusters, RolloutCluster, RolloutClusterState, RolloutState,
 };
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -241,8 +241,10 @@ impl RolloutFollower<'_> {
 
     async fn awaited_diffs(&self) -> Result<String, Error> {
         let stage = self.view.awaited().map(stage_name);
-        self.diffs(|cluster| Some(&*cluster.stage) == stage && cluster.state() == State::Waiting)
-            .await
+        self.diffs(|cluster| {
+            Some(&*cluster.stage) == stage && cluster.state() == RolloutClusterState::Waiting
+        })
+        .await
     }
 
     /// Reads a run that has ended. An interrupt does not stop this, since the command shows the
@@ -264,7 +266,8 @@ impl RolloutFollower<'_> {
             _ if self.view.info.dry_run => self.diffs(|_| true).await,
             RolloutState::Paused if !self.view.has_failed() && !self.stop.is_cancelled() => {
                 self.diffs(|cluster| {
-                    cluster.stage == self.view.info.stage && cluster.state() == State::Waiting
+                    cluster.stage == self.view.info.stage
+                        && cluster.state() == RolloutClusterState::Waiting
                 })
                 .await
             }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use switchyard_proto::v1::{RolloutCluster, RolloutClusterState as State, RolloutRun};
+use switchyard_proto::v1::{RolloutCluster, RolloutClusterState, RolloutRun};
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
@@ -99,7 +99,7 @@ async fn write_runs(
             let mut run = Run::read(&[], &events);
             // The runs of earlier releases have no label with their purpose.
             run.purpose = listed.purpose();
-            let preview = if run.purpose == State::Deploying {
+            let preview = if run.purpose == RolloutClusterState::Deploying {
                 Run::read(&[], &dry_run)
             } else {
                 Run::default()
@@ -111,7 +111,8 @@ async fn write_runs(
             if dry_runs_shown.contains(&listed.run_id) {
                 report.diffs.insert(listed.run_id.clone(), DryRunDiff::of(&run));
             }
-            dry_run = if listed.purpose() == State::Checking { events } else { Vec::new() };
+            dry_run =
+                if listed.purpose() == RolloutClusterState::Checking { events } else { Vec::new() };
         }
     }
     Ok(())
@@ -121,7 +122,7 @@ fn ended_runs(cluster: &RolloutCluster) -> &[RolloutRun] {
     match &cluster.runs[..] {
         // A dry run is listed only once it has ended.
         [earlier @ .., last]
-            if last.purpose == cluster.state && last.purpose() != State::Checking =>
+            if last.purpose == cluster.state && last.purpose() != RolloutClusterState::Checking =>
         {
             earlier
         }

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use switchyard_proto::v1::{RolloutClusterState as State, RolloutInfo};
+use switchyard_proto::v1::{RolloutClusterState, RolloutInfo};
 use switchyard_service::rollout::purpose_name;
 
 use crate::{
@@ -63,7 +63,7 @@ fn describe_phase(
 /// Returns how long the deployments and the soaks of these clusters took, if there were several,
 /// and where they took longest.
 pub(super) fn spans(clusters: &[(&str, &ClusterHistory)]) -> Vec<(&'static str, String)> {
-    [("Deployments", State::Deploying), ("Soaks", State::Soaking)]
+    [("Deployments", RolloutClusterState::Deploying), ("Soaks", RolloutClusterState::Soaking)]
         .into_iter()
         .filter_map(|(name, purpose)| Some((name, describe_span(clusters, purpose)?)))
         .collect()
@@ -71,7 +71,10 @@ pub(super) fn spans(clusters: &[(&str, &ClusterHistory)]) -> Vec<(&'static str, 
 
 /// Returns the shortest and the longest time of the phases with this purpose; `None` unless at
 /// least two such phases have ended.
-fn describe_span(clusters: &[(&str, &ClusterHistory)], purpose: State) -> Option<String> {
+fn describe_span(
+    clusters: &[(&str, &ClusterHistory)],
+    purpose: RolloutClusterState,
+) -> Option<String> {
     let mut times = Vec::<(Duration, &str)>::new();
     for (cluster, history) in clusters {
         let phases = history.phases.iter().filter(|phase| phase.purpose == purpose);
@@ -94,9 +97,14 @@ mod tests {
     #[test]
     fn later_day_has_its_date_and_the_slowest_cluster_is_named() {
         let mut quick = Story::default();
-        quick.enters(60, State::Deploying).lists("first").enters(62, State::Soaking);
+        quick
+            .enters(60, RolloutClusterState::Deploying)
+            .lists("first")
+            .enters(62, RolloutClusterState::Soaking);
         let mut slow = Story::default();
-        slow.enters(86_460, State::Deploying).lists("second").enters(90_120, State::Passed);
+        slow.enters(86_460, RolloutClusterState::Deploying)
+            .lists("second")
+            .enters(90_120, RolloutClusterState::Passed);
         let rollout = RolloutInfo { started: Some(Default::default()), ..Default::default() };
 
         let shown = |story: &Story| {

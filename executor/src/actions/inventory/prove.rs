@@ -44,7 +44,7 @@ pub(in crate::actions) struct InventoryObject {
     pub(in crate::actions) labelled: Option<Box<Labelled>>,
     pub(in crate::actions) signs: Signs,
     /// Its kinds and conditions, if it is a CRD.
-    pub(in crate::actions) crd: Option<Box<crd::New>>,
+    pub(in crate::actions) crd: Option<Box<crd::WrittenCrd>>,
 }
 
 /// What an object looked like before the write, as far as the write depends on it.
@@ -150,7 +150,7 @@ impl Prover<'_> {
                 .map(Box::from),
             observed: if self.observes { cx.token(planned, Some(&listed)) } else { String::new() },
             signs: Signs::of(&planned.manifest, &listed, &cx.manager, is_proven),
-            crd: is_crd.then(|| crd::New::deserialize(&listed).ok()).flatten().map(Box::new),
+            crd: is_crd.then(|| crd::WrittenCrd::deserialize(&listed).ok()).flatten().map(Box::new),
             ..seen
         };
         let is_awaited = cx.plan.options.wait_until_ready

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
-use switchyard_proto::v1::DeploymentState as State;
+use switchyard_proto::v1::DeploymentState;
 use tokio::time::Instant;
 
 use crate::{
@@ -98,7 +98,7 @@ async fn delete(
     let deletions: Vec<_> = unnamed.iter().map(|place| revisions.delete(*place)).collect();
     join_all(deletions).await.into_iter().collect::<Result<(), _>>()?;
     // A run that was killed has stored its revision, and has never recorded it.
-    if former.state == State::Unknown && !former.namespace.is_empty() {
+    if former.state == DeploymentState::Unknown && !former.namespace.is_empty() {
         for namespace in &record.namespaces {
             revisions.delete_unrecorded(namespace, former, named).await?;
         }

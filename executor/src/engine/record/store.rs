@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use switchyard_proto::v1::{self, DeploymentState as State};
+use switchyard_proto::v1::{self, DeploymentState};
 use tokio::{
     sync::{Mutex, OnceCell},
     task::spawn_blocking,
@@ -247,7 +247,7 @@ impl RevisionWriter<'_> {
             source: self.source(Some(&chart), secret_values).await?,
             number: chart.revision,
             version: chart.version,
-            state: State::Deployed,
+            state: DeploymentState::Deployed,
             time: time.unwrap_or_else(lease::record::now),
             caller: "helm".into(),
             ..revision

@@ -20,7 +20,7 @@ use crate::{
     },
     wire::{
         Condition,
-        crd::{New as Definition, NewSpec},
+        crd::{WrittenCrd, WrittenCrdSpec},
     },
 };
 
@@ -34,7 +34,7 @@ const LARGE: usize = 32 * 1024;
 const DISCOVERY_PAUSE: Duration = Duration::from_millis(40);
 const DISCOVERY_LIMIT: Duration = Duration::from_secs(10);
 
-impl Definition {
+impl WrittenCrd {
     /// Returns the reasons that the API server gives, such as a `caBundle` that has not been filled
     /// in yet.
     fn why_not_established(&self, render: impl Fn(&Unmasked) -> String) -> String {
@@ -86,14 +86,14 @@ pub(crate) async fn served(
 }
 
 /// Reports whether the cluster serves the kind of a CRD that a list has shown.
-pub(crate) async fn is_served(cluster: &Cluster, listed: &Definition, deadline: Instant) -> bool {
+pub(crate) async fn is_served(cluster: &Cluster, listed: &WrittenCrd, deadline: Instant) -> bool {
     matches!(look(cluster, listed, deadline).await, Ok(None))
 }
 
 /// Waits until discovery lists the kind of a CRD, but leaves at least half of the time for reading
 /// the CRD.
 async fn until_discovered(cluster: &Cluster, manifest: &[u8], deadline: Instant) {
-    let Ok(Definition { spec, .. }) = serde_json::from_slice(manifest) else { return };
+    let Ok(WrittenCrd { spec, .. }) = serde_json::from_slice(manifest) else { return };
     let Some(version) = spec.versions.iter().find(|version| version.served) else { return };
     let api_version = format!("{}/{}", spec.group, version.name);
 
@@ -147,7 +147,7 @@ async fn until_served(
                 format!("the API server answered {}", reply.status)
             }
             Ok(reply) => {
-                let crd: Definition = serde_json::from_slice(&reply.body).map_err(|_| {
+                let crd: WrittenCrd = serde_json::from_slice(&reply.body).map_err(|_| {
                     Failure::new(
                         Reason::UnexpectedAnswer,
                         "the answer is not a CustomResourceDefinition",
@@ -180,7 +180,7 @@ async fn until_served(
 /// Returns the reason why the CRD is not served yet; `None` if it is served.
 async fn look(
     cluster: &Cluster,
-    crd: &Definition,
+    crd: &WrittenCrd,
     deadline: Instant,
 ) -> Result<Option<String>, Failure> {
     let name = &cluster.name;
@@ -201,7 +201,7 @@ async fn look(
         return Ok(Some(crd.why_not_established(|text| cluster.render(text))));
     }
 
-    let NewSpec { group, names, versions } = &crd.spec;
+    let WrittenCrdSpec { group, names, versions } = &crd.spec;
     for version in versions.iter().filter(|version| version.served) {
         let api_version = format!("{group}/{}", version.name);
         // Discovery cached before now may be older than the CRD.
@@ -227,19 +227,19 @@ mod tests {
         let text = r#"{"status":{"conditions":[{"type":"Established","status":"False",
             "reason":"InvalidCABundle",
             "message":"The conversion webhook's caBundle is invalid"}]}}"#;
-        let crd: Definition = serde_json::from_str(text).unwrap();
+        let crd: WrittenCrd = serde_json::from_str(text).unwrap();
         let wanted =
             "it is not established (InvalidCABundle: The conversion webhook's caBundle is invalid)";
         let render = |text: &Unmasked| Secrets::default().render(text);
         assert_eq!(crd.why_not_established(render), wanted);
-        assert_eq!(Definition::default().why_not_established(render), "it is not established");
+        assert_eq!(WrittenCrd::default().why_not_established(render), "it is not established");
     }
 
     #[test]
     fn crd_of_the_first_moment_is_readable() {
         let text = r#"{"metadata":{},"spec":{"group":"a","names":{"kind":"B"},"versions":null},
             "status":{"conditions":null}}"#;
-        let crd: Definition = serde_json::from_str(text).unwrap();
+        let crd: WrittenCrd = serde_json::from_str(text).unwrap();
         assert!(crd.condition("Established", "True").is_none());
         assert!(crd.spec.versions.is_empty());
     }

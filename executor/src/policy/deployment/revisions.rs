@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-use switchyard_proto::v1::DeploymentState as State;
+use switchyard_proto::v1::DeploymentState;
 
 use super::{Deployment, state_by_name};
 
@@ -24,7 +24,7 @@ pub(crate) struct Revision {
     pub(crate) parts: u32,
     pub(crate) version: String,
     #[serde(with = "state_by_name")]
-    pub(crate) state: State,
+    pub(crate) state: DeploymentState,
     pub(crate) time: String,
     pub(crate) caller: String,
     pub(crate) run: String,
@@ -80,7 +80,7 @@ impl RevisionLocation<'_> {
 
 impl Revision {
     pub(crate) fn is_good(&self) -> bool {
-        self.state == State::Deployed && !self.is_unverified
+        self.state == DeploymentState::Deployed && !self.is_unverified
     }
 
     /// Returns the location of the revision's steps.
@@ -170,13 +170,13 @@ impl Deployment {
 /// Notes a run of a revision, and returns the revision's number. A new revision gets at least the
 /// number that it comes with.
 pub(super) fn add(deployment: &mut Deployment, mut revision: Revision) -> u32 {
-    revision.is_unverified &= revision.state == State::Deployed;
+    revision.is_unverified &= revision.state == DeploymentState::Deployed;
     let repeated = deployment.repeated(&revision.digest).map(|earlier| earlier.number);
     let all = &mut deployment.revisions;
 
     if let Some(existing) = all.iter_mut().find(|recorded| Some(recorded.number) == repeated) {
         // A revision keeps the best result of its runs.
-        if existing.state != State::Deployed {
+        if existing.state != DeploymentState::Deployed {
             existing.state = revision.state;
             existing.is_unverified = revision.is_unverified;
         } else if revision.is_good() {

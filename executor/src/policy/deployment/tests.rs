@@ -25,7 +25,12 @@ fn object(name: &str) -> RecordedObject {
     }
 }
 
-fn deploy(former: Option<&Deployment>, plan: &str, state: State, history_max: usize) -> Deployment {
+fn deploy(
+    former: Option<&Deployment>,
+    plan: &str,
+    state: DeploymentState,
+    history_max: usize,
+) -> Deployment {
     let revision = Some(Revision { digest: plan.into(), ..Revision::default() });
     let end = DeploymentResult {
         state,
@@ -37,7 +42,7 @@ fn deploy(former: Option<&Deployment>, plan: &str, state: State, history_max: us
     run("a", "a", plan).after(former, &end).unwrap()
 }
 
-fn history(runs: &[(&str, State)]) -> Deployment {
+fn history(runs: &[(&str, DeploymentState)]) -> Deployment {
     runs.iter()
         .fold(None, |former, (plan, state)| Some(deploy(former.as_ref(), plan, *state, 10)))
         .unwrap()
@@ -45,7 +50,7 @@ fn history(runs: &[(&str, State)]) -> Deployment {
 
 #[test]
 fn rollback_goes_to_the_last_good_revision() {
-    use State::{Deployed, PartlyChanged, RolledBack, Untouched};
+    use DeploymentState::{Deployed, PartlyChanged, RolledBack, Untouched};
     for (runs, wanted) in [
         (&[("a", Deployed)][..], None),
         (&[("a", Deployed), ("b", Deployed)], Some(1)),
@@ -60,7 +65,7 @@ fn rollback_goes_to_the_last_good_revision() {
 }
 
 /// Deploys as a rollout does before a soak. The run has the name of the plan.
-fn deploy_unverified(former: &Deployment, plan: &str, state: State) -> Deployment {
+fn deploy_unverified(former: &Deployment, plan: &str, state: DeploymentState) -> Deployment {
     let revision =
         Some(Revision { digest: plan.into(), is_unverified: true, ..Revision::default() });
     let end = DeploymentResult { state, revision, history_max: 2, ..DeploymentResult::default() };
@@ -69,42 +74,66 @@ fn deploy_unverified(former: &Deployment, plan: &str, state: State) -> Deploymen
 
 /// Returns where a rollback goes after one more run that has failed.
 fn way_back(deployment: &Deployment) -> Option<String> {
-    let failed = deploy(Some(deployment), "broken", State::PartlyChanged, 10);
+    let failed = deploy(Some(deployment), "broken", DeploymentState::PartlyChanged, 10);
     failed.last_good().map(|revision| revision.digest.clone())
 }
 
 #[test]
 fn revision_is_good_only_once_its_soak_has_passed() {
-    let first = history(&[("a", State::Deployed)]);
-    let soaking = deploy_unverified(&first, "b", State::Deployed);
+    let first = history(&[("a", DeploymentState::Deployed)]);
+    let soaking = deploy_unverified(&first, "b", DeploymentState::Deployed);
     let mut passed = soaking.clone();
     assert!(!passed.verify("another run") && passed.verify("b") && !passed.verify("b"));
     assert!(passed.serial > soaking.serial, "a Lease that was not written must not win");
-    let overtaken =
-        deploy_unverified(&deploy_unverified(&soaking, "c", State::Deployed), "d", State::Deployed);
+    let overtaken = deploy_unverified(
+        &deploy_unverified(&soaking, "c", DeploymentState::Deployed),
+        "d",
+        DeploymentState::Deployed,
+    );
     for (what, deployment, wanted) in [
         ("in the soak", &soaking, "a"),
         ("passed", &passed, "b"),
-        ("the rollout is repeated", &deploy_unverified(&soaking, "b", State::Deployed), "a"),
-        ("repeated after it has passed", &deploy_unverified(&passed, "b", State::Deployed), "b"),
-        ("a plain run has failed", &deploy(Some(&soaking), "b", State::Untouched, 10), "a"),
-        ("a plain run has succeeded", &deploy(Some(&soaking), "b", State::Deployed, 10), "b"),
+        (
+            "the rollout is repeated",
+            &deploy_unverified(&soaking, "b", DeploymentState::Deployed),
+            "a",
+        ),
+        (
+            "repeated after it has passed",
+            &deploy_unverified(&passed, "b", DeploymentState::Deployed),
+            "b",
+        ),
+        (
+            "a plain run has failed",
+            &deploy(Some(&soaking), "b", DeploymentState::Untouched, 10),
+            "a",
+        ),
+        (
+            "a plain run has succeeded",
+            &deploy(Some(&soaking), "b", DeploymentState::Deployed, 10),
+            "b",
+        ),
         ("more unverified ones than are kept", &overtaken, "a"),
         (
             "rolled back after it has passed",
-            &passed.taken_back(Some(&first), State::RolledBack),
+            &passed.taken_back(Some(&first), DeploymentState::RolledBack),
             "a",
         ),
         (
             "a repeated rollout has gone back",
-            &passed.taken_back(Some(&soaking), State::Untouched),
+            &passed.taken_back(Some(&soaking), DeploymentState::Untouched),
             "a",
         ),
     ] {
         assert_eq!(way_back(deployment).as_deref(), Some(wanted), "{what}");
     }
-    assert_eq!(passed.taken_back(Some(&soaking), State::Untouched).revisions, soaking.revisions);
-    assert!(!deploy_unverified(&first, "b", State::RolledBack).revisions[1].is_unverified);
+    assert_eq!(
+        passed.taken_back(Some(&soaking), DeploymentState::Untouched).revisions,
+        soaking.revisions
+    );
+    assert!(
+        !deploy_unverified(&first, "b", DeploymentState::RolledBack).revisions[1].is_unverified
+    );
 }
 
 #[test]
@@ -122,11 +151,11 @@ fn copies_are_told_apart_and_one_deployment_is_found_from_any_context() {
 
 #[test]
 fn undeploy_removes_the_record_only_if_nothing_of_it_stays() {
-    let former = history(&[("a", State::Deployed)]);
+    let former = history(&[("a", DeploymentState::Deployed)]);
     let undeploy = |default: &str, partial, left| {
         let end = DeploymentResult {
             undeploys: true,
-            state: State::Undeployed,
+            state: DeploymentState::Undeployed,
             partial,
             left,
             objects: [object("a")].into(),
@@ -140,14 +169,17 @@ fn undeploy_removes_the_record_only_if_nothing_of_it_stays() {
     let copies = RemainingObjects { of_copies: true, ..RemainingObjects::default() };
     assert_eq!(undeploy("a", false, RemainingObjects::default()), None);
     assert_eq!(undeploy("a", false, copies), None);
-    assert_eq!(undeploy("a", false, own), Some((State::Undeployed, 0, 0)));
-    assert_eq!(undeploy("a", true, RemainingObjects::default()), Some((State::Deployed, 0, 1)));
-    assert_eq!(undeploy("other", false, copies), Some((State::Deployed, 1, 1)));
+    assert_eq!(undeploy("a", false, own), Some((DeploymentState::Undeployed, 0, 0)));
+    assert_eq!(
+        undeploy("a", true, RemainingObjects::default()),
+        Some((DeploymentState::Deployed, 0, 1))
+    );
+    assert_eq!(undeploy("other", false, copies), Some((DeploymentState::Deployed, 1, 1)));
 }
 
 #[test]
 fn revisions_whose_secrets_are_gone_are_forgotten_and_stored_again() {
-    let former = history(&[("a", State::Deployed), ("b", State::Deployed)]);
+    let former = history(&[("a", DeploymentState::Deployed), ("b", DeploymentState::Deployed)]);
 
     let without_first = former.without_lost(|place| place.digest == "a");
     let without_current = former.without_lost(|place| place.digest == "b");
@@ -163,12 +195,15 @@ fn install_lasts_until_a_run_succeeds() {
     let failed = install
         .after(
             None,
-            &DeploymentResult { state: State::PartlyChanged, ..DeploymentResult::default() },
+            &DeploymentResult {
+                state: DeploymentState::PartlyChanged,
+                ..DeploymentResult::default()
+            },
         )
         .unwrap();
-    let again = deploy(Some(&failed), "b", State::PartlyChanged, 10);
-    let succeeded = deploy(Some(&again), "b", State::Deployed, 10);
-    let upgrade = deploy(Some(&succeeded), "c", State::PartlyChanged, 10);
+    let again = deploy(Some(&failed), "b", DeploymentState::PartlyChanged, 10);
+    let succeeded = deploy(Some(&again), "b", DeploymentState::Deployed, 10);
+    let upgrade = deploy(Some(&succeeded), "c", DeploymentState::PartlyChanged, 10);
 
     assert_eq!(
         [failed, again, succeeded, upgrade].map(|record| record.is_installing),
@@ -178,10 +213,10 @@ fn install_lasts_until_a_run_succeeds() {
 
 #[test]
 fn later_record_wins_in_either_order() {
-    let first = history(&[("a", State::Deployed)]);
+    let first = history(&[("a", DeploymentState::Deployed)]);
     let of_a_release = Deployment { serial: 9, ..Deployment::default() };
     for (old, new) in [
-        (&first, &deploy(Some(&first), "b", State::Deployed, 10)),
+        (&first, &deploy(Some(&first), "b", DeploymentState::Deployed, 10)),
         (&first, &first.removed()),
         (&of_a_release, &first),
     ] {
@@ -219,7 +254,10 @@ fn stored_record_is_read() {
         ],
     }]);
     let all = parse(&stored.to_string());
-    assert_eq!((all[0].state, all[0].revisions[1].state), (State::RolledBack, State::Unknown));
+    assert_eq!(
+        (all[0].state, all[0].revisions[1].state),
+        (DeploymentState::RolledBack, DeploymentState::Unknown)
+    );
     assert_eq!(all[0].last_good().map(|revision| (revision.number, revision.parts)), Some((1, 1)));
     assert_eq!(parse(&text(&all)), all);
     assert_eq!(parse("[{"), []);
@@ -282,7 +320,12 @@ proptest! {
         runs in prop::collection::vec((
             select(vec!["a", "b", "c", "d", "e", "f"]),
             select(
-                vec![State::Deployed, State::PartlyChanged, State::RolledBack, State::Untouched]
+                vec![
+                    DeploymentState::Deployed,
+                    DeploymentState::PartlyChanged,
+                    DeploymentState::RolledBack,
+                    DeploymentState::Untouched,
+                ]
             ),
         ), 1..40),
         most in 1..6_usize,
@@ -300,23 +343,23 @@ proptest! {
             prop_assert!(
                 newest(&next) == before || (newest(&next) == before + 1 && plan != applied)
             );
-            if matches!(state, State::Deployed | State::PartlyChanged) {
+            if matches!(state, DeploymentState::Deployed | DeploymentState::PartlyChanged) {
                 applied = plan;
                 prop_assert_eq!(
                     next.objects.as_ref().unwrap().unpack().unwrap(),
                     [object(plan)].into(),
                 );
             }
-            good = if state == State::Deployed { Some(plan) } else { good };
+            good = if state == DeploymentState::Deployed { Some(plan) } else { good };
             prop_assert_eq!(next.applied().map_or("", |revision| &revision.digest), applied);
             prop_assert_eq!(&next.version, applied);
             prop_assert_eq!(
                 next.revisions.iter().rfind(
-                    |revision| revision.state == State::Deployed
+                    |revision| revision.state == DeploymentState::Deployed
                 ).map(|revision| &*revision.digest),
                 good,
             );
-            let needed = if state == State::Deployed { 2 } else { 3 };
+            let needed = if state == DeploymentState::Deployed { 2 } else { 3 };
             prop_assert!(next.revisions.len() <= most.max(needed));
             record = Some(next);
         }
@@ -332,15 +375,20 @@ fn project_stays_in_the_record_until_all_is_deployed_without_it() {
         labels: labels(&[(PROJECT_LABEL, "platform"), ("ticket", "1")]),
         ..Deployment::default()
     };
-    let deployed = DeploymentResult { state: State::Deployed, ..DeploymentResult::default() };
+    let deployed =
+        DeploymentResult { state: DeploymentState::Deployed, ..DeploymentResult::default() };
     for (is_rollback, end, stays) in [
         (false, deployed.clone(), false),
         (true, deployed.clone(), true),
         (false, DeploymentResult { partial: true, ..deployed.clone() }, true),
-        (false, DeploymentResult { state: State::RolledBack, ..deployed.clone() }, true),
+        (false, DeploymentResult { state: DeploymentState::RolledBack, ..deployed.clone() }, true),
         (
             false,
-            DeploymentResult { undeploys: true, state: State::PartlyChanged, ..deployed.clone() },
+            DeploymentResult {
+                undeploys: true,
+                state: DeploymentState::PartlyChanged,
+                ..deployed.clone()
+            },
             true,
         ),
     ] {

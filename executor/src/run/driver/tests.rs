@@ -5,7 +5,7 @@ mod resumed;
 use std::{sync::Mutex, time::Duration};
 
 use switchyard_proto::v1::{
-    DeploymentState as State, Outcome, Verdict as RunVerdict, execute_response::Event as Entry,
+    DeploymentState, Outcome, Verdict as RunVerdict, execute_response::Event as Entry,
 };
 use switchyard_service::budget::Budget;
 use tokio::time::sleep;
@@ -291,7 +291,7 @@ async fn carry_out_within(
 }
 
 /// Returns the state of the run, and then that of each cluster.
-fn states(seen: &Seen) -> Vec<State> {
+fn states(seen: &Seen) -> Vec<DeploymentState> {
     std::iter::once(seen.summary.state())
         .chain(seen.summary.clusters.iter().map(v1::ClusterState::state))
         .collect()
@@ -548,7 +548,14 @@ async fn failed_run_is_rolled_back_dependents_first() {
         undone.contains(&("a", 1)) && !undone.contains(&("a", 0)),
         "d depends on it, and stays on east"
     );
-    assert_eq!(states(&seen), [State::PartlyChanged, State::PartlyChanged, State::RolledBack]);
+    assert_eq!(
+        states(&seen),
+        [
+            DeploymentState::PartlyChanged,
+            DeploymentState::PartlyChanged,
+            DeploymentState::RolledBack
+        ]
+    );
     let outcomes = ["a", "b", "c", "d", "bad", "never"].map(|name| seen.results[name].outcome());
     let succeeded = Outcome::Succeeded;
     let back = Outcome::RolledBack;
@@ -597,10 +604,10 @@ async fn cancel_rolls_back_if_the_plan_asks_for_it() {
     assert_eq!(outcomes, [Outcome::RolledBack, Outcome::RolledBack, Outcome::Cancelled]);
     assert_eq!(
         (seen.summary.cancelled_by(), states(&seen)),
-        (v1::CancelledBy::Caller, vec![State::RolledBack; 3])
+        (v1::CancelledBy::Caller, vec![DeploymentState::RolledBack; 3])
     );
 
     // Nothing is left to cancel.
     let (seen, _) = carry_out(with_options(plan("a"), options), script, Some(2 * SECOND)).await;
-    assert_eq!(states(&seen), [State::Deployed; 3]);
+    assert_eq!(states(&seen), [DeploymentState::Deployed; 3]);
 }

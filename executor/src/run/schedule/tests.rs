@@ -522,8 +522,7 @@ fn trouble_of_one_kind_does_not_use_up_the_tries_of_another() {
     let now = Instant::now();
     let mut schedule = schedule(&[node(&[EAST], &[], &[])], 1);
     let retry_policy = RetryPolicy { budget: Duration::from_secs(30), tries: 100 };
-    let throttled =
-        || AttemptOutcome::Again { after: None, retry_policy: retry_policy, lost: false };
+    let throttled = || AttemptOutcome::Again { after: None, retry_policy, lost: false };
     let _ = schedule.handle(ScheduleEvent::Begin, now);
     for attempt in [throttled(), throttled(), throttled(), again(None, true), again(None, true)] {
         let commands = schedule.handle(end(0, EAST, attempt), now);

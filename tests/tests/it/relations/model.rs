@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::ensure;
 use serde_json::Value;
-use switchyard_proto::v1::DeploymentState as State;
+use switchyard_proto::v1::DeploymentState;
 
 use crate::deletion::text;
 
@@ -27,7 +27,7 @@ pub(super) struct Run<'a> {
     /// Whether the cluster stopped answering, or the run may have been stopped while it waited for
     /// a deletion.
     pub(super) may_not_know: bool,
-    pub(super) state: State,
+    pub(super) state: DeploymentState,
     pub(super) before: &'a Snapshot,
     pub(super) after: &'a Snapshot,
 }
@@ -93,15 +93,17 @@ impl Run<'_> {
                 && (before.is_mounted(name) || after.is_mounted(name))
         };
         let is_true = match state {
-            State::Deployed => {
+            DeploymentState::Deployed => {
                 planned.is_subset(&is)
                     && (!self.prunes || is.difference(&planned).all(|object| may_stay(object.0)))
             }
-            State::Undeployed => planned.iter().all(|object| !after.objects.contains_key(object.0)),
-            State::Untouched | State::RolledBack => was == is,
-            State::PartlyChanged => was != is,
-            State::Unknown => self.may_not_know,
-            State::Unspecified => false,
+            DeploymentState::Undeployed => {
+                planned.iter().all(|object| !after.objects.contains_key(object.0))
+            }
+            DeploymentState::Untouched | DeploymentState::RolledBack => was == is,
+            DeploymentState::PartlyChanged => was != is,
+            DeploymentState::Unknown => self.may_not_know,
+            DeploymentState::Unspecified => false,
         };
         ensure!(is_true, "the state is not {state:?}: {was:?} became {is:?}");
         let is_reverted = was.is_subset(&is)

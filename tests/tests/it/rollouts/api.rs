@@ -3,7 +3,7 @@
 use switchyard_proto::{
     Kept,
     v1::{
-        self, RolloutClusterState as State, RolloutState, start_rollout_request::Part,
+        self, RolloutClusterState, RolloutState, start_rollout_request::Part,
         watch_rollout_response::Event,
     },
 };
@@ -224,7 +224,12 @@ async fn abort_cancels_the_run_in_progress_and_starts_none_that_has_waited() {
         end.clusters.iter().map(|cluster| (cluster.state(), cluster.failed)).collect();
     assert_eq!(
         states,
-        [State::RolledBack, State::Untouched, State::Untouched].map(|state| (state, false))
+        [
+            RolloutClusterState::RolledBack,
+            RolloutClusterState::Untouched,
+            RolloutClusterState::Untouched
+        ]
+        .map(|state| (state, false))
     );
     assert_eq!(
         (site.contents().await.concat(), site.writes(1), site.writes(2)),

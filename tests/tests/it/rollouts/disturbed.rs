@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use switchyard_proto::v1::{
-    self, RolloutClusterState as State, RolloutState, StageState, watch_rollout_response::Event,
+    self, RolloutClusterState, RolloutState, StageState, watch_rollout_response::Event,
 };
 use switchyard_tests::{
     client::Client,
@@ -49,12 +49,17 @@ async fn disturb(name: &'static str, seed: u64) {
     .await;
     let mut rollout = Rollout::start(&client, parts).await.unwrap();
 
-    let last = if fails { State::RollingBack } else { State::Pruning };
+    let last = if fails { RolloutClusterState::RollingBack } else { RolloutClusterState::Pruning };
     let restart = dice.below(5);
-    for (turn, moment) in
-        [Some(State::Deploying), Some(State::Soaking), None, Some(State::Deploying), Some(last)]
-            .into_iter()
-            .enumerate()
+    for (turn, moment) in [
+        Some(RolloutClusterState::Deploying),
+        Some(RolloutClusterState::Soaking),
+        None,
+        Some(RolloutClusterState::Deploying),
+        Some(last),
+    ]
+    .into_iter()
+    .enumerate()
     {
         let is_moment = |response: &v1::WatchRolloutResponse| match &response.event {
             Some(Event::Cluster(cluster)) => Some(cluster.state()) == moment,
@@ -103,11 +108,15 @@ async fn disturb(name: &'static str, seed: u64) {
         true => (
             (
                 RolloutState::RolledBack,
-                [false, false, true].map(|failed| (State::RolledBack, failed)).to_vec(),
+                [false, false, true]
+                    .map(|failed| (RolloutClusterState::RolledBack, failed))
+                    .to_vec(),
             ),
             [FIRST, "", FIRST],
         ),
-        false => ((RolloutState::Succeeded, vec![(State::Passed, false); 3]), [SECOND; 3]),
+        false => {
+            ((RolloutState::Succeeded, vec![(RolloutClusterState::Passed, false); 3]), [SECOND; 3])
+        }
     };
     assert_eq!(found, wanted, "seed {seed}: {end:#?}");
     assert_eq!(site.contents().await, contents, "seed {seed}");
