@@ -4,3 +4,4 @@
 mod examples;
 mod layout;
 mod reference;
+mod rules;
