@@ -7,7 +7,7 @@
 
 use serde_json::Value;
 
-/// A JSON value. Each caller implements this trait for the type in which it holds objects.
+/// A JSON value, in the type in which the caller holds objects, such as [`Value`].
 pub trait Tree {
     /// Returns a member of a map.
     fn member(&self, key: &str) -> Option<&Self>;

@@ -23,7 +23,7 @@ pub(crate) enum DriftResult {
     NotDeployed,
 }
 
-/// The verdicts from best to worst, which is the order in which their exit codes take precedence.
+/// The verdicts from best to worst. The worst verdict decides the exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DriftVerdict {
     Unchanged,

@@ -425,7 +425,7 @@ impl Adapter {
         let mut request = Request::new(message);
         telemetry::inject_metadata(&span, request.metadata_mut());
         for (key, value) in [(RUN_ID, call.run_id), (STEP_ID, call.step_id)] {
-            // Only a foreign plan has an id that is not ASCII. Such an id is left out.
+            // An id with a control character cannot be sent as metadata, and is left out.
             if let Ok(value) = value.parse() {
                 request.metadata_mut().insert(key, value);
             }

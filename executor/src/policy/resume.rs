@@ -108,8 +108,8 @@ pub(crate) struct ResumeState {
     /// Whether the rollback of the inherited steps keeps objects that hold data, because the
     /// version has been in use.
     pub(crate) keeps_claims: bool,
-    /// The cluster's record of the deployment before the steps ran, and its record of the hooks if
-    /// the steps have read that.
+    /// The cluster's record of the deployment before the inherited steps ran, and its record of the
+    /// hooks if those steps have read that.
     pub(crate) former_record: Option<Deployment>,
     pub(crate) former_hooks: Option<Option<hook_record::HookRecord>>,
     /// The step whose failure causes a rollback, if the plan asks for a rollback. The replay sets

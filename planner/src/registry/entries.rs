@@ -176,8 +176,9 @@ impl ModelEntries {
         Some((model, model_warning.or((!is_meant).then_some(ModelWarning::OtherVersion))))
     }
 
-    /// Returns the entry for a component if adapters have named kinds, with a warning if another
-    /// adapter has registered the same kind, or if the chosen adapter has not registered it.
+    /// Returns the entry for a component if adapters have named kinds, with a warning if an entry
+    /// from a file overrides another adapter's registration of the same kind, or if the chosen
+    /// adapter has registered only other kinds.
     fn choose_by_kind<'r>(
         &'r self,
         wanted: Wanted<'_>,

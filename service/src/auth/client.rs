@@ -70,7 +70,7 @@ impl Client {
             }
         };
 
-        // The first request is not cancelled, since the server may only be slow.
+        // The first request goes on beside the second, since the server may only be slow.
         let first = tokio::select! {
             first = send(client, path, &body) => first,
             Ok(response) = anew => return Ok(response),
@@ -85,9 +85,9 @@ impl Client {
         }
     }
 
-    /// Returns a client that was loaded later than the failed client, whose time of loading is
-    /// `failed`. Reloads the context if no other call has done so. Returns `None` if the last
-    /// reload is too recent, or the reload fails.
+    /// Returns the client for another attempt. `failed` is the time of the last reload when the
+    /// failed client was taken. Reloads the context unless another call has tried that since.
+    /// Returns `None` if the last reload is too recent, or this call's reload fails.
     async fn newer_than(&self, failed: Option<Instant>) -> Option<kube::Client> {
         let mut current = self.current.lock().await;
         if current.1 == failed {

@@ -109,7 +109,7 @@ fn basic_auth(user: &str, password: &str) -> String {
     format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
 }
 
-/// Returns an error without sources that names the proxy. Only the innermost cause of an error is
+/// Returns an error without sources that blames the proxy. Only the innermost cause of an error is
 /// reported, and it must not read as if the API server had refused the connection.
 fn blame_proxy(error: BoxError) -> BoxError {
     let mut cause: &dyn std::error::Error = &*error;

@@ -309,9 +309,9 @@ impl Access {
         if names.is_empty() && in_cluster().is_ok() { vec![IN_CLUSTER.into()] } else { names }
     }
 
-    /// Returns the clusters on which deployments may be found. The cluster that the executor runs
-    /// in is added only for a server, whose pod has the right to read it. The pod of a CI job,
-    /// which has a kubeconfig for other clusters, rarely has that right.
+    /// Returns the clusters on which deployments may be found: [`Self::contexts`] and, for a
+    /// server, the cluster that it runs in, which its pod has the right to read. The pod of a CI
+    /// job, which has a kubeconfig for other clusters, rarely has that right.
     pub(crate) fn clusters_to_list(&self) -> Vec<String> {
         let mut names = self.contexts();
         if !self.is_of_a_user()

@@ -49,8 +49,8 @@ impl<'a> Container<'a> {
     }
 
     /// Returns the container with the worst trouble. Among failed containers, the first to end is
-    /// to blame, and a sidecar comes last: the kubelet stops a sidecar because another container
-    /// has ended, often within the same second.
+    /// to blame. In a tie a sidecar comes last: the kubelet stops a sidecar because another
+    /// container has ended, often within the same second.
     pub(crate) fn to_blame(pod: &'a Value) -> Option<Self> {
         Self::all(pod)
             .filter(|container| container.trouble() != ContainerState::Done)

@@ -74,8 +74,8 @@ pub(crate) enum Checkpoint {
     /// `null`.
     #[prost(string, tag = "17")]
     OfRollout(String),
-    /// The cluster's record of the hooks as JSON, committed before a rollout's run changes that
-    /// record. May hold secrets.
+    /// The cluster's record of the hooks as JSON, or `null`, committed before a rollout's run
+    /// changes that record. May hold secrets.
     #[prost(string, tag = "18")]
     FormerHooks(String),
     /// An event of the earlier run that this run prunes after, or rolls back.

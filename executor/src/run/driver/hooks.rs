@@ -1,4 +1,5 @@
-//! Runs and records the hooks that are not steps of the schedule.
+//! Waits for the work on hooks that is not a step of the schedule: running the hooks that an
+//! earlier run has recorded, and writing the record for later runs.
 
 use std::pin::pin;
 
