@@ -3,7 +3,7 @@
 //! (<https://kubernetes.io/docs/reference/using-api/server-side-apply/#field-management>). No other
 //! module knows its format.
 //!
-//! An [`ManagedFieldsEntry`] borrows from its object, because entries are read for every object
+//! A [`ManagedFieldsEntry`] borrows from its object, because entries are read for every object
 //! that a run finds unchanged. [`Entries`] is a copy to edit. The [`Fields`] of an entry are a
 //! tree: [`member`] has the names of its nodes, [`path`] follows them into an object, and [`set`]
 //! combines trees.

@@ -197,7 +197,7 @@ pub(crate) fn attempt_repeated(reason: &'static str) {
 /// A request to an API server, from sending it until its response arrives or nobody waits for it
 /// any more.
 pub(crate) struct RequestTimer {
-    /// Method and cluster, see [`crate::kubernetes::client::access::Way::known_as`].
+    /// Method and cluster, see [`crate::kubernetes::client::access::ClusterConfig::known_as`].
     labels: [KeyValue; 2],
     began: tokio::time::Instant,
 }

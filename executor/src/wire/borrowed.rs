@@ -17,7 +17,7 @@ pub(crate) struct BorrowedObject<'a> {
     pub(crate) metadata: BorrowedMetadata<'a>,
 }
 
-/// Like [`BorrowedMetadata`](super::BorrowedMetadata), with the fields that show what a write has
+/// Like [`Metadata`](super::Metadata), with the fields that show what a write has
 /// changed.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

@@ -82,7 +82,7 @@ impl Service<Request<Body>> for Door {
     }
 }
 
-/// One call of `PlanCall`.
+/// One call of `Plan`.
 struct PlanCall {
     planner: Arc<Planner>,
 }
