@@ -335,13 +335,16 @@ mod tests {
                             sender.send(()).await.ok();
                         }
                     });
-                    together.push(async move {
-                        let mut heard = 0;
-                        while receiver.recv().await.is_some() {
-                            heard += 1;
+                    together.push(
+                        async move {
+                            let mut heard = 0;
+                            while receiver.recv().await.is_some() {
+                                heard += 1;
+                            }
+                            (index, heard)
                         }
-                        (index, heard)
-                    }.boxed());
+                        .boxed(),
+                    );
                 }
                 let all = together.collect::<Vec<_>>();
                 tokio::time::timeout(std::time::Duration::from_secs(30), all).await

@@ -106,7 +106,7 @@ where
                 // `closing` first, so that it takes precedence if several are ready.
                 biased;
                 () = watch.closing.cancelled() => {
-                    return Ok(status::shutting_down().into_status().into_http())
+                    return Ok(status::shutting_down().into_status().into_http());
                 }
                 result = AssertUnwindSafe(response_future).catch_unwind() => match result {
                     Ok(response) => response?,

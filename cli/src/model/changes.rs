@@ -438,12 +438,14 @@ mod tests {
             let mut expected = BTreeMap::<_, BTreeSet<_>>::new();
             let mut events = Vec::new();
             for (cluster, paths) in paths.iter().enumerate() {
-                let diff = paths.iter().map(
-                    |path| FieldDiff { path: path.clone(), ..FieldDiff::default() }
-                ).collect();
-                events.push(
-                    response(Event::TargetResult(TargetResult { diff, ..result(0, cluster, 2) }))
-                );
+                let diff = paths
+                    .iter()
+                    .map(|path| FieldDiff { path: path.clone(), ..FieldDiff::default() })
+                    .collect();
+                events.push(response(Event::TargetResult(TargetResult {
+                    diff,
+                    ..result(0, cluster, 2)
+                })));
                 for path in paths {
                     expected.entry(path.clone()).or_default().insert(format!("c{cluster}"));
                 }
@@ -454,11 +456,9 @@ mod tests {
             prop_assert_eq!((shown.len(), shown[0].common.clusters.len()), (1, paths.len()));
             let mut found = Vec::new();
             for entry in shown[0].parts.iter().chain([&shown[0].common]) {
-                found.extend(
-                    entry.fields.iter().map(
-                        |field| (field.path.clone(), BTreeSet::from_iter(entry.clusters.clone()))
-                    )
-                );
+                found.extend(entry.fields.iter().map(|field| {
+                    (field.path.clone(), BTreeSet::from_iter(entry.clusters.clone()))
+                }));
             }
             found.sort();
             prop_assert_eq!(found, Vec::from_iter(expected));
@@ -472,10 +472,10 @@ mod tests {
             let mut events = Vec::new();
             for (step, kinds) in kinds.iter().enumerate() {
                 for (cluster, &kind) in kinds.iter().enumerate() {
-                    expected.entry((
-                        format!("s{step}"),
-                        kind.to_string(),
-                    )).or_default().push(format!("c{cluster}"));
+                    expected
+                        .entry((format!("s{step}"), kind.to_string()))
+                        .or_default()
+                        .push(format!("c{cluster}"));
                     events.push(response(Event::TargetResult(result(step, cluster, kind))));
                 }
             }
@@ -484,9 +484,9 @@ mod tests {
 
             prop_assert!(entries.iter().map(|entry| entry.action == Action::Delete).is_sorted());
             prop_assert_eq!(entries.len(), expected.len());
-            let found = entries.into_iter().map(
-                |entry| ((entry.label, entry.fields[0].path.clone()), entry.clusters)
-            );
+            let found = entries
+                .into_iter()
+                .map(|entry| ((entry.label, entry.fields[0].path.clone()), entry.clusters));
             prop_assert_eq!(found.collect::<BTreeMap<_, _>>(), expected);
         }
     }

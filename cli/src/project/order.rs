@@ -148,16 +148,16 @@ mod tests {
 
         #[test]
         fn part_keeps_exactly_the_order_of_the_whole(needs in graphs(), mask in any::<u16>()) {
-            let part: Vec<_> = (0..needs.len()).filter(
-                |position| mask >> position & 1 == 1
-            ).collect();
+            let part: Vec<_> =
+                (0..needs.len()).filter(|position| mask >> position & 1 == 1).collect();
             let among = within(&needs, &part);
             for (position, &deployment) in part.iter().enumerate() {
                 let found: Vec<_> =
                     all_needs(&among, &[position]).into_iter().map(|need| part[need]).collect();
-                let wanted: Vec<_> = all_needs(&needs, &[deployment]).into_iter().filter(
-                    |need| part.contains(need)
-                ).collect();
+                let wanted: Vec<_> = all_needs(&needs, &[deployment])
+                    .into_iter()
+                    .filter(|need| part.contains(need))
+                    .collect();
                 prop_assert_eq!(found, wanted);
             }
         }

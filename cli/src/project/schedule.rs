@@ -177,34 +177,38 @@ mod tests {
         ) {
             let earlier = |position: usize, picks: &[Index]| {
                 Vec::from_iter(
-                    picks.iter().filter(|_| position > 0).map(
-                        |pick| pick.index(position)
-                    ).collect::<BTreeSet<_>>()
+                    picks
+                        .iter()
+                        .filter(|_| position > 0)
+                        .map(|pick| pick.index(position))
+                        .collect::<BTreeSet<_>>(),
                 )
             };
-            let needs: Vec<_> = project.iter().enumerate().map(
-                |(position, (picks, ..))| earlier(position, picks)
-            ).collect();
+            let needs: Vec<_> = project
+                .iter()
+                .enumerate()
+                .map(|(position, (picks, ..))| earlier(position, picks))
+                .collect();
             let after = if is_undeploy { reversed(&needs) } else { needs };
             let mut schedule = Schedule::new(&after, at_once, on_failure);
             let mut seen = vec![Seen::Nothing; after.len()];
             let mut is_stopped = false;
             let mut event = if interrupt_at == Some(0) { Event::Interrupted } else { Event::Began };
             for step in 1.. {
-                is_stopped |= event == Event::Interrupted || (
-                    matches!(event, Event::Failed(_)) && on_failure == ProjectFailurePolicy::Stop
-                );
+                is_stopped |= event == Event::Interrupted
+                    || (matches!(event, Event::Failed(_))
+                        && on_failure == ProjectFailurePolicy::Stop);
                 for command in schedule.handle(event) {
-                    let (
-                        ScheduleCommand::Start(position) | ScheduleCommand::Skip(position, _)
-                    ) = command;
+                    let (ScheduleCommand::Start(position) | ScheduleCommand::Skip(position, _)) =
+                        command;
                     prop_assert_eq!(seen[position], Seen::Nothing);
                     seen[position] = match command {
                         ScheduleCommand::Start(_) => {
                             prop_assert!(
-                                !is_stopped && after[position].iter().all(
-                                    |&need| seen[need] == Seen::Succeeded
-                                )
+                                !is_stopped
+                                    && after[position]
+                                        .iter()
+                                        .all(|&need| seen[need] == Seen::Succeeded)
                             );
                             Seen::Running
                         }
@@ -221,13 +225,11 @@ mod tests {
                         }
                     };
                 }
-                let running: Vec<_> = (0..seen.len()).filter(
-                    |&position| seen[position] == Seen::Running
-                ).collect();
+                let running: Vec<_> =
+                    (0..seen.len()).filter(|&position| seen[position] == Seen::Running).collect();
                 let could_start = |position: usize| {
-                    seen[position] == Seen::Nothing && after[position].iter().all(
-                        |&need| seen[need] == Seen::Succeeded
-                    )
+                    seen[position] == Seen::Nothing
+                        && after[position].iter().all(|&need| seen[need] == Seen::Succeeded)
                 };
                 prop_assert!(running.len() <= at_once);
                 prop_assert!(running.len() == at_once || !(0..seen.len()).any(could_start));

@@ -440,19 +440,13 @@ mod tests {
         fn no_value_adds_a_key_or_is_read_again(
             value in r#"([a:"'\n{}\[\],#&* -]|\$\{\{ vars\.v \}\}|\PC){0,30}"#
         ) {
-            let variable = Variable {
-                value: Node::string(At::START, value.clone()),
-                is_literal: true,
-            };
-            let variables = Variables {
-                declared: [("v".to_owned(), variable)].into(),
-                ..Variables::default()
-            };
+            let variable =
+                Variable { value: Node::string(At::START, value.clone()), is_literal: true };
+            let variables =
+                Variables { declared: [("v".to_owned(), variable)].into(), ..Variables::default() };
 
-            let json = substituted(
-                &variables,
-                &parsed("a: ${{ vars.v }}\nb: <${{ vars.v }}>"),
-            ).unwrap();
+            let json =
+                substituted(&variables, &parsed("a: ${{ vars.v }}\nb: <${{ vars.v }}>")).unwrap();
 
             let read: serde_json::Value = serde_json::from_str(&json).unwrap();
             prop_assert_eq!(read, serde_json::json!({"a": value, "b": format!("<{value}>")}));

@@ -276,12 +276,12 @@ mod tests {
             count in 1..40usize,
             pairs in prop::collection::vec((0..40usize, 0..40usize, any::<bool>()), 0..60),
         ) {
-            let mut steps: Vec<_> = (0..count).map(
-                |ix| PlanStep { id: ix.to_string(), ..Default::default() }
-            ).collect();
-            for (from, to, is_declared) in pairs.into_iter().filter(
-                |(from, to, _)| from < to && *to < count
-            ) {
+            let mut steps: Vec<_> = (0..count)
+                .map(|ix| PlanStep { id: ix.to_string(), ..Default::default() })
+                .collect();
+            for (from, to, is_declared) in
+                pairs.into_iter().filter(|(from, to, _)| from < to && *to < count)
+            {
                 let step = &mut steps[to];
                 let order = if is_declared { &mut step.depends_on } else { &mut step.runs_after };
                 order.push(from.to_string());
@@ -289,9 +289,12 @@ mod tests {
             let graph = of(&Run::read(&steps, &[])).unwrap();
             let corners: BTreeSet<_> = graph.nodes.iter().map(|node| (node.x, node.y)).collect();
             prop_assert_eq!(corners.len(), graph.nodes.len());
-            let members = |ix: usize| graph.nodes[ix].components.split(' ').map(
-                |position| position.parse::<usize>().unwrap()
-            );
+            let members = |ix: usize| {
+                graph.nodes[ix]
+                    .components
+                    .split(' ')
+                    .map(|position| position.parse::<usize>().unwrap())
+            };
             prop_assert_eq!((0..graph.nodes.len()).flat_map(members).count(), count);
 
             let mut drawn = BTreeSet::new();
@@ -300,9 +303,10 @@ mod tests {
                     drawn.extend(members(edge.to).map(|to| (to, from, edge.is_declared)));
                 }
             }
-            let planned: BTreeSet<_> = picture::edges(&steps).iter().map(
-                |edge| (edge.to, edge.from, edge.is_declared)
-            ).collect();
+            let planned: BTreeSet<_> = picture::edges(&steps)
+                .iter()
+                .map(|edge| (edge.to, edge.from, edge.is_declared))
+                .collect();
             prop_assert!(drawn.is_subset(&planned));
             let mut ancestors = vec![BTreeSet::new(); count];
             for &(to, from, _) in &drawn {

@@ -252,7 +252,7 @@ impl Adapter {
             biased;
             waited = tokio::time::timeout_at(deadline, self.turn.clone().lock_owned()) => waited,
             () = stop.cancelled() => {
-                return Err(self.stopped("the run was stopped while it waited for other calls"))
+                return Err(self.stopped("the run was stopped while it waited for other calls"));
             }
         };
         let mut turn = waited.map_err(|_| {
@@ -281,8 +281,10 @@ impl Adapter {
             biased;
             () = tokio::time::sleep_until(until) => {}
             () = stop.cancelled() => {
-                return Err(self.stopped("the run was stopped while it waited for the previous \
-                                         call"));
+                return Err(self.stopped(
+                    "the run was stopped while it waited for the previous \
+                                         call",
+                ));
             }
         }
 

@@ -183,11 +183,9 @@ proptest! {
         };
         let secrets = Secrets::of_value(&manifest);
         for (name, spelled) in spellings(&value) {
-            for (before, behind) in [
-                ("Invalid value: \"", "\": must be"),
-                ("(", ")"),
-                ("is ", " here"),
-            ] {
+            for (before, behind) in
+                [("Invalid value: \"", "\": must be"), ("(", ")"), ("is ", " here")]
+            {
                 let masked = secrets.mask(&format!("{before}{spelled}{behind}"));
                 prop_assert!(masked.contains(MASK), "{name}: {masked}");
                 let is_whole = !name.starts_with("base64, offset");

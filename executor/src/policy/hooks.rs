@@ -329,10 +329,8 @@ mod tests {
                     Some(state) => HookRecord::after(record.as_ref(), &planned, decision, state),
                     None => Some(HookRecord::unfinished(record.as_ref(), &planned, decision)),
                 };
-                is_there |= !matches!(
-                    end,
-                    Some(DeploymentState::RolledBack | DeploymentState::Untouched),
-                );
+                is_there |=
+                    !matches!(end, Some(DeploymentState::RolledBack | DeploymentState::Untouched),);
                 last_success = (end == Some(DeploymentState::Deployed)).then_some(version);
                 is_installed |= last_success.is_some();
             }

@@ -595,7 +595,9 @@ mod tests {
                 now += Duration::from_millis(1);
                 let asked = now - Duration::from_millis(complains.into());
                 adaptive.record_response(
-                    if complains < 3 { ResponseSample::Overloaded { asked } } else {
+                    if complains < 3 {
+                        ResponseSample::Overloaded { asked }
+                    } else {
                         ResponseSample::Served { took, full }
                     },
                     now,

@@ -160,25 +160,33 @@ mod tests {
                 ClusterEffect::Changed,
                 ClusterEffect::Unknown,
             ];
-            let work_result = |(is_reached, ix): (bool, usize)| Some(
-                WorkResult { is_reached: is_reached && ix != 1, effect: effects[ix] }
-            );
+            let work_result = |(is_reached, ix): (bool, usize)| {
+                Some(WorkResult { is_reached: is_reached && ix != 1, effect: effects[ix] })
+            };
             let work_results = Vec::from_iter(work_results.into_iter().map(work_result));
             let run = RunFacts { is_rolled_back, ..ROLLED_BACK };
-            let states: Vec<_> = work_results.iter().map(
-                |work_result| of_cluster(*work_result, run)
-            ).collect();
-            let remains = work_results.iter().flatten().any(
-                |work_result| work_result.effect >= ClusterEffect::Changed
-            );
+            let states: Vec<_> =
+                work_results.iter().map(|work_result| of_cluster(*work_result, run)).collect();
+            let remains = work_results
+                .iter()
+                .flatten()
+                .any(|work_result| work_result.effect >= ClusterEffect::Changed);
             match of_run(&work_results, run) {
-                DeploymentState::Unknown => prop_assert!(states.contains(&DeploymentState::Unknown)),
-                _ if states.contains(&DeploymentState::Unknown) => prop_assert!(false, "{states:?}"),
+                DeploymentState::Unknown => {
+                    prop_assert!(states.contains(&DeploymentState::Unknown))
+                }
+                _ if states.contains(&DeploymentState::Unknown) => {
+                    prop_assert!(false, "{states:?}")
+                }
                 DeploymentState::Deployed => prop_assert!(
                     work_results.iter().flatten().all(|work_result| work_result.is_reached)
                 ),
-                DeploymentState::RolledBack => prop_assert!(!remains && states.contains(&DeploymentState::RolledBack)),
-                DeploymentState::Untouched => prop_assert!(!remains && !states.contains(&DeploymentState::RolledBack)),
+                DeploymentState::RolledBack => {
+                    prop_assert!(!remains && states.contains(&DeploymentState::RolledBack))
+                }
+                DeploymentState::Untouched => {
+                    prop_assert!(!remains && !states.contains(&DeploymentState::RolledBack))
+                }
                 state => prop_assert!(state == DeploymentState::PartlyChanged && remains),
             }
         }

@@ -164,16 +164,13 @@ mod tests {
 
         #[test]
         fn each_verdict_keeps_its_promise((outcomes, facts) in runs()) {
-            let is_interrupted = matches!(
-                facts.stopped_by,
-                Some(CancelledBy::Caller | CancelledBy::ExecutorLost),
-            );
-            let is_unfinished = outcomes.contains(&Cancelled) || facts.cancelled_indeterminate || (
-                is_interrupted && facts.lacks_readiness
-            );
-            let is_pruned = facts.prune == PruneStatus::AsPlanned || (
-                facts.prune == PruneStatus::Pending && facts.stopped_by.is_none()
-            );
+            let is_interrupted =
+                matches!(facts.stopped_by, Some(CancelledBy::Caller | CancelledBy::ExecutorLost),);
+            let is_unfinished = outcomes.contains(&Cancelled)
+                || facts.cancelled_indeterminate
+                || (is_interrupted && facts.lacks_readiness);
+            let is_pruned = facts.prune == PruneStatus::AsPlanned
+                || (facts.prune == PruneStatus::Pending && facts.stopped_by.is_none());
             let is_as_planned = outcomes.iter().all(|outcome| *outcome == Succeeded)
                 && is_pruned
                 && !facts.lacks_readiness

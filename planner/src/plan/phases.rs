@@ -157,15 +157,14 @@ mod tests {
             pairs in prop::collection::vec((0..60_u32, 0..60_u32), 0..12),
         ) {
             let size = phases.len();
-            let pairs = pairs.into_iter().filter(
-                |&(before, after)| after < before && (before as usize) < size
-            );
+            let pairs = pairs
+                .into_iter()
+                .filter(|&(before, after)| after < before && (before as usize) < size);
             let edges = Edges { declared: Graph::new(size, pairs), implicit: Graph::new(size, []) };
             let implicit = with_phases(phases.clone(), &edges);
             // With several waves, a component also has edges to the waves before and after its own.
-            let neighbours = if phases.iter().all(
-                |(wave, _)| *wave == phases[0].0
-            ) { 2 } else { 4 };
+            let neighbours =
+                if phases.iter().all(|(wave, _)| *wave == phases[0].0) { 2 } else { 4 };
             prop_assert!(implicit.edges().count() <= neighbours * FEW * size);
             let all = Graph::new(size, edges.declared.edges().chain(implicit.edges()));
             prop_assert_eq!(all.cycles(1).0, []);

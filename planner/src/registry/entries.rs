@@ -346,34 +346,36 @@ mod tests {
             let registrants = [Registrant::named("r"), at(1), at(2)];
             listed.sort_by_key(|listing| listing.2);
             let all = listed.iter().map(|(version, kind, who)| Model {
-                kinds: kind.chars().map(
-                    |letter| ModelKind { kind: letter.into(), api_version: "v1".into() }
-                ).collect(),
+                kinds: kind
+                    .chars()
+                    .map(|letter| ModelKind { kind: letter.into(), api_version: "v1".into() })
+                    .collect(),
                 source: if *who == 2 { EntrySource::Registration } else { EntrySource::Meshery },
                 ..Model::new(version.clone(), Some(*who), None, false)
             });
             let entries = ModelEntries::new(all.collect(), &registrants);
-            let (model, model_warning) = entries.choose(
-                Wanted { model: "m", version: &version, kind: "A", api_version: "v1" },
-                &registrants,
-            ).unwrap();
+            let (model, model_warning) = entries
+                .choose(
+                    Wanted { model: "m", version: &version, kind: "A", api_version: "v1" },
+                    &registrants,
+                )
+                .unwrap();
             let who = model.registrant.unwrap();
             let is_listed =
                 |listed_kind: &String| listed_kind.is_empty() || *listed_kind == version;
 
             prop_assert!(
-                who == 0 || model_warning == Some(ModelWarning::OtherKinds) || listed.iter().any(
-                    |listing| listing.2 == who && listing.1 != "B"
-                )
+                who == 0
+                    || model_warning == Some(ModelWarning::OtherKinds)
+                    || listed.iter().any(|listing| listing.2 == who && listing.1 != "B")
             );
             prop_assert!(
                 is_listed(&model.version) || version.is_empty() || model_warning.is_some()
             );
             for (its, _, other) in listed.iter().filter(|listing| listing.1 == "A") {
                 prop_assert!(!(who == 2 && *other < 2 && is_listed(its)));
-                let distance = |other_version| Order::of(&version).distance(
-                    Order::of(other_version)
-                );
+                let distance =
+                    |other_version| Order::of(&version).distance(Order::of(other_version));
                 prop_assert!(
                     is_listed(&model.version)
                         || version.is_empty()

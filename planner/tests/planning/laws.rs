@@ -134,9 +134,11 @@ proptest! {
         let plan = planned(&shape.text(), Operation::Deploy).unwrap();
         let after: BTreeSet<_> = pairs(&plan, runs_after).into_iter().collect();
         let declared = shape.declared();
-        let not_kept = plan.warnings.iter().filter(
-            |warning| warning.code.as_str() == "ORDER_NOT_KEPT"
-        ).count();
+        let not_kept = plan
+            .warnings
+            .iter()
+            .filter(|warning| warning.code.as_str() == "ORDER_NOT_KEPT")
+            .count();
         let mut wanted = 0;
         for (number, (sort, namespace, _)) in shape.0.iter().enumerate() {
             if *sort == Sort::Config
@@ -156,9 +158,8 @@ proptest! {
         let down = planned(&shape.text(), Operation::Undeploy).unwrap();
         keeps_order(&down);
         for of in [depends_on as fn(&plan::Step) -> &Vec<String>, runs_after] {
-            let turned: BTreeSet<_> = pairs(&up, of).into_iter().map(
-                |(first, then)| (then, first)
-            ).collect();
+            let turned: BTreeSet<_> =
+                pairs(&up, of).into_iter().map(|(first, then)| (then, first)).collect();
             prop_assert_eq!(turned, pairs(&down, of).into_iter().collect::<BTreeSet<_>>());
         }
     }
@@ -169,14 +170,23 @@ proptest! {
         // Removes components without dependencies until none are left, or only cycles.
         let mut left: BTreeSet<_> = declared.iter().flat_map(|(a, b)| [a, b]).collect();
         loop {
-            let free: Vec<_> = left.iter().filter(
-                |id| !declared.iter().any(|(a, b)| b == **id && left.contains(a))
-            ).copied().collect();
-            if free.is_empty() { break; }
-            free.iter().for_each(|id| { left.remove(*id); });
+            let free: Vec<_> = left
+                .iter()
+                .filter(|id| !declared.iter().any(|(a, b)| b == **id && left.contains(a)))
+                .copied()
+                .collect();
+            if free.is_empty() {
+                break;
+            }
+            free.iter().for_each(|id| {
+                left.remove(*id);
+            });
         }
         match planned(&shape.text(), Operation::Deploy) {
-            Ok(plan) => { prop_assert!(left.is_empty()); keeps_order(&plan); }
+            Ok(plan) => {
+                prop_assert!(left.is_empty());
+                keeps_order(&plan);
+            }
             Err(Refusal::Design { problems, .. }) => {
                 prop_assert!(!left.is_empty());
                 prop_assert!(
@@ -198,10 +208,9 @@ proptest! {
                 ..Default::default()
             };
             let mut intake = Intake::new(request, Limits::default()).unwrap();
-            let plan = plan::plan(
-                intake.request(),
-                Layers { request: None, own: &Registry::builtin() },
-            ).unwrap();
+            let plan =
+                plan::plan(intake.request(), Layers { request: None, own: &Registry::builtin() })
+                    .unwrap();
             let parts = intake.parts(plan, String::new());
             assert_eq!(
                 parts.header.plan_id,

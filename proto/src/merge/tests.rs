@@ -87,16 +87,16 @@ proptest! {
         drawn in prop::collection::vec(drawn(), 1..4)
     ) {
         let names: Vec<_> = (0..drawn.len()).map(|number| format!("c{number}")).collect();
-        let plans: Vec<_> = names.iter().zip(&drawn).map(
-            |(name, drawn)| (header(name), plan_of(name, drawn))
-        ).collect();
+        let plans: Vec<_> = names
+            .iter()
+            .zip(&drawn)
+            .map(|(name, drawn)| (header(name), plan_of(name, drawn)))
+            .collect();
         let given = || plans.iter().flat_map(|(_, steps)| steps);
-        let declared: BTreeSet<_> = given().flat_map(
-            |step| step.depends_on.iter().map(|id| (&step.id, id))
-        ).collect();
-        let inferred: BTreeSet<_> = given().flat_map(
-            |step| step.runs_after.iter().map(|id| (&step.id, id))
-        ).collect();
+        let declared: BTreeSet<_> =
+            given().flat_map(|step| step.depends_on.iter().map(|id| (&step.id, id))).collect();
+        let inferred: BTreeSet<_> =
+            given().flat_map(|step| step.runs_after.iter().map(|id| (&step.id, id))).collect();
         let has_cycle = declared.iter().any(|(later, earlier)| leads(&declared, earlier, later));
 
         let (header, steps) = match merged(plans.clone()) {
@@ -111,7 +111,10 @@ proptest! {
         let mut firsts = BTreeMap::<&String, &PlanStep>::new();
         for (position, step) in steps.iter().enumerate() {
             prop_assert!(
-                step.depends_on.iter().chain(&step.runs_after).all(|id| firsts[id].wave < step.wave)
+                step.depends_on
+                    .iter()
+                    .chain(&step.runs_after)
+                    .all(|id| firsts[id].wave < step.wave)
             );
             let first = *firsts.entry(&step.id).or_insert(step);
             prop_assert!(first == step || steps[position - 1].id == step.id);
@@ -121,9 +124,9 @@ proptest! {
             prop_assert!(firsts[later].depends_on.contains(earlier));
         }
         let all = &declared | &inferred;
-        let lost = inferred.difference(&declared).filter(
-            |(later, earlier)| !firsts[later].runs_after.contains(earlier)
-        );
+        let lost = inferred
+            .difference(&declared)
+            .filter(|(later, earlier)| !firsts[later].runs_after.contains(earlier));
         let lost: Vec<_> = lost.collect();
         prop_assert!(lost.iter().all(|(later, earlier)| leads(&all, earlier, later)));
         prop_assert_eq!(header.warnings.len(), lost.len());
@@ -135,18 +138,18 @@ proptest! {
                 BTreeSet::from_iter(depends_on.to_vec()),
             )
         };
-        let of_merged = |step: &PlanStep| content(
-            step,
-            step.variant.as_ref().map_or(&step.depends_on, |own| &own.depends_on),
-        );
+        let of_merged = |step: &PlanStep| {
+            content(step, step.variant.as_ref().map_or(&step.depends_on, |own| &own.depends_on))
+        };
         let mut designs = BTreeSet::new();
         for (name, (_, own)) in names.iter().zip(&plans) {
-            let wanted: BTreeSet<_> = own.iter().map(
-                |step| content(step, &step.depends_on)
-            ).collect();
-            let found: Vec<_> = steps.iter().filter(
-                |step| route(step).clusters.contains(name)
-            ).map(of_merged).collect();
+            let wanted: BTreeSet<_> =
+                own.iter().map(|step| content(step, &step.depends_on)).collect();
+            let found: Vec<_> = steps
+                .iter()
+                .filter(|step| route(step).clusters.contains(name))
+                .map(of_merged)
+                .collect();
             prop_assert_eq!(found.len(), wanted.len());
             prop_assert_eq!(&BTreeSet::from_iter(found), &wanted);
             designs.insert(wanted);

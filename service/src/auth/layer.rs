@@ -95,7 +95,7 @@ where
                 biased;
                 caller = credential.authenticate() => caller,
                 () = watch.closing.cancelled() => {
-                    return Ok(status::shutting_down().into_status().into_http())
+                    return Ok(status::shutting_down().into_status().into_http());
                 }
                 () = after(timeout) => return Ok(late().into_http()),
             };

@@ -150,12 +150,9 @@ impl RolloutService for RolloutsApi {
                     Err(status)
                 }
                 () = engine.shutdown.draining() => {
-                    Err(
-                        refusal(
-                            Reason::ShuttingDown,
-                            elsewhere,
-                        ).retry_after(Duration::from_secs(1)).into_status()
-                    )
+                    Err(refusal(Reason::ShuttingDown, elsewhere)
+                        .retry_after(Duration::from_secs(1))
+                        .into_status())
                 }
             };
             if let Err(status) = ended {

@@ -82,8 +82,10 @@ impl ExecuteSession {
             // Waiting for an incomplete plan would delay the drain.
             () = engine.shutdown.draining() => Err(engine::Error::ShuttingDown.into()),
             () = gone.closed() => {
-                tracing::info!("the client went away before its plan was complete; nothing was \
-                                started");
+                tracing::info!(
+                    "the client went away before its plan was complete; nothing was \
+                                started"
+                );
                 return;
             }
         };

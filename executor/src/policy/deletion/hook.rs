@@ -261,16 +261,16 @@ mod tests {
             let treated = treatment(facts, Some(Present { whose, is_held }));
             if matches!(treated, HookTreatment::Apply | HookTreatment::Replace) {
                 prop_assert!(
-                    !is_held && whose != HookObjectOwner::ThisRun && (
-                        whose != HookObjectOwner::Others || takes_over
-                    )
+                    !is_held
+                        && whose != HookObjectOwner::ThisRun
+                        && (whose != HookObjectOwner::Others || takes_over)
                 );
                 prop_assert!(!(kind == HookKind::Secret && is_repeated));
                 prop_assert!(!(whose == HookObjectOwner::Ordinary && spares_ordinary));
             }
-            if kind != HookKind::Task && (
-                treated == HookTreatment::Replace || may_delete_after(facts, false, false)
-            ) {
+            if kind != HookKind::Task
+                && (treated == HookTreatment::Replace || may_delete_after(facts, false, false))
+            {
                 prop_assert!(kind != HookKind::Data && !is_kept && !stands_in);
             }
             if kind == HookKind::Task && whose == HookObjectOwner::Hook && !is_held {

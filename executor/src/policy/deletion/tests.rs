@@ -172,18 +172,17 @@ proptest! {
         kind in prop::sample::select(vec!["PersistentVolume", "Namespace"]),
     ) {
         let decision = decided(kind, &conditions, Some(&Contents::default()));
-        let may_leave = conditions.iter().all(
-            |concern| matches!(
+        let may_leave = conditions.iter().all(|concern| {
+            matches!(
                 concern,
                 KeepCondition::Shared
                     | KeepCondition::SecondDefaultNamespace
                     | KeepCondition::Needed(_),
             )
-        );
+        });
         prop_assert!(
-            matches!(decision, DeletionDecision::Keep(_)) || (
-                may_leave && matches!(decision, DeletionDecision::Leave(..))
-            ),
+            matches!(decision, DeletionDecision::Keep(_))
+                || (may_leave && matches!(decision, DeletionDecision::Leave(..))),
             "{decision:?}",
         );
     }
@@ -201,10 +200,9 @@ proptest! {
             matches!(decision, DeletionDecision::Keep(_) | DeletionDecision::Leave(..)),
             "{decision:?}",
         );
-        let only_stays = |condition: &KeepCondition| matches!(
-            condition,
-            KeepCondition::Annotated | KeepCondition::Needed(_),
-        );
+        let only_stays = |condition: &KeepCondition| {
+            matches!(condition, KeepCondition::Annotated | KeepCondition::Needed(_),)
+        };
         prop_assert_eq!(
             matches!(decision, DeletionDecision::Leave(Exit::Disown, _)),
             conditions.iter().all(only_stays),

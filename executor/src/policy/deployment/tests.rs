@@ -335,10 +335,9 @@ proptest! {
         let mut good = None;
         for (plan, state) in runs {
             let next = deploy(record.as_ref(), plan, state, most);
-            let newest = |deployment: &Deployment| deployment.revisions.last().map_or(
-                0,
-                |revision| revision.number,
-            );
+            let newest = |deployment: &Deployment| {
+                deployment.revisions.last().map_or(0, |revision| revision.number)
+            };
             let before = record.as_ref().map_or(0, newest);
             prop_assert!(
                 newest(&next) == before || (newest(&next) == before + 1 && plan != applied)
@@ -354,9 +353,10 @@ proptest! {
             prop_assert_eq!(next.applied().map_or("", |revision| &revision.digest), applied);
             prop_assert_eq!(&next.version, applied);
             prop_assert_eq!(
-                next.revisions.iter().rfind(
-                    |revision| revision.state == DeploymentState::Deployed
-                ).map(|revision| &*revision.digest),
+                next.revisions
+                    .iter()
+                    .rfind(|revision| revision.state == DeploymentState::Deployed)
+                    .map(|revision| &*revision.digest),
                 good,
             );
             let needed = if state == DeploymentState::Deployed { 2 } else { 3 };

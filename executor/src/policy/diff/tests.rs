@@ -218,10 +218,8 @@ proptest! {
     ) {
         let design = OfDesign::new(vec![repeating(0, &new, 0).to_string().into()]);
         let [before, after] = [&old, &new].map(|value| repeating(way, value, padding));
-        let output = format!(
-            "{:?}",
-            diff(Some(&before), &after, || Secrets::around(b"{}", &design)),
-        );
+        let output =
+            format!("{:?}", diff(Some(&before), &after, || Secrets::around(b"{}", &design)),);
         prop_assert_eq!(leak(&output, &old).or(leak(&output, &new)), None, "{}", output);
     }
 

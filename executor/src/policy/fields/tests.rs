@@ -205,9 +205,10 @@ proptest! {
         keys in prop::collection::vec(any::<Key>(), 1..6)
     ) {
         let map = |value: &dyn Fn(&Key) -> Option<Value>, prefix: &str| -> Value {
-            keys.iter().enumerate().filter_map(
-                |(ix, key)| Some((format!("{prefix}k{ix}"), value(key)?))
-            ).collect()
+            keys.iter()
+                .enumerate()
+                .filter_map(|(ix, key)| Some((format!("{prefix}k{ix}"), value(key)?)))
+                .collect()
         };
         let fields = |owns: fn(&Key) -> bool| {
             let mut fields = map(&|key| (key.1.is_some() && owns(key)).then(|| json!({})), "f:");
@@ -217,9 +218,12 @@ proptest! {
         let manifest = json!({"data": map(&|key| key.0.map(Value::from), "")});
         let live = json!({"data": map(&|key| key.1.map(Value::from), "")});
         let live = owned(live, &[(OURS, fields(|key| key.2)), ("other", fields(|key| key.3))]);
-        let ignored: Vec<_> = keys.iter().enumerate().filter(|(_, key)| key.4).map(
-            |(ix, _)| format!("/data/k{ix}")
-        ).collect();
+        let ignored: Vec<_> = keys
+            .iter()
+            .enumerate()
+            .filter(|(_, key)| key.4)
+            .map(|(ix, _)| format!("/data/k{ix}"))
+            .collect();
         let sent = adjusted(manifest, &live, &ignored.join(","));
         for (ix, &(declared, found, is_ours, is_theirs, is_ignored)) in keys.iter().enumerate() {
             let sent = sent["data"][format!("k{ix}")].as_u64();

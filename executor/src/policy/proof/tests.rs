@@ -581,13 +581,8 @@ proptest! {
             })
         } else {
             let is_ours = |place: &&String| {
-                let of_no_entry = [
-                    "",
-                    "/apiVersion",
-                    "/kind",
-                    "/metadata/name",
-                    "/metadata/namespace",
-                ];
+                let of_no_entry =
+                    ["", "/apiVersion", "/kind", "/metadata/name", "/metadata/namespace"];
                 !of_no_entry.contains(&place.as_str()) && !place.ends_with("meshery.io~1version")
             };
             let ours: Vec<_> = manifest.iter().filter(is_ours).collect();

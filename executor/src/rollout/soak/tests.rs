@@ -307,24 +307,22 @@ proptest! {
     fn only_time_with_passing_checks_counts_and_only_repeated_failures_are_a_regression(
         states in prop::collection::vec(prop_oneof![8 => Just(1), 1 => 2..=5], 1..120),
     ) {
-        let states: Vec<_> = states.into_iter().map(
-            |state| CheckState::try_from(state).unwrap()
-        ).collect();
+        let states: Vec<_> =
+            states.into_iter().map(|state| CheckState::try_from(state).unwrap()).collect();
         let mut watched = WithCheck::new(Vec::new());
         for (ix, state) in states.iter().enumerate() {
             let at = 10 * ix as u64;
             let ending = watched.look(at..at + 1, &well(), Some(*state));
             let first_failure = states.iter().position(|state| *state == CheckState::Failed);
-            let is_repeated = *state == CheckState::Failed && first_failure.is_some_and(
-                |first| ix >= first + 9
-            );
+            let is_repeated =
+                *state == CheckState::Failed && first_failure.is_some_and(|first| ix >= first + 9);
             prop_assert_eq!(matches!(ending, Err(SoakFailure::Regression(_))), is_repeated);
             if ending.is_err() {
                 break;
             }
-            let good_gaps = states[..=ix].windows(2).filter(
-                |pair| *pair == [CheckState::Passed; 2]
-            ).count() as u64;
+            let good_gaps =
+                states[..=ix].windows(2).filter(|pair| *pair == [CheckState::Passed; 2]).count()
+                    as u64;
             prop_assert_eq!(watched.soak.soaked.as_secs(), 600.min(10 * good_gaps));
             prop_assert_eq!(
                 watched.soak.has_passed(),

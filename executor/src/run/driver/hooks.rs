@@ -54,7 +54,9 @@ impl<F: Actions> Driver<F> {
                 warnings = &mut work => return self.account.hooks.warnings.extend(warnings),
                 // There is nothing left for a cancel to stop.
                 Some(control) = controls.recv() => {
-                    if matches!(control, Control::Abandon) { return }
+                    if matches!(control, Control::Abandon) {
+                        return;
+                    }
                 }
             }
         }

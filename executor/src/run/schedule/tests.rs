@@ -847,7 +847,9 @@ proptest! {
                             let is_over = |at: &Target| concluded.contains_key(&(*earlier, *at));
                             let there = targets.contains(&target);
                             let over = endings.contains_key(earlier)
-                                || if there { is_over(&target) } else {
+                                || if there {
+                                    is_over(&target)
+                                } else {
                                     world.of_inverse.is_some() || targets.iter().all(is_over)
                                 };
                             prop_assert!(
@@ -862,9 +864,10 @@ proptest! {
                         attempted.insert(step);
                         running.push((step, target));
                         in_flight.insert((step, target), true);
-                        let busy = in_flight.iter().filter(
-                            |((_, at), holds)| *at == target && **holds
-                        ).count();
+                        let busy = in_flight
+                            .iter()
+                            .filter(|((_, at), holds)| *at == target && **holds)
+                            .count();
                         prop_assert!(busy <= world.limit);
                     }
                     Command::Pause { step, target, until } => {
@@ -885,9 +888,10 @@ proptest! {
                             event,
                             ScheduleEvent::Ended { end: AttemptOutcome::Failed, .. },
                         );
-                        if outcome.holds_back() && (
-                            !is_cancelled || is_refused
-                        ) && first_failed.is_none() {
+                        if outcome.holds_back()
+                            && (!is_cancelled || is_refused)
+                            && first_failed.is_none()
+                        {
                             first_failed = Some(step);
                             must_stop =
                                 world.stops && world.mode == RunMode::Execute && !is_cancelled;
@@ -910,18 +914,18 @@ proptest! {
                         held.extend(would_be_withheld.map(|hold| (step, hold.root)));
                         if !cancelled && !matches!(event, ScheduleEvent::Cancel) {
                             let failed = |step| has_failed(&concluded, step);
-                            let held_by = |by: &StepIx| held.get(by).copied().or_else(
-                                || failed(*by).then_some(*by)
-                            );
+                            let held_by = |by: &StepIx| {
+                                held.get(by).copied().or_else(|| failed(*by).then_some(*by))
+                            };
                             let mut behind = world.dry_run_dependencies(step).iter();
-                            let expected = behind.find_map(
-                                |&by| held_by(&by).map(|root| Hold { by, root })
-                            );
+                            let expected =
+                                behind.find_map(|&by| held_by(&by).map(|root| Hold { by, root }));
                             prop_assert_eq!(would_be_withheld, expected);
                             prop_assert!(
-                                world.dry_run_dependencies(step).iter().all(
-                                    |by| endings.contains_key(by)
-                                )
+                                world
+                                    .dry_run_dependencies(step)
+                                    .iter()
+                                    .all(|by| endings.contains_key(by))
                             );
                         }
                         match ending {
@@ -929,12 +933,14 @@ proptest! {
                                 prop_assert_eq!(world.mode, RunMode::Execute);
                                 prop_assert!(!attempted.contains(&step));
                                 prop_assert!(world.nodes[step.0 as usize].depends_on.contains(&by));
-                                let failed =
-                                    concluded.iter().any(
-                                        |((at, _), outcome)| *at == root && outcome.holds_back()
-                                    );
-                                prop_assert!(failed, "the root of a withheld chain has failed by \
-                                                      itself");
+                                let failed = concluded
+                                    .iter()
+                                    .any(|((at, _), outcome)| *at == root && outcome.holds_back());
+                                prop_assert!(
+                                    failed,
+                                    "the root of a withheld chain has failed by \
+                                                      itself"
+                                );
                             }
                             StepOutcome::Succeeded => {
                                 for &target in &world.nodes[step.0 as usize].targets {
@@ -944,9 +950,9 @@ proptest! {
                                     );
                                 }
                             }
-                            StepOutcome::Cancelled => prop_assert!(
-                                cancelled || matches!(event, ScheduleEvent::Cancel)
-                            ),
+                            StepOutcome::Cancelled => {
+                                prop_assert!(cancelled || matches!(event, ScheduleEvent::Cancel))
+                            }
                             StepOutcome::NotReady
                             | StepOutcome::Failed
                             | StepOutcome::Indeterminate => {}
@@ -964,16 +970,19 @@ proptest! {
                 continue;
             }
             let choice = fate.next().expect("a cycle does not end");
-            if !preparing.is_empty() && (
-                choice % 3 == 0 || (running.is_empty() && pausing.is_empty())
-            ) {
+            if !preparing.is_empty()
+                && (choice % 3 == 0 || (running.is_empty() && pausing.is_empty()))
+            {
                 let (step, target) = preparing.remove(choice as usize % preparing.len());
                 event = ScheduleEvent::Prepared { step, target };
                 continue;
             }
             if running.is_empty() || (choice % 5 == 0 && !pausing.is_empty()) {
-                prop_assert!(!pausing.is_empty(), "nothing runs, nothing waits, and the run has \
-                                                   not ended");
+                prop_assert!(
+                    !pausing.is_empty(),
+                    "nothing runs, nothing waits, and the run has \
+                                                   not ended"
+                );
                 let (step, target, until) = pausing.remove(choice as usize % pausing.len());
                 now = now.max(until);
                 event = ScheduleEvent::Woken { step, target };

@@ -162,8 +162,10 @@ proptest! {
             40,
         ),
     ) {
-        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(
-            compare_retention(runs)
-        );
+        tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap()
+            .block_on(compare_retention(runs));
     }
 }

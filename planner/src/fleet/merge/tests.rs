@@ -119,8 +119,10 @@ proptest! {
 
     #[test]
     fn what_a_patch_names_is_set_or_gone_and_all_else_stays(object in maps(), patch in maps()) {
-        prop_assert!(
-            holds(&merged(&object.to_string(), &patch.to_string()).unwrap(), &object, &patch)
-        );
+        prop_assert!(holds(
+            &merged(&object.to_string(), &patch.to_string()).unwrap(),
+            &object,
+            &patch
+        ));
     }
 }

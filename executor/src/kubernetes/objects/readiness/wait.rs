@@ -164,9 +164,9 @@ impl<'a> ReadinessWaiter<'a> {
                     match stop.run_until_cancelled(read).await.flatten() {
                         Some(true) => return ReadinessReport::bound_later(),
                         Some(false) => next_class = None,
-                        None => next_class = Some(
-                            Instant::now() + began.elapsed().min(BETWEEN_READS)
-                        ),
+                        None => {
+                            next_class = Some(Instant::now() + began.elapsed().min(BETWEEN_READS))
+                        }
                     }
                     continue;
                 }
@@ -186,10 +186,10 @@ impl<'a> ReadinessWaiter<'a> {
                     continue;
                 }
                 () = sleep_until(settled.unwrap_or(end)), if settled.is_some() => {
-                    return ReadinessReport::READY
+                    return ReadinessReport::READY;
                 }
                 () = sleep(BETWEEN_CHECKS), if matches!(self.state, ReadinessState::Stalled(_)) => {
-                    continue
+                    continue;
                 }
             };
 

@@ -231,12 +231,12 @@ mod tests {
             ),
         ) {
             let state = |value: fn(&Drawn) -> Option<i32>| {
-                let present = || drawn.iter().enumerate().filter(
-                    |(_, field)| value(field).is_some()
-                );
-                let theirs: Map<_, _> = present().filter(|(_, field)| field.2).map(
-                    |(ix, _)| (format!("f:{ix}"), json!({}))
-                ).collect();
+                let present =
+                    || drawn.iter().enumerate().filter(|(_, field)| value(field).is_some());
+                let theirs: Map<_, _> = present()
+                    .filter(|(_, field)| field.2)
+                    .map(|(ix, _)| (format!("f:{ix}"), json!({})))
+                    .collect();
                 let theirs = if theirs.is_empty() { Value::Null } else { theirs.into() };
                 object(
                     present().map(|(ix, field)| (ix.to_string(), value(field))).collect(),

@@ -98,19 +98,18 @@ proptest! {
     ) {
         let now = Instant::now();
         let lanes = both((2, TIMEOUT));
-        let mut schedule =
-            if is_inverse { Schedule::inverse(&nodes, &lanes) } else {
-                Schedule::new(RunMode::Execute, &nodes, &lanes)
-            };
-        let edges = |node: &Node| [
-            &node.depends_on[..],
-            &node.uses,
-            &node.runs_after,
-            &node.after_write,
-        ].concat();
-        let is_free = |step: usize| edges(&nodes[step]).is_empty() && !nodes.iter().any(
-            |node| edges(node).contains(&step.into())
-        );
+        let mut schedule = if is_inverse {
+            Schedule::inverse(&nodes, &lanes)
+        } else {
+            Schedule::new(RunMode::Execute, &nodes, &lanes)
+        };
+        let edges = |node: &Node| {
+            [&node.depends_on[..], &node.uses, &node.runs_after, &node.after_write].concat()
+        };
+        let is_free = |step: usize| {
+            edges(&nodes[step]).is_empty()
+                && !nodes.iter().any(|node| edges(node).contains(&step.into()))
+        };
         let mut running = Vec::new();
         let mut written = BTreeSet::new();
         let mut ended = BTreeSet::new();
@@ -122,24 +121,25 @@ proptest! {
                         let node = &nodes[usize::from(step)];
                         for &used in node.uses.iter().filter(|_| !is_inverse) {
                             prop_assert!(
-                                nodes[usize::from(used)].targets.iter().all(
-                                    |at| written.contains(&(used, *at))
-                                )
+                                nodes[usize::from(used)]
+                                    .targets
+                                    .iter()
+                                    .all(|at| written.contains(&(used, *at)))
                             );
                         }
                         let here =
                             |step: StepIx| nodes[usize::from(step)].targets.contains(&target);
-                        for &earlier in node.after_write.iter().filter(
-                            |earlier| !is_inverse && here(**earlier)
-                        ) {
+                        for &earlier in
+                            node.after_write.iter().filter(|earlier| !is_inverse && here(**earlier))
+                        {
                             prop_assert!(
                                 written.contains(&(earlier, target))
                                     || ended.contains(&(earlier, target))
                             );
                         }
-                        for (ix, other) in nodes.iter().enumerate().filter(
-                            |(ix, _)| here((*ix).into())
-                        ) {
+                        for (ix, other) in
+                            nodes.iter().enumerate().filter(|(ix, _)| here((*ix).into()))
+                        {
                             if is_free(step.into())
                                 && other.phase.is_some()
                                 && other.phase < node.phase
