@@ -338,8 +338,8 @@ impl Inputs {
 
             // Only a deployment checks the namespace setting, so that objects that an earlier
             // release has deployed in conflict with it can still be removed.
-            request.namespace_setting =
-                namespace_setting.filter(|_| self.request.operation() == v1::Operation::Deploy);
+            let deploys = self.request.operation() == v1::Operation::Deploy;
+            request.namespace_setting = if deploys { *namespace_setting } else { None };
         }
         request
     }

@@ -135,10 +135,8 @@ impl Fleet {
             groups.resize_with(positions.len(), Vec::new);
             groups[position].push(cluster.clone());
         }
-        let used = groups
-            .iter()
-            .flat_map(|group| self.overrides_of(&group[0]))
-            .filter(|_| !values_applied);
+        let groups_to_check = if values_applied { &[] } else { groups.as_slice() };
+        let used = groups_to_check.iter().flat_map(|group| self.overrides_of(&group[0]));
         let with_values = used
             .filter_map(|&ix| Some((ix, self.overrides[usize::from(ix)].values.first()?.1)))
             .take(1);

@@ -176,13 +176,10 @@ mod tests {
             is_undeploy in any::<bool>(),
         ) {
             let earlier = |position: usize, picks: &[Index]| {
-                Vec::from_iter(
-                    picks
-                        .iter()
-                        .filter(|_| position > 0)
-                        .map(|pick| pick.index(position))
-                        .collect::<BTreeSet<_>>(),
-                )
+                if position == 0 {
+                    return Vec::new();
+                }
+                Vec::from_iter(BTreeSet::from_iter(picks.iter().map(|pick| pick.index(position))))
             };
             let needs: Vec<_> = project
                 .iter()

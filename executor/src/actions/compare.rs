@@ -117,10 +117,11 @@ impl Compare {
     ) -> AttemptResult {
         let cx = &self.direct.cx;
         let mut attempt = self.compared(object, at, order).await;
-        let Some(observed) = attempt.observed.as_mut().filter(|_| !cx.is_of_an_adapter(order))
-        else {
+        if cx.is_of_an_adapter(order) {
             return attempt;
-        };
+        }
+        let Some(observed) = attempt.observed.as_mut() else { return attempt };
+
         let is_refused = attempt.warnings.iter().any(|warning| warning.starts_with(REFUSED));
         if observed.standing == Standing::Differs {
             self.schemas.note_change((order.step, at));

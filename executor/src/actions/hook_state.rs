@@ -91,11 +91,9 @@ impl HookState {
             self.clusters[at].decision = OnceCell::new_with(decision);
         }
         // By now the cluster has the record of the version that is rolled back.
-        if let Some((former, only)) = earlier
-            .former_hooks
-            .clone()
-            .filter(|_| earlier.reverts.is_some())
-            .zip(self.clusters.first_mut())
+        if earlier.reverts.is_some()
+            && let Some(former) = earlier.former_hooks.clone()
+            && let Some(only) = self.clusters.first_mut()
         {
             only.stored = former.map_or(StoredHookRecord::Absent, StoredHookRecord::There).into();
             only.announced = ().into();

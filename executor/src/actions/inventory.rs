@@ -284,11 +284,11 @@ impl Inventory {
         };
         // Tokens are made of the whole object.
         let may_hash = kind::is_crd(&kind.api_version, &kind.kind) && !self.observes;
-        let hashed = to_prove
-            .iter()
-            .filter(|_| may_hash)
-            .map(|(step, _)| (*step, OnceLock::new()))
-            .collect();
+        let hashed = if may_hash {
+            to_prove.iter().map(|(step, _)| (*step, OnceLock::new())).collect()
+        } else {
+            HashMap::new()
+        };
         let prover = Prover { cx, at, kind: &kind, schema, observes: self.observes, hashed };
         let mut items = InventoryItemReader::new(&prover, &kind, at, &steps, &self.memory);
         let is_metadata_enough =

@@ -97,11 +97,11 @@ impl PodCheck<'_> {
         let mut owners = OwnerReader::new(self.cx.cluster(self.at), self.deadline);
         loop {
             let mut users = self.users(namespace, names, &mut owners).await?;
-            let Some(wait) =
-                self.wait.as_ref().filter(|_| users.values().any(|user| user.is_leaving))
-            else {
+            let Some(wait) = self.wait.as_ref() else { return Ok(users) };
+            if !users.values().any(|user| user.is_leaving) {
                 return Ok(users);
-            };
+            }
+
             if self.cx.plan.dry_run {
                 users.retain(|_, user| !user.is_leaving);
                 return Ok(users);

@@ -406,10 +406,11 @@ impl Formers {
     ) -> AttemptResult {
         let restored =
             self.of((order.step, cluster)).and_then(|before| before.restored.get().cloned());
-        let Some(restored) = restored.filter(|_| direct.cx.cluster(cluster).may_be_written())
-        else {
+        let Some(restored) = restored else { return AttemptResult::nothing_to_revert() };
+        if !direct.cx.cluster(cluster).may_be_written() {
             return AttemptResult::nothing_to_revert();
-        };
+        }
+
         let act = async |task: ObjectTask<'_>| {
             Ok(AttemptResult::done(
                 wait::conclude(&task, restored, Evidence::Written, None).await?,
@@ -428,8 +429,11 @@ async fn read_before(task: &ObjectTask<'_>) -> Result<[Option<Bytes>; 2], Verdic
     // A forced write may take fields that somebody has changed since the list.
     let options = &task.cx.plan.options;
     let may_take = options.force_conflicts || !options.take_over_managers.is_empty();
-    let listed =
-        task.inventory.seen_before(task.unit()).filter(|_| !may_take).map(|seen| seen.body.clone());
+    let listed = if may_take {
+        None
+    } else {
+        task.inventory.seen_before(task.unit()).map(|seen| seen.body.clone())
+    };
     let body = match listed.filter(|body| !body.is_empty()) {
         Some(body) => body,
         None => match read(task, subject).await? {

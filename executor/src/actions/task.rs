@@ -137,11 +137,12 @@ impl<'a> ObjectTask<'a> {
         if !self.cx.state.instance.is_derived {
             return "";
         }
-        self.inventory.origin(
-            self.cx,
-            self.at,
-            self.tracking.as_ref().filter(|_| self.is_unlisted()),
-        )
+        let tracking = if self.tracking.is_some() && self.is_unlisted() {
+            self.tracking.as_ref()
+        } else {
+            None
+        };
+        self.inventory.origin(self.cx, self.at, tracking)
     }
 
     /// Returns the tracking annotation that the object should have, if it has `present` now.

@@ -510,9 +510,12 @@ impl Taking {
                     .filter_map(|lease| lease.before.as_deref())
                     .collect();
                 runs.dedup_by_key(|last_run| last_run.run.clone());
-                cluster.ahead.locked_after(
-                    taken.before.as_deref().filter(|_| runs.len() == 1 && passed.is_none()),
-                );
+                let last_run = if runs.len() == 1 && passed.is_none() {
+                    taken.before.as_deref()
+                } else {
+                    None
+                };
+                cluster.ahead.locked_after(last_run);
                 runs.retain(|last_run| last_run.run != run_of(&claim.holder));
                 if !lock_request.deployment.caller.is_empty()
                     && witness::is_elsewhere(taken, lock_request.deployment)

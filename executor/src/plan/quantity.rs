@@ -58,8 +58,11 @@ impl Quantity {
 /// suffix of the same family. `None` for exponents and for values that the server may round or move
 /// to the other family.
 pub(crate) fn canonical(text: &str) -> Option<String> {
-    let Quantity { mantissa, twos, fives } =
-        Quantity::parse(text).filter(|_| !text.contains(['e', 'E']))?;
+    if text.contains(['e', 'E']) {
+        return None;
+    }
+
+    let Quantity { mantissa, twos, fives } = Quantity::parse(text)?;
     let suffixes: &[&str] = if text.ends_with('i') {
         &["Pi", "Ti", "Gi", "Mi", "Ki"]
     } else {

@@ -221,8 +221,8 @@ impl Entries {
     /// Removes from all entries the map that [`set::of_map`] has described.
     pub(crate) fn disown_map(&mut self, mut map: &Fields) {
         let mut path = Vec::new();
-        while let Some((member, Value::Object(below))) =
-            map.iter().next().filter(|_| !member::has_itself(map))
+        while let Some((member, Value::Object(below))) = map.iter().next()
+            && !member::has_itself(map)
         {
             path.push(member.clone());
             map = below;

@@ -259,9 +259,8 @@ impl DatabaseSession<'_> {
                 "the connection to the store {location} was lost; try again"
             ))
         };
-        let Some(BorrowedConnection { connection, dead, .. }) =
-            self.taken.as_mut().filter(|_| *state == SessionState::Ready)
-        else {
+        let taken = if *state == SessionState::Ready { self.taken.as_mut() } else { None };
+        let Some(BorrowedConnection { connection, dead, .. }) = taken else {
             return Box::pin(std::future::ready(Err(lost())));
         };
         let host =

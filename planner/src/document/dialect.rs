@@ -96,10 +96,11 @@ pub(super) fn without_attached_comments(source: &str) -> Option<String> {
     const EFFORT: usize = 4 << 20;
     let first = |text: &str| {
         let error = Parser::new_from_str(text).find_map(Result::err)?;
-        let at = error
-            .marker()
-            .byte_offset()
-            .filter(|_| matches!(error.kind(), ErrorKind::CommentNotSeparated))?;
+        if !matches!(error.kind(), ErrorKind::CommentNotSeparated) {
+            return None;
+        }
+
+        let at = error.marker().byte_offset()?;
         let start = at + text.get(at..)?.find('#')?;
         Some(start..text[start..].find(['\r', '\n']).map_or(text.len(), |length| start + length))
     };

@@ -125,8 +125,8 @@ fn documents(manifest: &str) -> Vec<String> {
 
 fn gather(value: &Value, objects: &mut Vec<ReleaseObject>) {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    if let Some(items) =
-        value["items"].as_array().filter(|_| text(&value["kind"]).ends_with("List"))
+    if let Some(items) = value["items"].as_array()
+        && text(&value["kind"]).ends_with("List")
     {
         return items.iter().for_each(|item| gather(item, objects));
     }

@@ -204,9 +204,14 @@ async fn try_restore(
 fn former_manifest(task: &ObjectTask<'_>, former: &Value, found: &Value) -> Value {
     let manager = &task.cx.manager;
     // If the run has migrated the object, the fields of its former managers have to come back too.
-    let merged = managers::merged(former, manager)
-        .filter(|_| managers::former(found, manager).next().is_none());
-    let migrated = merged.map(|merged| managed_fields::replaced(former, merged));
+    let migrated = if let Some(merged) = managers::merged(former, manager)
+        && managers::former(found, manager).next().is_none()
+    {
+        Some(managed_fields::replaced(former, merged))
+    } else {
+        None
+    };
+
     let taken_over = &task.cx.plan.options.take_over_managers;
     let mut manifest =
         revert::manifest_with(migrated.as_ref().unwrap_or(former), found, manager, taken_over);

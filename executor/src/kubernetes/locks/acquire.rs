@@ -126,11 +126,8 @@ impl LeasePair {
             acquired.claim.namespace == lock_request.deployment.namespace
                 && matches!(acquired.taken, Ok(_) | Err(Error::Held { .. }))
         };
-        let mut pair = Self {
-            passed: passed.filter(|_| beside.as_ref().is_some_and(can_lock)),
-            first,
-            beside,
-        };
+        let passed = if beside.as_ref().is_some_and(can_lock) { passed } else { None };
+        let mut pair = Self { passed, first, beside };
         if !lock_request.removes {
             pair.share_kinds().await;
         }

@@ -161,9 +161,10 @@ impl DeletionJudge<'_> {
         if self.step.is_some() && !self.state.plan.undeploys() {
             // The order of a rollback already keeps whatever is used by an object that was not
             // reverted, and a recreated object is back at once.
-            let needs = roles
-                .filter(|_| self.state.is_rolling_back())
-                .filter_map(|key| clusters[self.at].needs.get(&key));
+            if !self.state.is_rolling_back() {
+                return None;
+            }
+            let needs = roles.filter_map(|key| clusters[self.at].needs.get(&key));
             return needs.max_by_key(|need| need.stay).cloned();
         }
 

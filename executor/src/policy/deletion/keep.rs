@@ -33,11 +33,12 @@ pub(crate) fn requested<'a>(
             OURS => return (!is_value(value, "false")).then(|| OURS.to_owned()),
             ARGO_CD => {
                 // Nobody can confirm here, so an object that needs a confirmation stays.
-                let of_prune =
-                    ["Prune=false", "Prune=confirm"].into_iter().filter(|_| trigger.is_dropped);
-                let of_undeploy =
-                    ["Delete=false", "Delete=confirm"].into_iter().filter(|_| trigger.undeploys);
+                let of_prune: &[&str] =
+                    if trigger.is_dropped { &["Prune=false", "Prune=confirm"] } else { &[] };
+                let of_undeploy: &[&str] =
+                    if trigger.undeploys { &["Delete=false", "Delete=confirm"] } else { &[] };
                 of_prune
+                    .iter()
                     .chain(of_undeploy)
                     .find(|wanted| value.split(',').any(|option| is_value(option, wanted)))?
             }

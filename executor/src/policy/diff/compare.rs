@@ -153,10 +153,11 @@ impl<'a> Difference<'a> {
     pub(crate) fn changes(&self) -> Vec<FieldChange<'a>> {
         let mut changes = FieldChange::at(&self.path, self.found, Some(self.declared)).in_detail();
         let is_default = |change: &FieldChange<'_>| {
-            let value = change.before.and_then(Value::as_str).filter(|_| change.after.is_none());
-            DEFAULTS
-                .iter()
-                .any(|(end, default)| change.path.ends_with(end) && value == Some(default))
+            let value = change.before.and_then(Value::as_str);
+            change.after.is_none()
+                && DEFAULTS
+                    .iter()
+                    .any(|(end, default)| change.path.ends_with(end) && value == Some(default))
         };
         changes.retain(|change| !is_default(change));
         changes

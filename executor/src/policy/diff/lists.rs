@@ -50,8 +50,8 @@ pub(super) fn matched(
     new: &[Value],
 ) -> (Vec<IndexPair>, Option<ListKeyFields>) {
     // Most lists of custom resources have names, and so do ports, whose numbers change more often.
-    let by_name = positions(&["name"], new, old)
-        .filter(|_| old.iter().all(|item| item.get("name").is_some()));
+    let has_names = old.iter().all(|item| item.get("name").is_some());
+    let by_name = if has_names { positions(&["name"], new, old) } else { None };
     let Some((key, before)) = by_name.or_else(|| by_key(field, new, old)) else {
         return (by_subsequence(old, new), None);
     };

@@ -172,8 +172,8 @@ fn as_json_schema(schema: &Value, within: Within) -> Value {
             || schema.contains_key("additionalProperties");
         let is_closed = within != Within::Junctor && !takes_more && !properties.is_empty();
         // API servers know the fields of metadata, whatever a schema says.
-        if let Some(metadata) =
-            properties.get_mut("metadata").filter(|_| is_object).and_then(Value::as_object_mut)
+        if is_object
+            && let Some(metadata) = properties.get_mut("metadata").and_then(Value::as_object_mut)
         {
             metadata.remove("additionalProperties");
         }

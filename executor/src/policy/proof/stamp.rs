@@ -81,7 +81,11 @@ impl Stamp {
         let place = |raw: &RawValue| raw.get().as_ptr() as usize - text.as_ptr() as usize;
         // serde accepts lists for structs too.
         let is_map = |text: &str| text.trim_start().starts_with('{');
-        let RawObject { metadata } = serde_json::from_str(text).ok().filter(|_| is_map(text))?;
+        if !is_map(text) {
+            return None;
+        }
+
+        let RawObject { metadata } = serde_json::from_str(text).ok()?;
         let metadata_at = place(metadata);
         if !is_map(metadata.get()) {
             return None;

@@ -410,8 +410,8 @@ impl RunReport {
         if outcome == UnitOutcome::NotReady {
             self.causes.not_ready(step, target, &results);
         }
-        if let Some(error) =
-            own.error.as_ref().filter(|_| outcome != UnitOutcome::Cancelled || is_indeterminate)
+        if let Some(error) = &own.error
+            && (outcome != UnitOutcome::Cancelled || is_indeterminate)
         {
             self.causes.failed(step, error);
         }

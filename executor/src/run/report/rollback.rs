@@ -191,8 +191,8 @@ impl Rollback {
             }
             None => {}
         }
-        if let Some(problem) =
-            Problem::of(&self.plan, result, true).filter(|_| is_not_ready(result.readiness()))
+        if is_not_ready(result.readiness())
+            && let Some(problem) = Problem::of(&self.plan, result, true)
         {
             problem.log(
                 &self.run_id,

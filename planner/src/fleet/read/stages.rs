@@ -30,10 +30,9 @@ impl FleetReader<'_> {
     ) -> Option<()> {
         let all = self.items(stages.clone().filter(|field| !field.0.is_null()), MAX_STAGES);
         // Without stages, all clusters would get the version at once.
-        if let Some(field) = stages
-            .as_ref()
-            .or(on_failure.as_ref())
-            .filter(|_| all.is_empty() && self.problems.is_empty())
+        if all.is_empty()
+            && self.problems.is_empty()
+            && let Some(field) = stages.as_ref().or(on_failure.as_ref())
         {
             return self.refuse(
                 field,

@@ -25,11 +25,10 @@ fn is_request(span: &Span) -> bool {
 /// Returns the name of a span; of a request only method and resource, since the step above it names
 /// the object.
 fn short_name(span: &Span) -> &str {
-    span.name
-        .match_indices(' ')
-        .nth(1)
-        .filter(|_| is_request(span))
-        .map_or(&span.name, |(end, _)| &span.name[..end])
+    if !is_request(span) {
+        return &span.name;
+    }
+    span.name.match_indices(' ').nth(1).map_or(&span.name, |(end, _)| &span.name[..end])
 }
 
 /// Reports whether a span is a write that the executor sent.

@@ -62,10 +62,8 @@ fn nodes() -> impl Strategy<Value = Vec<Node>> {
                 clusters.into_iter().map(|cluster| Target::Cluster(ClusterIx(cluster))).collect();
             let mut node =
                 Node { targets, phase: phase.map(|position| PHASES[position]), ..Node::default() };
-            let edges = edges
-                .into_iter()
-                .filter(|_| ix > 0)
-                .map(|(earlier, kind)| (earlier.index(ix), kind));
+            let edges = if ix == 0 { Vec::new() } else { edges };
+            let edges = edges.into_iter().map(|(earlier, kind)| (earlier.index(ix), kind));
             for (earlier, kind) in edges.collect::<BTreeMap<_, _>>() {
                 [&mut node.depends_on, &mut node.uses, &mut node.runs_after, &mut node.after_write]
                     [kind]
