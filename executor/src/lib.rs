@@ -20,6 +20,15 @@ mod telemetry;
 mod together;
 mod wire;
 
+/// What a test needs to replace the connections to API servers. It is not part of the API.
+#[doc(hidden)]
+pub mod transport {
+    pub use crate::{
+        api::server::run_with_connector,
+        kubernetes::client::connector::{Connector, Stream},
+    };
+}
+
 pub use crate::{
     api::{
         config::RunLock,

@@ -1,11 +1,18 @@
 //! Accepts connections and retries when that fails.
 
-use std::{io, net::SocketAddr};
+use std::{
+    future::pending,
+    io,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+};
 
 use tokio::{
+    io::DuplexStream,
     net::{TcpListener, TcpStream},
+    sync::mpsc,
     time::{Duration, Instant, sleep},
 };
+use tokio_util::either::Either;
 
 /// Pause after a failed accept. File descriptors or memory become available again when connections
 /// end; retrying at once would only use processor time.
@@ -13,7 +20,61 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Minimum time between two warnings about it.
 const REPORT_EVERY: Duration = Duration::from_secs(60);
 
-/// A listener that retries after errors.
+/// Stands for both ends of a connection in memory.
+const IN_MEMORY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+
+/// An accepted connection.
+pub(crate) type Stream = Either<TcpStream, DuplexStream>;
+
+/// The source of a gRPC server's connections.
+#[derive(Debug)]
+pub struct Listener(ConnectionSource);
+
+#[derive(Debug)]
+enum ConnectionSource {
+    Port(Acceptor),
+    Memory(mpsc::UnboundedReceiver<DuplexStream>),
+}
+
+impl Listener {
+    /// Takes connections from a channel. This is for tests with paused time: Tokio skips to the
+    /// next timeout as soon as no task can run, even if a socket is about to deliver data.
+    pub fn in_memory(connections: mpsc::UnboundedReceiver<DuplexStream>) -> Self {
+        Self(ConnectionSource::Memory(connections))
+    }
+
+    pub(crate) fn address(&self) -> io::Result<SocketAddr> {
+        match &self.0 {
+            ConnectionSource::Port(acceptor) => acceptor.listener.local_addr(),
+            ConnectionSource::Memory(_) => Ok(IN_MEMORY),
+        }
+    }
+
+    /// Waits for the next connection, and returns it with the peer's address. Cancel-safe.
+    pub(crate) async fn next(&mut self) -> (Stream, SocketAddr) {
+        match &mut self.0 {
+            ConnectionSource::Port(acceptor) => {
+                let (stream, peer) = acceptor.next().await;
+                if let Err(error) = stream.set_nodelay(true) {
+                    tracing::debug!(%error, %peer, "could not turn off Nagle's algorithm");
+                }
+                (Either::Left(stream), peer)
+            }
+            ConnectionSource::Memory(connections) => match connections.recv().await {
+                Some(stream) => (Either::Right(stream), IN_MEMORY),
+                None => pending().await,
+            },
+        }
+    }
+}
+
+impl From<TcpListener> for Listener {
+    fn from(listener: TcpListener) -> Self {
+        Self(ConnectionSource::Port(Acceptor::new(listener)))
+    }
+}
+
+/// A TCP listener that retries after errors.
 #[derive(Debug)]
 pub(crate) struct Acceptor {
     listener: TcpListener,

@@ -20,7 +20,6 @@ use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::{TcpListener, TcpStream},
     task::JoinSet,
     time::{Duration, Instant, sleep, timeout},
 };
@@ -32,7 +31,7 @@ use tonic::body::Body;
 use tower::{Service, ServiceExt};
 
 use crate::{
-    accept::Acceptor,
+    accept::{Listener, Stream},
     config::ServeArgs,
     greeting::{Greeted, greet},
     metrics,
@@ -96,7 +95,7 @@ impl Bounds {
 
 /// Accepts connections until `closing` is cancelled, then waits for the open ones to end.
 pub(crate) async fn serve<S>(
-    listener: TcpListener,
+    mut listener: Listener,
     tls: Option<Tls>,
     service: S,
     bounds: Bounds,
@@ -109,7 +108,6 @@ pub(crate) async fn serve<S>(
     S::Future: Send,
 {
     let tls = tls.map(Arc::new);
-    let mut acceptor = Acceptor::new(listener);
     // Dropping the set aborts them.
     let mut connections = JoinSet::new();
     let mut reported: Option<Instant> = None;
@@ -118,7 +116,7 @@ pub(crate) async fn serve<S>(
             biased;
             () = closing.cancelled() => break,
             Some(_) = connections.join_next() => continue,
-            accepted = acceptor.next() => accepted,
+            accepted = listener.next() => accepted,
         };
         match bounds.places.take(peer.ip()) {
             Ok(place) => {
@@ -141,7 +139,7 @@ pub(crate) async fn serve<S>(
             }
         }
     }
-    drop(acceptor);
+    drop(listener);
     while connections.join_next().await.is_some() {}
 }
 
@@ -153,7 +151,7 @@ struct Connection {
 }
 
 impl Connection {
-    async fn run<S>(self, stream: TcpStream, tls: Option<Arc<Tls>>, service: S)
+    async fn run<S>(self, stream: Stream, tls: Option<Arc<Tls>>, service: S)
     where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>
             + Clone
@@ -161,10 +159,6 @@ impl Connection {
             + 'static,
         S::Future: Send,
     {
-        let peer = self.peer;
-        if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%error, %peer, "could not turn off Nagle's algorithm");
-        }
         match tls {
             None => self.begin(async { Ok((greet(stream).await?, None)) }, service).await,
             Some(tls) => {

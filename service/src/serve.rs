@@ -23,6 +23,8 @@ use tonic::{
 use tonic_health::{ServingStatus, server::HealthReporter};
 use tower::{Service, ServiceBuilder};
 
+#[doc(hidden)]
+pub use crate::accept::Listener;
 use crate::{
     auth::{Auth, AuthLayer},
     budget::Budget,
@@ -172,6 +174,12 @@ impl Server {
     ///
     /// If the flags do not permit the listener's address, or if serving fails.
     pub async fn serve(self, listener: TcpListener) -> Result<Drained, Error> {
+        self.serve_on(listener.into()).await
+    }
+
+    /// Like [`serve`](Self::serve), with any source of connections.
+    #[doc(hidden)]
+    pub async fn serve_on(self, listener: Listener) -> Result<Drained, Error> {
         let Self {
             args,
             shutdown,
@@ -184,7 +192,7 @@ impl Server {
             mut routes,
             budget,
         } = self;
-        let address = listener.local_addr().map_err(Error::Listener)?;
+        let address = listener.address().map_err(Error::Listener)?;
         args.check_address(address)?;
         let tls = tls::Tls::from_args(&args)
             .map_err(|error| Error::Tls { flag: error.flag(&args), why: chain(&error) })?;

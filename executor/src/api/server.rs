@@ -6,7 +6,7 @@ use switchyard_service::{
     auth::{Auth, AuthArgs},
     config::duration,
     program,
-    serve::{Drained, Server},
+    serve::{Drained, Listener, Server},
     shutdown::Shutdown,
 };
 use tokio::net::TcpListener;
@@ -19,7 +19,7 @@ use super::{
 use crate::{
     clients::{adapter::Adapters, addresses::Reach, helm, prometheus::UnlistedUrlPolicy},
     engine::{self, callers::Callers, history::ProgramKind, rollouts::Rollouts},
-    kubernetes::client::access::Access,
+    kubernetes::client::{access::Access, connector::Connector},
 };
 
 /// Path of the method whose plan may carry the call's trace context.
@@ -99,6 +99,30 @@ pub async fn run_with(
     listener: TcpListener,
     shutdown: Shutdown,
 ) -> Result<Drained, program::Error> {
+    serve(flags, listener.into(), None, shutdown).await
+}
+
+/// Like [`run_with`], but `clusters` opens the connections to API servers. With that and a listener
+/// in memory, the executor uses no socket, and a test can pause its time.
+///
+/// # Errors
+///
+/// As [`run_with`].
+pub async fn run_with_connector(
+    flags: Flags,
+    listener: Listener,
+    clusters: Connector,
+    shutdown: Shutdown,
+) -> Result<Drained, program::Error> {
+    serve(flags, listener, Some(clusters), shutdown).await
+}
+
+async fn serve(
+    flags: Flags,
+    listener: Listener,
+    clusters: Option<Connector>,
+    shutdown: Shutdown,
+) -> Result<Drained, program::Error> {
     let Flags {
         args,
         health_rules,
@@ -140,6 +164,7 @@ pub async fn run_with(
             let path = kubeconfig.as_deref().unwrap_or(Path::new(""));
             program::Error::usage(format!("--kubeconfig {}: {error}", path.display()))
         })?;
+    let access = access.with_connector(clusters);
     let auth = Auth::new(&auth, kubeconfig.as_deref()).await?;
     if auth.is_none() && (impersonate || max_runs_per_caller.is_some()) {
         return Err(program::Error::usage(
@@ -198,8 +223,12 @@ pub async fn run_with(
     ));
     let service = grpc::Executor::server(engine.clone(), Arc::default(), limits, tasks.clone());
     let server = ABOUT_RUNS.into_iter().fold(server, Server::to_the_end);
-    let drained =
-        server.add(service).parent_in_first_message(EXECUTE).tasks(tasks).serve(listener).await?;
+    let drained = server
+        .add(service)
+        .parent_in_first_message(EXECUTE)
+        .tasks(tasks)
+        .serve_on(listener)
+        .await?;
     // A database that does not respond must not delay the exit.
     tokio::time::timeout(Duration::from_secs(1), engine.close_store()).await.ok();
     Ok(drained)

@@ -7,6 +7,7 @@
 pub(crate) mod access;
 mod audit;
 mod breaker;
+pub(crate) mod connector;
 pub(crate) mod discovery;
 pub(crate) mod fence;
 mod identity;

@@ -131,7 +131,8 @@ impl Limit {
                 }
                 overloaded @ ResponseSample::Overloaded { .. } => overloaded,
             };
-            server.adaptive.record_response(response, Instant::now());
+            // The clock of Tokio, like that of `asked`: the two differ if time is paused.
+            server.adaptive.record_response(response, tokio::time::Instant::now().into_std());
         }
     }
 }

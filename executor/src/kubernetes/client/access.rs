@@ -33,6 +33,7 @@ use self::{
     request::parse,
 };
 use super::{
+    connector::Connector,
     discovery::Asker,
     plugin::{self, Plugin},
 };
@@ -75,6 +76,8 @@ pub(crate) struct Access {
     user: plugin::PluginUser,
     /// Exec plugins by context.
     plugins: Mutex<BTreeMap<String, Arc<Plugin>>>,
+    /// Replaces the network for all clusters.
+    connector: Option<Connector>,
 }
 
 /// The address of one cluster, and the credentials for it.
@@ -94,6 +97,8 @@ pub(crate) struct ClusterConfig {
     pub(super) caller: Option<Impersonation>,
     /// Proxy to connect through. A kubeconfig in a request never has one.
     pub(super) proxy: Option<Proxy>,
+    /// Replaces the network, with its proxy and TLS.
+    pub(super) connector: Option<Connector>,
     /// The context with its cluster and its user, without an exec plugin.
     entries: Box<Kubeconfig>,
     /// Warnings about names of these entries that occur more than once in their kubeconfig.
@@ -118,6 +123,7 @@ impl ClusterConfig {
             known_as,
             caller,
             proxy,
+            connector: None,
             entries,
             warnings,
         }
@@ -155,6 +161,11 @@ impl Access {
             reach: Reach::All,
             ..Self::default()
         })
+    }
+
+    /// Reaches all clusters through `connector`, if there is one, instead of the network.
+    pub(crate) fn with_connector(self, connector: Option<Connector>) -> Self {
+        Self { connector, ..self }
     }
 
     /// Reports whether the kubeconfig is that of the person or job that runs this process.
@@ -204,7 +215,9 @@ impl Access {
         if known_as.is_some() {
             self.refresh();
         }
-        Ok(ClusterConfig { known_as, ..self.way_of(name, source).await? })
+
+        let connector = self.connector.clone();
+        Ok(ClusterConfig { known_as, connector, ..self.way_of(name, source).await? })
     }
 
     /// Returns the URL of a cluster's API server. It neither logs in nor sends a request.

@@ -1,10 +1,9 @@
 //! Circuit breaker for connections: stops dialling a cluster that does not respond, so that its
 //! steps fail fast and the server is not overloaded.
 
-use std::{
-    sync::Mutex,
-    time::{Duration, Instant},
-};
+use std::sync::Mutex;
+
+use tokio::time::{Duration, Instant};
 
 use crate::{mask::Unmasked, policy::responses::classify::Obstacle};
 

@@ -23,7 +23,14 @@ const CLOCK: ClockId = ClockId::Monotonic;
 /// Returns the time since the machine was booted.
 pub(crate) fn now() -> Duration {
     let time = clock_gettime(CLOCK);
-    Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec.unsigned_abs() as u32)
+    Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec.unsigned_abs() as u32) + skipped()
+}
+
+/// Returns how far Tokio's clock is ahead of the real one. It is only in a test with paused time,
+/// where a Lease that is not renewed would otherwise be relied on for ever.
+fn skipped() -> Duration {
+    let runtime_time = tokio::time::Instant::now().into_std();
+    runtime_time.saturating_duration_since(std::time::Instant::now())
 }
 
 /// A fence that is open until a deadline and never opens again after it.

@@ -15,10 +15,9 @@ use std::{
 use futures::{FutureExt, StreamExt, future::BoxFuture};
 use http::{Request, Response, Uri};
 use hyper::{body::Incoming, rt::Executor};
-use hyper_rustls::HttpsConnector;
 use hyper_util::{client::legacy::Client as HyperClient, rt::TokioTimer};
 use kube::client::{Body, ConfigExt};
-use switchyard_service::cluster::{Version, connector, proxy::Connector, token};
+use switchyard_service::cluster::{self, Version, token};
 use tower::{
     BoxError, Service, ServiceBuilder, ServiceExt, layer::layer_fn, util::BoxCloneSyncService,
 };
@@ -26,6 +25,7 @@ use tower::{
 use super::{
     access::ClusterConfig,
     breaker::{Breaker, BreakerOpenError},
+    connector::{Connector, Stream},
     obstacle,
     plugin::{self, WithToken},
     spread::{STREAMS, Spread},
@@ -89,13 +89,14 @@ impl Client {
 
 /// Creates a client for the cluster in `config`. It connects on the first request.
 pub(crate) fn client(
-    cluster_config @ ClusterConfig { config, reach, proxy, .. }: &ClusterConfig,
+    cluster_config: &ClusterConfig,
     version: Version,
     breaker: Arc<Breaker>,
 ) -> Result<Client, kube::Error> {
-    let mut http = reach.connector();
-    http.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    let https = connector(config, proxy.as_ref(), http, version)?;
+    let connector = match &cluster_config.connector {
+        Some(connector) => connector.clone(),
+        None => network(cluster_config, version)?,
+    };
 
     let mut hyper = HyperClient::builder(OneTask::start());
     hyper.pool_timer(TokioTimer::new()).timer(TokioTimer::new());
@@ -112,8 +113,20 @@ pub(crate) fn client(
 
     // With HTTP/1.1, hyper's client opens a connection for each request in flight.
     let most = if version == Version::Http2 { STREAMS } else { usize::MAX };
-    let dial = Dial { https, reach: *reach, breaker };
+    let dial = Dial { connector, reach: cluster_config.reach, breaker };
     on_connections(Spread::new(most, move || hyper.build(dial.clone())), version, cluster_config)
+}
+
+/// Returns a connector that uses TCP, with the proxy and the TLS settings of the cluster.
+fn network(
+    ClusterConfig { config, reach, proxy, .. }: &ClusterConfig,
+    version: Version,
+) -> Result<Connector, kube::Error> {
+    let mut http = reach.connector();
+    http.set_connect_timeout(Some(CONNECT_TIMEOUT));
+
+    let https = cluster::connector(config, proxy.as_ref(), http, version)?;
+    Ok(Connector::new(https.map_response(|stream| Box::new(stream) as Box<dyn Stream>)))
 }
 
 fn on_connections(
@@ -187,18 +200,18 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for OneTask {
 /// each result to it.
 #[derive(Clone)]
 struct Dial {
-    https: HttpsConnector<Connector>,
+    connector: Connector,
     reach: Reach,
     breaker: Arc<Breaker>,
 }
 
 impl Service<Uri> for Dial {
-    type Response = <HttpsConnector<Connector> as Service<Uri>>::Response;
+    type Response = Box<dyn Stream>;
     type Error = BoxError;
     type Future = BoxFuture<'static, Result<Self::Response, BoxError>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
-        self.https.poll_ready(context)
+        self.connector.poll_ready(context)
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
@@ -209,7 +222,7 @@ impl Service<Uri> for Dial {
             return Box::pin(async move { Err(open.into()) });
         }
 
-        let dialling = self.https.call(uri);
+        let dialling = self.connector.call(uri);
         let breaker = self.breaker.clone();
         Box::pin(async move {
             let outcome = match tokio::time::timeout(CONNECT_TIMEOUT, dialling).await {
