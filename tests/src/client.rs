@@ -72,6 +72,15 @@ pub fn context(cluster: &str, context: &str) -> ClusterAccess {
     }
 }
 
+/// Plans with a planner in this process, which knows only the model `kubernetes`. It uses no
+/// socket, so time may be paused.
+pub async fn plan_in_process(request: PlanRequest) -> Result<PlanParts, Status> {
+    let routes = switchyard_planner::embedded::routes(Default::default())
+        .map_err(|error| Status::internal(error.to_string()))?;
+    let response = PlannerServiceClient::new(routes).plan(request).await?;
+    PlanParts::collect(response.into_inner()).await
+}
+
 /// The parent span of calls, as in the W3C header `traceparent`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TraceParent {

@@ -4,7 +4,8 @@
 //! Tests share one environment per test binary, [`Sandbox::shared`](sandbox::Sandbox::shared), and
 //! use separate namespaces. A test that disturbs a cluster starts its own
 //! [`ControlPlane`](sandbox::ControlPlane). Everything runs on this machine, listens only on
-//! loopback, and ends with the process that started it.
+//! loopback, and ends with the process that started it. A test that is not about the API server's own
+//! behaviour uses a [`ScriptedCluster`](scripted::ScriptedCluster) instead.
 
 pub mod adapter;
 pub mod chart;
@@ -21,6 +22,7 @@ pub mod registration;
 pub mod relay;
 pub mod rollout;
 pub mod sandbox;
+pub mod scripted;
 pub mod tenants;
 pub mod usage;
 pub mod work;

@@ -1,9 +1,8 @@
 //! Requests that the proxy has received.
 
-use std::time::Instant;
-
 use bytes::Bytes;
-use http::Method;
+use http::{HeaderName, Method};
+use tokio::time::Instant;
 
 /// One recorded request.
 #[derive(Debug, Clone)]
@@ -27,6 +26,28 @@ pub struct Seen {
 }
 
 impl Seen {
+    pub(super) fn new(head: http::request::Parts, body: Bytes) -> Self {
+        let mut seen = Self {
+            method: head.method,
+            path: head.uri.path().to_owned(),
+            query: head.uri.query().unwrap_or_default().to_owned(),
+            body,
+            headers: head.headers,
+            authorization: String::new(),
+            traceparent: String::new(),
+            at: Instant::now(),
+        };
+
+        seen.authorization = seen.header(&http::header::AUTHORIZATION).to_owned();
+        seen.traceparent = seen.header(&HeaderName::from_static("traceparent")).to_owned();
+        seen
+    }
+
+    /// Returns the value of a header, or an empty string.
+    pub(crate) fn header(&self, name: &HeaderName) -> &str {
+        self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+    }
+
     /// Reports whether it is a server-side apply to a path that ends with `end`.
     pub fn is_apply_of(&self, end: &str) -> bool {
         self.method == Method::PATCH && self.path.ends_with(end)
@@ -47,7 +68,7 @@ impl Seen {
 
     /// Reports whether it is a watch.
     pub fn is_watch(&self) -> bool {
-        self.query.split('&').any(|part| part == "watch=1")
+        self.query.split('&').any(|part| matches!(part, "watch=1" | "watch=true"))
     }
 
     /// Reports whether it is a discovery request.

@@ -1,26 +1,31 @@
 //! The proxy's interface for tests.
 
 use std::{
-    net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use anyhow::bail;
+use bytes::Bytes;
 use tokio::{net::TcpListener, sync::watch, time::Instant};
-use tokio_rustls::TlsAcceptor;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::CancellationToken;
 
 use super::{
     log::Seen,
-    rule::Rule,
+    memory::Network,
+    rule::{Canned, Rule},
     server,
-    upstream::{Identity, Upstream},
+    upstream::{ApiServer, Identity, Upstream},
 };
-use crate::sandbox::{Cluster, Credential, Kubeconfig, certs::Authority};
+use crate::{
+    sandbox::{Cluster, Credential, Kubeconfig, certs::Authority},
+    scripted::ScriptedCluster,
+};
 
 /// Token of callers whose requests are forwarded with an administrator's credentials.
 const TOKEN: &str = "shown-to-the-proxy";
+
+const PROTOCOLS: &[&str] = &["h2", "http/1.1"];
 
 /// Treatment of new connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,12 +43,12 @@ pub(super) enum AcceptMode {
 /// State that connections and the test share.
 pub(super) struct Shared {
     pub(super) upstream: Upstream,
-    pub(super) acceptor: TlsAcceptor,
-    pub(super) address: SocketAddr,
     pub(super) state: Mutex<State>,
     /// Notified whenever `state` changes.
     pub(super) changed: watch::Sender<()>,
     pub(super) accept_mode: watch::Sender<AcceptMode>,
+    /// Cancelled when the proxy is dropped.
+    pub(super) dropped: CancellationToken,
 }
 
 #[derive(Default)]
@@ -61,6 +66,24 @@ pub(super) struct State {
 }
 
 impl Shared {
+    fn new(upstream: Upstream) -> Arc<Self> {
+        Arc::new(Self {
+            upstream,
+            state: Mutex::default(),
+            changed: watch::Sender::new(()),
+            accept_mode: watch::Sender::new(AcceptMode::Open),
+            dropped: CancellationToken::new(),
+        })
+    }
+
+    /// Counts a connection, and returns the token that cuts it.
+    pub(super) fn dialled(&self) -> CancellationToken {
+        self.change(|state| {
+            state.dials += 1;
+            state.connections.child_token()
+        })
+    }
+
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -77,48 +100,75 @@ impl Shared {
 pub struct Proxy {
     shared: Arc<Shared>,
     authority: Authority,
+    /// Its host and port.
+    address: String,
     cluster: String,
-    _end: DropGuard,
 }
 
 impl Proxy {
     /// Starts a proxy that forwards requests with an administrator's credentials.
     pub async fn before(cluster: &Cluster) -> anyhow::Result<Self> {
-        Self::start(cluster, Identity::Administrator, &["h2", "http/1.1"]).await
+        Self::before_real(cluster, Identity::Administrator).await
     }
 
     /// Starts a proxy that forwards the caller's own token.
     pub async fn with_callers_token(cluster: &Cluster) -> anyhow::Result<Self> {
-        Self::start(cluster, Identity::Caller, &["h2", "http/1.1"]).await
+        Self::before_real(cluster, Identity::Caller).await
     }
 
-    /// Starts a proxy that supports only HTTP/1.1.
-    pub async fn http1(cluster: &Cluster) -> anyhow::Result<Self> {
-        Self::start(cluster, Identity::Administrator, &["http/1.1"]).await
+    /// Starts a proxy on loopback that supports only HTTP/1.1.
+    pub async fn http1(cluster: &ScriptedCluster) -> anyhow::Result<Self> {
+        Self::listen(cluster.name(), Upstream::Scripted(cluster.clone()), &["http/1.1"]).await
     }
 
-    async fn start(
-        cluster: &Cluster,
-        identity: Identity,
-        protocols: &[&str],
-    ) -> anyhow::Result<Self> {
+    /// Starts a proxy on loopback for a scripted cluster, so that other processes can reach it.
+    pub async fn before_scripted(cluster: &ScriptedCluster) -> anyhow::Result<Self> {
+        Self::listen(cluster.name(), Upstream::Scripted(cluster.clone()), PROTOCOLS).await
+    }
+
+    /// Starts a proxy for a scripted cluster that only executors on `network` can reach.
+    pub fn in_memory(network: &Network, cluster: &ScriptedCluster) -> anyhow::Result<Self> {
+        let shared = Shared::new(Upstream::Scripted(cluster.clone()));
+        let address = network.add(cluster.name(), &shared);
+        let authority = Authority::new("proxy-ca")?;
+        Ok(Self { shared, authority, address, cluster: cluster.name().to_owned() })
+    }
+
+    async fn before_real(cluster: &Cluster, identity: Identity) -> anyhow::Result<Self> {
+        let server = ApiServer::new(cluster, identity).await?;
+        Self::listen(cluster.name(), Upstream::Real(Box::new(server)), PROTOCOLS).await
+    }
+
+    async fn listen(cluster: &str, upstream: Upstream, protocols: &[&str]) -> anyhow::Result<Self> {
         let authority = Authority::new("proxy-ca")?;
         let acceptor =
             server::acceptor(&authority.server(&["127.0.0.1", "localhost"])?, protocols)?;
         let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
-        let shared = Arc::new(Shared {
-            upstream: Upstream::new(cluster, identity).await?,
-            acceptor,
-            address: listener.local_addr()?,
-            state: Mutex::default(),
-            changed: watch::Sender::new(()),
-            accept_mode: watch::Sender::new(AcceptMode::Open),
-        });
-        let end = CancellationToken::new();
-        tokio::spawn(
-            end.clone().run_until_cancelled_owned(server::accept(shared.clone(), listener)),
-        );
-        Ok(Self { shared, authority, cluster: cluster.name().to_owned(), _end: end.drop_guard() })
+        let address = listener.local_addr()?;
+
+        let shared = Shared::new(upstream);
+        let accepting = server::accept(shared.clone(), listener, address, acceptor);
+        tokio::spawn(shared.dropped.clone().run_until_cancelled_owned(accepting));
+        Ok(Self { shared, authority, address: address.to_string(), cluster: cluster.to_owned() })
+    }
+
+    /// Returns the scripted cluster behind it.
+    ///
+    /// # Panics
+    ///
+    /// If the cluster is a real one.
+    #[track_caller]
+    pub fn scripted(&self) -> &ScriptedCluster {
+        match &self.shared.upstream {
+            Upstream::Scripted(cluster) => cluster,
+            Upstream::Real(_) => panic!("{} is a real cluster", self.cluster),
+        }
+    }
+
+    /// Sends a request of the test itself to the cluster. No rule applies, and it is not recorded.
+    pub async fn bypass(&self, request: http::Request<Bytes>) -> Canned {
+        let (head, body) = request.into_parts();
+        self.shared.upstream.send(&Seen::new(head, body)).await
     }
 
     /// Records the requests [about locks](Seen::is_about_a_lock) apart, so that all others that are
@@ -136,7 +186,7 @@ impl Proxy {
 
     /// Returns its URL.
     pub fn url(&self) -> String {
-        format!("https://{}", self.shared.address)
+        format!("https://{}", self.address)
     }
 
     /// Returns the certificate of the authority that issued its own, as PEM.
@@ -262,5 +312,17 @@ impl Proxy {
     /// Stops listening, so that the kernel refuses new connections.
     pub fn close(&self) {
         self.shared.accept_mode.send_replace(AcceptMode::Closed);
+    }
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        self.shared.dropped.cancel();
+
+        if let Upstream::Scripted(cluster) = &self.shared.upstream
+            && !std::thread::panicking()
+        {
+            cluster.assert_supported();
+        }
     }
 }

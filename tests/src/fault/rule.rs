@@ -3,10 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header};
 use serde_json::{Value, json};
 
-use super::{gate::Gate, log::Seen};
+use super::{body::ResponseBody, gate::Gate, log::Seen};
 
 /// A response, from the proxy or changed by it.
 #[derive(Debug, Clone)]
@@ -33,6 +33,31 @@ impl Canned {
         Self::status(code).json(&status)
     }
 
+    /// Returns the error response of a real API server that has this `case` in the executor's
+    /// `refusals.jsonl`.
+    ///
+    /// # Panics
+    ///
+    /// If there is no such case.
+    pub fn recorded(case: &str) -> Self {
+        const REFUSALS: &str =
+            include_str!("../../../executor/src/policy/responses/classify/refusals.jsonl");
+        let beginning = format!("{{\"case\":{},", json!(case));
+        let line = REFUSALS.lines().find(|line| line.starts_with(&beginning));
+        let line = line.unwrap_or_else(|| panic!("no refusal `{case}` is recorded"));
+
+        let refusal: Value = serde_json::from_str(line).expect("a line is JSON");
+        let code = serde_json::from_value(refusal["code"].clone()).expect("a refusal has a code");
+        let status = &refusal["status"];
+        if let Some(text) = status.as_str() {
+            return Self::status(code).text(text);
+        }
+
+        let reason = status["reason"].as_str().unwrap_or_default();
+        let message = status["message"].as_str().unwrap_or_default();
+        Self::refusal(code, reason, message, status["details"].clone())
+    }
+
     /// Sets a JSON body.
     #[must_use]
     pub fn json(mut self, body: &Value) -> Self {
@@ -56,6 +81,11 @@ impl Canned {
         self
     }
 
+    /// Returns the status code.
+    pub fn code(&self) -> u16 {
+        self.status.as_u16()
+    }
+
     /// Returns the body.
     pub fn body(&self) -> &[u8] {
         &self.body
@@ -65,6 +95,17 @@ impl Canned {
     #[must_use]
     pub fn retry_after(self, seconds: u64) -> Self {
         self.header(header::RETRY_AFTER.as_str(), &seconds.to_string())
+    }
+
+    /// Returns the response, whose body arrives in the way that `body` gives it.
+    pub(crate) fn into_response(
+        self,
+        body: impl FnOnce(Bytes) -> ResponseBody,
+    ) -> Response<ResponseBody> {
+        let mut response = Response::new(body(self.body));
+        *response.status_mut() = self.status;
+        *response.headers_mut() = self.headers;
+        response
     }
 }
 

@@ -1,6 +1,6 @@
 //! The proxy's server: accepts connections and answers requests by the rules.
 
-use std::{io, sync::Arc, time::Instant};
+use std::{io, net::SocketAddr, sync::Arc};
 
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -12,7 +12,10 @@ use hyper_util::{
     server::conn::auto,
 };
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::{TcpListener, TcpStream},
+};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
@@ -21,7 +24,6 @@ use super::{
     log::Seen,
     proxy::{AcceptMode, Shared},
     rule::{Canned, Fault, Loss},
-    upstream::Upstream,
 };
 use crate::sandbox::certs::Identity;
 
@@ -40,7 +42,12 @@ pub fn acceptor(identity: &Identity, protocols: &[&str]) -> anyhow::Result<TlsAc
 }
 
 /// Accepts connections until the proxy is dropped.
-pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
+pub(super) async fn accept(
+    shared: Arc<Shared>,
+    listener: TcpListener,
+    address: SocketAddr,
+    acceptor: TlsAcceptor,
+) {
     let mut accept_mode = shared.accept_mode.subscribe();
     let mut listener = Some(listener);
     // Dropped with this future, which closes the open connections.
@@ -51,7 +58,7 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
             listener = None;
         } else if listener.is_none() {
             // If another program has taken the port meanwhile, the test fails, as it should.
-            listener = TcpListener::bind(shared.address).await.ok();
+            listener = TcpListener::bind(address).await.ok();
         }
         let accepted = async {
             match &listener {
@@ -66,13 +73,10 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
                 Err(_) => continue,
             },
         };
-        let cut = shared.change(|state| {
-            state.dials += 1;
-            state.connections.child_token()
-        });
+        let cut = shared.dialled();
         match now {
             AcceptMode::Open => {
-                let serving = serve(shared.clone(), stream, cut.clone());
+                let serving = serve_tls(shared.clone(), acceptor.clone(), stream, cut.clone());
                 connections.spawn(cut.run_until_cancelled_owned(serving));
             }
             AcceptMode::Mute => {
@@ -89,10 +93,24 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
     }
 }
 
-async fn serve(shared: Arc<Shared>, stream: TcpStream, cut: CancellationToken) {
+async fn serve_tls(
+    shared: Arc<Shared>,
+    acceptor: TlsAcceptor,
+    stream: TcpStream,
+    cut: CancellationToken,
+) {
     stream.set_nodelay(true).ok();
     // Tests include callers that do not trust the certificate, or go away.
-    let Ok(stream) = shared.acceptor.accept(stream).await else { return };
+    let Ok(stream) = acceptor.accept(stream).await else { return };
+    serve(shared, stream, cut).await;
+}
+
+/// Answers the requests on a connection. Cancelling `cut` must close it.
+pub(super) async fn serve(
+    shared: Arc<Shared>,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    cut: CancellationToken,
+) {
     let service = service_fn(|request| handle(shared.clone(), request, cut.clone()));
     auto::Builder::new(TokioExecutor::new())
         .serve_connection(TokioIo::new(stream), service)
@@ -125,19 +143,7 @@ async fn handle(
 ) -> Result<Response<ResponseBody>, io::Error> {
     let (head, body) = request.into_parts();
     let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
-    let header = |name| {
-        head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned()
-    };
-    let seen = Seen {
-        method: head.method,
-        path: head.uri.path().to_owned(),
-        query: head.uri.query().unwrap_or_default().to_owned(),
-        body,
-        headers: head.headers.clone(),
-        authorization: header("authorization"),
-        traceparent: header("traceparent"),
-        at: Instant::now(),
-    };
+    let seen = Seen::new(head, body);
     let (fault, in_flight) = shared.change(|state| {
         let apart = state.about_locks.as_mut().filter(|_| seen.is_about_a_lock());
         apart.unwrap_or(&mut state.seen).push(seen.clone());
@@ -156,41 +162,37 @@ async fn handle(
         });
         (fault, InFlight { shared: shared.clone(), rule })
     });
-    let forward = async || match shared.upstream.send(&seen, &head.headers).await {
-        Ok(canned) => canned,
-        Err(error) => Upstream::unavailable(&error),
-    };
+    let forward = async || shared.upstream.send(&seen).await;
     let break_off = async || -> Response<ResponseBody> {
         cut.cancel();
         std::future::pending().await
     };
     let response = match fault {
         // The response to a watch has no end to wait for.
-        None if seen.is_watch() => match shared.upstream.open(&seen, &head.headers).await {
-            Ok(upstream_response) => upstream_response.map(body::passed_on),
-            Err(error) => respond(Upstream::unavailable(&error), body::whole),
-        },
-        None | Some(Fault::Crowd(..)) => respond(forward().await, body::whole),
-        Some(Fault::Respond(canned)) => respond(canned, body::whole),
-        Some(Fault::Begin(canned)) => respond(canned, |bytes| body::broken(bytes, End::Silence)),
+        None if seen.is_watch() => shared.upstream.open(&seen).await,
+        None | Some(Fault::Crowd(..)) => forward().await.into_response(body::whole),
+        Some(Fault::Respond(canned)) => canned.into_response(body::whole),
+        Some(Fault::Begin(canned)) => {
+            canned.into_response(|bytes| body::broken(bytes, End::Silence))
+        }
         Some(Fault::Delay(delay)) => {
             tokio::time::sleep(delay).await;
-            respond(forward().await, body::whole)
+            forward().await.into_response(body::whole)
         }
         Some(Fault::Hold(gate)) if gate.holds_responses => {
             let canned = forward().await;
             gate.passed().await;
-            respond(canned, body::whole)
+            canned.into_response(body::whole)
         }
         Some(Fault::Hold(gate)) => {
             gate.passed().await;
-            respond(forward().await, body::whole)
+            forward().await.into_response(body::whole)
         }
         Some(Fault::Alter(alter)) => {
             let mut canned = forward().await;
             canned.headers.remove(http::header::CONTENT_LENGTH);
             alter(&mut canned);
-            respond(canned, body::whole)
+            canned.into_response(body::whole)
         }
         Some(Fault::Ignore) => std::future::pending().await,
         Some(Fault::Cut) => break_off().await,
@@ -200,7 +202,7 @@ async fn handle(
         }
         Some(Fault::After(call)) => {
             // Its end does not matter, and a watch has none.
-            shared.upstream.open(&seen, &head.headers).await.ok();
+            shared.upstream.open(&seen).await;
             call();
             std::future::pending().await
         }
@@ -210,28 +212,20 @@ async fn handle(
                 Loss::BeforeHeaders => break_off().await,
                 Loss::Reset => return Err(io::Error::other("reset on purpose")),
                 Loss::AfterHeaders => {
-                    respond(canned, |_| body::broken(Bytes::new(), End::Cut(cut.clone())))
+                    canned.into_response(|_| body::broken(Bytes::new(), End::Cut(cut.clone())))
                 }
-                Loss::HalfBody => respond(canned, |bytes| {
+                Loss::HalfBody => canned.into_response(|bytes| {
                     body::broken(bytes.slice(..bytes.len() / 2), End::Break)
                 }),
-                Loss::GatewayTimeout => respond(Canned::status(504), body::whole),
+                Loss::GatewayTimeout => Canned::status(504).into_response(body::whole),
                 Loss::Silence => std::future::pending().await,
                 Loss::SilenceAfterHeaders => {
-                    respond(canned, |_| body::broken(Bytes::new(), End::Silence))
+                    canned.into_response(|_| body::broken(Bytes::new(), End::Silence))
                 }
-                Loss::Drip => respond(canned, body::dripping),
+                Loss::Drip => canned.into_response(body::dripping),
             }
         }
     };
     drop(in_flight);
     Ok(response)
-}
-
-fn respond(canned: Canned, body: impl FnOnce(Bytes) -> ResponseBody) -> Response<ResponseBody> {
-    let Canned { status, headers, body: bytes } = canned;
-    let mut response = Response::new(body(bytes));
-    *response.status_mut() = status;
-    *response.headers_mut() = headers;
-    response
 }

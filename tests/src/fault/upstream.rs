@@ -1,4 +1,4 @@
-//! The proxy's connection to the real API server.
+//! The cluster behind a proxy.
 
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -16,8 +16,15 @@ use kube::{
     config::{KubeConfigOptions, Kubeconfig as KubeKubeconfig},
 };
 
-use super::{log::Seen, rule::Canned};
-use crate::sandbox::{Cluster, Credential, Kubeconfig};
+use super::{
+    body::{self, ResponseBody},
+    log::Seen,
+    rule::Canned,
+};
+use crate::{
+    sandbox::{Cluster, Credential, Kubeconfig},
+    scripted::ScriptedCluster,
+};
 
 /// Credentials of forwarded requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,14 +35,42 @@ pub(super) enum Identity {
     Caller,
 }
 
-#[derive(Debug)]
-pub(super) struct Upstream {
+pub(super) enum Upstream {
+    Real(Box<ApiServer>),
+    Scripted(ScriptedCluster),
+}
+
+impl Upstream {
+    /// Forwards a request and returns the whole response.
+    pub(super) async fn send(&self, seen: &Seen) -> Canned {
+        match self {
+            Self::Real(server) => {
+                server.send(seen).await.unwrap_or_else(|error| unavailable(&error))
+            }
+            Self::Scripted(cluster) => cluster.send(seen).await,
+        }
+    }
+
+    /// Forwards a request and returns the response as soon as its headers have arrived.
+    pub(super) async fn open(&self, seen: &Seen) -> Response<ResponseBody> {
+        match self {
+            Self::Real(server) => match server.open(seen).await {
+                Ok(response) => response.map(body::passed_on),
+                Err(error) => unavailable(&error).into_response(body::whole),
+            },
+            Self::Scripted(cluster) => cluster.open(seen).await,
+        }
+    }
+}
+
+/// The connection to a real API server.
+pub(super) struct ApiServer {
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     authority: String,
     identity: Identity,
 }
 
-impl Upstream {
+impl ApiServer {
     pub(super) async fn new(cluster: &Cluster, identity: Identity) -> anyhow::Result<Self> {
         let kubeconfig = match identity {
             Identity::Administrator => cluster.kubeconfig_admin(),
@@ -54,23 +89,13 @@ impl Upstream {
         Ok(Self { client, authority: format!("127.0.0.1:{}", cluster.port()), identity })
     }
 
-    /// Forwards a request and returns the API server's whole response.
-    pub(super) async fn send(
-        &self,
-        seen: &Seen,
-        headers: &http::HeaderMap,
-    ) -> anyhow::Result<Canned> {
-        let (head, body) = self.open(seen, headers).await?.into_parts();
+    async fn send(&self, seen: &Seen) -> anyhow::Result<Canned> {
+        let (head, body) = self.open(seen).await?.into_parts();
         let body = body.collect().await.context("the API server's answer broke off")?.to_bytes();
         Ok(Canned { status: head.status, headers: head.headers, body })
     }
 
-    /// Forwards a request and returns the response as soon as its headers have arrived.
-    pub(super) async fn open(
-        &self,
-        seen: &Seen,
-        headers: &http::HeaderMap,
-    ) -> anyhow::Result<Response<Incoming>> {
+    async fn open(&self, seen: &Seen) -> anyhow::Result<Response<Incoming>> {
         let target = if seen.query.is_empty() {
             seen.path.clone()
         } else {
@@ -85,7 +110,7 @@ impl Upstream {
             .method(seen.method.clone())
             .uri(uri)
             .body(Full::new(seen.body.clone()))?;
-        for (name, value) in headers {
+        for (name, value) in &seen.headers {
             let hop_by_hop = [
                 header::HOST,
                 header::CONNECTION,
@@ -103,11 +128,11 @@ impl Upstream {
         response.headers_mut().remove(header::TRANSFER_ENCODING);
         Ok(response)
     }
+}
 
-    /// Returns the response for a request that the API server did not answer: 502.
-    pub(super) fn unavailable(error: &anyhow::Error) -> Canned {
-        Canned::status(StatusCode::BAD_GATEWAY.as_u16()).text(format!("{error:#}"))
-    }
+/// Returns the response for a request that the API server did not answer: 502.
+fn unavailable(error: &anyhow::Error) -> Canned {
+    Canned::status(StatusCode::BAD_GATEWAY.as_u16()).text(format!("{error:#}"))
 }
 
 async fn config(kubeconfig: &Kubeconfig) -> anyhow::Result<Config> {

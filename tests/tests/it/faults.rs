@@ -1,7 +1,8 @@
 //! The executor's direct path, tested against faults that break deployment engines in practice.
 //!
-//! The executor is the real one behind real gRPC, and the API servers are real. A proxy between
-//! them injects the faults that a real API server cannot be made to show.
+//! The executor is the real one behind real gRPC, and a proxy before each cluster injects the
+//! faults. Tests of lost, late and refused responses and of timeouts have scripted clusters, mostly
+//! with paused time. Those of apply, managed fields and deletion have real API servers.
 
 #![expect(clippy::unwrap_used, reason = "a panic is how a test reports")]
 
@@ -26,7 +27,6 @@ mod responses;
 mod roll_back;
 mod runs;
 mod secrets;
-mod stage;
 mod streams;
 mod unchanged;
 mod watches;

@@ -3,7 +3,7 @@
 mod custom;
 mod workloads;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kube::{
     Api,
@@ -382,7 +382,7 @@ async fn watch_that_died_is_opened_again() {
         &[],
         &workload(&namespace, ", replicas: 0"),
     );
-    let began = Instant::now();
+    let began = tokio::time::Instant::now();
     let access = vec![client::kubeconfig("main", proxy.kubeconfig().to_string())];
     let outcome = world.run_with(waiting(&design, 110), access).await;
 

@@ -7,7 +7,7 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use super::stage::{Stage, assert_applied, assert_failed, config_map, failure};
+use crate::stage::{Stage, assert_applied, assert_failed, config_map, failure};
 use crate::world::RUNS_OUT_MS;
 
 fn deployment(stage: &Stage, name: &str, spec: &Value) -> Value {
@@ -289,7 +289,7 @@ async fn a_missing_namespace_is_named_and_not_created() {
 
     assert_failed(&outcome, "map", "NAMESPACE_NOT_FOUND", &[&typo, "not found on cluster east"]);
     assert_eq!(stage.east.count(Seen::is_write), 1);
-    assert_eq!(stage.read(stage.world.east(), &format!("/api/v1/namespaces/{typo}")).await, None);
+    assert_eq!(stage.read(&stage.east, &format!("/api/v1/namespaces/{typo}")).await, None);
 }
 
 /// Twenty components in one new namespace create it once on each cluster.
@@ -315,7 +315,7 @@ async fn a_missing_namespace_is_created_exactly_once_when_that_is_wanted() {
     }
     assert!(
         stage
-            .read(stage.world.west(), &format!("/api/v1/namespaces/{new}/configmaps/map-19"))
+            .read(&stage.west, &format!("/api/v1/namespaces/{new}/configmaps/map-19"))
             .await
             .is_some()
     );
@@ -327,30 +327,11 @@ fn namespace(name: &str) -> Value {
 
 /// A write that is refused because its namespace is being deleted is repeated when the namespace
 /// exists again.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_namespace_that_is_being_terminated_is_waited_for() {
-    let stage = Stage::set("ns-terminating").await;
-    let terminating = Canned::refusal(
-        403,
-        "Forbidden",
-        "configmaps \"map\" is forbidden: unable to create new content in namespace x because it \
-         is being terminated",
-        json!({
-            "name": "map",
-            "kind": "configmaps",
-            "causes": [{
-                "reason": "NamespaceTerminating",
-                "message": "namespace x is being terminated",
-                "field": "metadata.namespace",
-            }],
-        }),
-    );
-    let gone = Canned::refusal(
-        404,
-        "NotFound",
-        "namespaces \"x\" not found",
-        json!({"name": "x", "kind": "namespaces"}),
-    );
+    let stage = Stage::in_memory().await;
+    let terminating = Canned::recorded("namespace is being terminated");
+    let gone = Canned::recorded("namespace is not there");
     stage.east.add(Rule::patch("/map", Fault::Respond(terminating)).times(5));
     stage.east.add(Rule::patch("/map", Fault::Respond(gone)).times(2));
     let draft = Draft::on(&["east"]).apply("namespace", &[], &namespace(&stage.namespace)).apply(
@@ -372,9 +353,9 @@ async fn a_namespace_that_stays_terminating_fails_what_needs_it() {
     let stuck = format!("{}-stuck", stage.namespace);
     let mut object = namespace(&stuck);
     object["spec"] = json!({"finalizers": ["kubernetes"]});
-    stage.create(stage.world.east(), "/api/v1/namespaces", &object).await;
+    stage.create(&stage.east, "/api/v1/namespaces", &object).await;
     // There is no controller to finalise namespaces, so it stays.
-    stage.delete(stage.world.east(), &format!("/api/v1/namespaces/{stuck}")).await;
+    stage.delete(&stage.east, &format!("/api/v1/namespaces/{stuck}")).await;
     let draft = Draft::on(&["east"])
         .step_timeout(RUNS_OUT_MS)
         .apply("namespace", &[], &namespace(&stuck))
@@ -388,11 +369,10 @@ async fn a_namespace_that_stays_terminating_fails_what_needs_it() {
     assert_failed(&outcome, "undeclared", "NAMESPACE_TERMINATING", &[&stuck, "being terminated"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn missing_rights_are_not_tried_again() {
-    let stage = Stage::set("no-rights").await;
-    let forbidden =
-        Canned::refusal(403, "Forbidden", "configmaps \"map\" is forbidden: no", Value::Null);
+    let stage = Stage::in_memory().await;
+    let forbidden = Canned::recorded("right is missing");
     stage.east.add(Rule::patch("/map", Fault::Respond(forbidden)));
     let draft = Draft::on(&["east"]).apply("map", &[], &stage.config_map("map"));
 
@@ -445,7 +425,7 @@ async fn what_is_too_large_is_reported_and_what_is_not_is_applied() {
         assert_eq!(outcome.target(name, "east").unwrap().attempts, 1);
     }
     let path = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.{group}");
-    let stored = stage.read(stage.world.east(), &path).await.unwrap();
+    let stored = stage.read(&stage.east, &path).await.unwrap();
     assert_eq!(annotations(&stored), ["switchyard.dev/applied"]);
 }
 
@@ -496,8 +476,8 @@ async fn an_object_that_is_on_its_way_out_is_no_success() {
     let stage = Stage::set("on-its-way-out").await;
     let mut kept = stage.config_map("kept");
     kept["metadata"]["finalizers"] = json!(["example.com/kept"]);
-    stage.create(stage.world.east(), &stage.path("v1/configmaps", ""), &kept).await;
-    stage.delete(stage.world.east(), &stage.path("v1/configmaps", "kept")).await;
+    stage.create(&stage.east, &stage.path("v1/configmaps", ""), &kept).await;
+    stage.delete(&stage.east, &stage.path("v1/configmaps", "kept")).await;
     let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply(
         "kept",
         &[],
@@ -519,7 +499,7 @@ async fn fields_that_kubectl_apply_left_behind_are_named() {
         "{}?fieldManager=kubectl-client-side-apply",
         stage.path("v1/configmaps", "").trim_end_matches('/')
     );
-    stage.create(stage.world.east(), &path, &before).await;
+    stage.create(&stage.east, &path, &before).await;
     let outcome =
         stage.run(&Draft::on(&["east"]).apply("map", &[], &stage.config_map("map"))).await;
     assert_applied(&outcome, "map", Change::Configured);
@@ -542,7 +522,7 @@ async fn fields_that_kubectl_apply_left_behind_go_when_conflicts_are_forced() {
     let path = |manager: &str| {
         format!("{}?fieldManager={manager}", stage.path("v1/configmaps", "").trim_end_matches('/'))
     };
-    stage.create(stage.world.east(), &path("kubectl-client-side-apply"), &before).await;
+    stage.create(&stage.east, &path("kubectl-client-side-apply"), &before).await;
     let mut of_another = stage.config_map("map");
     of_another["data"] = json!({"another": "y"});
     stage.apply_as("another", &stage.path("v1/configmaps", "map"), &of_another).await;

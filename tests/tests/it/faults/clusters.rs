@@ -5,26 +5,15 @@ use std::collections::BTreeMap;
 use switchyard_proto::v1::{
     Change, ClusterAccess, Outcome, Verdict, execute_response::Event, target_result,
 };
-use switchyard_service::status::{Reason, reason_of};
 use switchyard_tests::{
     client,
     fault::{Canned, Fault, Gate, Proxy, Rule, Seen},
     plan::Draft,
-    sandbox::{ControlPlane, Credential, Kubeconfig},
+    sandbox::{ControlPlane, Credential, Kubeconfig, Sandbox},
 };
-use tonic::Status;
-use tonic_types::StatusExt as _;
 
-use super::stage::{Stage, assert_applied, config_map, eventually, failure, within};
+use crate::stage::{Stage, assert_applied, config_map, eventually, failure, unusable, within};
 use crate::world::{RUNS_OUT_MS, heavy};
-
-/// Returns the refusal's message for each cluster.
-pub(super) fn unusable(status: &Status) -> BTreeMap<String, String> {
-    assert_eq!(reason_of(status), Some(Reason::ClusterUnusable), "{status:?}");
-    assert!(status.message().len() <= 1024);
-    let violations = status.get_details_precondition_failure().unwrap().violations;
-    violations.into_iter().map(|violation| (violation.subject, violation.description)).collect()
-}
 
 /// Adds many objects, each as an independent component.
 fn many(stage: &Stage, clusters: &[&str], number: usize) -> Draft {
@@ -48,9 +37,9 @@ fn outcomes_on(outcome: &client::Outcome, cluster: &str) -> BTreeMap<i32, usize>
 
 /// A step that failed on one cluster has failed, and the result shows the clusters on which it was
 /// applied.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn failed_on_one_cluster_is_failed_and_says_where() {
-    let stage = Stage::set("one-denies").await;
+    let stage = Stage::in_memory().await;
     let denied = Canned::refusal(
         403,
         "Forbidden",
@@ -85,9 +74,9 @@ async fn failed_on_one_cluster_is_failed_and_says_where() {
 }
 
 /// One API server under two names is refused, since it would be written twice.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_api_server_under_two_names_is_refused() {
-    let stage = Stage::set("same-server").await;
+    let stage = Stage::in_memory().await;
     let draft = Draft::on(&["east", "west"]).apply("map", &[], &stage.config_map("map"));
     let same = stage.east.kubeconfig().to_string();
 
@@ -103,8 +92,7 @@ async fn one_api_server_under_two_names_is_refused() {
 #[tokio::test]
 async fn all_unusable_clusters_are_named_in_one_error_and_none_is_touched() {
     let stage = Stage::set("all-bad").await;
-    let east = stage.world.east();
-    let west = stage.world.west();
+    let west = Sandbox::shared().await.unwrap().west();
     let gone = Proxy::before(west).await.unwrap();
     gone.close();
     let web_page = Proxy::before(west).await.unwrap();
@@ -148,18 +136,15 @@ async fn all_unusable_clusters_are_named_in_one_error_and_none_is_touched() {
         assert!(status.message().contains(name));
     }
     assert_eq!(stage.east.count(Seen::is_write), 0);
-    assert_eq!(stage.read(east, &stage.path("v1/configmaps", "map")).await, None);
+    assert_eq!(stage.object("v1/configmaps", "map").await, None);
 }
 
 /// Clusters that do not answer are waited for in parallel, and not for long.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn clusters_that_say_nothing_are_waited_for_together() {
-    let stage = Stage::set("mute").await;
+    let stage = Stage::in_memory().await;
     stage.west.mute();
-    let others = [
-        Proxy::before(stage.world.west()).await.unwrap(),
-        Proxy::before(stage.world.west()).await.unwrap(),
-    ];
+    let others = [stage.another_proxy(&stage.west), stage.another_proxy(&stage.west)];
     others.iter().for_each(Proxy::mute);
     let draft = Draft::on(&["east", "west", "b", "c"]).apply("map", &[], &stage.config_map("map"));
     let mut access = stage.access();
@@ -186,7 +171,7 @@ async fn clusters_that_say_nothing_are_waited_for_together() {
 /// authority data.
 #[tokio::test]
 async fn a_server_name_and_wrapped_authority_data_are_honoured() {
-    let stage = Stage::set("tls-details").await;
+    let stage = Stage::on_loopback().await;
     let text = stage.east.kubeconfig().to_string();
     let wrapped: String = text
         .lines()
@@ -214,9 +199,9 @@ async fn a_server_name_and_wrapped_authority_data_are_honoured() {
 }
 
 /// If a cluster goes away during a run, its remaining steps fail; the run goes on to its summary.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cluster_that_goes_away_costs_its_own_part_only() {
-    let stage = Stage::set("goes-away").await;
+    let stage = Stage::in_memory().await;
     let gate = Gate::shut();
     stage.west.add(Rule::patch("/configmaps/", Fault::Hold(gate)).after(3));
     let names: Vec<_> = (0..10).map(|number| format!("map-{number}")).collect();
@@ -250,9 +235,9 @@ async fn a_cluster_that_goes_away_costs_its_own_part_only() {
     assert_eq!(outcome.verdict(), Verdict::Partial);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_slow_cluster_does_not_hold_up_the_others() {
-    let stage = Stage::set("slow").await;
+    let stage = Stage::in_memory().await;
     let gate = Gate::shut();
     stage.west.add(Rule::patch("/configmaps/", Fault::Hold(gate.clone())));
     let draft = many(&stage, &["east", "west"], 100);
@@ -276,17 +261,16 @@ async fn a_slow_cluster_does_not_hold_up_the_others() {
 
 /// A dead cluster is dialled a few times and not once per component, and requests that were never
 /// sent have failed.
-#[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[tokio::test(start_paused = true)]
 async fn a_dead_cluster_is_dialled_a_few_times_only() {
-    let stage = Stage::set("dead").await;
+    let stage = Stage::in_memory().await;
     let gate = Gate::shut();
     stage.west.add(Rule::patch("/configmaps/", Fault::Hold(gate)));
     let draft = many(&stage, &["east", "west"], 100)
         .step_timeout(RUNS_OUT_MS)
         .options(|options| options.max_in_flight = 10);
 
-    let began = std::time::Instant::now();
+    let began = tokio::time::Instant::now();
     let (outcome, sent) = tokio::join!(stage.run(&draft), async {
         stage.west.wait_for(10, Seen::is_write).await.unwrap();
         stage.west.slam();
@@ -370,11 +354,10 @@ async fn an_api_server_that_sends_clients_elsewhere_costs_nothing() {
 }
 
 /// Credentials that expire during a run are reported as such, with one request per component.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn credentials_that_expire_are_named_and_not_tried_again() {
-    let stage = Stage::set("expires").await;
-    let unauthorised =
-        Canned::refusal(401, "Unauthorized", "Unauthorized", serde_json::Value::Null);
+    let stage = Stage::in_memory().await;
+    let unauthorised = Canned::recorded("token is unknown");
     stage.west.add(Rule::any("/configmaps/", Fault::Respond(unauthorised)).after(2));
     let draft = many(&stage, &["east", "west"], 6).options(|options| options.max_in_flight = 1);
 
@@ -396,7 +379,7 @@ async fn credentials_that_expire_are_named_and_not_tried_again() {
 #[tokio::test]
 async fn names_are_contexts_of_the_executors_own_kubeconfig_and_nothing_is_guessed() {
     let folder = switchyard_tests::sandbox::Folder::new("own-kubeconfig").unwrap();
-    let world = switchyard_tests::sandbox::Sandbox::shared().await.unwrap();
+    let world = Sandbox::shared().await.unwrap();
     let own = world.east().kubeconfig_admin().merge(Kubeconfig::new().context(
         "elsewhere",
         &world.west().url(),
@@ -432,9 +415,9 @@ async fn names_are_contexts_of_the_executors_own_kubeconfig_and_nothing_is_guess
 }
 
 /// If a run gets only the names of its clusters, it reports what it found there.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_run_says_which_clusters_it_found() {
-    let stage = Stage::set("found").await;
+    let stage = Stage::in_memory().await;
     let draft = Draft::on(&["east", "west"]).apply("map", &[], &stage.config_map("map"));
 
     let outcome = stage.run(&draft).await;

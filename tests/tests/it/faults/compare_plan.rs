@@ -11,7 +11,7 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use super::stage::{Stage, check, within};
+use crate::stage::{Stage, check, within};
 
 /// A stage with a design of ConfigMaps.
 struct Shop {
@@ -128,7 +128,7 @@ async fn comparison_distinguishes_what_is_missing_from_what_is_of_another_design
     assert!(message(target(&compared, "a", Standing::Absent)).ends_with("does not exist"));
 
     stage.run(&draft).await;
-    stage.delete(stage.world.east(), &stage.path("v1/configmaps", "b")).await;
+    stage.delete(&stage.east, &stage.path("v1/configmaps", "b")).await;
     let own = |name: &str, metadata: Value| {
         let mut object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
         object["metadata"]["name"] = json!(name);
@@ -138,7 +138,7 @@ async fn comparison_distinguishes_what_is_missing_from_what_is_of_another_design
     stage.seize_as("other", &stage.path("v1/configmaps", "c"), &theirs).await;
     let stays = own("d", json!({"finalizers": ["switchyard.test/stays"]}));
     stage.apply_as("other", &stage.path("v1/configmaps", "d"), &stays).await;
-    stage.delete(stage.world.east(), &stage.path("v1/configmaps", "d")).await;
+    stage.delete(&stage.east, &stage.path("v1/configmaps", "d")).await;
 
     let compared = shop.compare(&draft).await;
     target(&compared, "a", Standing::AsAsked);

@@ -12,7 +12,7 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use super::stage::{Stage, assert_failed, check, config_map, eventually, within};
+use crate::stage::{Stage, assert_failed, check, config_map, eventually, within};
 
 fn with_ownership_label(stage: &Stage, mut object: Value) -> Value {
     object["metadata"]["labels"] = json!({"design.meshery.io/id": stage.design_id()});
@@ -77,9 +77,7 @@ fn hide_custom_kinds(stage: &Stage) {
 }
 
 async fn create_config_map(stage: &Stage, namespace: &str, object: &Value) -> Value {
-    stage
-        .create(stage.world.east(), &format!("/api/v1/namespaces/{namespace}/configmaps"), object)
-        .await
+    stage.create(&stage.east, &format!("/api/v1/namespaces/{namespace}/configmaps"), object).await
 }
 
 /// Waits until all discovery endpoints of the API server list a kind.
@@ -90,10 +88,9 @@ async fn served(stage: &Stage, group: &str, plural: &str) {
                 "accept",
                 "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList",
             )
-            .body(Vec::new())
+            .body(bytes::Bytes::new())
             .unwrap();
-        let all =
-            stage.world.east().client().await.unwrap().request::<Value>(request).await.unwrap();
+        let all: Value = serde_json::from_slice(stage.east.bypass(request).await.body()).unwrap();
         let groups = all["items"].as_array().unwrap().iter();
         let versions = groups
             .filter(|listed| listed["metadata"]["name"] == group)
@@ -154,7 +151,7 @@ async fn a_kind_outside_its_groups_preferred_version_keeps_a_namespace() {
     let stage = Stage::set("versions").await;
     let (name, down) = with_namespace(&stage).await;
     let group = format!("{}.example.com", stage.namespace);
-    let east = stage.world.east();
+    let east = &stage.east;
     for (plural, version) in [("moderns", "v1"), ("legacies", "v1alpha1")] {
         let object = crd(&stage, &group, plural, &json!({"name": version, "served": true}));
         stage.deployed(CRDS, &object).await;
@@ -183,7 +180,7 @@ fn owned_by(mut object: Value, owner: &Value) -> Value {
 #[tokio::test]
 async fn owned_objects_keep_a_crd() {
     let stage = Stage::set("owned-kind").await;
-    let east = stage.world.east();
+    let east = &stage.east;
     let group = format!("{}.example.com", stage.namespace);
     let widgets = crd(&stage, &group, "widgets", &json!({"name": "v1", "served": true}));
     stage.deployed(CRDS, &widgets).await;
@@ -220,9 +217,8 @@ async fn an_object_whose_owner_lies_elsewhere_keeps_a_namespace() {
         "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole",
         "metadata": {"name": format!("{name}-owner")}, "rules": [],
     });
-    let role = stage
-        .create(stage.world.east(), "/apis/rbac.authorization.k8s.io/v1/clusterroles", &role)
-        .await;
+    let role =
+        stage.create(&stage.east, "/apis/rbac.authorization.k8s.io/v1/clusterroles", &role).await;
     create_config_map(&stage, &name, &owned_by(config_map(&name, "report"), &role)).await;
     assert_kept(&stage, &stage.run(&down).await, "namespace", &["configmaps", "/report"]);
 }
@@ -246,7 +242,7 @@ async fn what_lost_its_owner_is_waited_for() {
     stage.east.forget();
     let collected = async {
         stage.east.wait_for(2, |seen| seen.path == path).await.unwrap();
-        stage.delete(stage.world.east(), &format!("{path}/orphan")).await;
+        stage.delete(&stage.east, &format!("{path}/orphan")).await;
     };
     tokio::join!(run_until_delete(&stage, down), collected);
     assert_eq!(deletes(&stage), 1, "the namespace is deleted");

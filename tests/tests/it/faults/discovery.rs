@@ -6,12 +6,12 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Outcome};
 use switchyard_tests::{
     client,
-    fault::{Canned, Fault, Gate, Proxy, Rule, Seen},
+    fault::{Canned, Fault, Gate, Rule, Seen},
     plan::Draft,
     sandbox::closed_address,
 };
 
-use super::stage::{Stage, assert_applied, assert_failed, eventually, failure, waits_reported};
+use crate::stage::{Stage, assert_applied, assert_failed, eventually, failure, waits_reported};
 use crate::world::RUNS_OUT_MS;
 
 /// Returns a group that no other test uses.
@@ -61,9 +61,9 @@ fn cluster_role(name: &str) -> Value {
 }
 
 /// A broken aggregated API affects only the components of its group.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_dead_group_fails_its_own_components_only() {
-    let stage = Stage::set("dead-group").await;
+    let stage = Stage::in_memory().await;
     stage.east.add(Rule::any(
         "/apis/metrics.k8s.io",
         Fault::Respond(Canned::status(503).text("service unavailable")),
@@ -100,9 +100,9 @@ async fn a_dead_group_fails_its_own_components_only() {
 
 /// If discovery fails for some seconds, its components take those seconds longer, as with failed
 /// writes.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn discovery_that_comes_back_within_seconds_costs_seconds() {
-    let stage = Stage::set("shaky-discovery").await;
+    let stage = Stage::in_memory().await;
     let shaky = Fault::Respond(Canned::status(503).text("service unavailable"));
     stage.east.add(Rule::get("/apis/rbac.authorization.k8s.io/v1", shaky).times(5));
     let role = json!({
@@ -116,9 +116,9 @@ async fn discovery_that_comes_back_within_seconds_costs_seconds() {
 }
 
 /// A run with a short timeout does not wait longer because a run with more time has asked first.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn who_waits_for_anothers_question_waits_until_its_own_deadline() {
-    let stage = Stage::set("silent-group").await;
+    let stage = Stage::in_memory().await;
     stage.east.add(Rule::get("/apis/silent.example.com", Fault::Ignore));
     let ghost = json!({
         "apiVersion": "silent.example.com/v1",
@@ -142,9 +142,9 @@ async fn who_waits_for_anothers_question_waits_until_its_own_deadline() {
 }
 
 /// A cluster without working discovery is unusable, which is found out quickly.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cluster_without_discovery_is_named_before_anything_is_written() {
-    let stage = Stage::set("no-discovery").await;
+    let stage = Stage::in_memory().await;
     stage.east.add(Rule::get("/api", Fault::Respond(Canned::status(503).retry_after(3_600))));
     let draft = Draft::on(&["east", "west"]).apply("map", &[], &stage.config_map("map"));
 
@@ -230,8 +230,8 @@ async fn a_crd_that_is_being_deleted_has_failed() {
     with_finalizer["metadata"]["finalizers"] = json!(["example.com/kept"]);
     let all = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     let one = format!("{all}/widgets.{group}");
-    stage.create(stage.world.east(), all, &with_finalizer).await;
-    stage.delete(stage.world.east(), &one).await;
+    stage.create(&stage.east, all, &with_finalizer).await;
+    stage.delete(&stage.east, &one).await;
     let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply(
         "definition",
         &[],
@@ -245,9 +245,9 @@ async fn a_crd_that_is_being_deleted_has_failed() {
 
 /// A kind that appears some time after the component that its objects depend on is found, with a
 /// bounded number of requests for its group only.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_kind_that_appears_during_the_run_is_found() {
-    let stage = Stage::set("kind-late").await;
+    let stage = Stage::in_memory().await;
     let group = own_group(&stage);
     let gate = Gate::shut();
     let version = format!("/apis/{group}/v1");
@@ -262,9 +262,9 @@ async fn a_kind_that_appears_during_the_run_is_found() {
     let (outcome, ()) = tokio::join!(stage.run(&draft), async {
         stage.east.wait_for(3, |seen| seen.path == version).await.unwrap();
         let all = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-        stage.create(stage.world.east(), all, &crd(&group, "constraints", "Constraint")).await;
+        stage.create(&stage.east, all, &crd(&group, "constraints", "Constraint")).await;
         eventually("the kind to be served", async || {
-            stage.read(stage.world.east(), &version).await.is_some()
+            stage.read(&stage.east, &version).await.is_some()
         })
         .await;
         gate.open();
@@ -276,9 +276,9 @@ async fn a_kind_that_appears_during_the_run_is_found() {
 }
 
 /// A typo takes seconds, is reported with the nearest kind, and delays nobody.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_kind_that_is_truly_unknown_fails_within_seconds_and_names_a_near_miss() {
-    let stage = Stage::set("kind-unknown").await;
+    let stage = Stage::in_memory().await;
     let mut plural = stage.config_map("plural");
     plural["kind"] = json!("ConfigMaps");
     let nowhere = json!({
@@ -348,9 +348,9 @@ async fn scope_comes_from_discovery_and_never_from_the_document() {
 }
 
 /// One PATCH per object and one request per group version, whatever the number of objects.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn two_hundred_objects_of_five_kinds_take_five_questions_and_two_hundred_writes() {
-    let stage = Stage::set_with("counted", &["--max-in-flight", "32"]).await.with_locks_apart();
+    let stage = Stage::in_memory_with(&["--max-in-flight", "32"]).await.with_locks_apart();
     let namespace = &stage.namespace;
     let kinds = [
         ("v1", "ConfigMap", json!({})),
@@ -438,9 +438,9 @@ async fn a_broken_conversion_webhook_is_distinguished() {
 }
 
 /// A CRD that is not served yet does not count as a write in flight.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_crd_that_is_waited_for_holds_up_nobody_else() {
-    let stage = Stage::set("crd-waits").await;
+    let stage = Stage::in_memory().await;
     let group = own_group(&stage);
     let gate = Gate::shut();
     stage.east.add(Rule::get("/customresourcedefinitions/", Fault::Hold(gate.clone())));
@@ -467,9 +467,9 @@ async fn a_crd_that_is_waited_for_holds_up_nobody_else() {
 }
 
 /// A CRD that is not served in time has failed, with the missing condition.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_crd_that_is_not_served_in_time_has_failed() {
-    let stage = Stage::set("crd-never").await;
+    let stage = Stage::in_memory().await;
     let group = own_group(&stage);
     let not_established = Arc::new(|response: &mut Canned| {
         let mut object: Value = serde_json::from_slice(response.body()).unwrap();
@@ -489,16 +489,16 @@ async fn a_crd_that_is_not_served_in_time_has_failed() {
     assert_eq!(outcome.outcomes()["object"], Outcome::Withheld);
     let stored = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.{group}");
     eventually("the definition to be stored", async || {
-        stage.read(stage.world.east(), &stored).await.is_some()
+        stage.read(&stage.east, &stored).await.is_some()
     })
     .await;
 }
 
 /// Clusters of different versions. A kind that one of them does not serve fails there alone, with
 /// the reason, and withholds its dependents on both.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn clusters_that_serve_different_kinds_are_distinguished() {
-    let stage = Stage::set("versions").await;
+    let stage = Stage::in_memory().await;
     let crd_draft = Draft::on(&["east"]).apply(
         "definition",
         &[],
@@ -578,12 +578,12 @@ fn many_groups(stage: &Stage) -> Draft {
 }
 
 /// One request answers discovery for all groups of a plan, and later runs need none.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn many_groups_take_one_question_and_the_next_run_none() {
     // With Leases all groups are read ahead at once. The core group then comes last, and aggregated
     // discovery does not have it.
-    asks_for_many_groups(Stage::set("many-groups").await, 5).await;
-    asks_for_many_groups(Stage::set_with("many-groups", &["--run-lock", "process"]).await, 4).await;
+    asks_for_many_groups(Stage::in_memory().await, 5).await;
+    asks_for_many_groups(Stage::in_memory_with(&["--run-lock", "process"]).await, 4).await;
 }
 
 async fn asks_for_many_groups(stage: Stage, single_requests: usize) {
@@ -631,9 +631,9 @@ async fn kind_that_went_and_came_back_is_found_by_the_next_run() {
     let alone = Draft::on(&["east"]).apply("engine", &[], &custom(&stage, "Engine", "engine"));
     assert_eq!(stage.run(&draft).await.summary.counts["succeeded"], 2);
     let path = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/engines.{group}");
-    stage.delete(stage.world.east(), &path).await;
+    stage.delete(&stage.east, &path).await;
     eventually("the definition to be gone", async || {
-        stage.read(stage.world.east(), &path).await.is_none()
+        stage.read(&stage.east, &path).await.is_none()
     })
     .await;
 
@@ -643,9 +643,9 @@ async fn kind_that_went_and_came_back_is_found_by_the_next_run() {
 
 /// Groups that the aggregated response lacks, or all groups if that response never comes, are
 /// requested individually.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn groups_that_are_missing_in_aggregated_discovery_are_requested_one_by_one() {
-    let stage = Stage::set("stale-groups").await;
+    let stage = Stage::in_memory().await;
     let draft = many_groups(&stage);
     let stale = Arc::new(|response: &mut Canned| {
         let mut groups: Value = serde_json::from_slice(response.body()).unwrap();
@@ -661,7 +661,7 @@ async fn groups_that_are_missing_in_aggregated_discovery_are_requested_one_by_on
     });
     for fault in [Fault::Alter(stale), Fault::Respond(Canned::status(503)), Fault::Ignore] {
         // Through a new proxy, so that nothing of the cluster is cached yet.
-        let proxy = Proxy::before(stage.world.east()).await.unwrap();
+        let proxy = stage.another_proxy(&stage.east);
         proxy.add(Rule::get("/apis", fault).whole());
         let access = vec![client::kubeconfig("east", proxy.kubeconfig().to_string())];
         let outcome = stage.try_run(&draft, access).await.unwrap();
@@ -676,17 +676,15 @@ async fn groups_that_are_missing_in_aggregated_discovery_are_requested_one_by_on
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_kind_in_another_version_is_reported_with_the_version_that_is_served() {
-    let stage = Stage::set("served-version").await;
+    let stage = Stage::in_memory().await;
     let group = own_group(&stage);
     let crds = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-    stage.create(stage.world.east(), crds, &crd(&group, "widgets", "Widget")).await;
+    stage.create(&stage.east, crds, &crd(&group, "widgets", "Widget")).await;
     let path = format!("/apis/{group}/v1/namespaces/{}/widgets", stage.namespace);
-    eventually("the kind to be served", async || {
-        stage.read(stage.world.east(), &path).await.is_some()
-    })
-    .await;
+    eventually("the kind to be served", async || stage.read(&stage.east, &path).await.is_some())
+        .await;
     let mut object = custom(&stage, "Widget", "w");
     object["apiVersion"] = json!(format!("{group}/v2"));
     let outcome = stage.run(&Draft::on(&["east"]).apply("w", &[], &object)).await;

@@ -9,12 +9,10 @@ use switchyard_tests::{
     fault::{Fault, Gate, Rule, Seen},
     plan::Draft,
     programs::{Program, Running},
+    sandbox::Sandbox,
 };
 
-use super::{
-    stage::{Stage, check, eventually, within},
-    streams::{chain, refused, run_id, watch},
-};
+use crate::stage::{Stage, chain, check, eventually, refused, run_id, watch, within};
 use crate::world::{LIMIT, heavy};
 
 /// A client that does not read blocks nothing, costs little memory, and misses nothing when it
@@ -27,8 +25,10 @@ async fn a_slow_reader_holds_up_nothing_and_misses_nothing() {
     let stage = Stage::set("slow-reader").await;
     let mut program = Program::Executor.prepare().start().await.unwrap();
     let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
-    let direct =
-        vec![client::kubeconfig("east", stage.world.east().kubeconfig_admin().to_string())];
+    let direct = vec![client::kubeconfig(
+        "east",
+        Sandbox::shared().await.unwrap().east().kubeconfig_admin().to_string(),
+    )];
     let draft = (0..STEPS).fold(Draft::on(&["east"]), |draft, number| {
         let name = format!("map-{number}");
         draft.apply(&name, &[], &stage.config_map(&name))

@@ -9,10 +9,11 @@ use switchyard_tests::{
     client,
     fault::{Fault, Rule, Seen},
     plan::Draft,
+    sandbox::Sandbox,
 };
 use tonic::{Code, Status};
 
-use super::stage::{Stage, assert_failed, within};
+use crate::stage::{Stage, assert_failed, within};
 
 /// Returns what a dry run or a comparison observed.
 fn observed(outcome: &client::Outcome) -> Vec<Expectation> {
@@ -121,7 +122,7 @@ async fn successor_of_an_object_is_not_written() {
     let draft = plan(&stage, "2");
     let approved = observed(&stage.run(&draft.clone().dry_run()).await);
     let path = stage.path("v1/configmaps", "a");
-    let cluster = stage.world.east();
+    let cluster = Sandbox::shared().await.unwrap().east();
     let collection = path.trim_end_matches("/a").to_owned();
     let replace = move || {
         let collection = collection.clone();

@@ -9,7 +9,7 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use super::stage::{Stage, assert_failed, eventually};
+use crate::stage::{Stage, assert_failed, eventually};
 
 /// Most requests of a run in addition to its DELETEs, for example for version, discovery, the lists
 /// and the Lease.
@@ -133,15 +133,11 @@ async fn object_that_has_changed_since_the_list_is_checked_again() {
             with_metadata("taken", &json!({"labels": {"design.meshery.io/id": "another"}}));
         stage.seize_as("switchyard/another", &deployed.path("taken"), &ownership_label).await;
         for name in ["deleted", "anew"] {
-            stage.delete(stage.world.east(), &deployed.path(name)).await;
+            stage.delete(&stage.east, &deployed.path(name)).await;
         }
         let maps = deployed.path("");
         stage
-            .create(
-                stage.world.east(),
-                maps.trim_end_matches('/'),
-                &deployed.owned_config_map("anew"),
-            )
+            .create(&stage.east, maps.trim_end_matches('/'), &deployed.owned_config_map("anew"))
             .await;
         gate.open();
     };

@@ -16,15 +16,11 @@ use switchyard_tests::{
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use super::{
-    clusters::unusable,
-    stage::{Stage, eventually, within},
-    streams::{chain, refused, run_id},
-};
+use crate::stage::{Stage, chain, eventually, refused, run_id, unusable, within};
 
 /// Returns the executor's Leases of a design on the clusters east or west.
 async fn leases(stage: &Stage, cluster: &str, design: &str) -> Vec<Value> {
-    let cluster = if cluster == "east" { stage.world.east() } else { stage.world.west() };
+    let cluster = if cluster == "east" { &stage.east } else { &stage.west };
     let list = stage
         .read(cluster, "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases")
         .await
@@ -229,9 +225,9 @@ async fn run_whose_lock_was_taken_over_stops() {
         outcome.summary
     );
     assert_eq!(outcome.summary.cancelled_by(), CancelledBy::LockLost);
-    let lease = stage.read(stage.world.east(), &path).await.unwrap();
+    let lease = stage.read(&stage.east, &path).await.unwrap();
     assert_eq!(lease["spec"]["holderIdentity"], "other");
-    stage.delete(stage.world.east(), &path).await;
+    stage.delete(&stage.east, &path).await;
 }
 
 /// A conflict on one cluster leaves no locks on the others.
@@ -244,7 +240,7 @@ async fn clusters_are_locked_together_or_not_at_all() {
     let status = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap_err();
     assert_eq!(conflict_with(&status), "dead");
     assert!(leases(&stage, "west", &id).await.is_empty());
-    stage.delete(stage.world.east(), &path).await;
+    stage.delete(&stage.east, &path).await;
 }
 
 /// A client that disconnects while the clusters are being locked leaves no lock.
@@ -291,9 +287,11 @@ async fn lock_needs_its_namespace_and_not_the_right() {
     let why = &unusable(&status)["east"];
     assert!(why.contains("namespace not-there") && why.contains("--lock-namespace"), "{why}");
 
-    let operator = stage.world.east().kubeconfig_with_token(Sandbox::OPERATOR_TOKEN);
-    stage
-        .world
+    let operator =
+        Sandbox::shared().await.unwrap().east().kubeconfig_with_token(Sandbox::OPERATOR_TOKEN);
+    Sandbox::shared()
+        .await
+        .unwrap()
         .east()
         .grant("operator", &["get", "patch", "create"], "", &["configmaps"])
         .await
@@ -328,7 +326,7 @@ async fn lock_that_is_held_and_cannot_be_looked_at_is_not_passed_by() {
     let status = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap_err();
     let why = &unusable(&status)["east"];
     assert!(why.contains("another run may hold it"), "{why}");
-    stage.delete(stage.world.east(), &path).await;
+    stage.delete(&stage.east, &path).await;
 }
 
 /// A lock is held and released even if the response to taking it came late or not at all.
@@ -506,7 +504,7 @@ async fn run_whose_lock_has_gone_stops_and_makes_none_anew() {
         .unwrap()
         .to_owned();
     let path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{name}");
-    stage.delete(stage.world.east(), &path).await;
+    stage.delete(&stage.east, &path).await;
     let outcome = locked.end().await;
     assert_lost(&stage, &outcome, "its Lease on cluster east is gone");
     assert!(leases(&stage, "east", &design).await.is_empty());

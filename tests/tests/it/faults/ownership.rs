@@ -8,7 +8,7 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use super::stage::{Stage, assert_applied, assert_failed};
+use crate::stage::{Stage, assert_applied, assert_failed};
 
 /// The two designs of a test.
 struct Two {
@@ -197,7 +197,7 @@ async fn an_unowned_object_is_adopted_with_a_warning_or_refused() {
     let two = Two::designs("unmarked").await;
     let Two { stage, a, .. } = &two;
     let path = stage.path("v1/configmaps", "");
-    stage.create(stage.world.east(), path.trim_end_matches('/'), &stage.config_map("map")).await;
+    stage.create(&stage.east, path.trim_end_matches('/'), &stage.config_map("map")).await;
     let plan = |value: &str| {
         two.plan(a, &two.map(value)).options(|options| options.force_conflicts = true)
     };

@@ -10,13 +10,11 @@ use switchyard_tests::{
     plan::Draft,
     programs::{Program, Running},
     sandbox::Folder,
+    sandbox::Sandbox,
 };
 use tonic::Status;
 
-use super::{
-    clusters::unusable,
-    stage::{Stage, assert_applied, eventually, within},
-};
+use crate::stage::{Stage, assert_applied, eventually, unusable, within};
 
 /// Returns an executor whose contexts all lead to the cluster east through the stage's proxy, each
 /// with a plugin of its own. A plugin runs a line of shell.
@@ -169,7 +167,7 @@ async fn credential_of_a_plugin_is_kept_until_it_expires_or_is_rejected() {
 async fn plugin_may_make_a_certificate() {
     let stage = Stage::set("plugin-certificate").await;
     let folder = Folder::new("plugin-certificate").unwrap();
-    let east = stage.world.east();
+    let east = Sandbox::shared().await.unwrap().east();
     let identity = east.authority().client("certified", &["system:masters"]).unwrap();
     let credential = serde_json::json!({
         "apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential",

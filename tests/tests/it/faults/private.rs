@@ -4,7 +4,7 @@ use std::net::TcpListener;
 
 use switchyard_tests::{client, plan::Draft};
 
-use super::{clusters::unusable, stage::Stage};
+use crate::stage::{Stage, unusable};
 
 const DENIED: &str = "this address is not allowed (--deny-private-addresses)";
 

@@ -7,14 +7,14 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use super::stage::{Stage, assert_applied, assert_failed, failure};
+use crate::stage::{Stage, assert_applied, assert_failed, failure};
 use crate::world::RUNS_OUT_MS;
 
 /// A 500 without details about the object is the server's own problem: it is retried a few times,
 /// and reported as such.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn error_that_the_server_does_not_explain_is_tried_a_few_times() {
-    let stage = Stage::set("server-error").await;
+    let stage = Stage::in_memory().await;
     let trouble = Canned::refusal(
         500,
         "InternalError",
@@ -32,9 +32,9 @@ async fn error_that_the_server_does_not_explain_is_tried_a_few_times() {
 }
 
 /// A 504 of a gateway does not show what the API server did.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn gateway_that_gives_up_each_time_is_a_timeout() {
-    let stage = Stage::set("gateway").await;
+    let stage = Stage::in_memory().await;
     stage.east.add(Rule::patch("/late", Fault::Respond(Canned::status(504))));
 
     let outcome = stage
@@ -51,9 +51,9 @@ async fn gateway_that_gives_up_each_time_is_a_timeout() {
 }
 
 /// If the connection is closed before each response, the result of the write is indeterminate.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn connection_that_breaks_each_time_loses_the_response() {
-    let stage = Stage::set("each-answer-lost").await;
+    let stage = Stage::in_memory().await;
     stage.east.add(Rule::patch("/lost", Fault::Lose(Loss::HalfBody)));
 
     let outcome = stage
@@ -95,9 +95,9 @@ async fn object_that_is_another_than_was_meant_is_stale() {
 }
 
 /// Names that are invalid in a path are not requested, since they could never be found.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn api_version_that_makes_no_path_is_no_manifest() {
-    let stage = Stage::set("no-path").await;
+    let stage = Stage::in_memory().await;
     let mut draft = Draft::on(&["east"]);
     for (name, version) in
         [("blank", "ex ample/v1"), ("deep", "apps/v1/namespaces"), ("query", "v1?x=")]

@@ -10,10 +10,7 @@ use switchyard_tests::{
     programs::Program,
 };
 
-use super::{
-    stage::{Stage, eventually, within},
-    streams::run_id,
-};
+use crate::stage::{Stage, eventually, run_id, within};
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 
@@ -26,7 +23,7 @@ struct Said {
 }
 
 async fn said(stage: &Stage, cluster: &str, design: &str) -> Option<Said> {
-    let cluster = if cluster == "east" { stage.world.east() } else { stage.world.west() };
+    let cluster = if cluster == "east" { &stage.east } else { &stage.west };
     let list = stage.read(cluster, LEASES).await.unwrap();
     let purpose = format!("one run of design {design} at a time");
     let is_its = |lease: &&Value| {

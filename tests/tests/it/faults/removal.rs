@@ -8,7 +8,7 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use super::stage::{Stage, assert_failed, check, eventually, failure, within};
+use crate::stage::{Stage, assert_failed, check, eventually, failure, within};
 use crate::world::RUNS_OUT_MS;
 
 fn owned_config_map(stage: &Stage, name: &str) -> Value {
@@ -69,7 +69,7 @@ async fn cluster_that_is_lost_is_not_taken_for_gone() {
     let target = outcome.target("b", "east").unwrap();
     assert!(matches!(target.outcome(), Outcome::Failed | Outcome::Indeterminate), "{target:?}");
     assert_eq!(outcome.outcomes()["a"], Outcome::Withheld);
-    for cluster in [stage.world.east(), stage.world.west()] {
+    for cluster in [&stage.east, &stage.west] {
         assert!(stage.read(cluster, &stage.path("v1/configmaps", "a")).await.is_some());
     }
 }
@@ -313,7 +313,7 @@ async fn what_stays_on_one_cluster_holds_back_on_every_cluster() {
     assert_eq!(failure(&outcome, "b", "west").reason, "FORBIDDEN");
     assert_eq!(outcome.outcomes()["a"], Outcome::Withheld);
     assert_eq!(outcome.result("a").unwrap().withheld.as_ref().unwrap().component, "b");
-    for cluster in [stage.world.east(), stage.world.west()] {
+    for cluster in [&stage.east, &stage.west] {
         assert!(stage.read(cluster, &stage.path("v1/configmaps", "a")).await.is_some());
     }
 }
@@ -322,7 +322,7 @@ async fn what_stays_on_one_cluster_holds_back_on_every_cluster() {
 /// kind with the ownership label.
 async fn custom_object(stage: &Stage, versions: &[(&str, bool)]) -> (String, Value) {
     let group = format!("{}.example.com", stage.namespace);
-    let east = stage.world.east();
+    let east = &stage.east;
     stage.create(east, CRDS, &crd(&group, versions)).await;
     let (version, _) = versions.iter().find(|(_, served)| *served).unwrap();
     let kind = format!("/apis/{group}/{version}/namespaces/{}/widgets", stage.namespace);
@@ -375,7 +375,7 @@ async fn a_page_in_place_of_a_group_is_no_proof_that_its_objects_are_gone() {
     stage.seize_as("controller", &path, &object).await;
     stage
         .create(
-            stage.world.east(),
+            &stage.east,
             stage.path("v1/configmaps", "").trim_end_matches('/'),
             &owned_config_map(&stage, "map"),
         )
@@ -403,7 +403,7 @@ async fn a_page_in_place_of_a_group_is_no_proof_that_its_objects_are_gone() {
     assert_eq!(outcome.outcomes()["cr"], Outcome::Indeterminate, "{:?}", outcome.results);
     assert_eq!(outcome.outcomes()["map"], Outcome::Withheld);
     assert!(stage.object("v1/configmaps", "map").await.is_some());
-    assert!(stage.read(stage.world.east(), &path).await.is_some());
+    assert!(stage.read(&stage.east, &path).await.is_some());
 }
 
 /// Objects are not gone when a version is no longer served; they are the same in another one.
@@ -413,7 +413,7 @@ async fn an_object_is_removed_in_the_version_that_is_served() {
     let (group, object) = custom_object(&stage, &[("v1", true), ("v2", true)]).await;
     let later = crd(&group, &[("v1", false), ("v2", true)]);
     stage.seize_as("somebody", &format!("{CRDS}/widgets.{group}"), &later).await;
-    let east = stage.world.east();
+    let east = &stage.east;
     let path =
         |version: &str| format!("/apis/{group}/{version}/namespaces/{}/widgets/w", stage.namespace);
     eventually("v1 to be served no longer", async || stage.read(east, &path("v1")).await.is_none())
@@ -439,11 +439,11 @@ async fn what_is_made_anew_meanwhile_is_left_in_place() {
     let path = |name: &str| stage.path("v1/configmaps", name);
     let anew = async |name: &str, is_there: bool| {
         if is_there {
-            stage.delete(stage.world.east(), &path(name)).await;
+            stage.delete(&stage.east, &path(name)).await;
         }
         stage
             .create(
-                stage.world.east(),
+                &stage.east,
                 stage.path("v1/configmaps", "").trim_end_matches('/'),
                 &owned_config_map(&stage, name),
             )

@@ -12,15 +12,14 @@ use switchyard_tests::{
     fault::{Fault, Gate, Rule, Seen},
     plan::Draft,
     relay::Relay,
-    sandbox::Cluster,
+    sandbox::{Cluster, Sandbox},
 };
 use tonic::Status;
 use tonic_types::StatusExt as _;
 use uuid::Uuid;
 
-use super::{
-    stage::{Stage, check, eventually, within},
-    streams::{chain, refused, run_id, wait_for_results, watch},
+use crate::stage::{
+    Stage, chain, check, eventually, refused, run_id, wait_for_results, watch, within,
 };
 use crate::world::heavy;
 
@@ -89,7 +88,8 @@ async fn runs_by_audit(stage: &Stage, plans: usize) -> [HashMap<String, usize>; 
         .await;
         runs
     };
-    [reported(stage.world.east()).await, reported(stage.world.west()).await]
+    let sandbox = Sandbox::shared().await.unwrap();
+    [reported(sandbox.east()).await, reported(sandbox.west()).await]
 }
 
 /// Number of components of a plan whose calls are cut.

@@ -6,27 +6,19 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Outcome};
 use switchyard_tests::{
-    fault::{Canned, Fault, Loss, Rule},
+    fault::{Canned, Fault, Loss, Proxy, Rule},
     plan::Draft,
     sandbox::closed_address,
 };
 
-use super::stage::{Stage, assert_applied, assert_failed, failure, waits_reported};
+use crate::stage::{Stage, assert_applied, assert_failed, failure, waits_reported};
 use crate::world::RUNS_OUT_MS;
-
-fn webhook_away() -> Canned {
-    let message = "Internal error occurred: failed calling webhook \"pods.example.com\": failed to \
-                   call webhook: Post \"https://hook.shop.svc:443/\": dial tcp 10.0.0.7:443: \
-                   connect: connection refused";
-    Canned::refusal(500, "InternalError", message, Value::Null)
-}
 
 /// The result of a write whose response is lost in any way is found out, and the object is stored
 /// once.
-#[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[tokio::test(start_paused = true)]
 async fn a_write_whose_response_is_lost_is_sent_again_and_proven() {
-    let stage = Stage::set("lost-answers").await;
+    let stage = Stage::in_memory().await;
     let losses = [
         ("before-headers", Loss::BeforeHeaders),
         ("after-headers", Loss::AfterHeaders),
@@ -59,9 +51,9 @@ async fn a_write_whose_response_is_lost_is_sent_again_and_proven() {
 
 /// If the result cannot be found out, the step is indeterminate, and withholds its dependents like
 /// a failure.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_write_that_gets_no_response_is_indeterminate_and_withholds() {
-    let stage = Stage::set("unanswered").await;
+    let stage = Stage::in_memory().await;
     stage.east.add(Rule::patch("/first", Fault::Lose(Loss::Silence)).times(1));
     stage.east.add(Rule::patch("/first", Fault::Ignore));
     let draft = Draft::on(&["east"])
@@ -81,9 +73,9 @@ async fn a_write_that_gets_no_response_is_indeterminate_and_withholds() {
     assert_eq!(stage.east.applies("/second"), 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dry_run_that_gets_no_response_has_changed_nothing() {
-    let stage = Stage::set("unanswered-dry-run").await;
+    let stage = Stage::in_memory().await;
     stage.east.add(Rule::patch("/map", Fault::Lose(Loss::HalfBody)));
 
     let outcome = stage
@@ -99,9 +91,9 @@ async fn dry_run_that_gets_no_response_has_changed_nothing() {
 }
 
 /// A lost response is followed up even if earlier attempts were refused for overload.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lost_response_is_looked_into_also_after_other_troubles() {
-    let stage = Stage::set("lost-after-troubles").await;
+    let stage = Stage::in_memory().await;
     stage.east.add(Rule::patch("/unlucky", Fault::Respond(Canned::status(429))).times(4));
     stage.east.add(Rule::patch("/unlucky", Fault::Lose(Loss::HalfBody)).times(1));
     let draft = Draft::on(&["east"]).apply("unlucky", &[], &stage.config_map("unlucky"));
@@ -112,11 +104,11 @@ async fn a_lost_response_is_looked_into_also_after_other_troubles() {
 }
 
 /// Credentials that expire after a lost response prove nothing about it.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lost_response_that_cannot_be_looked_into_for_lack_of_credentials_is_indeterminate() {
-    let stage = Stage::set("lost-and-expired").await;
+    let stage = Stage::in_memory().await;
     stage.east.add(Rule::patch("/configmaps/lost", Fault::Lose(Loss::HalfBody)).times(1));
-    let unauthorised = Canned::refusal(401, "Unauthorized", "Unauthorized", Value::Null);
+    let unauthorised = Canned::recorded("token is unknown");
     stage.east.add(Rule::patch("/configmaps/", Fault::Respond(unauthorised)));
     let draft = Draft::on(&["east"]).apply("lost", &[], &stage.config_map("lost")).apply(
         "refused",
@@ -133,15 +125,15 @@ async fn a_lost_response_that_cannot_be_looked_into_for_lack_of_credentials_is_i
 
 /// A refusal proves nothing about an earlier attempt whose response was lost. A read decides, or
 /// the result is indeterminate.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_refusal_after_a_lost_response_is_decided_by_a_read_or_by_nobody() {
-    let stage = Stage::set("lost-then-refused").await;
+    let stage = Stage::in_memory().await;
     let refusals = [
         (
             "throttled",
             Canned::refusal(429, "TooManyRequests", "later", Value::Null).retry_after(600),
         ),
-        ("forbidden", Canned::refusal(403, "Forbidden", "no longer", Value::Null)),
+        ("forbidden", Canned::recorded("right is missing")),
     ];
     for (kind, refusal) in refusals {
         // The write was done, was not done, and cannot be checked.
@@ -173,9 +165,9 @@ async fn a_refusal_after_a_lost_response_is_decided_by_a_read_or_by_nobody() {
 
 /// An API server that accepts a request and never answers, or never completes the response, only
 /// uses up the step's timeout.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_request_that_never_returns_ends_at_the_steps_time() {
-    let stage = Stage::set("silent").await;
+    let stage = Stage::in_memory().await;
     let variants = [
         ("never", Fault::Ignore),
         ("headers", Fault::Lose(Loss::SilenceAfterHeaders)),
@@ -210,9 +202,9 @@ async fn a_request_that_never_returns_ends_at_the_steps_time() {
 }
 
 /// PATCH is repeatable, so a write that was reported as timed out is confirmed by a second one.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_commit_reported_as_a_timeout_is_proven_by_the_same_patch() {
-    let stage = Stage::set("etcd-timeout").await;
+    let stage = Stage::in_memory().await;
     let timed_out =
         Canned::refusal(500, "InternalError", "etcdserver: request timed out", Value::Null);
     let carried_out = Arc::new(move |response: &mut Canned| *response = timed_out.clone());
@@ -239,9 +231,9 @@ async fn a_commit_reported_as_a_timeout_is_proven_by_the_same_patch() {
 }
 
 /// `Retry-After` is respected.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_throttled_write_waits_as_long_as_it_was_asked_to() {
-    let stage = Stage::set("throttled").await;
+    let stage = Stage::in_memory().await;
     stage
         .east
         .add(Rule::patch("/busy", Fault::Respond(Canned::status(429).retry_after(1))).times(1));
@@ -270,9 +262,9 @@ async fn a_throttled_write_waits_as_long_as_it_was_asked_to() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_server_that_asks_for_an_hour_is_not_waited_for() {
-    let stage = Stage::set("an-hour").await;
+    let stage = Stage::in_memory().await;
     stage.east.add(Rule::patch("/busy", Fault::Respond(Canned::status(503).retry_after(3_600))));
     let draft = Draft::on(&["east"]).apply("busy", &[], &stage.config_map("busy"));
 
@@ -283,9 +275,9 @@ async fn a_server_that_asks_for_an_hour_is_not_waited_for() {
 }
 
 /// Endless throttling is a failure with that reason, within the step's timeout.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn throttling_without_end_fails_within_the_steps_time() {
-    let stage = Stage::set("throttled-forever").await;
+    let stage = Stage::in_memory().await;
     stage.east.add(Rule::patch("/busy", Fault::Respond(Canned::status(429))));
     let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply(
         "busy",
@@ -300,9 +292,9 @@ async fn throttling_without_end_fails_within_the_steps_time() {
 }
 
 /// If a server handles only five writes at a time, all 100 succeed and the bound shrinks.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn writes_in_flight_shrink_until_the_cluster_copes() {
-    let stage = Stage::set("crowd").await;
+    let stage = Stage::in_memory().await;
     stage
         .east
         .add(Rule::patch("/configmaps/", Fault::Crowd(5, Canned::status(429).retry_after(1))));
@@ -319,10 +311,12 @@ async fn writes_in_flight_shrink_until_the_cluster_copes() {
     assert!(seen.len() < 400, "{} requests for 100 writes", seen.len());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_webhook_that_is_not_up_yet_is_waited_for() {
-    let stage = Stage::set("webhook-late").await;
-    stage.east.add(Rule::patch("/hooked", Fault::Respond(webhook_away())).times(4));
+    let stage = Stage::in_memory().await;
+    stage
+        .east
+        .add(Rule::patch("/hooked", Fault::Respond(Canned::recorded("webhook down"))).times(4));
     let draft = Draft::on(&["east"]).apply("hooked", &[], &stage.config_map("hooked"));
 
     let outcome = stage.run(&draft).await;
@@ -331,10 +325,10 @@ async fn a_webhook_that_is_not_up_yet_is_waited_for() {
     assert_eq!(stage.east.applies("/hooked"), 5);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_webhook_that_never_comes_up_is_named() {
-    let stage = Stage::set("webhook-away").await;
-    stage.east.add(Rule::patch("/hooked", Fault::Respond(webhook_away())));
+    let stage = Stage::in_memory().await;
+    stage.east.add(Rule::patch("/hooked", Fault::Respond(Canned::recorded("webhook down"))));
     let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply(
         "hooked",
         &[],
@@ -343,18 +337,13 @@ async fn a_webhook_that_never_comes_up_is_named() {
 
     let outcome = stage.run(&draft).await;
 
-    assert_failed(
-        &outcome,
-        "hooked",
-        "WEBHOOK_UNAVAILABLE",
-        &["pods.example.com", "connection refused"],
-    );
+    assert_failed(&outcome, "hooked", "WEBHOOK_UNAVAILABLE", &["down.ex.io", "connection refused"]);
 }
 
 /// A webhook's refusal is final, whatever its code, and its text is truncated.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_webhooks_no_is_passed_on_after_one_request() {
-    let stage = Stage::set("webhook-denies").await;
+    let stage = Stage::in_memory().await;
     let no = "admission webhook \"pods.example.com\" denied the request: ";
     let brief = Canned::refusal(403, "Forbidden", &format!("{no}no latest tag"), Value::Null);
     let internal = Canned::refusal(500, "InternalError", &format!("{no}no luck"), Value::Null);
@@ -380,9 +369,9 @@ async fn a_webhooks_no_is_passed_on_after_one_request() {
 }
 
 /// An API without server-side apply is recognised, and no object is replaced silently.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_api_without_server_side_apply_fails_after_one_request() {
-    let stage = Stage::set("no-apply").await;
+    let stage = Stage::in_memory().await;
     stage.east.add(Rule::patch(
         "/old",
         Fault::Respond(Canned::status(415).text("unsupported media type")),
@@ -397,9 +386,9 @@ async fn an_api_without_server_side_apply_fails_after_one_request() {
 
 /// Refusals that other engines take for success are failures, and a response without the object
 /// proves nothing.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn success_is_proven_and_never_inferred() {
-    let stage = Stage::set("proven").await;
+    let stage = Stage::in_memory().await;
     let invalid = |text: &str| Canned::refusal(422, "Invalid", text, Value::Null);
     let refusals = [
         (
@@ -464,9 +453,9 @@ async fn success_is_proven_and_never_inferred() {
 }
 
 /// The server's warnings reach the caller, with their component and cluster.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn warnings_of_the_server_are_passed_on() {
-    let stage = Stage::set("warnings").await;
+    let stage = Stage::in_memory().await;
     let warn = Arc::new(|response: &mut Canned| {
         *response = response
             .clone()
@@ -498,8 +487,8 @@ async fn an_unknown_field_fails_with_its_path() {
 
 #[tokio::test]
 async fn a_server_without_http2_is_spoken_to_in_http1() {
-    let stage = Stage::set("http1").await;
-    let proxy = switchyard_tests::fault::Proxy::http1(stage.world.east()).await.unwrap();
+    let stage = Stage::on_loopback().await;
+    let proxy = Proxy::http1(stage.east.scripted()).await.unwrap();
     proxy.add(Rule::patch("/lost", Fault::Lose(Loss::HalfBody)).times(1));
     let draft = Draft::on(&["east"]).apply("plain", &[], &stage.config_map("plain")).apply(
         "lost",
@@ -516,9 +505,9 @@ async fn a_server_without_http2_is_spoken_to_in_http1() {
 
 /// If a webhook cannot be called in a dry run, its response is unknown. Every other refusal is
 /// reported as one, with the server's whole message.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dry_run_distinguishes_who_could_not_be_asked_from_who_said_no() {
-    let stage = Stage::set("dry-refusals").await;
+    let stage = Stage::in_memory().await;
     let webhook = "admission webhook \"audit.example.com\" does not support dry run";
     let webhook = Canned::refusal(400, "BadRequest", webhook, Value::Null);
     let causes = json!({"causes": [

@@ -13,10 +13,7 @@ use switchyard_tests::{
     programs::Program,
 };
 
-use super::{
-    stage::{Stage, check, eventually, within},
-    streams::run_id,
-};
+use crate::stage::{Stage, check, eventually, run_id, within};
 use crate::world::LIMIT;
 
 /// A design with several versions.
@@ -236,7 +233,7 @@ async fn failure_on_one_cluster_reverts_both() {
         "{:?}",
         outcome.summary.rows
     );
-    for cluster in [design.stage.world.east(), design.stage.world.west()] {
+    for cluster in [&design.stage.east, &design.stage.west] {
         for name in ["a", "b"] {
             assert!(
                 design

@@ -14,9 +14,8 @@ use switchyard_tests::{
 use tonic::Code;
 use tonic_types::StatusExt as _;
 
-use super::{
-    stage::{Stage, check, eventually, within},
-    streams::{chain, refused, run_id, wait_for_results, watch},
+use crate::stage::{
+    Stage, chain, check, eventually, refused, run_id, wait_for_results, watch, within,
 };
 
 /// If a client disconnects, nothing more is started; requests in flight end and are recorded.

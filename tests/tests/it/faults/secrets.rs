@@ -14,13 +14,11 @@ use switchyard_tests::{
     plan::Draft,
     programs::Program,
     sandbox::Folder,
+    sandbox::Sandbox,
 };
 use tokio::net::TcpListener;
 
-use super::{
-    clusters::unusable,
-    stage::{Stage, assert_applied, assert_failed, eventually, failure},
-};
+use crate::stage::{Stage, assert_applied, assert_failed, eventually, failure, unusable};
 
 /// A server that counts connections, and never answers on them.
 struct Trap {
@@ -279,7 +277,7 @@ async fn a_real_api_server_that_quotes_a_secret_is_masked_too() {
 #[tokio::test]
 async fn rights_on_what_is_applied_are_enough_and_missing_ones_are_named() {
     let stage = Stage::set("rights").await;
-    let east = stage.world.east();
+    let east = Sandbox::shared().await.unwrap().east();
     let account = format!("deployer-{}", stage.namespace);
     east.grant(&account, &["get", "patch", "create"], "", &["configmaps"]).await.unwrap();
     east.grant(&account, &["get", "patch", "create"], "rbac.authorization.k8s.io", &["roles"])
@@ -351,10 +349,11 @@ async fn rights_on_what_is_applied_are_enough_and_missing_ones_are_named() {
 #[tokio::test]
 async fn the_callers_own_token_is_what_the_api_server_sees() {
     let stage = Stage::set("token").await;
-    let proxy = switchyard_tests::fault::Proxy::with_callers_token(stage.world.east())
-        .await
-        .unwrap()
-        .with_locks_apart();
+    let proxy =
+        switchyard_tests::fault::Proxy::with_callers_token(Sandbox::shared().await.unwrap().east())
+            .await
+            .unwrap()
+            .with_locks_apart();
     let draft = Draft::on(&["east"]).apply("map", &[], &stage.config_map("map"));
     let run = async |token: &str| {
         let access =
@@ -380,7 +379,7 @@ async fn the_callers_own_token_is_what_the_api_server_sees() {
 #[tokio::test]
 async fn binding_waits_for_the_role_beside_it() {
     let stage = Stage::set("binding").await;
-    let east = stage.world.east();
+    let east = Sandbox::shared().await.unwrap().east();
     let account = format!("binder-{}", stage.namespace);
     let may = ["get", "patch", "create"];
     let rbac = "rbac.authorization.k8s.io";

@@ -4,82 +4,28 @@ use futures::StreamExt as _;
 use serde_json::json;
 use switchyard_proto::v1::{
     self, Cancel, CancelledBy, ClusterAccess, ExecuteRequest, ListRunsRequest, OnDisconnect,
-    Outcome, Verdict, WatchRunRequest, execute_request::Part, execute_response::Event,
+    Outcome, Verdict, execute_request::Part, execute_response::Event,
 };
 use switchyard_service::status::{Reason, reason_of};
 use switchyard_tests::{
-    client::{self, Execution},
+    client,
     embedded::Executor,
     fault::{Canned, Fault, Gate, Rule, Seen},
     plan::Draft,
     sandbox::Folder,
+    sandbox::Sandbox,
 };
-use tonic::{Request, Status, codec::CompressionEncoding};
+use tonic::{Request, codec::CompressionEncoding};
 use tonic_types::StatusExt as _;
 
-use super::stage::{Stage, check, within};
+use crate::stage::{Stage, chain, check, refused, run_id, watch, within};
 use crate::world::RUNS_OUT;
-
-/// Adds a chain of components.
-pub(super) fn chain(stage: &Stage, clusters: &[&str], number: usize) -> Draft {
-    (0..number).fold(Draft::on(clusters), |draft, number| {
-        let name = format!("map-{number}");
-        let before = number.checked_sub(1).map(|before| format!("map-{before}"));
-        draft.apply(
-            &name,
-            &before.iter().map(String::as_str).collect::<Vec<_>>(),
-            &stage.config_map(&name),
-        )
-    })
-}
 
 /// Returns all parts for a plan.
 fn parts(draft: &Draft, access: Vec<ClusterAccess>) -> Vec<Part> {
     let mut parts: Vec<_> = draft.seal().into_parts().collect();
     parts.splice(1..1, access.into_iter().map(Part::Cluster));
     parts
-}
-
-/// Reads until the run's id is known.
-pub(super) async fn run_id(execution: &mut Execution) -> String {
-    let first = within(execution.next()).await.unwrap().unwrap();
-    let Some(Event::RunStarted(started)) = first.event else { panic!("{first:?}") };
-    started.run_id
-}
-
-/// Reads a run's events from `after` on, to its end.
-pub(super) async fn watch(stage: &Stage, run_id: &str, after: u64) -> client::Outcome {
-    let request = WatchRunRequest { run_id: run_id.to_owned(), after_sequence: after };
-    let mut events = stage.client.executor().watch_run(request).await.unwrap().into_inner();
-    let mut outcome = client::Outcome::default();
-    while let Some(event) = within(events.message()).await.unwrap() {
-        let event = event.event.unwrap();
-        assert_eq!(event.sequence, after + outcome.events.len() as u64 + 1);
-        outcome.take(event);
-    }
-    outcome
-}
-
-/// Waits until a run has reported the results of this number of steps.
-pub(super) async fn wait_for_results(stage: &Stage, run_id: &str, number: usize) {
-    let request = WatchRunRequest { run_id: run_id.to_owned(), after_sequence: 0 };
-    let mut events = stage.client.executor().watch_run(request).await.unwrap().into_inner();
-    let mut results = 0;
-    while results < number {
-        let event = within(events.message())
-            .await
-            .unwrap()
-            .expect("the run reports all steps")
-            .event
-            .unwrap();
-        results += usize::from(matches!(event.event, Some(Event::StepResult(_))));
-    }
-}
-
-pub(super) fn refused(status: &Status, reason: Reason) {
-    assert_eq!(reason_of(status), Some(reason), "{status:?}");
-    assert_eq!(status.code(), reason.code());
-    assert!(status.message().len() <= 1024);
 }
 
 /// Headers arrive before the client sends anything; each event arrives when it happens, even if no
@@ -186,8 +132,12 @@ async fn access_that_arrives_last_is_the_one_that_counts() {
     let stage = Stage::set("access-last").await;
     // Without the access that is sent, this name means another cluster.
     let folder = Folder::new("access-last").unwrap();
-    let own =
-        folder.write("kubeconfig", &stage.world.east().kubeconfig_admin().to_string()).unwrap();
+    let own = folder
+        .write(
+            "kubeconfig",
+            &Sandbox::shared().await.unwrap().east().kubeconfig_admin().to_string(),
+        )
+        .unwrap();
     let executor = Executor::start(&["--kubeconfig", own.to_str().unwrap()]).await.unwrap();
     let draft = chain(&stage, &["east"], 2);
     let mut parts = parts(&draft, vec![]);

@@ -11,7 +11,7 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use super::stage::{Stage, assert_applied};
+use crate::stage::{Stage, assert_applied};
 
 fn is_patch(seen: &Seen) -> bool {
     seen.method == Method::PATCH && !seen.path.contains("/leases/")
@@ -202,7 +202,7 @@ async fn what_somebody_edited_is_written_and_nothing_else() {
 async fn what_is_gone_is_made_anew() {
     let deployed = Deployed::first("gone", maps(2)).await;
     let stage = &deployed.stage;
-    stage.delete(stage.world.east(), &stage.path("v1/configmaps", "map-0")).await;
+    stage.delete(&stage.east, &stage.path("v1/configmaps", "map-0")).await;
     let (outcome, lists, patches) = deployed.again().await;
     assert_eq!((lists, patches), (1, 1));
     assert_applied(&outcome, "component-0", Change::Created);

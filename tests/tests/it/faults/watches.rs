@@ -6,7 +6,7 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use super::stage::Stage;
+use crate::stage::Stage;
 use crate::world::RUNS_OUT_MS;
 
 /// More than are watched individually.
@@ -37,7 +37,7 @@ async fn watches(stage: &Stage) -> (usize, usize) {
         let namespace = format!("{}-{number}", stage.namespace);
         let object =
             json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
-        stage.create(stage.world.east(), "/api/v1/namespaces", &object).await;
+        stage.create(&stage.east, "/api/v1/namespaces", &object).await;
         draft = draft.apply(&namespace, &[], &deployment(&namespace));
     }
     stage.east.forget();

@@ -1,0 +1,295 @@
+//! An executor in the test's process, two clusters behind proxies, and a namespace on both. The
+//! clusters are real or scripted.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde_json::{Value, json};
+use switchyard_proto::v1::{ClusterAccess, PlanRequest};
+use switchyard_tests::{
+    client::{self, Client, Outcome},
+    embedded::Executor,
+    fault::{Network, Proxy},
+    plan::Draft,
+    sandbox::Sandbox,
+    scripted::ScriptedCluster,
+};
+use tonic::Status;
+
+pub(crate) use self::{
+    outcomes::{assert_applied, assert_failed, check, failure, refused, unusable, waits_reported},
+    runs::{chain, run_id, wait_for_results, watch},
+};
+use crate::world::LIMIT;
+pub(crate) use crate::world::{eventually, within};
+
+mod outcomes;
+mod runs;
+
+/// The namespace of a test on scripted clusters, which no other test shares.
+const SCRIPTED_NAMESPACE: &str = "shop";
+
+pub(crate) struct Stage {
+    pub(crate) east: Proxy,
+    pub(crate) west: Proxy,
+    pub(crate) executor: Executor,
+    pub(crate) client: Client,
+    /// The namespace, which exists on both clusters.
+    pub(crate) namespace: String,
+    /// The connections of a stage in memory.
+    network: Option<Network>,
+}
+
+impl Stage {
+    /// Creates a stage on the shared real clusters. Every write that a proxy counts belongs to the
+    /// plan. The executor takes Leases, as by default.
+    pub(crate) async fn set(test: &str) -> Self {
+        Self::set_with(test, &[]).await.with_locks_apart()
+    }
+
+    /// Does the same with an executor that has these flags. The proxies count the requests about
+    /// Leases like all others.
+    pub(crate) async fn set_with(test: &str, flags: &[&str]) -> Self {
+        let sandbox = Sandbox::shared().await.unwrap();
+        let executor = Executor::start(flags).await.unwrap();
+        let stage = Self {
+            east: Proxy::before(sandbox.east()).await.unwrap(),
+            west: Proxy::before(sandbox.west()).await.unwrap(),
+            client: executor.client().await.unwrap(),
+            executor,
+            namespace: sandbox.east().namespace_for(test).await.unwrap(),
+            network: None,
+        };
+
+        let object =
+            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": stage.namespace}});
+        stage.create(&stage.west, "/api/v1/namespaces", &object).await;
+        stage
+    }
+
+    /// Like [`Self::set`], with scripted clusters and no socket. It is for tests with paused time.
+    pub(crate) async fn in_memory() -> Self {
+        Self::in_memory_with(&[]).await.with_locks_apart()
+    }
+
+    /// Like [`Self::set_with`], with scripted clusters and no socket.
+    pub(crate) async fn in_memory_with(flags: &[&str]) -> Self {
+        let network = Network::default();
+        let executor = Executor::in_memory(&network, flags).unwrap();
+        Self {
+            east: Proxy::in_memory(&network, &scripted_cluster("east")).unwrap(),
+            west: Proxy::in_memory(&network, &scripted_cluster("west")).unwrap(),
+            client: executor.client().await.unwrap(),
+            executor,
+            namespace: SCRIPTED_NAMESPACE.to_owned(),
+            network: Some(network),
+        }
+    }
+
+    /// Like [`Self::set`], with scripted clusters that other processes can reach. Time must not be
+    /// paused.
+    pub(crate) async fn on_loopback() -> Self {
+        Self::on_loopback_with(&[]).await.with_locks_apart()
+    }
+
+    /// Like [`Self::set_with`], with scripted clusters that other processes can reach.
+    pub(crate) async fn on_loopback_with(flags: &[&str]) -> Self {
+        let executor = Executor::start(flags).await.unwrap();
+        Self {
+            east: Proxy::before_scripted(&scripted_cluster("east")).await.unwrap(),
+            west: Proxy::before_scripted(&scripted_cluster("west")).await.unwrap(),
+            client: executor.client().await.unwrap(),
+            executor,
+            namespace: SCRIPTED_NAMESPACE.to_owned(),
+            network: None,
+        }
+    }
+
+    /// Makes the proxies record the requests about Leases apart from the others.
+    pub(crate) fn with_locks_apart(self) -> Self {
+        Self { east: self.east.with_locks_apart(), west: self.west.with_locks_apart(), ..self }
+    }
+
+    /// Starts a further executor in memory, which reaches the same clusters.
+    pub(crate) fn another_executor(&self, flags: &[&str]) -> Executor {
+        Executor::in_memory(self.network(), flags).unwrap()
+    }
+
+    /// Starts a further proxy in memory for one of the clusters. Executors take it for another API
+    /// server.
+    pub(crate) fn another_proxy(&self, cluster: &Proxy) -> Proxy {
+        Proxy::in_memory(self.network(), cluster.scripted()).unwrap()
+    }
+
+    fn network(&self) -> &Network {
+        self.network.as_ref().expect("the stage is in memory")
+    }
+
+    /// Returns access to both clusters, through the proxies.
+    pub(crate) fn access(&self) -> Vec<ClusterAccess> {
+        [("east", &self.east), ("west", &self.west)]
+            .map(|(name, proxy)| client::kubeconfig(name, proxy.kubeconfig().to_string()))
+            .into()
+    }
+
+    /// Returns access to the clusters of the plan.
+    pub(crate) fn access_for(&self, draft: &Draft) -> Vec<ClusterAccess> {
+        self.access().into_iter().filter(|access| draft.clusters().contains(&access.name)).collect()
+    }
+
+    /// Runs a plan to its end and checks the rules for every outcome of a run.
+    pub(crate) async fn run(&self, draft: &Draft) -> Outcome {
+        let outcome = self.try_run(draft, self.access_for(draft)).await.unwrap();
+        check(&outcome, draft.steps());
+        outcome
+    }
+
+    /// Does the same, and calls a function with the outcome so far after each event.
+    pub(crate) async fn run_watched(
+        &self,
+        draft: &Draft,
+        mut seen: impl FnMut(&Outcome),
+    ) -> Outcome {
+        let mut execution =
+            self.client.execute(draft.seal(), self.access_for(draft)).await.unwrap();
+        let mut outcome = Outcome::default();
+        while let Some(event) = within(execution.next()).await.unwrap() {
+            outcome.take(event);
+            seen(&outcome);
+        }
+        check(&outcome, draft.steps());
+        outcome
+    }
+
+    /// Plans a design in this process, and runs the plan to its end. Its clusters are `east` or
+    /// `west`.
+    pub(crate) async fn run_design(&self, request: PlanRequest) -> Outcome {
+        let mut access = self.access();
+        access.retain(|access| request.clusters.contains(&access.name));
+
+        let plan = client::plan_in_process(request).await.unwrap();
+        within(async { self.client.execute(plan, access).await?.finish().await }).await.unwrap()
+    }
+
+    pub(crate) async fn try_run(
+        &self,
+        draft: &Draft,
+        access: Vec<ClusterAccess>,
+    ) -> Result<Outcome, Status> {
+        within(async { self.client.execute(draft.seal(), access).await?.finish().await }).await
+    }
+
+    /// Returns the id of the test's own design.
+    pub(crate) fn design_id(&self) -> String {
+        format!("{}-design", self.namespace)
+    }
+
+    /// Returns an object with the ownership metadata that the planner gives to the objects of a
+    /// component, here one of the test's own design.
+    pub(crate) fn with_ownership_metadata(&self, mut object: Value, component: &str) -> Value {
+        object["metadata"]["labels"]["design.meshery.io/id"] = json!(self.design_id());
+        object["metadata"]["annotations"]["component.meshery.io/id"] = json!(component);
+        object
+    }
+
+    pub(crate) fn config_map(&self, name: &str) -> Value {
+        config_map(&self.namespace, name)
+    }
+
+    /// Returns the path of an object in the test's namespace. `kind` is for example `v1/configmaps`
+    /// or `apps/v1/deployments`.
+    pub(crate) fn path(&self, kind: &str, name: &str) -> String {
+        let (version, plural) = kind.rsplit_once('/').unwrap();
+        let root = if version.contains('/') { "apis" } else { "api" };
+        format!("/{root}/{version}/namespaces/{}/{plural}/{name}", self.namespace)
+    }
+
+    /// Reads from a cluster, unseen by its proxy. Returns `None` if the object does not exist.
+    pub(crate) async fn read(&self, cluster: &Proxy, path: &str) -> Option<Value> {
+        let deadline = tokio::time::Instant::now() + LIMIT;
+        loop {
+            let response =
+                cluster.bypass(http::Request::get(path).body(Bytes::new()).unwrap()).await;
+            match response.code() {
+                200 => return Some(serde_json::from_slice(response.body()).unwrap()),
+                404 => return None,
+                // The storage of a kind that was just defined is not ready yet.
+                429 if tokio::time::Instant::now() < deadline => {
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                }
+                _ => panic!("{path} cannot be read: {response:?}"),
+            }
+        }
+    }
+
+    /// Reads an object of the test's namespace from the cluster east.
+    pub(crate) async fn object(&self, kind: &str, name: &str) -> Option<Value> {
+        self.read(&self.east, &self.path(kind, name)).await
+    }
+
+    /// Creates an object without the executor.
+    pub(crate) async fn create(&self, cluster: &Proxy, path: &str, object: &Value) -> Value {
+        send(cluster, "POST", path, "application/json", object).await
+    }
+
+    /// Creates an object in the collection at `path` on the cluster east, as a deployment of the
+    /// design in its label does.
+    pub(crate) async fn deployed(&self, path: &str, object: &Value) -> Value {
+        let [design, name] =
+            [&object["metadata"]["labels"]["design.meshery.io/id"], &object["metadata"]["name"]]
+                .map(|field| field.as_str().unwrap());
+        self.apply_as(
+            &format!("switchyard/{design}"),
+            &format!("{}/{name}", path.trim_end_matches('/')),
+            object,
+        )
+        .await
+    }
+
+    /// Applies an object without the executor, as another field manager.
+    pub(crate) async fn apply_as(&self, manager: &str, path: &str, object: &Value) -> Value {
+        let path = format!("{path}?fieldManager={manager}");
+        send(&self.east, "PATCH", &path, "application/apply-patch+yaml", object).await
+    }
+
+    /// Does the same, and takes over the fields of others.
+    pub(crate) async fn seize_as(&self, manager: &str, path: &str, object: &Value) -> Value {
+        let path = format!("{path}?fieldManager={manager}&force=true");
+        send(&self.east, "PATCH", &path, "application/apply-patch+yaml", object).await
+    }
+
+    /// Deletes an object without the executor.
+    pub(crate) async fn delete(&self, cluster: &Proxy, path: &str) -> Value {
+        send(cluster, "DELETE", path, "application/json", &json!({})).await
+    }
+}
+
+async fn send(
+    cluster: &Proxy,
+    method: &str,
+    path: &str,
+    content_type: &str,
+    body: &Value,
+) -> Value {
+    let request =
+        http::Request::builder().method(method).uri(path).header("content-type", content_type);
+    let response = cluster.bypass(request.body(body.to_string().into()).unwrap()).await;
+
+    assert!(response.code() < 300, "{method} {path} failed: {response:?}");
+    serde_json::from_slice(response.body()).unwrap()
+}
+
+/// Returns a scripted cluster with the namespace `shop`.
+pub(crate) fn scripted_cluster(name: &str) -> ScriptedCluster {
+    let cluster = ScriptedCluster::new(name);
+    cluster.add_namespace(SCRIPTED_NAMESPACE);
+    cluster
+}
+
+pub(crate) fn config_map(namespace: &str, name: &str) -> Value {
+    json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": name, "namespace": namespace},
+        "data": {"key": "value"},
+    })
+}
