@@ -7,7 +7,11 @@ use kube::{Api, api::ListParams};
 use switchyard_proto::v1::{Change, Operation, Outcome, PlanRequest};
 use switchyard_tests::{client, sandbox::Cluster};
 
-use crate::{design::Design, pair::Pair};
+use crate::{
+    design::Design,
+    pair::Pair,
+    stage::{Stage, assert_failed},
+};
 
 fn dry(design: &Design, clusters: &[&str]) -> PlanRequest {
     PlanRequest { dry_run: true, ..client::deploy(design.text(), clusters) }
@@ -194,30 +198,17 @@ async fn objects_of_a_crd_of_the_design_are_checked_against_its_schema() {
         &crd,
     );
     let cases = [
-        ("fine", "v1", namespace.clone(), "{size: 9, tags: [a, b]}", None),
-        ("large", "v1", namespace.clone(), "{size: 10}", Some(("INVALID", "spec.size"))),
-        ("missing", "v1", namespace.clone(), "{level: 1}", Some(("INVALID", "size"))),
-        ("unknown", "v1", namespace.clone(), "{size: 1, weight: 2}", Some(("INVALID", "weight"))),
-        ("typed", "v1", namespace.clone(), "{size: 'canary-9'}", Some(("INVALID", "spec.size"))),
-        (
-            "twice",
-            "v1",
-            namespace.clone(),
-            "{size: 1, tags: [a, a]}",
-            Some(("INVALID", "spec.tags")),
-        ),
-        ("Wrong_Name", "v1", namespace.clone(), "{size: 1}", Some(("INVALID", "metadata.name"))),
-        (
-            "elsewhere",
-            "v1",
-            format!("typo-{tag}"),
-            "{size: 1}",
-            Some(("NAMESPACE_NOT_FOUND", "typo")),
-        ),
-        ("older", "v2", namespace.clone(), "{size: 1}", Some(("KIND_UNKNOWN", "v2"))),
+        ("fine", namespace.clone(), "{size: 9, tags: [a, b]}", None),
+        ("large", namespace.clone(), "{size: 10}", Some(("INVALID", "spec.size"))),
+        ("missing", namespace.clone(), "{level: 1}", Some(("INVALID", "size"))),
+        ("unknown", namespace.clone(), "{size: 1, weight: 2}", Some(("INVALID", "weight"))),
+        ("typed", namespace.clone(), "{size: 'canary-9'}", Some(("INVALID", "spec.size"))),
+        ("twice", namespace.clone(), "{size: 1, tags: [a, a]}", Some(("INVALID", "spec.tags"))),
+        ("Wrong_Name", namespace.clone(), "{size: 1}", Some(("INVALID", "metadata.name"))),
+        ("elsewhere", format!("typo-{tag}"), "{size: 1}", Some(("NAMESPACE_NOT_FOUND", "typo"))),
     ];
-    for (name, version, namespace, spec, _) in &cases {
-        let version = format!("{group}/{version}");
+    let version = format!("{group}/v1");
+    for (name, namespace, spec, _) in &cases {
         let configuration = format!("{{metadata: {{namespace: {namespace}}}, spec: {spec}}}");
         design = design.component(name, (&version, "Gadget"), &[&defines], &configuration);
     }
@@ -228,7 +219,7 @@ async fn objects_of_a_crd_of_the_design_are_checked_against_its_schema() {
     let done = client.run(request, vec![]).await.unwrap();
 
     for (outcome, is_dry) in [(&asked, true), (&done, false)] {
-        for (name, _, _, _, wrong) in &cases {
+        for (name, _, _, wrong) in &cases {
             let target = outcome.target(name, "east").unwrap();
             let Some((reason, text)) = wrong else {
                 assert_eq!(
@@ -257,6 +248,25 @@ async fn objects_of_a_crd_of_the_design_are_checked_against_its_schema() {
             .starts_with(&format!("as checked against the schema of component {defines}"))
     );
     assert_eq!(fine.object.as_ref().unwrap().namespace, namespace);
+}
+
+/// A dry run has the result that a deployment has after its wait for the version to be served.
+#[tokio::test(start_paused = true)]
+async fn version_that_a_crd_of_the_design_lacks_is_unknown() {
+    let stage = Stage::in_memory().await;
+    let defines = "gadgets.shop.example";
+    let kind = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
+    let configuration = format!("{{metadata: {{namespace: {}}}}}", stage.namespace);
+    let design = Design::new().component(defines, kind, &[], &crd("shop.example")).component(
+        "gadget",
+        ("shop.example/v2", "Gadget"),
+        &[defines],
+        &configuration,
+    );
+
+    for request in [dry(&design, &["east"]), client::deploy(design.text(), &["east"])] {
+        assert_failed(&stage.run_design(request).await, "gadget", "KIND_UNKNOWN", &["v2"]);
+    }
 }
 
 /// Returns the resource versions of the objects in a namespace, by name.

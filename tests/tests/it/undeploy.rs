@@ -1,5 +1,5 @@
 //! Undeploying designs, on a cluster whose controller manager removes namespaces and collects
-//! garbage.
+//! garbage. Waits that end with a timeout or a cancel have a scripted cluster.
 
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use kube::{
     Api,
     api::{Patch, PatchParams, PostParams},
 };
+use serde_json::json;
 use switchyard_proto::v1::{
     Change, Evidence, Operation, Outcome, PlanRequest, RunOptions, Verdict,
 };
@@ -15,6 +16,7 @@ use switchyard_tests::client;
 
 use crate::{
     design::Design,
+    stage::{Stage, within},
     world::{LIMIT, RUNS_OUT, World},
 };
 
@@ -29,6 +31,17 @@ fn deploy(design: &Design) -> PlanRequest {
 fn undeploy(design: &Design) -> PlanRequest {
     let options = Some(RunOptions { step_timeout: LIMIT.try_into().ok(), ..RunOptions::default() });
     PlanRequest { operation: Operation::Undeploy.into(), options, ..deploy(design) }
+}
+
+/// Returns the same request for the scripted cluster.
+fn on_east(request: PlanRequest) -> PlanRequest {
+    PlanRequest { clusters: vec!["east".into()], ..request }
+}
+
+/// Sets the finalizers of a ConfigMap on the scripted cluster.
+fn set_finalizers(stage: &Stage, name: &str, finalizers: &[&str]) {
+    let path = stage.path("v1/configmaps", name);
+    stage.east.scripted().edit(&path, |map| map["metadata"]["finalizers"] = json!(finalizers));
 }
 
 /// Dependents first, until they are proven gone; a second undeploy is harmless; deploying again
@@ -75,71 +88,68 @@ async fn what_was_deployed_goes_dependents_first_and_comes_again() {
 
 /// The dependencies of an object that cannot be removed stay; finalizers are named and never
 /// changed; when they have been cleared, the same undeploy completes.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn object_that_stays_holds_back_what_it_depends_on_and_nobody_else() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("stays").await.unwrap();
+    let stage = Stage::in_memory().await;
+    let namespace = &stage.namespace;
     let design = Design::new()
-        .config_map("db", &namespace, &[])
-        .config_map("api", &namespace, &["db"])
-        .config_map("web", &namespace, &["api"])
-        .config_map("other", &namespace, &[]);
-    world.run(deploy(&design)).await;
-    let api = config_maps(world, &namespace).await;
-    let finalizer = serde_json::json!({"metadata": {"finalizers": ["example.com/protect"]}});
-    api.patch("api", &PatchParams::default(), &Patch::Merge(&finalizer)).await.unwrap();
+        .config_map("db", namespace, &[])
+        .config_map("api", namespace, &["db"])
+        .config_map("web", namespace, &["api"])
+        .config_map("other", namespace, &[]);
+    stage.run_design(on_east(deploy(&design))).await;
+    set_finalizers(&stage, "api", &["example.com/protect"]);
 
-    let mut request = undeploy(&design);
+    let mut request = on_east(undeploy(&design));
     request.options.as_mut().unwrap().step_timeout =
         Some(prost_types::Duration { seconds: RUNS_OUT, nanos: 0 });
-    let down = world.run(request).await;
+    let down = stage.run_design(request).await;
     let outcomes = down.outcomes();
     assert_eq!(outcomes["web"], Outcome::Succeeded);
     assert_eq!(outcomes["other"], Outcome::Succeeded);
     assert_eq!(outcomes["api"], Outcome::Failed);
     assert_eq!(outcomes["db"], Outcome::Withheld);
-    let failure = down.target("api", "main").unwrap().error.clone().unwrap();
+    let failure = down.target("api", "east").unwrap().error.clone().unwrap();
     assert_eq!(failure.reason, "FINALIZERS_PENDING");
     assert!(failure.message.contains("example.com/protect"), "{}", failure.message);
     assert_eq!(down.result("db").unwrap().withheld.as_ref().unwrap().component, "api");
-    assert!(api.get_opt("db").await.unwrap().is_some());
-    assert_eq!(api.get("api").await.unwrap().metadata.finalizers.unwrap(), ["example.com/protect"]);
+    assert!(stage.object("v1/configmaps", "db").await.is_some());
+    let lingering = stage.object("v1/configmaps", "api").await.unwrap();
+    assert_eq!(lingering["metadata"]["finalizers"], json!(["example.com/protect"]));
 
-    let clear = serde_json::json!({"metadata": {"finalizers": null}});
-    api.patch("api", &PatchParams::default(), &Patch::Merge(&clear)).await.unwrap();
-    let rest = world.run(undeploy(&design)).await;
+    set_finalizers(&stage, "api", &[]);
+    let rest = stage.run_design(on_east(undeploy(&design))).await;
     assert_eq!(rest.verdict(), Verdict::Succeeded, "{:#?}", rest.summary);
-    assert!(api.get_opt("db").await.unwrap().is_none());
+    assert!(stage.object("v1/configmaps", "db").await.is_none());
 }
 
 /// A cancel ends the wait for a lingering object, whose removal is then indeterminate.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn cancel_interrupts_the_wait_until_an_object_is_gone() {
-    let world = World::shared().await;
-    let namespace = world.cluster().namespace_for("lingers").await.unwrap();
+    let stage = Stage::in_memory().await;
+    let namespace = &stage.namespace;
     let design =
-        Design::new().config_map("db", &namespace, &[]).config_map("api", &namespace, &["db"]);
-    world.run(deploy(&design)).await;
-    let api = config_maps(world, &namespace).await;
-    let finalizer = |list| Patch::Merge(serde_json::json!({"metadata": {"finalizers": list}}));
-    api.patch("api", &PatchParams::default(), &finalizer(Some(["example.com/protect"])))
-        .await
-        .unwrap();
+        Design::new().config_map("db", namespace, &[]).config_map("api", namespace, &["db"]);
+    stage.run_design(on_east(deploy(&design))).await;
+    set_finalizers(&stage, "api", &["example.com/protect"]);
 
-    let mut request = undeploy(&design);
+    let mut request = on_east(undeploy(&design));
     request.options.as_mut().unwrap().step_timeout =
         Some(prost_types::Duration { seconds: 600, nanos: 0 });
-    let client = world.client().await;
-    let plan = client.plan(request).await.unwrap();
-    let mut execution = client.execute(plan, world.access()).await.unwrap();
-    eventually(async || api.get("api").await.unwrap().metadata.deletion_timestamp.is_some()).await;
+    let plan = client::plan_in_process(request).await.unwrap();
+    let access = vec![client::kubeconfig("east", stage.east.kubeconfig().to_string())];
+    let mut execution = stage.client.execute(plan, access).await.unwrap();
+    eventually(async || {
+        let lingering = stage.object("v1/configmaps", "api").await.unwrap();
+        lingering["metadata"]["deletionTimestamp"].is_string()
+    })
+    .await;
     execution.cancel("enough").await;
-    let outcome = tokio::time::timeout(LIMIT, execution.finish()).await.expect("it ends").unwrap();
+    let outcome = within(execution.finish()).await.unwrap();
     assert_eq!(outcome.outcomes()["api"], Outcome::Indeterminate);
     assert_eq!(outcome.outcomes()["db"], Outcome::Cancelled);
-    let failure = outcome.target("api", "main").unwrap().error.clone().unwrap();
+    let failure = outcome.target("api", "east").unwrap().error.clone().unwrap();
     assert!(failure.message.contains("was deleted; the run was stopped"), "{}", failure.message);
-    api.patch("api", &PatchParams::default(), &finalizer(None::<[&str; 1]>)).await.unwrap();
 }
 
 #[tokio::test]
@@ -289,7 +299,7 @@ async fn namespace_that_hangs_says_what_it_waits_for() {
     let failure = down.target(&namespace, "main").unwrap().error.clone().unwrap();
     assert_eq!(failure.reason, "FINALIZERS_PENDING", "{failure:?}");
     assert!(failure.message.contains("example.com/protect"), "{}", failure.message);
-    let clear = serde_json::json!({"metadata": {"finalizers": null}});
+    let clear = json!({"metadata": {"finalizers": null}});
     api.patch("stays", &PatchParams::default(), &Patch::Merge(&clear)).await.unwrap();
 }
 

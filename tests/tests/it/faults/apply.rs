@@ -1,4 +1,4 @@
-//! Behaviour of a real API server for server-side apply.
+//! Server-side apply: what a real API server does with it, and refusals that last.
 
 use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Outcome};
@@ -347,26 +347,29 @@ async fn a_namespace_that_is_being_terminated_is_waited_for() {
 
 /// A namespace that stays in deletion is a failure with that reason. Dependents are withheld, and
 /// other components report the cause.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_namespace_that_stays_terminating_fails_what_needs_it() {
-    let stage = Stage::set("ns-stuck").await;
-    let stuck = format!("{}-stuck", stage.namespace);
-    let mut object = namespace(&stuck);
-    object["spec"] = json!({"finalizers": ["kubernetes"]});
-    stage.create(&stage.east, "/api/v1/namespaces", &object).await;
-    // There is no controller to finalise namespaces, so it stays.
-    stage.delete(&stage.east, &format!("/api/v1/namespaces/{stuck}")).await;
+    let stage = Stage::in_memory().await;
+    // The namespace that the recorded refusal names.
+    let stuck = "ending";
+    let mut object = namespace(stuck);
+    object["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+    object["metadata"]["finalizers"] = json!(["example.com/kept"]);
+    object["status"] = json!({"phase": "Terminating"});
+    stage.east.scripted().create(&object);
+    let terminating = Canned::recorded("namespace is being terminated");
+    stage.east.add(Rule::patch("/namespaces/ending/configmaps/", Fault::Respond(terminating)));
     let draft = Draft::on(&["east"])
         .step_timeout(RUNS_OUT_MS)
-        .apply("namespace", &[], &namespace(&stuck))
-        .apply("dependent", &["namespace"], &config_map(&stuck, "dependent"))
-        .apply("undeclared", &[], &config_map(&stuck, "undeclared"));
+        .apply("namespace", &[], &namespace(stuck))
+        .apply("dependent", &["namespace"], &config_map(stuck, "dependent"))
+        .apply("undeclared", &[], &config_map(stuck, "undeclared"));
 
     let outcome = stage.run(&draft).await;
 
-    assert_failed(&outcome, "namespace", "BEING_DELETED", &["being deleted", &stuck]);
+    assert_failed(&outcome, "namespace", "BEING_DELETED", &["being deleted", stuck]);
     assert_eq!(outcome.outcomes()["dependent"], Outcome::Withheld);
-    assert_failed(&outcome, "undeclared", "NAMESPACE_TERMINATING", &[&stuck, "being terminated"]);
+    assert_failed(&outcome, "undeclared", "NAMESPACE_TERMINATING", &[stuck, "being terminated"]);
 }
 
 #[tokio::test(start_paused = true)]

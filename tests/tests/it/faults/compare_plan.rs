@@ -23,6 +23,10 @@ impl Shop {
         Self { stage: Stage::set_with(test, &[]).await }
     }
 
+    async fn in_memory() -> Self {
+        Self { stage: Stage::in_memory_with(&[]).await }
+    }
+
     fn plan(&self, names: &[&str]) -> Draft {
         names.iter().fold(Draft::on(&["east"]).design(&self.stage.design_id()), |draft, name| {
             draft.apply(name, &[], &owned_config_map(&self.stage, name))
@@ -201,10 +205,9 @@ async fn comparison_needs_no_more_than_the_right_to_read() {
     );
 }
 
-#[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[tokio::test(start_paused = true)]
 async fn comparison_runs_beside_a_deployment_and_refuses_an_undeploy() {
-    let shop = Shop::set("compared-beside").await;
+    let shop = Shop::in_memory().await;
     let draft = shop.plan(&["a"]);
     let gate = switchyard_tests::fault::Gate::shut();
     shop.stage.east.add(Rule::patch("/configmaps/a", Fault::Hold(gate.clone())));

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use futures::{StreamExt, stream};
 use http::Method;
 use serde_json::{Value, json};
 use switchyard_proto::v1::Change;
@@ -12,7 +11,7 @@ use switchyard_tests::{
     plan::Draft,
 };
 
-use crate::stage::{Stage, assert_failed, check, config_map, eventually, within};
+use crate::stage::{Stage, assert_failed, config_map, eventually};
 
 fn with_ownership_label(stage: &Stage, mut object: Value) -> Value {
     object["metadata"]["labels"] = json!({"design.meshery.io/id": stage.design_id()});
@@ -61,21 +60,6 @@ async fn with_namespace(stage: &Stage) -> (String, Draft) {
     (name, down.step_timeout(60_000))
 }
 
-/// Removes the groups of custom resources from discovery. The check of a namespace lists every
-/// kind, and lists all of them again if one fails, so a CRD that another test creates or deletes
-/// meanwhile would change the number of requests.
-fn hide_custom_kinds(stage: &Stage) {
-    let hide = |response: &mut Canned| {
-        let mut discovery: Value = serde_json::from_slice(response.body()).unwrap();
-        discovery["items"].as_array_mut().unwrap().retain(|group| {
-            let name = group["metadata"]["name"].as_str().unwrap();
-            !name.contains('.') || name.ends_with(".k8s.io")
-        });
-        *response = response.clone().text(discovery.to_string());
-    };
-    stage.east.add(Rule::get("/apis", Fault::Alter(Arc::new(hide))).whole());
-}
-
 async fn create_config_map(stage: &Stage, namespace: &str, object: &Value) -> Value {
     stage.create(&stage.east, &format!("/api/v1/namespaces/{namespace}/configmaps"), object).await
 }
@@ -104,6 +88,10 @@ async fn served(stage: &Stage, group: &str, plural: &str) {
     .await;
 }
 
+fn expired() -> Canned {
+    Canned::refusal(410, "Expired", "The provided continue parameter is too old", Value::Null)
+}
+
 fn deletes(stage: &Stage) -> usize {
     stage.east.count(|seen| seen.method == Method::DELETE)
 }
@@ -115,32 +103,22 @@ fn assert_kept(stage: &Stage, outcome: &Outcome, component: &str, texts: &[&str]
 }
 
 /// Objects after the first page count, even if the list has to start again (410).
-#[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[tokio::test(start_paused = true)]
 async fn a_foreign_object_behind_the_first_page_keeps_a_namespace() {
-    let stage = Stage::set("pages").await;
-    hide_custom_kinds(&stage);
+    let stage = Stage::in_memory().await;
     let (name, down) = with_namespace(&stage).await;
-    stream::iter(0..505)
-        .map(|ix| with_ownership_label(&stage, config_map(&name, &format!("own-{ix}"))))
-        .for_each_concurrent(16, |object| {
-            let stage = &stage;
-            let name = &name;
-            async move {
-                stage.deployed(&format!("/api/v1/namespaces/{name}/configmaps"), &object).await;
-            }
-        })
-        .await;
+    let list = format!("/api/v1/namespaces/{name}/configmaps");
+    for ix in 0..505 {
+        let object = with_ownership_label(&stage, config_map(&name, &format!("own-{ix}")));
+        stage.deployed(&list, &object).await;
+    }
     create_config_map(&stage, &name, &config_map(&name, "zz-other")).await;
     let texts = ["it holds 1 object outside the design", "configmaps", "/zz-other"];
     assert_kept(&stage, &stage.run(&down).await, "namespace", &texts);
 
-    let list = format!("/api/v1/namespaces/{name}/configmaps");
     let pages = || stage.east.count(|seen| seen.path == list);
     assert_eq!(pages(), 2);
-    let expired =
-        Canned::refusal(410, "Expired", "The provided continue parameter is too old", Value::Null);
-    stage.east.add(Rule::get(&list, Fault::Respond(expired)).whole().after(1).times(1));
+    stage.east.add(Rule::get(&list, Fault::Respond(expired())).whole().after(1).times(1));
     assert_kept(&stage, &stage.run(&down).await, "namespace", &texts);
     assert_eq!(pages(), 6, "the first page, 410, both pages again");
 }
@@ -225,9 +203,9 @@ async fn an_object_whose_owner_lies_elsewhere_keeps_a_namespace() {
 
 /// Objects that the garbage collector is about to remove are waited for. They neither count as lost
 /// nor block the deletion.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_lost_its_owner_is_waited_for() {
-    let stage = Stage::set("orphans").await;
+    let stage = Stage::in_memory().await;
     let (name, down) = with_namespace(&stage).await;
     let gone = json!({
         "apiVersion": "v1", "kind": "ConfigMap",
@@ -244,14 +222,14 @@ async fn what_lost_its_owner_is_waited_for() {
         stage.east.wait_for(2, |seen| seen.path == path).await.unwrap();
         stage.delete(&stage.east, &format!("{path}/orphan")).await;
     };
-    tokio::join!(run_until_delete(&stage, down), collected);
+    tokio::join!(run_until_delete(&stage, &down), collected);
     assert_eq!(deletes(&stage), 1, "the namespace is deleted");
 }
 
 /// A forged page is not an empty list, and a group that does not answer is not empty.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_cannot_be_listed_is_not_taken_for_empty() {
-    let stage = Stage::set("unlisted").await;
+    let stage = Stage::in_memory().await;
     let (name, down) = with_namespace(&stage).await;
     let page = || Canned::status(404).text("<html>not found</html>");
     let welcome = || Canned::status(200).text("{}");
@@ -304,9 +282,9 @@ async fn a_crd_that_serves_no_version_is_kept() {
 }
 
 /// Kinds that can be listed but not deleted are views of other data, and do not count.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn kinds_that_nobody_can_delete_are_in_nobodys_way() {
-    let stage = Stage::set("views").await;
+    let stage = Stage::in_memory().await;
     let (_, down) = with_namespace(&stage).await;
     let alter: Arc<dyn Fn(&mut Canned) + Send + Sync> = Arc::new(|response: &mut Canned| {
         let mut all: Value = serde_json::from_slice(response.body()).unwrap();
@@ -334,16 +312,15 @@ async fn kinds_that_nobody_can_delete_are_in_nobodys_way() {
     stage
         .east
         .add(Rule::get("/apis/packages.example", Fault::Respond(Canned::status(200).json(&list))));
-    run_until_delete(&stage, down).await;
+    run_until_delete(&stage, &down).await;
     assert_eq!(deletes(&stage), 1, "the namespace is deleted");
 }
 
-/// Runs an undeploy until it sends a DELETE. No controller finalises a namespace here, so the wait
-/// after it is cancelled.
-async fn run_until_delete(stage: &Stage, down: Draft) {
-    let down = down.step_timeout(600_000);
-    let mut execution = stage.client.execute(down.seal(), stage.access_for(&down)).await.unwrap();
-    stage.east.wait_for(1, |seen| seen.method == http::Method::DELETE).await.unwrap();
-    execution.cancel("enough").await;
-    check(&within(execution.finish()).await.unwrap(), down.steps());
+/// Runs an undeploy until it sends the DELETE of a namespace. That is refused, since a scripted
+/// cluster cannot carry it out.
+async fn run_until_delete(stage: &Stage, down: &Draft) {
+    let forbidden = Canned::recorded("right is missing");
+    stage.east.add(Rule::delete("/api/v1/namespaces/", Fault::Respond(forbidden)));
+
+    assert_failed(&stage.run(down).await, "namespace", "FORBIDDEN", &[]);
 }

@@ -8,7 +8,6 @@ use switchyard_tests::{
     client,
     fault::{Canned, Fault, Gate, Rule, Seen},
     plan::Draft,
-    sandbox::closed_address,
 };
 
 use crate::stage::{Stage, assert_applied, assert_failed, eventually, failure, waits_reported};
@@ -157,9 +156,9 @@ async fn a_cluster_without_discovery_is_named_before_anything_is_written() {
 /// A CRD and objects of its kind in one plan, with and without declared order, on a cluster with
 /// lagging replicas: discovery lists the kind late, and the path answers 404, then 429 once, then
 /// 404 every other time.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_crd_and_its_objects_are_applied_in_one_run() {
-    let stage = Stage::set("crd-and-cr").await;
+    let stage = Stage::in_memory().await;
     let group = own_group(&stage);
     stage
         .east
@@ -222,21 +221,21 @@ async fn a_crd_whose_names_are_taken_has_failed() {
 }
 
 /// A CRD that is being deleted is not waited for until the step's timeout.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_crd_that_is_being_deleted_has_failed() {
-    let stage = Stage::set("crd-terminating").await;
+    let stage = Stage::in_memory().await;
     let group = own_group(&stage);
-    let mut with_finalizer = crd(&group, "widgets", "Widget");
-    with_finalizer["metadata"]["finalizers"] = json!(["example.com/kept"]);
-    let all = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-    let one = format!("{all}/widgets.{group}");
-    stage.create(&stage.east, all, &with_finalizer).await;
-    stage.delete(&stage.east, &one).await;
     let draft = Draft::on(&["east"]).step_timeout(RUNS_OUT_MS).apply(
         "definition",
         &[],
         &crd(&group, "widgets", "Widget"),
     );
+    assert_applied(&stage.run(&draft).await, "definition", Change::Created);
+    let path = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.{group}");
+    stage.east.scripted().edit(&path, |crd| {
+        crd["metadata"]["finalizers"] = json!(["example.com/kept"]);
+        crd["metadata"]["deletionTimestamp"] = crd["metadata"]["creationTimestamp"].clone();
+    });
 
     let outcome = stage.run(&draft).await;
 
@@ -406,34 +405,22 @@ async fn two_hundred_objects_of_five_kinds_take_five_questions_and_two_hundred_w
 
 /// A CRD whose conversion webhook is gone breaks only its own kind, and the message names the
 /// cause.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_broken_conversion_webhook_is_distinguished() {
-    let stage = Stage::set("conversion").await;
+    let stage = Stage::in_memory().await;
     let group = own_group(&stage);
-    let mut broken = crd(&group, "widgets", "Widget");
-    let mut second = broken["spec"]["versions"][0].clone();
-    second["name"] = json!("v2");
-    second["storage"] = json!(false);
-    broken["spec"]["versions"].as_array_mut().unwrap().push(second);
-    broken["spec"]["conversion"] = json!({
-        "strategy": "Webhook",
-        "webhook": {
-            "conversionReviewVersions": ["v1"],
-            "clientConfig": {"url": format!("https://{}/convert", closed_address())},
-        },
-    });
-    let mut object = custom(&stage, "Widget", "object");
-    object["apiVersion"] = json!(format!("{group}/v2"));
+    let down = Canned::recorded("conversion webhook is down for a new one");
+    stage.east.add(Rule::patch("/gadgets/object", Fault::Respond(down)));
     let draft = Draft::on(&["east"])
         .step_timeout(RUNS_OUT_MS)
-        .apply("definition", &[], &broken)
-        .apply("object", &["definition"], &object)
+        .apply("definition", &[], &crd(&group, "gadgets", "Gadget"))
+        .apply("object", &["definition"], &custom(&stage, "Gadget", "object"))
         .apply("map", &[], &stage.config_map("map"));
 
     let outcome = stage.run(&draft).await;
 
     assert_applied(&outcome, "definition", Change::Created);
-    assert_failed(&outcome, "object", "CONVERSION_UNAVAILABLE", &["Widget", "conversion webhook"]);
+    assert_failed(&outcome, "object", "CONVERSION_UNAVAILABLE", &["Gadget", "conversion webhook"]);
     assert_applied(&outcome, "map", Change::Created);
 }
 

@@ -1,7 +1,5 @@
 //! A run is carried out only if the objects are still as the caller observed them.
 
-use std::sync::Arc;
-
 use http::Method;
 use serde_json::json;
 use switchyard_proto::v1::{Expectation, Verdict};
@@ -9,7 +7,6 @@ use switchyard_tests::{
     client,
     fault::{Fault, Rule, Seen},
     plan::Draft,
-    sandbox::Sandbox,
 };
 use tonic::{Code, Status};
 
@@ -122,45 +119,27 @@ async fn successor_of_an_object_is_not_written() {
     let draft = plan(&stage, "2");
     let approved = observed(&stage.run(&draft.clone().dry_run()).await);
     let path = stage.path("v1/configmaps", "a");
-    let cluster = Sandbox::shared().await.unwrap().east();
-    let collection = path.trim_end_matches("/a").to_owned();
-    let replace = move || {
-        let collection = collection.clone();
-        let replaced = async move {
-            let client = cluster.client().await.unwrap();
-            let delete = http::Request::delete(format!("{collection}/a")).body(Vec::new()).unwrap();
-            client.request::<serde_json::Value>(delete).await.unwrap();
-            let object =
-                json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}})
-                    .to_string();
-            let create = http::Request::post(collection).header("content-type", "application/json");
-            client
-                .request::<serde_json::Value>(create.body(object.into_bytes()).unwrap())
-                .await
-                .unwrap();
-        };
-        std::thread::spawn(move || {
-            tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-                .unwrap()
-                .block_on(replaced);
-        })
-        .join()
-        .unwrap();
-    };
+
     // The first write of `a` is lost on its way, and meanwhile the object is replaced.
-    stage.east.add(Rule::patch("/configmaps/a", Fault::Before(Arc::new(replace))).times(1));
-    let draft = draft.step_timeout(20_000);
-    let outcome = run_if(&stage, approved, &draft).await.unwrap();
-    assert_failed(&outcome, "a", "STALE", &["a"]);
+    stage.east.add(Rule::patch("/configmaps/a", Fault::Ignore).times(1));
+    stage.east.forget();
+    let replace = async {
+        stage.east.wait_for(1, |seen| seen.is_apply_of("/configmaps/a")).await.unwrap();
+        stage.delete(&stage.east, &path).await;
+        let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}});
+        stage.create(&stage.east, path.trim_end_matches("/a"), &object).await;
+        stage.east.cut();
+    };
+    let (outcome, ()) = tokio::join!(run_if(&stage, approved, &draft), replace);
+
+    assert_failed(&outcome.unwrap(), "a", "STALE", &["a"]);
     let successor = stage.object("v1/configmaps", "a").await.unwrap();
     assert_eq!(successor["data"], serde_json::Value::Null);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn expectations_that_fit_no_step_are_refused() {
-    let stage = Stage::set_with("expected-bad", &[]).await;
+    let stage = Stage::in_memory_with(&[]).await;
     let draft = plan(&stage, "1");
     let expected = |step_id: &str, cluster: &str| Expectation {
         step_id: step_id.into(),

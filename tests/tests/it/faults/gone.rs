@@ -22,7 +22,14 @@ struct Deployed {
 
 impl Deployed {
     async fn new(test: &str, names: &[&str]) -> Self {
-        let stage = Stage::set_with(test, &[]).await;
+        Self::on(Stage::set_with(test, &[]).await, names).await
+    }
+
+    async fn in_memory(names: &[&str]) -> Self {
+        Self::on(Stage::in_memory_with(&[]).await, names).await
+    }
+
+    async fn on(stage: Stage, names: &[&str]) -> Self {
         let deployed = Self { stage };
         let draft =
             names.iter().fold(deployed.draft(), |draft, name| deployed.add(draft, name, &[]));
@@ -190,13 +197,14 @@ async fn objects_with_finalizers_are_watched_together_until_they_are_gone() {
     assert_eq!(deployed.stage.east.count(Seen::is_watch), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn objects_with_finalizers_are_read_where_they_cannot_be_watched() {
-    let deployed = Deployed::new("no-watch", &["a"]).await;
-    deployed.hold(&["a"], &["example.com/cleanup"]).await;
+    let deployed = Deployed::in_memory(&["a"]).await;
+    let path = deployed.path("a");
+    let cluster = deployed.stage.east.scripted();
+    cluster.edit(&path, |map| map["metadata"]["finalizers"] = json!(["example.com/cleanup"]));
     let refusal = Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null);
     deployed.stage.east.add(Rule::watch("/configmaps", Fault::Respond(refusal)));
-    let path = deployed.path("a");
     let controller = async {
         deployed
             .stage
@@ -204,7 +212,7 @@ async fn objects_with_finalizers_are_read_where_they_cannot_be_watched() {
             .wait_for(3, |seen| seen.method == Method::GET && seen.path == path)
             .await
             .unwrap();
-        deployed.hold(&["a"], &[]).await;
+        cluster.edit(&path, |map| map["metadata"]["finalizers"] = json!([]));
     };
     let down = deployed.add(deployed.draft().undeploy(), "a", &[]);
     let (outcome, ()) = tokio::join!(deployed.stage.run(&down), controller);
@@ -212,9 +220,9 @@ async fn objects_with_finalizers_are_read_where_they_cannot_be_watched() {
 }
 
 /// Without a list, each object is read before its DELETE. Absent ones are still no failure.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn objects_are_read_first_where_they_cannot_be_listed() {
-    let deployed = Deployed::new("no-list", &["a"]).await;
+    let deployed = Deployed::in_memory(&["a"]).await;
     let refusal = Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null);
     deployed.stage.east.add(
         Rule::get(deployed.path("").trim_end_matches('/'), Fault::Respond(refusal.clone())).whole(),

@@ -23,6 +23,10 @@ impl Design {
         Self { stage: Stage::set_with(test, &[]).await }
     }
 
+    async fn in_memory() -> Self {
+        Self { stage: Stage::in_memory_with(&[]).await }
+    }
+
     /// Returns a plan with these ConfigMaps, each of which depends on the previous one.
     fn chain(&self, names: &[&str]) -> Draft {
         self.add(Draft::on(&["east"]).design(&self.stage.design_id()), names)
@@ -195,17 +199,13 @@ async fn more_than_may_go_stay_all_of_them() {
     assert_eq!(design.run(at_most(3)).await.verdict(), Verdict::Succeeded);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nothing_is_removed_unless_every_component_succeeded() {
-    let design = Design::new("failed").await;
+    let design = Design::in_memory().await;
     design.run(design.chain(&["a", "b"])).await;
-    let mut wrong = design.stage.config_map("wrong");
-    wrong["data"] = json!({"no such key!": "x"});
-    let draft = pruned(design.chain(&["a"])).apply(
-        "wrong",
-        &[],
-        &design.stage.with_ownership_metadata(wrong, "wrong"),
-    );
+    let invalid = Canned::recorded("key of a ConfigMap");
+    design.stage.east.add(Rule::patch("/configmaps/wrong", Fault::Respond(invalid)));
+    let draft = design.add(pruned(design.chain(&["a"])), &["wrong"]);
     let outcome = design.run(draft).await;
     assert_eq!(reported(&outcome), [("b".to_owned(), Outcome::Cancelled, Change::Unspecified)]);
     assert_eq!(outcome.verdict(), Verdict::Partial);
@@ -213,9 +213,9 @@ async fn nothing_is_removed_unless_every_component_succeeded() {
 }
 
 /// The dependencies of an object that could not be removed stay too.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_cannot_be_removed_is_reported_and_holds_back_what_it_depends_on() {
-    let design = Design::new("stuck").await;
+    let design = Design::in_memory().await;
     design.run(design.chain(&["a", "b", "c"])).await;
     let forbidden = Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null);
     design.stage.east.add(Rule::delete("/c", Fault::Respond(forbidden)));

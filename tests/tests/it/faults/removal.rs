@@ -1,5 +1,6 @@
 //! What counts as removed, and what does not.
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::Method;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{Change, Outcome, Verdict};
@@ -35,16 +36,14 @@ async fn up(stage: &Stage, clusters: &[&str], names: &[&str]) -> Draft {
     )
 }
 
-/// Returns a stage for faults in the read of a single object before its DELETE. With Leases, one
-/// list replaces these reads.
-async fn reading_each_object(test: &str) -> Stage {
-    Stage::set_with(test, &["--run-lock", "process"]).await
-}
+/// Flags for faults in the read of a single object before its DELETE. With Leases, one list
+/// replaces these reads.
+const READING_EACH_OBJECT: &[&str] = &["--run-lock", "process"];
 
 /// An unreachable object is not gone, and its dependencies stay on every cluster.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn cluster_that_is_lost_is_not_taken_for_gone() {
-    let stage = reading_each_object("lost-cluster").await;
+    let stage = Stage::in_memory_with(READING_EACH_OBJECT).await;
     let down = up(&stage, &["east", "west"], &["a", "b"]).await.step_timeout(RUNS_OUT_MS);
     let gate = Gate::shut();
     stage.east.add(Rule::get("/configmaps/b", Fault::Hold(gate.clone())));
@@ -74,9 +73,9 @@ async fn cluster_that_is_lost_is_not_taken_for_gone() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn deletion_without_a_response_may_have_happened_unless_it_was_a_dry_run() {
-    let stage = Stage::set("unanswered-deletion").await;
+    let stage = Stage::in_memory().await;
     let down = up(&stage, &["east"], &["map"]).await;
     stage.east.add(Rule::delete("/configmaps/map", Fault::Cut));
 
@@ -91,9 +90,9 @@ async fn deletion_without_a_response_may_have_happened_unless_it_was_a_dry_run()
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn refusal_in_a_dry_run_stands_after_a_lost_response() {
-    let stage = Stage::set("dry-refusal-after-loss").await;
+    let stage = Stage::in_memory().await;
     let down = up(&stage, &["east"], &["map"]).await.dry_run();
     let forbidden = Canned::refusal(403, "Forbidden", "the role was revoked", Value::Null);
     stage.east.add(Rule::delete("/configmaps/map", Fault::Lose(Loss::GatewayTimeout)).times(1));
@@ -113,9 +112,9 @@ async fn refusal_in_a_dry_run_stands_after_a_lost_response() {
 }
 
 /// A page forged by something between is not the API server's response.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn not_found_of_somebody_else_is_no_proof() {
-    let stage = reading_each_object("made-up").await;
+    let stage = Stage::in_memory_with(READING_EACH_OBJECT).await;
     let down = up(&stage, &["east"], &["page", "empty"]).await.step_timeout(RUNS_OUT_MS);
     let page =
         Canned::status(404).text("<html>not found</html>").header("content-type", "text/html");
@@ -136,9 +135,9 @@ async fn not_found_of_somebody_else_is_no_proof() {
 }
 
 /// A refusal proves nothing about an earlier DELETE whose response was lost.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn refusal_after_a_lost_delete_is_decided_by_a_read_or_by_nobody() {
-    let stage = reading_each_object("lost-delete").await;
+    let stage = Stage::in_memory_with(READING_EACH_OBJECT).await;
     let down = up(&stage, &["east"], &["seen", "unseen"]).await;
     let later = || {
         Fault::Respond(
@@ -226,9 +225,9 @@ async fn deletion_that_was_accepted_is_waited_for() {
 
 /// A kind that working discovery does not list has no objects; if discovery failed, the result is
 /// indeterminate.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn kind_that_is_gone_differs_from_one_that_is_unknown() {
-    let stage = Stage::set("kind-gone").await;
+    let stage = Stage::in_memory().await;
     let custom = |group: &str| {
         json!({
             "apiVersion": format!("{group}/v1"),
@@ -258,9 +257,9 @@ async fn kind_that_is_gone_differs_from_one_that_is_unknown() {
 }
 
 /// After a cancel, objects with a sent DELETE are removed, and the rest is not attempted.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn cancel_in_the_middle_leaves_the_rest_in_place() {
-    let stage = Stage::set("cancelled-undeploy").await;
+    let stage = Stage::in_memory().await;
     let names = ["a", "b", "c", "d", "e"];
     let down = up(&stage, &["east"], &names).await;
     let gate = Gate::shut();
@@ -302,9 +301,9 @@ async fn cancel_in_the_middle_leaves_the_rest_in_place() {
 }
 
 /// In an undeploy, a step that failed on one cluster has failed, and its dependencies stay on both.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_stays_on_one_cluster_holds_back_on_every_cluster() {
-    let stage = Stage::set("stays-on-one").await;
+    let stage = Stage::in_memory().await;
     let down = up(&stage, &["east", "west"], &["a", "b"]).await;
     let refusal = Canned::refusal(403, "Forbidden", "configmaps \"b\" is forbidden", Value::Null);
     stage.west.add(Rule::delete("/configmaps/b", Fault::Respond(refusal)));
@@ -365,14 +364,15 @@ fn crd(group: &str, versions: &[(&str, bool)]) -> Value {
 }
 
 /// An HTML page in place of a group does not mean that the group and its objects are gone.
-#[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[tokio::test(start_paused = true)]
 async fn a_page_in_place_of_a_group_is_no_proof_that_its_objects_are_gone() {
-    let stage = Stage::set("group-page").await;
-    let (group, mut object) = custom_object(&stage, &[("v1", true)]).await;
-    object["metadata"]["finalizers"] = json!(["example.com/cleanup"]);
+    let stage = Stage::in_memory().await;
+    let (group, object) = custom_object(&stage, &[("v1", true)]).await;
     let path = format!("/apis/{group}/v1/namespaces/{}/widgets/w", stage.namespace);
-    stage.seize_as("controller", &path, &object).await;
+    stage
+        .east
+        .scripted()
+        .edit(&path, |live| live["metadata"]["finalizers"] = json!(["example.com/cleanup"]));
     stage
         .create(
             &stage.east,
@@ -434,7 +434,7 @@ async fn an_object_is_removed_in_the_version_that_is_served() {
 /// ownership label.
 #[tokio::test]
 async fn what_is_made_anew_meanwhile_is_left_in_place() {
-    let stage = reading_each_object("anew").await;
+    let stage = Stage::set_with("anew", READING_EACH_OBJECT).await;
     let down = up(&stage, &["east"], &["held", "lost"]).await;
     let path = |name: &str| stage.path("v1/configmaps", name);
     let anew = async |name: &str, is_there: bool| {
@@ -492,10 +492,10 @@ async fn what_is_made_anew_meanwhile_is_left_in_place() {
 
 /// Messages of refused removals are masked as in a deploy, and so is the value on the cluster,
 /// which is from an earlier version of the design.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn secret_values_in_what_denies_a_removal_are_masked() {
-    let stage = Stage::set("denied-removal").await;
-    let secret = |value: &str| {
+    let stage = Stage::in_memory().await;
+    let secret = |field: &str, value: &str| {
         json!({
             "apiVersion": "v1",
             "kind": "Secret",
@@ -504,7 +504,7 @@ async fn secret_values_in_what_denies_a_removal_are_masked() {
                 "namespace": stage.namespace,
                 "labels": {"design.meshery.io/id": stage.design_id()},
             },
-            "stringData": {"password": value},
+            field: {"password": value},
         })
     };
     let old = "old-canary&<7f1";
@@ -514,7 +514,7 @@ async fn secret_values_in_what_denies_a_removal_are_masked() {
             .run(&Draft::on(&["east"]).design(&stage.design_id()).apply(
                 "secret",
                 &[],
-                &secret(old)
+                &secret("data", &STANDARD.encode(old))
             ))
             .await
             .verdict(),
@@ -530,7 +530,7 @@ async fn secret_values_in_what_denies_a_removal_are_masked() {
         .run(&Draft::on(&["east"]).design(&stage.design_id()).undeploy().apply(
             "secret",
             &[],
-            &secret(new),
+            &secret("stringData", new),
         ))
         .await;
 

@@ -1,5 +1,7 @@
 //! Runs that stop once a component has failed, and that revert what they have changed.
 
+use std::time::Duration;
+
 use http::Method;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{
@@ -14,7 +16,6 @@ use switchyard_tests::{
 };
 
 use crate::stage::{Stage, check, eventually, run_id, within};
-use crate::world::LIMIT;
 
 /// A design with several versions.
 struct Design {
@@ -24,6 +25,14 @@ struct Design {
 impl Design {
     async fn new(test: &str) -> Self {
         Self { stage: Stage::set_with(test, &[]).await }
+    }
+
+    /// Returns a design on scripted clusters. There, east refuses the ConfigMap called `wrong`.
+    async fn in_memory(flags: &[&str]) -> Self {
+        let stage = Stage::in_memory_with(flags).await;
+        let invalid = Canned::recorded("key of a ConfigMap");
+        stage.east.add(Rule::patch("/configmaps/wrong", Fault::Respond(invalid)));
+        Self { stage }
     }
 
     fn on(&self, clusters: &[&str]) -> Draft {
@@ -89,9 +98,9 @@ fn writes(seen: &[Seen]) -> Vec<(Method, String)> {
         .collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn run_that_stops_on_failure_records_what_is_in_flight_and_cancels_the_rest() {
-    let design = Design::new("stops").await;
+    let design = Design::in_memory(&[]).await;
     let gate = Gate::shut();
     design.stage.east.add(Rule::patch("/slow", Fault::Hold(gate.clone())));
     let draft = design
@@ -207,9 +216,9 @@ async fn what_a_failed_run_has_changed_is_as_it_was_before() {
     assert_eq!(writes(&design.stage.east.seen()), []);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn failure_on_one_cluster_reverts_both() {
-    let design = Design::new("both").await;
+    let design = Design::in_memory(&[]).await;
     let refusal = Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null);
     design.stage.west.add(Rule::patch("/configmaps/b", Fault::Respond(refusal)));
     let draft = design.on(&["east", "west"]).apply("a", &[], &design.map("a", "1")).apply(
@@ -323,9 +332,9 @@ async fn adopted_object_goes_back_to_its_owner() {
 }
 
 /// A cancel alone is no failure.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn run_that_is_cancelled_is_not_rolled_back() {
-    let design = Design::new("cancelled").await;
+    let design = Design::in_memory(&[]).await;
     let gate = Gate::shut();
     design.stage.east.add(Rule::patch("/configmaps/b", Fault::Hold(gate.clone())));
     let draft = design
@@ -357,12 +366,9 @@ async fn run_that_is_cancelled_is_not_rolled_back() {
 
 /// A shutdown does not interrupt a rollback until the grace period is nearly over. Then the rest is
 /// reported.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn rollback_goes_on_during_a_shutdown_for_as_long_as_there_is_time() {
-    let design = Design::new("shutdown").await;
-    let mut program =
-        Program::Executor.prepare().arg("--grace-period").arg("12s").start().await.unwrap();
-    let client = Client::connect(&program.url(), &program.url()).await.unwrap();
+    let design = Design::in_memory(&["--grace-period", "12s"]).await;
     let gate = Gate::shut();
     design.stage.east.add(Rule::delete("/configmaps/c", Fault::Hold(gate.clone())));
     design.stage.east.add(Rule::delete("/configmaps/b", Fault::Ignore));
@@ -374,11 +380,10 @@ async fn rollback_goes_on_during_a_shutdown_for_as_long_as_there_is_time() {
         .apply("wrong", &["c"], &design.wrong("wrong"));
     let draft = rolled_back(draft);
     let mut execution =
-        client.execute(draft.seal(), design.stage.access_for(&draft)).await.unwrap();
+        design.stage.client.execute(draft.seal(), design.stage.access_for(&draft)).await.unwrap();
     design.stage.east.wait_for(1, |seen| seen.method == Method::DELETE).await.unwrap();
-    program.process().signal(rustix::process::Signal::TERM);
-    eventually("the signal to be noticed", async || program.log().contains("received a signal"))
-        .await;
+    design.stage.executor.shutdown().drain();
+    tokio::time::sleep(Duration::from_secs(1)).await;
     gate.open();
     let mut outcome = client::Outcome::default();
     while let Some(event) = within(execution.next()).await.unwrap() {
@@ -389,7 +394,7 @@ async fn rollback_goes_on_during_a_shutdown_for_as_long_as_there_is_time() {
     assert_eq!(reverted(&outcome, "b"), [(Outcome::Indeterminate, Change::Unspecified)]);
     assert_eq!(reverted(&outcome, "a"), [(Outcome::Cancelled, Change::Unspecified)]);
     assert_eq!(outcome.outcomes()["a"], Outcome::Succeeded);
-    program.process().wait(LIMIT).await;
+    within(design.stage.executor.drain()).await.unwrap();
 }
 
 /// After `kill -9` in the middle of a rollback, the former plan gives the former state.

@@ -31,20 +31,32 @@ struct Deployed {
 
 impl Deployed {
     async fn set(test: &str, objects: impl Fn(&Stage) -> Vec<Value>) -> Self {
-        let stage = Stage::set_with(test, &[]).await;
+        Self::on(Stage::set_with(test, &[]).await, objects)
+    }
+
+    fn on(stage: Stage, objects: impl Fn(&Stage) -> Vec<Value>) -> Self {
         let objects = objects(&stage);
         Self { stage, objects, version: "0.0.1" }
     }
 
-    /// Deploys for the first time: nothing is listed, and everything is written.
+    /// Returns the objects after their first deployment to a real cluster.
     async fn first(test: &str, objects: impl Fn(&Stage) -> Vec<Value>) -> Self {
-        let deployed = Self::set(test, objects).await;
-        let outcome = deployed.run(deployed.draft()).await;
+        Self::set(test, objects).await.deploy_first().await
+    }
+
+    /// Does the same with a scripted cluster.
+    async fn in_memory(objects: impl Fn(&Stage) -> Vec<Value>) -> Self {
+        Self::on(Stage::in_memory_with(&[]).await, objects).deploy_first().await
+    }
+
+    /// Deploys for the first time: nothing is listed, and everything is written.
+    async fn deploy_first(self) -> Self {
+        let outcome = self.run(self.draft()).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
-        let east = &deployed.stage.east;
-        assert_eq!((east.count(is_patch), east.count(is_list)), (deployed.objects.len(), 0));
+        let east = &self.stage.east;
+        assert_eq!((east.count(is_patch), east.count(is_list)), (self.objects.len(), 0));
         assert!(outcome.targets().all(|target| target.evidence() == Evidence::Written));
-        deployed
+        self
     }
 
     fn draft(&self) -> Draft {
@@ -133,9 +145,9 @@ async fn more_than_a_page_is_listed_to_the_last() {
 }
 
 /// The beginning of a page has the token of the next one, which is requested at once.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn next_page_is_requested_while_one_still_arrives() {
-    let deployed = Deployed::first("ahead", maps(1)).await;
+    let deployed = Deployed::in_memory(maps(1)).await;
     let page = r#"{"kind":"ConfigMapList","apiVersion":"v1","metadata":{"continue":"ahead","resourceVersion":"1"},"items":["#;
     let east = &deployed.stage.east;
     east.add(Rule::get("/configmaps", Fault::Begin(Canned::status(200).text(page))).times(1));
@@ -224,9 +236,9 @@ async fn everything_is_written_when_that_is_asked_for() {
 
 /// Credentials that may list a namespace but not the cluster are enough; without any right to list,
 /// everything is written as before.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn credentials_that_may_not_list_cost_writes_and_no_failure() {
-    let deployed = Deployed::first("no-list", maps(3)).await;
+    let deployed = Deployed::in_memory(maps(3)).await;
     let east = &deployed.stage.east;
     let forbidden = || {
         Fault::Respond(Canned::refusal(403, "Forbidden", "configmaps is forbidden", Value::Null))
@@ -244,9 +256,9 @@ async fn credentials_that_may_not_list_cost_writes_and_no_failure() {
 }
 
 /// An object that a list could not show is written; it does not count as missing.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lists_that_fail_cost_writes_and_no_failure() {
-    let deployed = Deployed::first("lists-fail", maps(3)).await;
+    let deployed = Deployed::in_memory(maps(3)).await;
     let east = &deployed.stage.east;
     let html = Canned::status(200).text("<html>welcome</html>");
     for response in [Canned::status(503), Canned::status(404), html] {
@@ -380,9 +392,9 @@ async fn crd_is_written_if_its_schema_differs_and_read_if_it_is_not_established(
     assert_eq!((lists, patches, east.count(|seen| seen.path.contains("/gadgets."))), (1, 0, 1));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn crds_that_were_listed_ahead_are_listed_again_if_another_run_came_in_between() {
-    let deployed = Deployed::first("listed-ahead", |_| vec![gadgets(&new_group())]).await;
+    let deployed = Deployed::in_memory(|_| vec![gadgets(&new_group())]).await;
     let east = &deployed.stage.east;
     // What is read before the lock is the state after another run than the last.
     east.add(Rule::get("/leases/", replacing("SUCCEEDED", "PARTIAL")).times(1));
