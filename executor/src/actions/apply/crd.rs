@@ -101,13 +101,23 @@ pub(in crate::actions) async fn loss(
             &kind,
             "",
             task.order.response_deadline,
-            |object: &Value| note_lost_fields(task, change, version, &kind, object, &mut lost),
+            |in_version: &mut BTreeMap<String, String>, object: &Value| {
+                note_lost_fields(task, change, version, &kind, object, in_version)
+            },
         );
-        if let Err(why) = listed.await {
-            return Some(format!(
-                "it lacks fields or versions, and the objects could not be checked for them: {}",
-                String::from(why)
-            ));
+        let in_version = match listed.await {
+            Ok(in_version) => in_version,
+            Err(why) => {
+                return Some(format!(
+                    "it lacks fields or versions, and the objects could not be checked for them: \
+                     {}",
+                    String::from(why)
+                ));
+            }
+        };
+
+        for (field, object) in in_version {
+            lost.entry(field).or_insert(object);
         }
     }
 

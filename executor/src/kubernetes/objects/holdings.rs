@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::{
     Cluster,
-    listing::{self, Ask, Kind, ListError, ListSelector, METADATA_LIST, Piece},
+    listing::{self, Ask, Kind, ListError, ListSelector, METADATA_LIST},
 };
 use crate::{kubernetes::client::discovery::Resource, wire::List};
 
@@ -56,21 +56,14 @@ pub(crate) async fn objects<T>(
 
     let mut list = async |namespace: &str| {
         let ask = Ask { accept, selector, whole: true };
-        let mut kept = Vec::new();
-        listing::pages(cluster, &kind, namespace, ask, deadline, |piece| {
-            let Piece::Page(reply) = piece else {
-                kept.clear();
-                return Ok(None);
-            };
-
+        listing::pages(cluster, &kind, namespace, ask, deadline, |kept: &mut Vec<T>, reply| {
             let mut share = room.share(usize::MAX);
             share.take(reply.body.len()).map_err(|why| ListError::Failed(why.to_string()))?;
             let page: List<&RawValue> = listing::page(&kind, reply)?;
             kept.extend(page.items.iter().filter_map(|item| keep(item.get())));
             Ok(page.next())
         })
-        .await?;
-        Ok(kept)
+        .await
     };
 
     match list("").await {

@@ -61,6 +61,12 @@ pub(super) struct ListResult<T> {
     pub(super) more: bool,
 }
 
+impl<T> Default for ListResult<T> {
+    fn default() -> Self {
+        Self { items: Vec::new(), more: false }
+    }
+}
+
 /// Options of a list request.
 #[derive(Clone, Copy)]
 pub(super) struct Ask<'a> {
@@ -79,14 +85,6 @@ pub(super) enum ListSelector<'a> {
     Label((&'a str, &'a str)),
     /// The objects with this name, in any namespace.
     Name(&'a str),
-}
-
-/// Part of a list that is read page by page.
-pub(super) enum Piece<'a> {
-    /// The list starts again. Discard all earlier pages.
-    Restart,
-    /// A page.
-    Page(&'a Reply),
 }
 
 /// Reason why a list is incomplete.
@@ -119,22 +117,15 @@ pub(super) async fn list<T>(
     mut keep: impl FnMut(Metadata) -> T,
     enough: impl Fn(&[T]) -> bool,
 ) -> Result<ListResult<T>, ListError> {
-    let mut listed = ListResult { items: Vec::new(), more: false };
     let ask = Ask { accept: METADATA_LIST, selector: ListSelector::All, whole: false };
-    pages(cluster, kind, namespace, ask, deadline, |piece| {
-        let Piece::Page(reply) = piece else {
-            listed.items.clear();
-            return Ok(None);
-        };
-
+    pages(cluster, kind, namespace, ask, deadline, |listed: &mut ListResult<T>, reply| {
         let page: List<object::Bare> = page(kind, reply)?;
         let next = page.next();
         listed.items.extend(page.items.into_iter().map(|item| keep(item.metadata)));
         listed.more = next.is_some() && enough(&listed.items);
         Ok(next.filter(|_| !listed.more))
     })
-    .await?;
-    Ok(listed)
+    .await
 }
 
 /// Returns the names of all objects of a kind in a namespace, if they can be listed and fit on one
@@ -150,45 +141,47 @@ pub(crate) async fn names(
     (!listed.more).then(|| listed.items.into_iter().collect())
 }
 
-/// Calls `visit` with each whole object of a kind, in all namespaces if `namespace` is empty.
-/// `visit` sees an object again if the list has to be restarted.
-pub(crate) async fn each(
+/// Calls `visit` with each whole object of a kind, in all namespaces if `namespace` is empty, and
+/// returns what it has collected. If the list has to be restarted, it begins with a new collection.
+pub(crate) async fn each<C: Default>(
     cluster: &Cluster,
     kind: &Kind,
     namespace: &str,
     deadline: Instant,
-    mut visit: impl FnMut(&serde_json::Value),
-) -> Result<(), ListError> {
+    mut visit: impl FnMut(&mut C, &serde_json::Value),
+) -> Result<C, ListError> {
     let ask = Ask { accept: "application/json", selector: ListSelector::All, whole: true };
-    pages(cluster, kind, namespace, ask, deadline, |piece| {
-        let Piece::Page(reply) = piece else { return Ok(None) };
+    pages(cluster, kind, namespace, ask, deadline, |collected: &mut C, reply| {
         let page: List<&RawValue> = page(kind, reply)?;
         for item in &page.items {
             let object = serde_json::from_str(item.get()).map_err(|_| {
                 ListError::Failed(format!("one of the {} cannot be parsed", kind.resource.plural))
             })?;
-            visit(&object);
+            visit(collected, &object);
         }
         Ok(page.next())
     })
     .await
 }
 
-/// Lists the objects of a kind page by page, in all namespaces if `namespace` is empty. `take`
-/// returns the continue token of the next page, or `None` to stop. The request sets no
-/// `resourceVersion`, so that the response does not come from an outdated cache.
+/// Lists the objects of a kind page by page, in all namespaces if `namespace` is empty. `take` adds
+/// a page to the result, and returns the continue token of the next page, or `None` to stop. If the
+/// list has to be restarted, so is the result, since objects of the earlier pages may be gone.
+///
+/// The request sets no `resourceVersion`, so that the response does not come from an outdated
+/// cache.
 ///
 /// # Errors
 ///
 /// Returns an error if there is no response for a page, or if `take` fails.
-pub(super) async fn pages(
+pub(super) async fn pages<C: Default>(
     cluster: &Cluster,
     kind: &Kind,
     namespace: &str,
     ask: Ask<'_>,
     deadline: Instant,
-    mut take: impl FnMut(Piece<'_>) -> Result<Option<String>, ListError>,
-) -> Result<(), ListError> {
+    mut take: impl FnMut(&mut C, &Reply) -> Result<Option<String>, ListError>,
+) -> Result<C, ListError> {
     let path = object::collection(&kind.api_version, &kind.resource, namespace);
     let target = RequestTarget {
         method: "LIST",
@@ -228,6 +221,7 @@ pub(super) async fn pages(
     let mut token = String::new();
     let mut due = Some(String::new());
     let mut restarts = 0;
+    let mut collected = C::default();
     loop {
         if let Some(token) = due.take() {
             let (page, after) = request(&token);
@@ -248,11 +242,11 @@ pub(super) async fn pages(
             if reply.status == StatusCode::GONE && !token.is_empty() && restarts < RESTARTS {
                 restarts += 1;
                 requested.clear();
-                take(Piece::Restart)?;
+                collected = C::default();
                 String::new()
             } else {
-                match take(Piece::Page(&reply))? {
-                    None => return Ok(()),
+                match take(&mut collected, &reply)? {
+                    None => return Ok(collected),
                     Some(following) if following == token => {
                         return Err(ListError::Failed(format!(
                             "the list of {} repeats a page",
@@ -367,16 +361,13 @@ pub(crate) async fn labelled(
     deadline: Instant,
 ) -> Result<Vec<crate::wire::Metadata>, ListError> {
     let ask = Ask { accept: METADATA_LIST, selector: ListSelector::Label(label), whole: true };
-    let mut objects = Vec::new();
-    pages(cluster, kind, namespace, ask, deadline, |piece| {
-        let Piece::Page(reply) = piece else { return Ok(None) };
+    pages(cluster, kind, namespace, ask, deadline, |objects: &mut Vec<_>, reply| {
         let page: List<crate::wire::Bare> = page(kind, reply)?;
         let next = page.next();
         objects.extend(page.items.into_iter().map(|item| item.metadata));
         Ok(next)
     })
-    .await?;
-    Ok(objects)
+    .await
 }
 
 #[cfg(test)]

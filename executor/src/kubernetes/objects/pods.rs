@@ -64,8 +64,7 @@ impl Cluster {
         let resource = Resource { plural: "pods".into(), namespaced: true, has_status: true };
         let kind = Kind { api_version: "v1".into(), kind: "Pod".into(), resource };
 
-        let mut pods = Vec::new();
-        listing::each(self, &kind, namespace, deadline, |pod| {
+        let pods = listing::each(self, &kind, namespace, deadline, |pods: &mut Vec<_>, pod| {
             pods.extend(summarize(pod, namespace))
         })
         .await?;

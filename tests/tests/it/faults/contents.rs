@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 use switchyard_proto::v1::Change;
 use switchyard_tests::{
     client::Outcome,
-    fault::{Canned, Fault, Rule},
+    fault::{Canned, Fault, Gate, Rule},
     plan::Draft,
 };
 
-use crate::stage::{Stage, assert_failed, config_map, eventually};
+use crate::stage::{Stage, assert_applied, assert_failed, config_map, eventually};
 
 fn with_ownership_label(stage: &Stage, mut object: Value) -> Value {
     object["metadata"]["labels"] = json!({"design.meshery.io/id": stage.design_id()});
@@ -121,6 +121,50 @@ async fn a_foreign_object_behind_the_first_page_keeps_a_namespace() {
     stage.east.add(Rule::get(&list, Fault::Respond(expired())).whole().after(1).times(1));
     assert_kept(&stage, &stage.run(&down).await, "namespace", &texts);
     assert_eq!(pages(), 6, "the first page, 410, both pages again");
+}
+
+/// Lets the token for the second page of a list expire, and deletes an object before the list
+/// starts again.
+pub(super) async fn delete_during_restart(stage: &Stage, list: &str, object: &str) {
+    let gate = Gate::shut();
+    stage.east.add(Rule::get(list, Fault::Respond(expired())).whole().after(1).times(1));
+    stage.east.add(Rule::get(list, Fault::Hold(gate.clone())).whole().after(1));
+
+    stage.east.wait_for(3, |seen| seen.path == list).await.unwrap();
+    stage.delete(&stage.east, object).await;
+    gate.open();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_object_that_went_before_the_list_restarted_keeps_no_field_in_its_crd() {
+    let stage = Stage::in_memory().await;
+    let with_fields = |properties: Value| {
+        let mut crd = crd(&stage, "example.com", "widgets", &json!({"name": "v1", "served": true}));
+        crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"] =
+            json!({"type": "object", "properties": properties});
+        Draft::on(&["east"])
+            .design(&stage.design_id())
+            .options(|options| options.keep_crds_in_use = true)
+            .apply("definition", &[], &crd)
+    };
+    let text = json!({"type": "string"});
+    stage.run(&with_fields(json!({"size": text, "backup": text}))).await;
+    for ix in 0..=500 {
+        stage.east.scripted().create(&json!({
+            "apiVersion": "example.com/v1", "kind": "Widget",
+            "metadata": {"name": format!("w-{ix}"), "namespace": stage.namespace},
+        }));
+    }
+    let first = stage.path("example.com/v1/widgets", "w-0");
+    stage.east.scripted().edit(&first, |widget| widget["backup"] = json!("daily"));
+    let smaller = with_fields(json!({"size": text}));
+    assert_applied(&stage.run(&smaller).await, "definition", Change::Unchanged);
+
+    stage.east.forget();
+    let restart = delete_during_restart(&stage, "/apis/example.com/v1/widgets", &first);
+    let ((), outcome) = tokio::join!(restart, stage.run(&smaller));
+
+    assert_applied(&outcome, "definition", Change::Configured);
 }
 
 /// A kind that only another version of its group serves is checked too.

@@ -11,6 +11,7 @@ use switchyard_tests::{
     plan::Draft,
 };
 
+use super::contents::delete_during_restart;
 use crate::stage::Stage;
 
 /// A design whose components can be dropped.
@@ -229,6 +230,40 @@ async fn what_cannot_be_removed_is_reported_and_holds_back_what_it_depends_on() 
     assert_eq!(outcome.verdict(), Verdict::Partial);
     assert_eq!(left_overs(&outcome)[0].error.as_ref().unwrap().reason, "FORBIDDEN");
     assert!(design.has("b").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pod_that_went_before_the_list_restarted_keeps_nothing_that_it_used() {
+    let design = Design::in_memory().await;
+    let stage = &design.stage;
+    let set = json!({
+        "apiVersion": "apps/v1", "kind": "StatefulSet",
+        "metadata": {"name": "db", "namespace": stage.namespace},
+    });
+    let set = stage.with_ownership_metadata(set, "db");
+    design.run(design.chain(&["old"]).apply("db", &[], &set)).await;
+    let uid = &stage.object("apps/v1/statefulsets", "db").await.unwrap()["metadata"]["uid"];
+    let owner = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db", "uid": uid});
+    for ix in 0..=500 {
+        let name = format!("db-{ix}");
+        stage.east.scripted().create(&json!({
+            "apiVersion": "v1", "kind": "Pod",
+            "metadata": {"name": name, "namespace": stage.namespace, "ownerReferences": [owner]},
+        }));
+    }
+    let first = stage.path("v1/pods", "db-0");
+    let volumes = json!([{"name": "settings", "configMap": {"name": "old"}}]);
+    stage.east.scripted().edit(&first, |pod| pod["spec"]["volumes"] = volumes);
+    let next = pruned(design.chain(&[]).apply("db", &[], &set));
+    design.run(next.clone()).await;
+    assert!(design.has("old").await, "the pod uses it");
+
+    stage.east.forget();
+    let restart = delete_during_restart(stage, first.trim_end_matches("/db-0"), &first);
+    let ((), outcome) = tokio::join!(restart, stage.run(&next));
+
+    let removed = ("old".to_owned(), Outcome::Succeeded, Change::Removed);
+    assert_eq!(reported(&outcome), [removed], "{:#?}", left_overs(&outcome));
 }
 
 /// Marked objects that were not applied by the executor are reported and stay, and so do those that

@@ -12,7 +12,7 @@ use crate::{
         client::{Reply, discovery::Resource},
         objects::{
             Cluster,
-            listing::{self, Ask, Kind, ListError, ListSelector, Piece},
+            listing::{self, Ask, Kind, ListError, ListSelector},
         },
     },
     policy::{
@@ -89,19 +89,13 @@ async fn list(
     let kind = Kind { api_version: API_VERSION.into(), kind: "Lease".into(), resource };
     let ask = Ask { accept: "application/json", selector, whole: true };
 
-    let mut leases = Vec::new();
-    listing::pages(cluster, &kind, namespace, ask, deadline, |piece| {
-        let Piece::Page(reply) = piece else {
-            leases.clear();
-            return Ok(None);
-        };
+    listing::pages(cluster, &kind, namespace, ask, deadline, |leases: &mut Vec<_>, reply| {
         let page: List<Lease> = listing::page(&kind, reply)?;
         let next = page.next();
         leases.extend(page.items.into_iter().filter_map(|lease| parse_lease(lease, reply)));
         Ok(next)
     })
-    .await?;
-    Ok(leases)
+    .await
 }
 
 /// Parses a Lease that was listed in `reply`; `None` if it is not the Lease of a design.
