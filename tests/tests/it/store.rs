@@ -1,8 +1,9 @@
 //! Executors with a store: what callers see of runs, and runs that outlive their executor.
 //!
-//! The executors are separate processes, and the databases and API servers are real. A proxy before
-//! each API server holds a request, so that a run is at a known point when its executor or its
-//! database is disturbed.
+//! The executors are separate processes, and the databases are real. So are the API servers on
+//! which a run is taken over; the tests of the database and of the calls have scripted clusters. A
+//! proxy before each cluster holds a request, so that a run is at a known point when its executor
+//! or its database is disturbed.
 
 mod calls;
 mod database;

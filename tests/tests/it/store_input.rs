@@ -20,6 +20,7 @@ use switchyard_tests::{
     plan::Draft,
     programs::{Preparation, Program, Running},
     sandbox::{Folder, Postgres, Sandbox},
+    scripted::ScriptedCluster,
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -92,16 +93,17 @@ async fn connect(executor: &Running) -> Client {
     Client::connect(&executor.url(), &executor.url()).await.unwrap()
 }
 
-/// Performs a dry run of one ConfigMap, whose request id is also its label `request`.
+/// Performs a dry run of one ConfigMap on a scripted cluster. Its request id is also its label
+/// `request`.
 async fn run(executor: &Running, request_id: &str) -> Outcome {
-    let east = Sandbox::shared().await.unwrap().east();
+    let east = Proxy::before_scripted(&ScriptedCluster::new("east")).await.unwrap();
     let metadata = json!({"name": "stored", "namespace": "default"});
     let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
     let draft = Draft::on(&["east"]).design("stored").dry_run().apply("stored", &[], &object);
     let labels = [("request".to_owned(), request_id.to_owned())].into();
     let start = Part::Start(Start { request_id: request_id.to_owned(), labels });
     let mut parts =
-        vec![start, Part::Cluster(client::kubeconfig("east", east.kubeconfig_admin().to_string()))];
+        vec![start, Part::Cluster(client::kubeconfig("east", east.kubeconfig().to_string()))];
     parts.extend(draft.seal().into_parts());
     let outcome = connect(executor).await.open(parts).await.unwrap().finish().await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded);

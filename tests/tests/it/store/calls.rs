@@ -9,13 +9,14 @@ use switchyard_proto::v1::{
     WatchRunRequest,
 };
 use switchyard_service::status::{Reason, reason_and_message};
-use switchyard_tests::{fault::Gate, fleet::Watcher};
+use switchyard_tests::{
+    fault::{Canned, Fault, Gate, Rule},
+    fleet::Watcher,
+};
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
-use super::stage::{
-    App, Stage, Store, TERM, begin, check, connect, eventually, get, refused, within,
-};
+use super::stage::{Stage, Store, TERM, begin, check, connect, eventually, get, refused, within};
 
 #[tokio::test]
 async fn calls_without_a_store() {
@@ -34,7 +35,7 @@ async fn calls_with_postgres() {
 }
 
 async fn suite(store: Store, executors: usize) {
-    let Some(mut stage) = Stage::set(store, executors, None).await else { return };
+    let Some(mut stage) = Stage::scripted(store, executors, None).await else { return };
     // First, since it counts all runs.
     runs_are_listed_by_filters_and_in_pages(&stage).await;
     every_executor_responds_for_a_run_that_has_ended(&stage, store).await;
@@ -68,14 +69,16 @@ async fn events_after(
 }
 
 async fn runs_are_listed_by_filters_and_in_pages(stage: &Stage) {
-    let one = App::new().await;
-    let other = App::new().await;
+    let one = stage.app();
+    let other = stage.app();
     let urls = stage.urls();
     // Characters that have a meaning in SQL or in its patterns.
     let odd = r#"50%_'; --\ "ü""#;
     let labels = |pairs: &[(&str, &str)]| {
         pairs.iter().map(|&(key, value)| (key.into(), value.into())).collect()
     };
+    let invalid = Fault::Respond(Canned::recorded("key of a ConfigMap"));
+    stage.proxies[0].add(Rule::patch("/configmaps/wrong", invalid));
     let map = other.config_map("map", "1");
     let runs = [
         (one.chain(1, "1"), &[("team", "a"), ("ticket", odd)][..]),
@@ -133,7 +136,7 @@ async fn runs_are_listed_by_filters_and_in_pages(stage: &Stage) {
 }
 
 async fn every_executor_responds_for_a_run_that_has_ended(stage: &Stage, store: Store) {
-    let app = App::new().await;
+    let app = stage.app();
     let urls = stage.urls();
     let draft = app.chain(3, "1");
     let outcome = stage.run_at(&urls[0], Start::default(), &draft).await.unwrap();
@@ -172,7 +175,7 @@ async fn every_executor_responds_for_a_run_that_has_ended(stage: &Stage, store: 
 }
 
 async fn any_executor_watches_and_cancels_a_run_in_progress(stage: &Stage) {
-    let app = App::new().await;
+    let app = stage.app();
     let urls = stage.urls();
     let gate = Gate::shut();
     let path = stage.hold("map-1", &gate);
@@ -215,7 +218,7 @@ async fn any_executor_watches_and_cancels_a_run_in_progress(stage: &Stage) {
 }
 
 async fn one_request_id_starts_one_run(stage: &Stage) {
-    let app = App::new().await;
+    let app = stage.app();
     let urls = stage.urls();
     let draft = app.chain(3, "1");
     stage.proxies[0].forget();
@@ -253,7 +256,7 @@ async fn one_request_id_starts_one_run(stage: &Stage) {
 }
 
 async fn history_survives_a_restart_if_there_is_a_store(stage: &mut Stage, store: Store) {
-    let draft = App::new().await.chain(2, "1");
+    let draft = stage.app().chain(2, "1");
     let outcome = stage.run_at(&stage.fleet.url(), requested("before"), &draft).await.unwrap();
     let id = &outcome.summary.run_id;
     let history = async |stage: &Stage| {
@@ -288,8 +291,8 @@ async fn history_survives_a_restart_if_there_is_a_store(stage: &mut Stage, store
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn new_runs_are_refused_while_the_database_is_away() {
-    let Some(mut stage) = Stage::set(Store::OwnPostgres, 1, None).await else { return };
-    let app = App::new().await;
+    let Some(mut stage) = Stage::scripted(Store::OwnPostgres, 1, None).await else { return };
+    let app = stage.app();
     let url = stage.fleet.url();
     let draft = app.chain(2, "1");
     stage.own_postgres.as_mut().unwrap().stop().await.unwrap();
@@ -330,8 +333,8 @@ async fn new_runs_are_refused_while_the_database_is_away() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn nothing_is_written_unless_the_first_event_is_stored() {
-    let Some(stage) = Stage::set(Store::Postgres, 1, Some(TERM)).await else { return };
-    let app = App::new().await;
+    let Some(stage) = Stage::scripted(Store::Postgres, 1, Some(TERM)).await else { return };
+    let app = stage.app();
     let postgres = stage.database();
     postgres
         .sql(&stage.url, "ALTER TABLE run_parts ADD CONSTRAINT no_events CHECK (kind <> 'events')")
@@ -356,8 +359,8 @@ async fn nothing_is_written_unless_the_first_event_is_stored() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_that_had_to_wait_for_the_database_keeps_its_claim() {
-    let stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
-    let app = App::new().await;
+    let stage = Stage::scripted(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let app = stage.app();
     let url = stage.fleet.url();
     let other = rusqlite::Connection::open(stage.folder.path().join("runs.db")).unwrap();
     other.execute_batch("BEGIN IMMEDIATE").unwrap();

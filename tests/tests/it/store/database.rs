@@ -13,7 +13,7 @@ use switchyard_tests::{
 use tonic::Code;
 
 use super::{
-    stage::{App, Stage, Store, TERM, eventually, resumed},
+    stage::{Stage, Store, TERM, eventually, resumed},
     takeover::stored,
 };
 use crate::metrics;
@@ -36,8 +36,8 @@ fn metric(stage: &Stage, name: &str) -> u64 {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn restore_does_not_revive_an_undeploy_that_was_cancelled() {
-    let Some(mut stage) = Stage::set(Store::Postgres, 1, Some(TERM)).await else { return };
-    let app = App::new().await;
+    let Some(mut stage) = Stage::scripted(Store::Postgres, 1, Some(TERM)).await else { return };
+    let app = stage.app();
     let gate = Gate::shut();
     stage.run(&app.chain(3, "1")).await;
     stage.proxies[0].add(Rule::delete("/map-0", Fault::Hold(gate.clone())).times(1));
@@ -64,8 +64,8 @@ async fn restore_does_not_revive_an_undeploy_that_was_cancelled() {
 
 #[tokio::test]
 async fn restored_at_ends_earlier_runs_as_indeterminate_and_spares_later_ones() {
-    let Some(mut stage) = Stage::set(Store::Postgres, 1, Some(TERM)).await else { return };
-    let app = App::new().await;
+    let Some(mut stage) = Stage::scripted(Store::Postgres, 1, Some(TERM)).await else { return };
+    let app = stage.app();
     let gate = Gate::shut();
     let draft = app.chain(4, "1").options(|options| options.set_on_failure(OnFailure::RollBack));
     let (id, _execution) = stage.start_until(&draft, "map-1", &gate).await;
@@ -88,7 +88,7 @@ async fn restored_at_ends_earlier_runs_as_indeterminate_and_spares_later_ones() 
     );
     assert_eq!((outcome.summary.state(), app.values().await.len()), (DeploymentState::Unknown, 3));
     let (later, _execution) =
-        stage.start_until(&App::new().await.chain(2, "1"), "map-1", &Gate::shut()).await;
+        stage.start_until(&stage.app().chain(2, "1"), "map-1", &Gate::shut()).await;
     stage.fleet.drain(0).await.unwrap();
     stage.fleet.restart(0).await.unwrap();
     assert_eq!(stage.watch(&later).await.verdict(), Verdict::Succeeded);
@@ -96,10 +96,11 @@ async fn restored_at_ends_earlier_runs_as_indeterminate_and_spares_later_ones() 
 
 #[tokio::test]
 async fn last_three_good_plans_outlast_the_retention_until_the_undeploy() {
-    let Some(stage) = Stage::with_flags(Store::Postgres, 1, None, &["--retention=1s"]).await else {
+    let Some(stage) = Stage::scripted_with(Store::Postgres, 1, None, &["--retention=1s"]).await
+    else {
         return;
     };
-    let app = App::new().await;
+    let app = stage.app();
     let mut ids = Vec::new();
     for version in ["1", "2", "3", "4", "4"] {
         ids.push(stage.run(&app.chain(1, version)).await.summary.run_id);
@@ -115,8 +116,8 @@ async fn last_three_good_plans_outlast_the_retention_until_the_undeploy() {
 
 #[tokio::test]
 async fn full_database_is_reported_and_outlasted() {
-    let Some(stage) = Stage::with_flags(Store::Postgres, 1, None, METRICS).await else { return };
-    let app = App::new().await;
+    let Some(stage) = Stage::scripted_with(Store::Postgres, 1, None, METRICS).await else { return };
+    let app = stage.app();
     let gate = Gate::shut();
     let draft = app.chain(3, "1").options(|options| {
         options.set_on_failure(OnFailure::RollBack);
@@ -142,7 +143,9 @@ async fn full_database_is_reported_and_outlasted() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn read_only_database_is_reported_without_any_run() {
-    let Some(stage) = Stage::with_flags(Store::OwnPostgres, 1, None, METRICS).await else { return };
+    let Some(stage) = Stage::scripted_with(Store::OwnPostgres, 1, None, METRICS).await else {
+        return;
+    };
     stage.set_read_only(true).await;
     eventually("the metric to fall", async || metric(&stage, "switchyard_store_up") == 0).await;
     stage.client().await.executor().list_runs(ListRunsRequest::default()).await.unwrap();
@@ -158,8 +161,8 @@ async fn read_only_database_is_reported_without_any_run() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn outages_do_not_use_up_the_takeovers() {
-    let Some(stage) = Stage::set(Store::OwnPostgres, 2, Some(TERM)).await else { return };
-    let app = App::new().await;
+    let Some(stage) = Stage::scripted(Store::OwnPostgres, 2, Some(TERM)).await else { return };
+    let app = stage.app();
     let mut gate = Gate::shut();
     let (id, _execution) = stage.start_until(&app.chain(2, "1"), "map-1", &gate).await;
     for outage in 1..=4 {
@@ -178,8 +181,8 @@ async fn outages_do_not_use_up_the_takeovers() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn connections_do_not_pile_up_while_commits_wait_for_a_standby() {
-    let Some(stage) = Stage::set(Store::OwnPostgres, 1, None).await else { return };
-    let app = App::new().await;
+    let Some(stage) = Stage::scripted(Store::OwnPostgres, 1, None).await else { return };
+    let app = stage.app();
     let url = stage.fleet.url();
     stage.database().set("synchronous_standby_names", "away").await.unwrap();
     let retry = async |caller: u32| {
@@ -201,8 +204,8 @@ async fn connections_do_not_pile_up_while_commits_wait_for_a_standby() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_keeps_its_claim_when_connections_fall_silent_and_when_all_writers_wait() {
-    let Some(stage) = Stage::set(Store::Relayed, 1, None).await else { return };
-    let app = App::new().await;
+    let Some(stage) = Stage::scripted(Store::Relayed, 1, None).await else { return };
+    let app = stage.app();
     let gate = Gate::shut();
     let client = stage.client().await;
     let (id, _execution) = stage.start_until(&app.chain(2, "1"), "map-0", &gate).await;
@@ -233,9 +236,9 @@ async fn run_keeps_its_claim_when_connections_fall_silent_and_when_all_writers_w
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn watchers_share_their_reads() {
     const WATCHERS: u32 = 200;
-    let Some(mut stage) = Stage::set(Store::Postgres, 2, None).await else { return };
+    let Some(mut stage) = Stage::scripted(Store::Postgres, 2, None).await else { return };
     let gate = Gate::shut();
-    let (id, _execution) = stage.start_until(&App::new().await.chain(3, "1"), "map-1", &gate).await;
+    let (id, _execution) = stage.start_until(&stage.app().chain(3, "1"), "map-1", &gate).await;
     let url = &stage.urls()[1 - stage.fleet.owner(&id).await.unwrap()];
     let mut watchers: Vec<_> = (0..WATCHERS).map(|_| Watcher::new(url, &id).unwrap()).collect();
     for watcher in &mut watchers {

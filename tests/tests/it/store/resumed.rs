@@ -14,7 +14,10 @@ use switchyard_tests::{
     sandbox::Sandbox,
 };
 
-use super::stage::{App, Stage, Store, TERM, begin, eventually, resumed};
+use super::{
+    stage::{App, Stage, Store, TERM, begin, eventually, resumed},
+    takeover::stored,
+};
 use crate::{
     adapter::ThroughAdapter as _,
     design::Design,
@@ -217,27 +220,56 @@ async fn undeploy_keeps_what_an_object_needs_that_the_predecessor_has_kept() {
         draft.apply(name, after, &app.config_map(name, name))
     };
     let up = add(add(add(app.on(&["east"]), "base", &[]), "other", &["base"]), "kept", &["base"]);
-    stage.run(&up).await;
+    stage.run(&add(add(up, "early", &[]), "late", &[])).await;
+
     // Only the plan has the annotation, so the successor's lists do not show why the object is
     // still there.
     let mut kept = app.config_map("kept", "kept");
     kept["metadata"]["annotations"]["helm.sh/resource-policy"] = "keep".into();
-    let down = add(app.on(&["east"]).undeploy().apply("kept", &[], &kept), "other", &[])
-        .runs_after(&["kept"]);
+    let down = app.on(&["east"]).undeploy().apply("kept", &[], &kept);
+    let down = add(down, "early", &[]).runs_after(&["kept"]);
+    let down = add(add(down, "other", &["early"]), "late", &["other"]);
+
+    // The first owner reports one deletion and sends another. The third is left to its successor.
     hold_deletion(&stage, "other");
-    let (id, mut execution) = stage.start(&add(down, "base", &["kept", "other"])).await;
-    while !matches!(execution.next().await.unwrap().unwrap().event, Some(Event::StepResult(_))) {}
-    eventually("the deletion", async || app.values().await.len() == 2).await;
+    let (id, _execution) = stage.start(&add(down, "base", &["kept", "other"])).await;
+    stored(&stage, &id, "early").await;
+    eventually("the deletion in flight", async || app.values().await.len() == 3).await;
     stage.replace_owner(&id).await;
 
     let outcome = stage.watch(&id).await;
     assert_eq!(app.values().await, ["base", "kept"]);
     assert_eq!(
-        (change(&outcome, "other"), outcome.summary.kept),
-        (Change::Removed, 2),
+        (outcome.verdict(), outcome.summary.kept),
+        (Verdict::Succeeded, 2),
         "{:#?}",
         outcome.summary
     );
+    let changes = ["early", "other", "late"].map(|name| change(&outcome, name));
+    assert_eq!(changes, [Change::Removed; 3], "{:#?}", outcome.results);
+}
+
+/// Dates the writes of an object long before any run, and that of its status before that of its
+/// spec. A successor cannot date a write from the last seconds before its run.
+async fn backdate(client: &kube::Client, path: &str) {
+    let request = http::Request::get(path).body(Vec::new()).unwrap();
+    let mut object: Value = client.request(request).await.unwrap();
+
+    let entries = &mut object["metadata"]["managedFields"];
+    for entry in entries.as_array_mut().unwrap() {
+        if entry["subresource"] == "status" {
+            entry["time"] = "2020-01-01T00:00:00Z".into();
+            // An API server ignores a write that changes nothing but these times.
+            entry["manager"] = "operator".into();
+        } else {
+            entry["time"] = "2020-01-02T00:00:00Z".into();
+        }
+    }
+
+    let patch = json!({"metadata": {"managedFields": entries}}).to_string().into_bytes();
+    let request = http::Request::patch(path).header("content-type", "application/merge-patch+json");
+    let patched: Value = client.request(request.body(patch).unwrap()).await.unwrap();
+    assert_eq!(patched["metadata"]["managedFields"], *entries);
 }
 
 #[tokio::test]
@@ -301,9 +333,10 @@ async fn status_from_before_the_write_of_a_predecessor_does_not_count() {
     }
     // The status of `left` is older than its spec too, but that is from an earlier run.
     assert_eq!(stage.run(&plan(1, 2)).await.verdict(), Verdict::Succeeded);
-    // To date a write before its run, a successor needs a gap of two seconds plus the duration of
-    // its own request.
-    tokio::time::sleep(std::time::Duration::from_secs(6)).await;
+    for name in ["edited", "left"] {
+        let path = format!("/apis/{group}/v1/namespaces/{}/widgets/{name}", app.namespace);
+        backdate(&client, &path).await;
+    }
 
     stage.proxies[0].forget();
     let (id, _execution) = stage

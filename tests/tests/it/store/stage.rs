@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{
     self, GetRunRequest, GetRunResponse, OnDisconnect, Start, execute_request::Part,
@@ -10,12 +11,13 @@ use switchyard_proto::v1::{
 use switchyard_service::status::{Reason, reason_of};
 use switchyard_tests::{
     client::{self, Client, Execution, Outcome},
-    fault::{Fault, Gate, Proxy, Rule},
+    fault::{Fault, Gate, Network, Proxy, Rule},
     fleet::{self, Fleet, KeyFile, Watcher},
     plan::Draft,
     programs::{Preparation, Program},
     relay::Relay,
     sandbox::{Cluster, Folder, Postgres, Sandbox},
+    scripted::ScriptedCluster,
 };
 use tonic::Status;
 
@@ -52,8 +54,8 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    /// Starts executors, with the default term unless one is given. Returns `None`, with a message,
-    /// without PostgreSQL.
+    /// Starts executors for the shared real clusters, with the default term unless one is given.
+    /// Returns `None`, with a message, without PostgreSQL.
     pub(super) async fn set(store: Store, executors: usize, term: Option<u64>) -> Option<Self> {
         Self::with_flags(store, executors, term, &[]).await
     }
@@ -64,7 +66,36 @@ impl Stage {
         term: Option<u64>,
         flags: &[&str],
     ) -> Option<Self> {
-        let [east, west] = clusters().await;
+        Self::behind(real_proxies().await, store, executors, term, flags).await
+    }
+
+    /// Like [`Self::set`], with scripted clusters. Its designs come from [`Self::app`].
+    pub(super) async fn scripted(
+        store: Store,
+        executors: usize,
+        term: Option<u64>,
+    ) -> Option<Self> {
+        Self::scripted_with(store, executors, term, &[]).await
+    }
+
+    pub(super) async fn scripted_with(
+        store: Store,
+        executors: usize,
+        term: Option<u64>,
+        flags: &[&str],
+    ) -> Option<Self> {
+        let east = Proxy::before_scripted(&ScriptedCluster::new("east")).await.unwrap();
+        let west = Proxy::before_scripted(&ScriptedCluster::new("west")).await.unwrap();
+        Self::behind([east, west], store, executors, term, flags).await
+    }
+
+    async fn behind(
+        proxies: [Proxy; 2],
+        store: Store,
+        executors: usize,
+        term: Option<u64>,
+        flags: &[&str],
+    ) -> Option<Self> {
         let folder = Folder::new("store").unwrap();
         let key = KeyFile::random().unwrap();
         let mut own_postgres = None;
@@ -98,8 +129,18 @@ impl Stage {
         }
         let fleet =
             Fleet::start(executors, flags.iter().fold(executor, Preparation::arg)).await.unwrap();
-        let proxies = [Proxy::before(east).await.unwrap(), Proxy::before(west).await.unwrap()];
         Some(Self { fleet, proxies, own_postgres, shared_postgres, relay, url, folder, _key: key })
+    }
+
+    /// Returns a new design on the scripted clusters.
+    pub(super) fn app(&self) -> App {
+        let namespace = format!("store-{:.8}", uuid::Uuid::new_v4().to_string());
+        let clusters = self.proxies.each_ref().map(Proxy::scripted);
+        clusters.iter().for_each(|cluster| cluster.add_namespace(&namespace));
+
+        let readers =
+            clusters.map(|cluster| Proxy::in_memory(&Network::default(), cluster).unwrap());
+        App { namespace, readers }
     }
 
     /// Connects through the balancer.
@@ -232,6 +273,8 @@ impl Stage {
 /// A design in a namespace of its own on both clusters.
 pub(super) struct App {
     pub(super) namespace: String,
+    /// Its own ways to east and west, which no executor uses.
+    readers: [Proxy; 2],
 }
 
 /// The collections that designs have objects in.
@@ -248,6 +291,7 @@ const COLLECTIONS: [(&str, &str); 6] = [
 pub(super) type State = BTreeMap<String, Value>;
 
 impl App {
+    /// Returns a new design on the real clusters.
     pub(super) async fn new() -> Self {
         let [east, west] = clusters().await;
         let namespace = east.namespace_for("store").await.unwrap();
@@ -257,7 +301,7 @@ impl App {
             http::Request::post("/api/v1/namespaces").header("content-type", "application/json");
         let request = request.body(object.to_string().into_bytes()).unwrap();
         west.client().await.unwrap().request::<Value>(request).await.unwrap();
-        Self { namespace }
+        Self { namespace, readers: real_proxies().await }
     }
 
     /// Starts a plan whose run goes on without its caller. The design's id is the namespace's name.
@@ -284,7 +328,7 @@ impl App {
         self.object(name, json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"key": value}}))
     }
 
-    /// Returns a ConfigMap named `wrong` that every API server refuses.
+    /// Returns a ConfigMap named `wrong` that every real API server refuses.
     pub(super) fn wrong(&self) -> Value {
         self.object(
             "wrong",
@@ -312,12 +356,14 @@ impl App {
     /// times and the namespace.
     pub(super) async fn state(&self) -> State {
         let mut state = State::new();
-        for cluster in clusters().await {
-            let client = cluster.client().await.unwrap();
+        for (cluster, reader) in ["east", "west"].into_iter().zip(&self.readers) {
             for (group, plural) in COLLECTIONS {
                 let request =
                     http::Request::get(format!("/{group}/namespaces/{}/{plural}", self.namespace));
-                let list = client.request_text(request.body(Vec::new()).unwrap()).await.unwrap();
+                let response = reader.bypass(request.body(Bytes::new()).unwrap()).await;
+                assert_eq!(response.code(), 200, "{response:?}");
+
+                let list = str::from_utf8(response.body()).unwrap();
                 let mut list: Value =
                     serde_json::from_str(&list.replace(&self.namespace, "app")).unwrap();
                 for mut object in std::mem::take(list["items"].as_array_mut().unwrap()) {
@@ -329,11 +375,7 @@ impl App {
                         entry["time"] = Value::Null;
                     }
                     state.insert(
-                        format!(
-                            "{} {plural} {}",
-                            cluster.name(),
-                            metadata["name"].as_str().unwrap()
-                        ),
+                        format!("{cluster} {plural} {}", metadata["name"].as_str().unwrap()),
                         object,
                     );
                 }
@@ -346,6 +388,11 @@ impl App {
 pub(super) async fn clusters() -> [&'static Cluster; 2] {
     let sandbox = Sandbox::shared().await.unwrap();
     [sandbox.east(), sandbox.west()]
+}
+
+async fn real_proxies() -> [Proxy; 2] {
+    let [east, west] = clusters().await;
+    [Proxy::before(east).await.unwrap(), Proxy::before(west).await.unwrap()]
 }
 
 pub(super) async fn connect(url: &str) -> Client {

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 use switchyard_proto::v1::{
-    CancelRunRequest, CancelledBy, Change, DeploymentState, Expectation, OnDisconnect, OnFailure,
-    Outcome, Start, Verdict, execute_request::Part, execute_response::Event,
+    CancelRunRequest, CancelledBy, DeploymentState, Expectation, OnDisconnect, OnFailure, Outcome,
+    Start, Verdict, execute_request::Part, execute_response::Event,
 };
 use switchyard_service::status::Reason;
 use switchyard_tests::{
@@ -189,28 +189,6 @@ async fn run_that_rolls_back_on_cancel_is_rolled_back_when_its_owner_is_lost() {
 
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
-async fn undeploy_is_continued_and_reports_what_either_owner_has_removed() {
-    let mut stage = Stage::set(Store::Sqlite, 2, Some(TERM)).await.unwrap();
-    let app = App::new().await;
-    stage.run(&app.chain(3, "1")).await;
-    stage.proxies[0].add(Rule::delete("/map-1", Fault::Hold(Gate::shut_for_responses())).times(1));
-    let (id, _execution) = stage.start(&app.chain(3, "1").undeploy()).await;
-    stored(&stage, &id, "map-0").await;
-    eventually("the deletion in flight", async || app.values().await.len() == 1).await;
-    stage.replace_owner(&id).await;
-
-    let outcome = stage.watch(&id).await;
-    assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
-    assert!(
-        outcome.targets().all(|target| target.change() == Change::Removed),
-        "{:#?}",
-        outcome.results
-    );
-    assert!(app.state().await.is_empty());
-}
-
-#[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn cancel_of_a_run_without_an_owner_reaches_its_successor() {
     let mut stage = Stage::set(Store::Sqlite, 2, Some(TERM)).await.unwrap();
     let app = App::new().await;
@@ -237,8 +215,8 @@ async fn cancel_of_a_run_without_an_owner_reaches_its_successor() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn run_goes_on_across_a_restart_of_the_database() {
-    let Some(mut stage) = Stage::set(Store::OwnPostgres, 2, None).await else { return };
-    let app = App::new().await;
+    let Some(mut stage) = Stage::scripted(Store::OwnPostgres, 2, None).await else { return };
+    let app = stage.app();
     let gate = Gate::shut();
     let (id, execution) = stage.start_until(&app.chain(4, "1"), "map-1", &gate).await;
     let postgres = stage.own_postgres.as_mut().unwrap();
@@ -337,13 +315,13 @@ async fn run_that_has_lost_too_many_executors_is_still_rolled_back() {
     assert_eq!(app.values().await, ["1"; 3]);
 }
 
-/// Most of the timeout passes while no executor runs. The successor reports a wait every 5 s, so a
-/// new timeout would show.
+/// Of the timeout of 25 s, ten pass while no executor runs. A wait is reported every 5 s, so the
+/// successor would have time for a third report if they did not count.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn step_keeps_its_deadline_across_a_handover() {
-    let mut stage = Stage::set(Store::Sqlite, 1, None).await.unwrap();
-    let app = App::new().await;
+    let mut stage = Stage::scripted(Store::Sqlite, 1, None).await.unwrap();
+    let app = stage.app();
     let spec = json!({
         "type": "LoadBalancer",
         "allocateLoadBalancerNodePorts": false,
@@ -353,13 +331,13 @@ async fn step_keeps_its_deadline_across_a_handover() {
     let draft = app
         .on(&["east"])
         .apply("gate", &[], &service)
-        .step_timeout(35_000)
+        .step_timeout(25_000)
         .options(|options| options.require_ready = true);
     let (id, mut execution) = stage.start(&draft).await;
     let is_wait = |event: &Option<Event>| matches!(event, Some(Event::StepProgress(_)));
     while !is_wait(&within(execution.next()).await.unwrap().unwrap().event) {}
     assert!(stage.fleet.drain(0).await.unwrap().success());
-    tokio::time::sleep(std::time::Duration::from_secs(20)).await;
+    tokio::time::sleep(std::time::Duration::from_secs(10)).await;
     stage.fleet.restart(0).await.unwrap();
 
     let outcome = stage.watch(&id).await;
@@ -367,19 +345,16 @@ async fn step_keeps_its_deadline_across_a_handover() {
         .events
         .iter()
         .skip_while(|response| !matches!(response.event, Some(Event::RunResumed(_))));
-    assert!(
-        (1..=3).contains(&later.filter(|response| is_wait(&response.event)).count()),
-        "{:#?}",
-        outcome.events
-    );
+    let reports = later.filter(|response| is_wait(&response.event)).count();
+    assert!((1..=2).contains(&reports), "{:#?}", outcome.events);
     assert_ne!(outcome.verdict(), Verdict::Succeeded);
 }
 
 #[tokio::test]
 async fn run_goes_on_in_a_drain_and_is_cancelled_through_another_executor() {
     let mut stage =
-        Stage::with_flags(Store::Sqlite, 2, None, &["--grace-period=1h"]).await.unwrap();
-    let app = App::new().await;
+        Stage::scripted_with(Store::Sqlite, 2, None, &["--grace-period=1h"]).await.unwrap();
+    let app = stage.app();
     let gates = [Gate::shut(), Gate::shut()];
     let draft = app.chain(3, "1").options(|options| options.set_on_disconnect(OnDisconnect::Stop));
     let (id, execution) = stage.start_until(&draft, "map-0", &gates[0]).await;
@@ -550,8 +525,8 @@ async fn successor_holds_the_run_to_what_its_caller_has_observed() {
 
 #[tokio::test]
 async fn command_goes_on_watching_when_its_executor_is_replaced() {
-    let mut stage = Stage::set(Store::Sqlite, 1, Some(TERM)).await.unwrap();
-    let app = App::new().await;
+    let mut stage = Stage::scripted(Store::Sqlite, 1, Some(TERM)).await.unwrap();
+    let app = stage.app();
     let user = User::new("");
     let (id, _execution) = stage.start_until(&app.chain(3, "1"), "map-1", &Gate::shut()).await;
     let mut watching = user
