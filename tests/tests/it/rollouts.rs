@@ -1,4 +1,6 @@
-//! Rollouts to three clusters with controllers and simulated pods.
+//! Rollouts to three clusters. Tests of what a rollout restores, prunes or may do, and of what it
+//! sees of pods, have real ones with controllers and simulated pods. Tests of its course have
+//! scripted ones.
 
 mod api;
 mod checks;
@@ -12,12 +14,14 @@ mod webhooks;
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kube::Api;
 use serde_json::{Value, json};
 use switchyard_tests::{
     fault::Proxy,
     pods,
-    sandbox::{ControlPlane, Kubeconfig, Tool},
+    sandbox::{Cluster, ControlPlane, Kubeconfig, Tool},
+    scripted::ScriptedCluster,
 };
 use tokio::task::JoinSet;
 
@@ -32,13 +36,15 @@ const CLUSTERS: [&str; 3] = ["a", "b", "c"];
 /// name of the namespace.
 struct Site {
     name: &'static str,
-    plane: Arc<ControlPlane>,
+    /// `None` if the clusters are scripted.
+    plane: Option<Arc<ControlPlane>>,
     user: User,
     proxies: Vec<Proxy>,
     _kubelets: JoinSet<()>,
 }
 
 impl Site {
+    /// Creates a site on real clusters, whose user has kubectl.
     async fn new(name: &'static str) -> Self {
         static PLANE: SharedPlane = SharedPlane::new();
         let builder = CLUSTERS
@@ -59,15 +65,27 @@ impl Site {
             kubelets.spawn(pods::simulate(Api::namespaced(client, name)));
             proxies.push(Proxy::before(cluster).await.unwrap());
         }
-        let user = User::new(
-            &proxies
-                .iter()
-                .map(Proxy::kubeconfig)
-                .fold(Kubeconfig::new(), Kubeconfig::merge)
-                .to_string(),
-        );
+
+        let user = User::new(&kubeconfig(&proxies));
         user.install(Tool::Kubectl, "kubectl").await;
-        Self { name, plane, user, proxies, _kubelets: kubelets }
+        Self { name, plane: Some(plane), user, proxies, _kubelets: kubelets }
+    }
+
+    /// Creates a site on scripted clusters, which have no pods.
+    async fn scripted(name: &'static str) -> Self {
+        let mut proxies = Vec::new();
+        for cluster in CLUSTERS.map(ScriptedCluster::new) {
+            cluster.add_namespace(name);
+            cluster.control(make_ready);
+            proxies.push(Proxy::before_scripted(&cluster).await.unwrap());
+        }
+
+        let user = User::new(&kubeconfig(&proxies));
+        Self { name, plane: None, user, proxies, _kubelets: JoinSet::new() }
+    }
+
+    fn real_clusters(&self) -> &[Cluster] {
+        self.plane.as_ref().expect("the clusters are real").clusters()
     }
 
     /// Writes the files, and returns the line that deploys them.
@@ -123,8 +141,7 @@ impl Site {
     /// such as `one=1 web=shop:1`.
     async fn contents(&self) -> Vec<String> {
         let mut all = Vec::new();
-        for cluster in self.plane.clusters() {
-            let client = cluster.client().await.unwrap();
+        for proxy in &self.proxies {
             let mut found = Vec::new();
             for (group, plural, field) in [
                 ("api/v1", "configmaps", "/data/mode"),
@@ -132,7 +149,8 @@ impl Site {
             ] {
                 let request =
                     http::Request::get(format!("/{group}/namespaces/{}/{plural}", self.name));
-                let list: Value = client.request(request.body(Vec::new()).unwrap()).await.unwrap();
+                let response = proxy.bypass(request.body(Bytes::new()).unwrap()).await;
+                let list: Value = serde_json::from_slice(response.body()).unwrap();
                 let shown = |object: &Value| {
                     Some(format!(
                         "{}={}",
@@ -151,6 +169,29 @@ impl Site {
         self.proxies[cluster]
             .count(|request| request.is_write() && !request.query.contains("dryRun"))
     }
+}
+
+/// Returns a kubeconfig with a context for each proxy.
+fn kubeconfig<'a>(proxies: impl IntoIterator<Item = &'a Proxy>) -> String {
+    let contexts = proxies.into_iter().map(Proxy::kubeconfig);
+    contexts.fold(Kubeconfig::new(), Kubeconfig::merge).to_string()
+}
+
+/// Gives a Deployment the status of one whose pod is ready, unless its image has the tag `fails`.
+fn make_ready(object: &mut Value) {
+    if object["kind"] != "Deployment" {
+        return;
+    }
+
+    let image = object["spec"]["template"]["spec"]["containers"][0]["image"].as_str().unwrap();
+    let ready = u32::from(!image.ends_with(":fails"));
+    object["status"] = json!({
+        "observedGeneration": object["metadata"]["generation"],
+        "replicas": 1,
+        "updatedReplicas": 1,
+        "readyReplicas": ready,
+        "availableReplicas": ready,
+    });
 }
 
 /// Returns a fleet with one cluster in each stage. `settings` are those of the stages.

@@ -60,7 +60,7 @@ pub(super) async fn serve(site: &Site, executor: Preparation) -> (Client, Runnin
 
 #[tokio::test]
 async fn bad_requests_contact_no_cluster_and_a_repeated_one_starts_nothing() {
-    let site = Site::new("requests").await;
+    let site = Site::scripted("requests").await;
     let (client, planner, executor) = serve(&site, Program::Executor.prepare()).await;
     let good =
         plan(&client, &site, config_map("one", "1"), &fleet(["approval: true", "", ""], "")).await;
@@ -153,7 +153,7 @@ async fn bad_requests_contact_no_cluster_and_a_repeated_one_starts_nothing() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn runs_wait_for_a_place_and_are_counted_and_traced() {
-    let site = Site::new("places").await;
+    let site = Site::scripted("places").await;
     let collector = Collector::start().await.unwrap();
     let executor = Program::Executor
         .prepare()
@@ -200,7 +200,7 @@ async fn runs_wait_for_a_place_and_are_counted_and_traced() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn abort_cancels_the_run_in_progress_and_starts_none_that_has_waited() {
-    let site = Site::new("abort").await;
+    let site = Site::scripted("abort").await;
     let (client, _planner, executor) =
         serve(&site, Program::Executor.prepare().arg("--max-runs=1")).await;
     let mut rollout =
@@ -240,7 +240,7 @@ async fn abort_cancels_the_run_in_progress_and_starts_none_that_has_waited() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollout_from_a_backup_waits_for_a_person() {
-    let site = Site::new("restored").await;
+    let site = Site::scripted("restored").await;
     let (client, _planner, executor) = serve(&site, Program::Executor.prepare()).await;
     let parts =
         plan(&client, &site, config_map("one", "1"), &fleet(["soak: 10m", "", ""], "")).await;
@@ -269,7 +269,7 @@ async fn rollout_from_a_backup_waits_for_a_person() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn repeated_deploy_joins_on_a_server_but_resumes_no_rollout_from_a_backup() {
-    let site = Site::new("joined-backup").await;
+    let site = Site::scripted("joined-backup").await;
     let (_, _planner, executor) = serve(&site, Program::Executor.prepare()).await;
     let line = site.line(&config_map("one", "1"), &fleet(["soak: 10m", "", ""], ""));
     let line = |executor: &Running| format!("{line} --yes --executor {}", executor.url());
@@ -290,7 +290,7 @@ async fn repeated_deploy_joins_on_a_server_but_resumes_no_rollout_from_a_backup(
 
 #[tokio::test]
 async fn example_for_grpcurl_works() {
-    let site = Site::new("grpcurl").await;
+    let site = Site::scripted("grpcurl").await;
     let (_, planner, executor) = serve(&site, Program::Executor.prepare()).await;
     site.user.install(Tool::Grpcurl, "grpcurl").await;
     let request = serde_json::json!({

@@ -75,7 +75,7 @@ async fn query_that_prometheus_refuses_stops_the_rollout_before_any_write() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn url_gets_its_token_and_an_outage_only_pauses() {
-    let site = Site::new("credentials").await;
+    let site = Site::scripted("credentials").await;
     let gateway = &site.proxies[2];
     let respond_with = |canned: Canned| {
         gateway.clear();
@@ -122,7 +122,7 @@ async fn url_gets_its_token_and_an_outage_only_pauses() {
 #[tokio::test]
 async fn server_judges_each_cluster_by_its_own_values_and_shows_them() {
     let Some(prometheus) = Prometheus::start().await.unwrap() else { return };
-    let site = Site::new("own-values").await;
+    let site = Site::scripted("own-values").await;
     let collector = Collector::start().await.unwrap();
     site.user.write("servers.yaml", &format!("[{{url: '{}'}}]", prometheus.url()));
     let executor = Program::Executor
@@ -202,7 +202,7 @@ async fn server_judges_each_cluster_by_its_own_values_and_shows_them() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn checks_are_evaluated_again_before_a_later_stage_unless_nothing_changes() {
-    let site = Site::new("checked-again").await;
+    let site = Site::scripted("checked-again").await;
     let respond_with = |value: &str| {
         site.proxies[0].clear();
         site.proxies[0].add(Rule::get("/proxy/api/v1/query", Fault::Respond(scalar(value))));

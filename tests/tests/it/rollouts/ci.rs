@@ -1,12 +1,12 @@
-//! The jobs for rollouts in `docs/guides/ci.md`, each on a fresh machine and with the rights that
-//! the manual grants.
+//! The jobs for rollouts in `docs/guides/ci.md`, each on a fresh machine. On real clusters they
+//! have the rights that the manual grants.
 
 use switchyard_tests::{
     fleet::KeyFile,
     sandbox::{Kubeconfig, Postgres},
 };
 
-use super::{FIRST, SECOND, SECOND_UNPRUNED, Site, fleet, version};
+use super::{FIRST, SECOND, SECOND_UNPRUNED, Site, fleet, kubeconfig, version};
 use crate::{
     command::{Ran, User},
     readme::examples,
@@ -30,20 +30,9 @@ struct Scripts {
 }
 
 impl Pipeline {
-    async fn new(name: &'static str, database: Option<String>) -> Self {
-        let site = Site::new(name).await;
-        site.user.write(
-            "rights.yaml",
-            &examples("docs/reference/rights.md", "yaml").concat().replace("shop", name),
-        );
-        let mut kubeconfig = Kubeconfig::new();
-        for cluster in site.plane.clusters() {
-            site.kubectl(cluster.name(), "apply -f rights.yaml").await;
-            let token = site.kubectl(cluster.name(), "create token ci").await;
-            kubeconfig = kubeconfig.merge(cluster.kubeconfig_with_token(token.trim()));
-        }
+    async fn new(site: Site, kubeconfig: String, database: Option<String>) -> Self {
         let key = std::fs::read_to_string(KeyFile::random().unwrap().path()).unwrap();
-        let pipeline = Self { site, kubeconfig: kubeconfig.to_string(), key, database };
+        let pipeline = Self { site, kubeconfig, key, database };
         let install =
             "switchyard deploy --name web -n shop -f manifests/ --context a,b,c --wait --yes";
         pipeline.machine("1", "").run(&pipeline.named(install)).await.ends(0, &[]);
@@ -92,6 +81,20 @@ impl Pipeline {
     }
 }
 
+/// Grants the rights of the manual on each cluster, and returns a kubeconfig that has only them.
+async fn grant_rights(site: &Site) -> String {
+    let rights = examples("docs/reference/rights.md", "yaml").concat().replace("shop", site.name);
+    site.user.write("rights.yaml", &rights);
+
+    let mut kubeconfig = Kubeconfig::new();
+    for cluster in site.real_clusters() {
+        site.kubectl(cluster.name(), "apply -f rights.yaml").await;
+        let token = site.kubectl(cluster.name(), "create token ci").await;
+        kubeconfig = kubeconfig.merge(cluster.kubeconfig_with_token(token.trim()));
+    }
+    kubeconfig.to_string()
+}
+
 /// Restores the artifact of an earlier job.
 async fn restore(machine: &User, earlier: &User) {
     machine
@@ -109,7 +112,9 @@ fn digest_in(ran: &Ran) -> &str {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn jobs_pass_a_folder_on_and_start_anew_if_it_is_lost() {
-    let pipeline = Pipeline::new("ci-folder", None).await;
+    let site = Site::new("ci-folder").await;
+    let access = grant_rights(&site).await;
+    let pipeline = Pipeline::new(site, access, None).await;
     let deploy = pipeline.scripts().deploy;
     let machine = || pipeline.machine("2", "soak: 1s");
 
@@ -141,7 +146,9 @@ async fn jobs_pass_a_folder_on_and_start_anew_if_it_is_lost() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn jobs_share_a_database_and_one_that_is_cancelled_or_killed_is_repeated() {
     let Some(postgres) = Postgres::shared().await.unwrap() else { return };
-    let pipeline = Pipeline::new("ci-database", Some(postgres.database().await.unwrap())).await;
+    let site = Site::scripted("ci-database").await;
+    let access = kubeconfig(&site.proxies);
+    let pipeline = Pipeline::new(site, access, Some(postgres.database().await.unwrap())).await;
     let Scripts { start, deploy, .. } = pipeline.scripts();
     let machine = |number| pipeline.machine(number, "soak: 8s");
     let begin = async |machine: &User| {

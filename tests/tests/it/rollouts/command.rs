@@ -65,7 +65,7 @@ async fn job_that_is_cancelled_in_the_soak_and_repeated_elsewhere_leaves_no_good
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn cluster_that_cannot_record_its_soak_passes_with_a_warning() {
-    let site = Site::new("unrecorded").await;
+    let site = Site::scripted("unrecorded").await;
     // Only the checks of the soak list all pods. The first one waits until the Leases can no longer
     // be written.
     let gate = Gate::shut();
@@ -87,25 +87,19 @@ async fn cluster_that_cannot_record_its_soak_passes_with_a_warning() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn soak_warns_of_a_restart_in_a_pod_whose_owner_cannot_be_read() {
-    let site = Site::new("owner").await;
-    let owner = "{apiVersion: example.com/v1, kind: PodSet, name: set, uid: '1'}";
-    let spec = "{containers: [{name: db, image: 'db:fails'}]}";
-    site.user.write(
-        "pod.yaml",
-        &format!(
-            "apiVersion: v1\nkind: Pod\nmetadata: {{name: db, ownerReferences: [{owner}]}}\n\
-             spec: {spec}"
-        ),
-    );
+    let site = Site::scripted("owner").await;
     site.deploy(&web("1"), "--context a").await.ends(0, &[]);
-    site.kubectl("a", "create -f pod.yaml").await;
-    let restart = async |count: u32| {
-        let status =
-            json!({"status": {"containerStatuses": [{"name": "db", "restartCount": count}]}});
-        site.kubectl("a", &format!("patch pod db --subresource status --type merge -p '{status}'"))
-            .await
-    };
-    restart(1).await;
+
+    let cluster = site.proxies[0].scripted();
+    let owner =
+        json!({"apiVersion": "example.com/v1", "kind": "PodSet", "name": "set", "uid": "1"});
+    cluster.create(&json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": "db", "namespace": "owner", "ownerReferences": [owner]},
+        "spec": {"restartPolicy": "Always", "containers": [{"name": "db", "image": "db:1"}]},
+        "status": {"phase": "Pending", "containerStatuses": [{"name": "db", "restartCount": 1}]},
+    }));
 
     // Only the checks of the soak list all pods. The second one waits for the restart.
     let gate = Gate::shut();
@@ -115,7 +109,9 @@ async fn soak_warns_of_a_restart_in_a_pod_whose_owner_cannot_be_read() {
     let line = site.line(&(web("1") + &config_map("one", "1")), &fleet(["soak: 3s", "", ""], ""));
     let going = site.user.start(&format!("{line} --yes")).await;
     site.proxies[0].wait_for(2, |request| request.path == pods).await.unwrap();
-    restart(2).await;
+    cluster.edit(&format!("{pods}/db"), |pod| {
+        pod["status"]["containerStatuses"][0]["restartCount"] = 2.into();
+    });
     gate.open();
     going.end().await.ends(0, &["on a, a container of pod owner/db has restarted", "PodSet"]);
 }
@@ -290,7 +286,7 @@ async fn approval_is_void_after_a_change_by_hand_and_pruning_comes_last() {
         .await
         .ends(3, &[])
         .notes(&["started with --lock-namespace kube-system"]);
-    site.user.write("other", &site.plane.kubeconfig().to_string());
+    site.user.write("other", &site.plane.as_ref().unwrap().kubeconfig().to_string());
     site.rollout("approve --yes --kubeconfig other")
         .await
         .ends(3, &[])
@@ -348,7 +344,7 @@ async fn object_that_was_there_among_many_new_ones_is_restored_and_not_deleted()
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn unreachable_cluster_stops_nothing_within_the_budget() {
-    let site = Site::new("down").await;
+    let site = Site::scripted("down").await;
     site.proxies[1].close();
     site.roll_out(&config_map("one", "1"), &fleet([""; 3], ""))
         .await
@@ -399,7 +395,7 @@ async fn run_from_another_store_is_overwritten_neither_by_a_later_stage_nor_by_g
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn paused_rollout_retries_and_skips_and_waits_for_a_cluster_that_cannot_go_back() {
-    let site = Site::new("paused").await;
+    let site = Site::scripted("paused").await;
     let refuse = |cluster: usize| {
         site.proxies[cluster]
             .add(Rule::patch("/configmaps/one", Fault::Respond(Canned::status(422))))
@@ -437,7 +433,7 @@ async fn paused_rollout_retries_and_skips_and_waits_for_a_cluster_that_cannot_go
 async fn team_with_one_namespace_soaks_tests_and_rolls_one_stage_back() {
     let site = Site::new("team").await;
     let mut kubeconfig = Kubeconfig::new();
-    for cluster in site.plane.clusters() {
+    for cluster in site.real_clusters() {
         for (group, resources) in [
             ("", &["configmaps", "secrets", "pods"][..]),
             ("apps", &["deployments"]),

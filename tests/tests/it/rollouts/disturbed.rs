@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::TryStreamExt as _;
 use switchyard_proto::v1::{
     self, RolloutClusterState, RolloutState, StageState, watch_rollout_response::Event,
@@ -138,7 +139,7 @@ async fn disturb(name: &'static str, seed: u64) {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn former_owner_of_a_soak_that_wakes_up_changes_nothing() {
     let Some(postgres) = Postgres::shared().await.unwrap() else { return };
-    let site = Site::new("woken").await;
+    let site = Site::scripted("woken").await;
     let key = KeyFile::random().unwrap();
     let url = postgres.database().await.unwrap();
     let executor = api::reaching(&site, fleet::with_term(fleet::executor(&url, &key), 6));
@@ -166,7 +167,8 @@ async fn former_owner_of_a_soak_that_wakes_up_changes_nothing() {
         .out
         .clone();
     // Its next check would fail the cluster, and roll it back.
-    site.kubectl("a", "delete configmap one").await;
+    let deletion = http::Request::delete("/api/v1/namespaces/woken/configmaps/one");
+    assert_eq!(site.proxies[0].bypass(deletion.body(Bytes::new()).unwrap()).await.code(), 200);
     site.proxies[0].forget();
     former.resume(0);
     assert!(!within(rollout.until(|_| false)).await.unwrap());

@@ -1,8 +1,8 @@
 //! A `deploy` that is repeated while its rollout is open.
 
-use switchyard_tests::sandbox::{Cluster, Kubeconfig, Tool};
+use switchyard_tests::{fault::Proxy, sandbox::Tool};
 
-use super::{Site, fleet};
+use super::{Site, fleet, kubeconfig};
 use crate::command::config_map;
 
 const JOINS: &str = "this command joins it";
@@ -11,7 +11,7 @@ const DIFFERS: &str = "was started with other input, options, stages or clusters
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn only_the_same_deploy_joins_and_it_ends_no_pause_of_a_person() {
-    let site = Site::new("joins").await;
+    let site = Site::scripted("joins").await;
     let stages = fleet(["", "approval: true", ""], "");
     // The copy gives the plan a warning, which names the file.
     let manifests = config_map("one", "1").repeat(2);
@@ -31,9 +31,9 @@ async fn only_the_same_deploy_joins_and_it_ends_no_pause_of_a_person() {
     );
 
     // The first cluster has the same URL as before, and the others have not.
-    let direct = site.plane.clusters().iter().skip(1).map(Cluster::kubeconfig_admin);
-    site.user
-        .write("moved", &direct.fold(site.proxies[0].kubeconfig(), Kubeconfig::merge).to_string());
+    let moved_b = Proxy::before_scripted(site.proxies[1].scripted()).await.unwrap();
+    let moved_c = Proxy::before_scripted(site.proxies[2].scripted()).await.unwrap();
+    site.user.write("moved", &kubeconfig([&site.proxies[0], &moved_b, &moved_c]));
     for flags in ["--force-conflicts", "--app-version 2", "--context a,b", "--kubeconfig moved"] {
         site.user.run(&format!("{line} {flags}")).await.ends(3, &[]).notes(&[DIFFERS]);
     }
@@ -51,7 +51,7 @@ async fn only_the_same_deploy_joins_and_it_ends_no_pause_of_a_person() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn terminal_asks_before_it_goes_on_and_a_no_leaves_the_rollout_open() {
-    let site = Site::new("joins-asks").await;
+    let site = Site::scripted("joins-asks").await;
     let line = site.line(&config_map("one", "1"), &fleet(["soak: 10m", "", ""], ""));
     let interrupt = async |line: &str| {
         let mut going = site.user.start(line).await;
@@ -83,7 +83,7 @@ async fn terminal_asks_before_it_goes_on_and_a_no_leaves_the_rollout_open() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn chart_that_generates_values_joins_unless_its_files_or_values_have_changed() {
-    let site = Site::new("joins-chart").await;
+    let site = Site::scripted("joins-chart").await;
     site.user.install(Tool::Helm, "helm").await;
     let template =
         config_map("one", "{{ .Values.mode }}") + "  generated: {{ randAlpha 16 | quote }}\n";

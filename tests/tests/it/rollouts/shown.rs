@@ -9,7 +9,7 @@ const NOT_READY: &str = "web is waiting for the object to be ready";
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn terminal_and_log_say_why_a_cluster_waits_and_no_log_stays_silent() {
-    let site = Site::new("silent").await;
+    let site = Site::scripted("silent").await;
     let line = site.line(&web("fails"), &fleet(["", "", ""], "")).replace("2m", "10m");
     let mut rollout = site.user.start(&format!("{line} --yes --context a")).await;
     let run = "switchyard deploy -f app.yaml --name silent -n silent --context b --wait --timeout \

@@ -3,7 +3,7 @@
 use serde_json::json;
 use switchyard_tests::fault::{Canned, Fault, Rule};
 
-use super::{FAILS_LAST, Site, fleet, hook, web};
+use super::{FAILS_LAST, Site, fleet, hook, kubeconfig, web};
 use crate::command::config_map;
 
 const APPROVAL: &str = "approval: true";
@@ -81,7 +81,7 @@ async fn earlier_stages_are_checked_again_before_a_stage_begins() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn outage_is_waited_for_and_a_missing_right_only_pauses() {
-    let site = Site::new("outage").await;
+    let site = Site::scripted("outage").await;
     site.deploy(&config_map("one", "0"), "--context a").await.ends(0, &[]);
     site.roll_out(&config_map("one", "1"), &fleet(["", APPROVAL, ""], ALL_BACK)).await.ends(6, &[]);
     site.proxies[0].add(Rule::get("/leases/", Fault::Respond(Canned::status(403))));
@@ -104,13 +104,13 @@ async fn outage_is_waited_for_and_a_missing_right_only_pauses() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn context_that_was_removed_is_left_behind_after_the_timeout() {
-    let site = Site::new("retired").await;
+    let site = Site::scripted("retired").await;
     let stages = "{clusters: [{name: a, labels: {is: a}}, {name: b}, {name: c}], onFailure: \
                   rollBackAll, stages: [{name: first, select: is=a}, {name: rest, approval: true, \
                   maxFailures: 1}]}";
-    let line = site.line(&config_map("one", "1"), stages).replace("--timeout 2m", "--timeout 15s");
+    let line = site.line(&config_map("one", "1"), stages).replace("--timeout 2m", "--timeout 8s");
     site.user.run(&format!("{line} --yes")).await.ends(6, &[]);
-    site.kubectl("a", "config delete-context c").await;
+    site.user.write(".kube/config", &kubeconfig(&site.proxies[..2]));
     site.rollout("approve --yes").await.ends(7, &["cluster c could not be judged"]);
     assert_eq!(site.contents().await, ["one=1", "one=1", ""]);
 }
@@ -237,11 +237,13 @@ async fn stage_needs_a_cluster_that_passes_and_a_kept_object_does_not_prevent_a_
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollout_repeats_what_its_runs_warn_of_and_ends_at_once_if_nothing_changes() {
-    let site = Site::new("notes").await;
+    let site = Site::scripted("notes").await;
     site.deploy(&(config_map("one", "1") + &config_map("old", "1")), "--context a,b,c")
         .await
         .ends(0, &[]);
-    site.kubectl("c", "annotate configmap one switchyard.dev/apply=paused").await;
+    site.proxies[2].scripted().edit("/api/v1/namespaces/notes/configmaps/one", |object| {
+        object["metadata"]["annotations"]["switchyard.dev/apply"] = "paused".into();
+    });
     let line =
         |stages| site.line(&config_map("one", "2"), &fleet(stages, "")).replace("--prune", "--yes");
     let ran = site.user.run(&format!("{} --on-failure continue", line([""; 3]))).await;
@@ -338,7 +340,7 @@ async fn failed_soak_and_its_rollback_mask_the_former_value_of_a_secret() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn rollout_whose_key_is_lost_can_be_deleted() {
-    let site = Site::new("lost-key").await;
+    let site = Site::scripted("lost-key").await;
     let store = "--store sqlite://lost.db";
     let line = format!(
         "{} --yes {store}",

@@ -74,7 +74,7 @@ fn fields(event: &Value) -> [BTreeSet<String>; 2] {
 
 #[tokio::test]
 async fn command_keeps_the_events_that_it_cannot_send_for_the_next_one() {
-    let mut site = Site::new("told").await;
+    let mut site = Site::scripted("told").await;
     site.write_webhooks(
         "own.yaml",
         &[("chat", "flags: --store x"), ("short", "textOnly: true, events: ['*.succeeded']")],
@@ -153,7 +153,7 @@ async fn command_keeps_the_events_that_it_cannot_send_for_the_next_one() {
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn receiver_that_was_down_gets_every_event_from_other_executors() {
     let Some(postgres) = Postgres::shared().await.unwrap() else { return };
-    let site = Site::new("receiver-down").await;
+    let site = Site::scripted("receiver-down").await;
     let collector = Collector::start().await.unwrap();
     let key = KeyFile::random().unwrap();
     let url = postgres.database().await.unwrap();
