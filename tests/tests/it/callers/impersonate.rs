@@ -12,25 +12,16 @@ use switchyard_tests::{
     adapter,
     chart::{Chart, Host},
     client::{self, Client, Outcome},
+    fault::{Canned, Fault, Proxy, Rule},
     plan::Draft,
     programs::Program,
     sandbox::{
-        Cluster, ControlPlane, Credential, Folder, Kubeconfig, Tool, Toolbox, audit,
-        certs::Authority,
+        Cluster, Credential, Folder, Kubeconfig, Sandbox, Tool, Toolbox, audit, certs::Authority,
     },
     tenants::Tenants,
 };
 
-use crate::{
-    design::Design,
-    world::{LIMIT, heavy},
-};
-
-/// Tokens of users. The second is of an executor that may not impersonate.
-const EXECUTOR: &str = "token-of-the-executor";
-const BARE: &str = "token-of-another-executor";
-const MASTER: &str = "token-of-a-master";
-const CONTROLLER: &str = "token-of-a-controller";
+use crate::{design::Design, world::LIMIT};
 
 const VERBS: [&str; 7] = ["get", "list", "watch", "create", "update", "patch", "delete"];
 
@@ -41,32 +32,36 @@ struct Team {
     client: Client,
 }
 
-/// The cases share one API server, which knows the users above.
+/// The cases share one executor.
 #[tokio::test]
 async fn executor_acts_as_the_caller() {
-    let _turn = heavy().await;
-    let control_plane = ControlPlane::builder()
-        .audit()
-        .token_user(EXECUTOR, "executor", &[])
-        .token_user(BARE, "bare", &[])
-        .token_user(MASTER, "Zoë the admin", &["system:masters", "staff"])
-        .token_user(CONTROLLER, "system:kube-scheduler", &["system:masters"]);
-    let control_plane = control_plane.start().await.unwrap();
-    let cluster = control_plane.first();
+    let cluster = Sandbox::shared().await.unwrap().east();
+    let tenants = Tenants::on(cluster).await.unwrap();
+    let account = tenants.add("executor").await.unwrap();
     let grant = async |verb, group, resources: &[&str]| {
-        cluster.grant("executor", &[verb], group, resources).await
+        cluster.grant(&account.name, &[verb], group, resources).await
     };
     grant("create", "authentication.k8s.io", &["tokenreviews"]).await.unwrap();
     grant("create", "authorization.k8s.io", &["subjectaccessreviews"]).await.unwrap();
     grant("impersonate", "", &["users", "groups", "serviceaccounts"]).await.unwrap();
     let on_leases = ["get", "create", "patch", "delete"];
     cluster
-        .grant_in("kube-system", "executor", &on_leases, "coordination.k8s.io", &["leases"])
+        .grant_in("kube-system", &account.name, &on_leases, "coordination.k8s.io", &["leases"])
         .await
         .unwrap();
 
-    let contexts = [("main", EXECUTOR), ("bare", BARE), ("posing", EXECUTOR)];
-    let kubeconfig = contexts.into_iter().fold(Kubeconfig::new(), |all, (name, token)| {
+    // The account of the context `bare` may not impersonate.
+    let bare_token = tenants.token(&tenants.add("bare").await.unwrap(), &[]).await.unwrap();
+    let token = tenants.token(&account, &[]).await.unwrap();
+    let home = Proxy::with_callers_token(cluster).await.unwrap();
+    let kubeconfig = Kubeconfig::new().context(
+        "home",
+        &home.url(),
+        home.authority(),
+        Credential::Token(token.clone()),
+    );
+    let contexts = [("main", &token), ("bare", &bare_token), ("posing", &token)];
+    let kubeconfig = contexts.into_iter().fold(kubeconfig, |all, (name, token)| {
         all.context(
             name,
             &cluster.url(),
@@ -83,7 +78,7 @@ async fn executor_acts_as_the_caller() {
         .prepare()
         .arg("--kubeconfig")
         .arg(folder.write("kubeconfig.yaml", &kubeconfig).unwrap())
-        .arg("--auth-cluster=main")
+        .arg("--auth-cluster=home")
         .arg("--impersonate")
         .arg("--adapter-allow=127.0.0.1:*")
         .arg("--helm")
@@ -93,7 +88,6 @@ async fn executor_acts_as_the_caller() {
     let executor = executor.start().await.unwrap();
     let client = Client::connect(&planner.url(), &executor.url()).await.unwrap();
 
-    let tenants = Tenants::on(cluster).await.unwrap();
     let team = async |account| {
         let tenant = tenants.add(account).await.unwrap();
         let namespace = cluster.namespace_for(account).await.unwrap();
@@ -108,16 +102,23 @@ async fn executor_acts_as_the_caller() {
     let shop = team("shop").await;
     let bank = team("bank").await;
 
-    audit_log_names_the_caller_and_for_leases_the_executor(cluster, &shop, &authority).await;
+    audit_log_names_the_caller_and_for_leases_the_executor(
+        cluster,
+        &account.name,
+        &shop,
+        &authority,
+    )
+    .await;
     missing_right_fails_the_step_and_the_chart(cluster, &shop, &bank, &authority).await;
     team_gets_nothing_of_what_another_has_read(cluster, &shop, &bank).await;
-    privileged_names_are_not_passed_on(cluster, &client, &shop.namespace).await;
+    privileged_names_are_not_passed_on(cluster, &home, &client, &shop.namespace).await;
     executor_that_may_not_impersonate_says_what_to_grant(&shop).await;
     adapter_is_refused_although_it_is_allowed(&shop).await;
 }
 
 async fn audit_log_names_the_caller_and_for_leases_the_executor(
     cluster: &Cluster,
+    executor: &str,
     team: &Team,
     charts: &Authority,
 ) {
@@ -136,7 +137,10 @@ async fn audit_log_names_the_caller_and_for_leases_the_executor(
         Some(event.object.clone().filter(|object| object.resource == "leases")?.name)
     };
     let is_named = |event: &audit::Event, name: &str| {
-        event.object.as_ref().is_some_and(|object| object.name == name)
+        event
+            .object
+            .as_ref()
+            .is_some_and(|object| object.namespace == team.namespace && object.name == name)
     };
     for name in ["of-chart", "of-design"] {
         let is_written = |event: &audit::Event| {
@@ -152,13 +156,13 @@ async fn audit_log_names_the_caller_and_for_leases_the_executor(
             let is_it = lease(event)
                 .is_some_and(|name| name.starts_with("switchyard-chart-") == is_of_chart);
             is_it
-                && event.user.username == "executor"
+                && event.user.username == executor
                 && event.verb == "create"
                 && event.code() == 201
         };
         cluster.audit_has(LIMIT, is_taken).await.unwrap();
     }
-    for event in cluster.audit().unwrap().iter().filter(|event| event.user.username == "executor") {
+    for event in cluster.audit().unwrap().iter().filter(|event| event.user.username == executor) {
         let is_review = event.object.as_ref().is_some_and(|object| {
             matches!(&*object.resource, "tokenreviews" | "subjectaccessreviews")
         });
@@ -228,16 +232,39 @@ async fn team_gets_nothing_of_what_another_has_read(cluster: &Cluster, team: &Te
     assert_eq!(kept.metadata.annotations.unwrap()["owner"], "canary-4c1");
 }
 
-async fn privileged_names_are_not_passed_on(cluster: &Cluster, client: &Client, namespace: &str) {
-    let outcome =
-        client.with_token(MASTER).run(config_map(namespace, "main"), vec![]).await.unwrap();
+/// Returns a client whose token the auth cluster takes for that of this user. The shared clusters
+/// have no token for a user with such a name or such groups.
+fn authenticated_as(home: &Proxy, client: &Client, user: &str, groups: &[&str]) -> Client {
+    let groups = [groups, &["system:authenticated"]].concat();
+    let user = json!({"username": user, "uid": user, "groups": groups});
+    let review = json!({
+        "apiVersion": "authentication.k8s.io/v1",
+        "kind": "TokenReview",
+        "metadata": {},
+        "spec": {},
+        "status": {"authenticated": true, "user": user},
+    });
+    home.add(
+        Rule::any("/tokenreviews", Fault::Respond(Canned::status(201).json(&review))).times(1),
+    );
+    client.with_token(&uuid::Uuid::new_v4().to_string())
+}
+
+async fn privileged_names_are_not_passed_on(
+    cluster: &Cluster,
+    home: &Proxy,
+    client: &Client,
+    namespace: &str,
+) {
+    let master = authenticated_as(home, client, "Zoë the admin", &["system:masters", "staff"]);
+    let outcome = master.run(config_map(namespace, "main"), vec![]).await.unwrap();
     assert_forbidden(&outcome, "main", "Zoë");
     let is_of_master = |event: &audit::Event| acted_as(event) == Some("Zoë the admin");
     let event = cluster.audit_has(LIMIT, is_of_master).await.unwrap();
     assert_eq!(event.impersonated_user.unwrap().groups, ["staff", "system:authenticated"]);
 
-    let status =
-        client.with_token(CONTROLLER).run(config_map(namespace, "main"), vec![]).await.unwrap_err();
+    let controller = authenticated_as(home, client, "system:kube-scheduler", &["system:masters"]);
+    let status = controller.run(config_map(namespace, "main"), vec![]).await.unwrap_err();
     let (reason, message) = reason_and_message(&status);
     assert!(
         reason == "CLUSTER_UNUSABLE" && message.contains("does not act as"),
