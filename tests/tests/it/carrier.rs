@@ -8,7 +8,10 @@ use switchyard_tests::client;
 use tonic::{Request, Status, client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
 use tonic_prost::ProstCodec;
 
-use crate::{design::Design, pair::Pair};
+use crate::{
+    design::Design,
+    pair::{SHOP, ScriptedPair},
+};
 
 /// One message for Plan's response and Execute's request, as in protos whose header had no options.
 #[derive(Clone, PartialEq, Message)]
@@ -54,7 +57,10 @@ async fn grpc(url: String) -> Grpc<Channel> {
 }
 
 /// Plans, passes every part on unread, and returns Execute's response.
-async fn pass_on(pair: &Pair, request: PlanRequest) -> Result<Vec<ExecuteResponse>, Status> {
+async fn pass_on(
+    pair: &ScriptedPair,
+    request: PlanRequest,
+) -> Result<Vec<ExecuteResponse>, Status> {
     let plan = PathAndQuery::from_static("/switchyard.v1.PlannerService/Plan");
     let codec = ProstCodec::<PlanRequest, Carried>::default();
     let mut parts = grpc(pair.planner.url())
@@ -80,19 +86,18 @@ async fn pass_on(pair: &Pair, request: PlanRequest) -> Result<Vec<ExecuteRespons
 
 #[tokio::test]
 async fn plan_in_bytes_survives_a_client_with_older_protos() {
-    let pair = Pair::shared().await;
-    let namespace = pair.world.east().namespace_for("carrier").await.unwrap();
-    let design = Design::new().config_map("settings", &namespace, &[]);
+    let pair = ScriptedPair::start().await;
+    let design = Design::new().config_map("settings", SHOP, &[]);
     let request = client::deploy(design.text(), &["east"]);
 
-    let refused = pass_on(pair, request.clone()).await.unwrap_err();
+    let refused = pass_on(&pair, request.clone()).await.unwrap_err();
     assert_eq!(
         switchyard_service::status::reason_of(&refused).unwrap().as_str(),
         "PLAN_DIGEST_MISMATCH"
     );
     assert!(refused.message().contains("protos are older"), "{refused:?}");
 
-    let reported = pass_on(pair, PlanRequest { encoded: true, ..request }).await.unwrap();
+    let reported = pass_on(&pair, PlanRequest { encoded: true, ..request }).await.unwrap();
     let Some(Event::Summary(summary)) = reported.last().and_then(|last| last.event.clone()) else {
         panic!("{reported:?}")
     };

@@ -9,13 +9,16 @@ use rustix::process::Signal;
 use switchyard_proto::v1::{self, execute_response::Event};
 use switchyard_tests::{
     clients::{Client, Language},
-    fault::{Fault, Gate, Proxy, Rule, Seen},
+    fault::{Fault, Gate, Rule, Seen},
     relay::Relay,
     sandbox::{Folder, Process},
 };
 use uuid::Uuid;
 
-use crate::{design::Design, pair::Pair};
+use crate::{
+    design::Design,
+    pair::{SHOP, ScriptedPair},
+};
 
 /// Longer than any step here takes.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -49,8 +52,8 @@ async fn shows_all_of_it(language: Language) {
         Client::Missing(toolchain) => return toolchain.skip(),
     };
     let stage = Stage::set(client).await;
-    let design = Design::new().config_map("first", &stage.namespace, &[]);
-    let design = design.config_map("last", &stage.namespace, &["first"]);
+    let design = Design::new().config_map("first", SHOP, &[]);
+    let design = design.config_map("last", SHOP, &["first"]);
     stage.tells_every_problem_with_its_place().await;
     stage.deploys_once_whatever_happens_on_the_way(&design).await;
     stage.tells_what_would_change(&design).await;
@@ -58,23 +61,19 @@ async fn shows_all_of_it(language: Language) {
     stage.takes_a_design_down(&design).await;
 }
 
-/// A client between a real planner and executor, which reach a real API server through a proxy.
+/// A client between a real planner and executor, which reach a scripted cluster.
 struct Stage {
     client: Command,
-    pair: &'static Pair,
-    east: Proxy,
-    namespace: String,
+    pair: ScriptedPair,
     folder: Folder,
 }
 
 impl Stage {
     async fn set(client: Command) -> Self {
-        let pair = Pair::shared().await;
-        let east = Proxy::before(pair.world.east()).await.unwrap();
-        let namespace = pair.world.east().namespace_for("client").await.unwrap();
+        let pair = ScriptedPair::start().await;
         let folder = Folder::new("client").unwrap();
-        folder.write("kubeconfig.yaml", &east.kubeconfig().to_string()).unwrap();
-        Self { client, pair, east, namespace, folder }
+        folder.write("kubeconfig.yaml", &pair.east.kubeconfig().to_string()).unwrap();
+        Self { client, pair, folder }
     }
 
     /// Starts the client with an executor at this address, and returns its process.
@@ -98,8 +97,8 @@ impl Stage {
     }
 
     async fn tells_every_problem_with_its_place(&self) {
-        let design = Design::new().config_map("one", &self.namespace, &["nobody"]);
-        let design = design.config_map("two", &self.namespace, &["nowhere"]);
+        let design = Design::new().config_map("one", SHOP, &["nobody"]);
+        let design = design.config_map("two", SHOP, &["nowhere"]);
         let (status, said) = self.run("deploy", &design).await;
         assert_eq!(status.code(), Some(1), "{said}");
         for missing in ["nobody", "nowhere"] {
@@ -116,18 +115,12 @@ impl Stage {
     /// to deploy the same design meanwhile.
     async fn deploys_once_whatever_happens_on_the_way(&self, design: &Design) {
         let gate = Gate::shut();
-        self.east.add(
-            Rule::patch(&format!("/{}/configmaps/last", self.namespace), Fault::Hold(gate.clone()))
-                .times(1),
+        self.pair.east.add(
+            Rule::patch(&format!("/{SHOP}/configmaps/last"), Fault::Hold(gate.clone())).times(1),
         );
         let executor = self.pair.executor.address();
         let relay = Relay::before(executor).await.unwrap();
-        let mut first = self.start(
-            &relay.address().to_string(),
-            "deploy",
-            design,
-            &format!("first-{}", self.namespace),
-        );
+        let mut first = self.start(&relay.address().to_string(), "deploy", design, "first");
         says(&mut first, "last waits for").await;
         let run = first
             .log()
@@ -135,24 +128,14 @@ impl Stage {
             .find_map(|line| line.strip_prefix("run ").map(str::to_owned))
             .unwrap();
 
-        let mut other = self.start(
-            &executor.to_string(),
-            "deploy",
-            design,
-            &format!("other-{}", self.namespace),
-        );
+        let mut other = self.start(&executor.to_string(), "deploy", design, "other");
         says(&mut other, "retrying in").await;
         assert!(other.log().contains(&run), "whose turn it is: {}", other.log());
         relay.cut();
         says(&mut first, "retrying in").await;
-        let mut second = self.start(
-            &executor.to_string(),
-            "deploy",
-            design,
-            &format!("first-{}", self.namespace),
-        );
+        let mut second = self.start(&executor.to_string(), "deploy", design, "first");
         says(&mut second, "first on east OUTCOME_SUCCEEDED CHANGE_CREATED").await;
-        assert_eq!(self.east.applies("/configmaps/first"), 1, "both follow one run");
+        assert_eq!(self.pair.east.applies("/configmaps/first"), 1, "both follow one run");
 
         gate.open();
         for process in [first, second] {
@@ -174,7 +157,7 @@ impl Stage {
         // Unchanged objects need no write.
         for name in ["first", "last"] {
             assert!(
-                (1..=2).contains(&self.east.applies(&format!("/configmaps/{name}"))),
+                (1..=2).contains(&self.pair.east.applies(&format!("/configmaps/{name}"))),
                 "at most one a run"
             );
         }
@@ -186,8 +169,7 @@ impl Stage {
     }
 
     async fn tells_what_would_change(&self, design: &Design) {
-        let configuration =
-            format!("{{metadata: {{namespace: {}}}, data: {{colour: red}}}}", self.namespace);
+        let configuration = format!("{{metadata: {{namespace: {SHOP}}}, data: {{colour: red}}}}");
         let design =
             design.next_version().component("first", ("v1", "ConfigMap"), &[], &configuration);
         let (status, said) = self.run("dry-run", &design).await;
@@ -198,13 +180,12 @@ impl Stage {
     }
 
     async fn stops_a_run_on_ctrl_c(&self) {
-        let design = Design::new().config_map("held", &self.namespace, &[]);
-        let design = design.config_map("never", &self.namespace, &["held"]);
+        let design = Design::new().config_map("held", SHOP, &[]);
+        let design = design.config_map("never", SHOP, &["held"]);
         let gate = Gate::shut();
-        self.east.add(Rule::patch(
-            &format!("/{}/configmaps/held", self.namespace),
-            Fault::Hold(gate.clone()),
-        ));
+        self.pair
+            .east
+            .add(Rule::patch(&format!("/{SHOP}/configmaps/held"), Fault::Hold(gate.clone())));
         let executor = self.pair.executor.address().to_string();
         let mut client = self.start(&executor, "deploy", &design, &Uuid::new_v4().to_string());
         says(&mut client, "run ").await;
@@ -213,7 +194,11 @@ impl Stage {
             .lines()
             .find_map(|line| line.strip_prefix("run ").map(str::to_owned))
             .unwrap();
-        self.east.wait_for(1, |seen: &Seen| seen.is_apply_of("/configmaps/held")).await.unwrap();
+        self.pair
+            .east
+            .wait_for(1, |seen: &Seen| seen.is_apply_of("/configmaps/held"))
+            .await
+            .unwrap();
         client.signal(Signal::INT);
         let request = v1::WatchRunRequest { run_id, after_sequence: 0 };
         let mut events =
@@ -236,7 +221,7 @@ impl Stage {
         assert_eq!(status.code(), Some(1), "{said}");
         assert!(said.contains("never OUTCOME_CANCELLED") && said.contains("Ctrl-C"), "{said}");
         assert!(said.contains("VERDICT_CANCELLED"), "{said}");
-        assert_eq!(self.east.applies("/configmaps/never"), 0);
+        assert_eq!(self.pair.east.applies("/configmaps/never"), 0);
     }
 
     async fn takes_a_design_down(&self, design: &Design) {

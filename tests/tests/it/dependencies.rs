@@ -1,4 +1,5 @@
-//! Include Dependencies with the real helm, an OCI registry and a chart host with TLS.
+//! Include Dependencies with the real helm, an OCI registry and a chart host with TLS. The clusters
+//! are real wherever helm installs.
 
 mod fail;
 mod fetch;
@@ -14,7 +15,7 @@ mod versions;
 
 use std::{
     collections::BTreeMap,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::LazyLock,
     time::{Duration, Instant},
 };
@@ -34,7 +35,7 @@ use switchyard_proto::v1::{
 use switchyard_tests::{
     chart::{Chart, Host, Registry},
     client::{self, Client, Execution, Outcome, TraceParent},
-    programs::{Program, Running},
+    programs::{Preparation, Program, Running},
     sandbox::{Cluster, Folder, Tool, Toolbox, certs::Authority},
 };
 use tokio::sync::OnceCell;
@@ -42,7 +43,7 @@ use uuid::Uuid;
 
 use crate::{
     design::Design,
-    pair::{Pair, WITHOUT_FRAMES},
+    pair::{Pair, SHOP, ScriptedPair},
     world::LIMIT,
 };
 
@@ -63,63 +64,49 @@ static STAND: LazyLock<OnceCell<Stand>> = LazyLock::new(OnceCell::new);
 
 impl Stand {
     async fn shared() -> &'static Self {
-        STAND
-            .get_or_init(|| async {
-                Self::start(None, WITHOUT_FRAMES).await.expect("the stand is set up")
-            })
-            .await
+        STAND.get_or_init(|| Self::with_tool(Tool::Helm)).await
     }
 
-    /// Starts an executor for one test, with these settings for helm. It logs everything, so that
-    /// tests can search for secrets.
+    /// Starts an executor for one test, with this path of helm.
     async fn with_helm(helm: &str) -> Self {
-        Self::start(Some(helm), "trace").await.expect("the stand is set up")
+        Self::start(Path::new(helm), None).await.expect("the stand is set up")
     }
 
     /// Starts an executor for one test, with one of the sandbox's versions of helm.
     async fn with_tool(tool: Tool) -> Self {
-        Self::start(Some(&helm_of(tool).await.to_string_lossy()), WITHOUT_FRAMES)
-            .await
-            .expect("the stand is set up")
+        Self::start(&helm_of(tool).await, None).await.expect("the stand is set up")
     }
 
-    async fn start(helm: Option<&str>, log: &str) -> anyhow::Result<Self> {
-        let pair = Pair::shared().await;
+    /// Starts an executor for one test that has this log filter. It and its planner export spans.
+    async fn with_telemetry(helm: &Path, log: &str) -> Self {
+        Self::start(helm, Some(log)).await.expect("the stand is set up")
+    }
+
+    async fn start(helm: &Path, log: Option<&str>) -> anyhow::Result<Self> {
+        let pair = if log.is_some() { Pair::shared().await } else { Pair::plain().await };
         let folder = Folder::new("charts")?;
         let authority = Authority::new("charts-ca")?;
-        let helm = match helm {
-            Some(helm) => PathBuf::from(helm),
-            None => real_helm().await,
-        };
-        let executor = Self::executor(pair, &folder, &authority)
-            .await?
-            .arg("--log")
-            .arg(log)
-            .arg("--helm")
-            .arg(helm)
-            .start()
-            .await?;
+
+        let mut executor = Self::executor(pair, &folder, &authority).await?.arg("--helm").arg(helm);
+        if let Some(log) = log {
+            executor = executor.arg("--log").arg(log).traced(&pair.world.collector().otlp_url());
+        }
+
+        let executor = executor.start().await?;
         let registry = Registry::start(&authority, None).await?;
         Ok(Self { pair, executor, authority, registry, folder })
     }
 
-    /// Starts an executor with its temporary files in a folder of the test.
+    /// Prepares an executor with its temporary files in a folder of the test.
     async fn executor(
         pair: &Pair,
         folder: &Folder,
         authority: &Authority,
-    ) -> anyhow::Result<switchyard_tests::programs::Preparation> {
-        let trusted = folder.write("authority.pem", authority.certificate())?;
+    ) -> anyhow::Result<Preparation> {
         let kubeconfig = folder
             .write("kubeconfig.yaml", &pair.world.control_plane().kubeconfig().to_string())?;
-        let scratch = folder.path().join("scratch");
-        std::fs::create_dir_all(&scratch)?;
         let prepared = Program::Executor.prepare().arg("--kubeconfig").arg(kubeconfig);
-        let prepared = prepared.arg("--adapter-allow=127.0.0.1:*");
-        Ok(prepared
-            .env("SSL_CERT_FILE", trusted)
-            .env("TMPDIR", scratch)
-            .traced(&pair.world.collector().otlp_url()))
+        for_charts(prepared.arg("--adapter-allow=127.0.0.1:*"), folder, authority)
     }
 
     async fn client(&self) -> Client {
@@ -145,12 +132,66 @@ impl Stand {
 
     /// Returns the files that are left in the temporary folder.
     fn scratch(&self) -> Vec<String> {
-        let entries =
-            std::fs::read_dir(self.folder.path().join("scratch")).expect("the folder is there");
-        entries
-            .map(|entry| entry.expect("it can be read").file_name().to_string_lossy().into_owned())
-            .collect()
+        scratch(&self.folder)
     }
+}
+
+/// An executor with helm on scripted clusters, for one test in which no chart gets as far as being
+/// installed. It trusts one authority, which has issued the certificate of the host.
+struct ScriptedStand {
+    pair: ScriptedPair,
+    authority: Authority,
+    host: Host,
+    /// The folder for temporary files of the executor and helm.
+    folder: Folder,
+}
+
+impl ScriptedStand {
+    async fn start() -> Self {
+        Self::with_helm(&real_helm().await).await
+    }
+
+    async fn with_helm(helm: &Path) -> Self {
+        let folder = Folder::new("charts").unwrap();
+        let authority = Authority::new("charts-ca").unwrap();
+        let host = Host::start(&authority).await.unwrap();
+        let pair = ScriptedPair::start_with(|executor| {
+            for_charts(executor.arg("--helm").arg(helm), &folder, &authority).unwrap()
+        })
+        .await;
+        Self { pair, authority, host, folder }
+    }
+
+    async fn run(&self, request: PlanRequest) -> Outcome {
+        self.pair.run(request).await
+    }
+
+    /// Checks that helm has not even tried to write the record of a release on the cluster east.
+    #[track_caller]
+    fn assert_no_release(&self) {
+        let writes = self.pair.east.count(|seen| seen.is_write() && seen.path.contains("/secrets"));
+        assert_eq!(writes, 0, "helm has written a record");
+    }
+}
+
+/// Makes an executor trust an authority, and keep its temporary files in a folder of the test.
+fn for_charts(
+    executor: Preparation,
+    folder: &Folder,
+    authority: &Authority,
+) -> anyhow::Result<Preparation> {
+    let trusted = folder.write("authority.pem", authority.certificate())?;
+    let scratch = folder.path().join("scratch");
+    std::fs::create_dir_all(&scratch)?;
+    Ok(executor.env("SSL_CERT_FILE", trusted).env("TMPDIR", scratch))
+}
+
+/// Returns the temporary files that an executor has left in a folder of the test.
+fn scratch(folder: &Folder) -> Vec<String> {
+    let entries = std::fs::read_dir(folder.path().join("scratch")).expect("the folder is there");
+    entries
+        .map(|entry| entry.expect("it can be read").file_name().to_string_lossy().into_owned())
+        .collect()
 }
 
 async fn real_helm() -> PathBuf {
@@ -169,7 +210,7 @@ fn unique(name: &str) -> String {
 
 /// Creates a namespace with the same name on both clusters.
 async fn namespace(test: &str) -> String {
-    let world = Pair::shared().await.world;
+    let world = Pair::plain().await.world;
     let name = world.east().namespace_for(test).await.expect("east takes a namespace");
     let metadata = ObjectMeta { name: Some(name.clone()), ..ObjectMeta::default() };
     let api = Api::<Namespace>::all(world.west().client().await.expect("west answers"));

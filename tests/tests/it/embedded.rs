@@ -1,8 +1,9 @@
 //! The executor inside another program, called without a socket.
 
+use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use k8s_openapi::api::{coordination::v1::Lease, core::v1::ConfigMap};
-use kube::{Api, api::ListParams};
+use kube::{Api, api::ObjectList};
 use serde_json::json;
 use switchyard_executor::embedded::{Embedded, Settings};
 use switchyard_proto::v1::{
@@ -10,10 +11,10 @@ use switchyard_proto::v1::{
     executor_service_client::ExecutorServiceClient,
 };
 use switchyard_service::status::{Reason, reason_and_message, reason_of};
-use switchyard_tests::{client::Outcome, plan::Draft, sandbox::Cluster};
+use switchyard_tests::{client::Outcome, fault::Proxy, plan::Draft};
 use tonic::{Streaming, service::Routes};
 
-use crate::world::World;
+use crate::{pair::SHOP, stage::scripted_cluster, world::World};
 
 async fn start(kubeconfig: &str, lock_namespace: &str) -> Embedded {
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -24,12 +25,14 @@ async fn start(kubeconfig: &str, lock_namespace: &str) -> Embedded {
     Embedded::start(settings).await.unwrap()
 }
 
-/// Returns a cluster, a new namespace in it, and an executor that keeps its Leases there.
-async fn in_namespace() -> (&'static Cluster, String, Embedded) {
-    let cluster = World::shared().await.cluster();
-    let namespace = cluster.namespace_for("embedded").await.unwrap();
-    let executor = start(&cluster.kubeconfig_admin().to_string(), &namespace).await;
-    (cluster, namespace, executor)
+/// Returns the number of Leases in the namespace `shop` that have a holder.
+async fn held(cluster: &Proxy) -> usize {
+    let path = format!("/apis/coordination.k8s.io/v1/namespaces/{SHOP}/leases");
+    let response = cluster.bypass(http::Request::get(path).body(Bytes::new()).unwrap()).await;
+    let leases: ObjectList<Lease> = serde_json::from_slice(response.body()).unwrap();
+
+    let holders = leases.into_iter().filter_map(|lease| lease.spec?.holder_identity);
+    holders.filter(|holder| !holder.is_empty()).count()
 }
 
 async fn execute(routes: Routes, plan: &Draft) -> Streaming<ExecuteResponse> {
@@ -48,7 +51,9 @@ async fn outcome(mut events: Streaming<ExecuteResponse>) -> Outcome {
 
 #[tokio::test]
 async fn plan_is_deployed_to_the_current_context() {
-    let (cluster, namespace, executor) = in_namespace().await;
+    let cluster = World::shared().await.cluster();
+    let namespace = cluster.namespace_for("embedded").await.unwrap();
+    let executor = start(&cluster.kubeconfig_admin().to_string(), &namespace).await;
     let object = json!({
         "apiVersion": "v1",
         "kind": "ConfigMap",
@@ -70,34 +75,27 @@ async fn plan_is_deployed_to_the_current_context() {
 
 #[tokio::test]
 async fn finish_cancels_a_run_and_releases_its_lease_while_nobody_reads() {
-    let (cluster, namespace, executor) = in_namespace().await;
+    let cluster = Proxy::before_scripted(&scripted_cluster("east")).await.unwrap();
+    let executor = start(&cluster.kubeconfig().to_string(), SHOP).await;
     // The cluster has no volumes, so the claim is never bound.
     let claim = json!({
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
-        "metadata": {"name": "a", "namespace": namespace},
+        "metadata": {"name": "a", "namespace": SHOP},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
     });
     let plan = Draft::on(&[&executor.current_context().unwrap()])
         .options(|options| options.require_ready = true)
         .step_timeout(3_600_000)
         .apply("a", &[], &claim);
-    let leases = Api::<Lease>::namespaced(cluster.client().await.unwrap(), &namespace);
-    let held = async || {
-        let leases = leases.list(&ListParams::default()).await.unwrap().into_iter();
-        leases
-            .filter_map(|lease| lease.spec?.holder_identity)
-            .filter(|holder| !holder.is_empty())
-            .count()
-    };
     let routes = executor.routes();
     let mut events = execute(routes.clone(), &plan).await;
     while !matches!(events.message().await.unwrap().unwrap().event, Some(Event::StepProgress(_))) {}
-    assert_eq!(held().await, 1);
+    assert_eq!(held(&cluster).await, 1);
 
     executor.finish().await;
 
-    assert_eq!(held().await, 0);
+    assert_eq!(held(&cluster).await, 0);
     assert_eq!(outcome(events).await.summary.cancelled_by(), CancelledBy::Shutdown);
     let refused = execute(routes, &plan).await.message().await.unwrap_err();
     assert_eq!(reason_of(&refused), Some(Reason::ShuttingDown));

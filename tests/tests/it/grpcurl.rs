@@ -1,30 +1,29 @@
 //! Use of grpcurl without a proto file.
 
-use std::{
-    io::Write,
-    net::SocketAddr,
-    process::{Command, Stdio},
-};
+use std::{net::SocketAddr, process::Stdio};
 
-use k8s_openapi::api::core::v1::ConfigMap;
 use switchyard_proto::v1;
 use switchyard_tests::sandbox::{Tool, Toolbox};
+use tokio::{io::AsyncWriteExt as _, process::Command};
 
-use crate::{design::Design, pair::Pair};
+use crate::{
+    design::Design,
+    pair::{SHOP, ScriptedPair, planner},
+};
 
 async fn grpcurl() -> std::path::PathBuf {
     Toolbox::get(&[Tool::Grpcurl]).await.unwrap().path(Tool::Grpcurl).unwrap().to_owned()
 }
 
-fn response_of(command: &mut Command, input: &str) -> String {
+async fn response_of(command: &mut Command, input: &str) -> String {
     let mut child = command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
-    let output = child.wait_with_output().unwrap();
+    child.stdin.take().unwrap().write_all(input.as_bytes()).await.unwrap();
+    let output = child.wait_with_output().await.unwrap();
     let said = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{said}{}", String::from_utf8_lossy(&output.stderr));
     said
@@ -33,18 +32,13 @@ fn response_of(command: &mut Command, input: &str) -> String {
 async fn call(address: SocketAddr, method: &str, input: &str) -> String {
     let arguments =
         ["-plaintext", "-d", "@", &address.to_string(), &format!("switchyard.v1.{method}")];
-    response_of(Command::new(grpcurl().await).args(arguments), input)
+    response_of(Command::new(grpcurl().await).args(arguments), input).await
 }
 
 #[tokio::test]
 async fn what_plan_prints_can_be_piped_into_execute_as_it_is() {
-    let pair = Pair::shared().await;
-    let namespace = pair.world.east().namespace_for("piped").await.unwrap();
-    let design = Design::new().config_map("piped", &namespace, &[]).config_map(
-        "after",
-        &namespace,
-        &["piped"],
-    );
+    let pair = ScriptedPair::start().await;
+    let design = Design::new().config_map("piped", SHOP, &[]).config_map("after", SHOP, &["piped"]);
     let request = serde_json::json!({"design": {"document": design.text()}, "clusters": ["east"]})
         .to_string();
     let plan = call(pair.planner.address(), "PlannerService/Plan", &request).await;
@@ -60,7 +54,7 @@ async fn what_plan_prints_can_be_piped_into_execute_as_it_is() {
 
 #[tokio::test]
 async fn plan_of_a_fleet_with_overrides_can_be_piped_into_one_execute() {
-    let pair = Pair::shared().await;
+    let pair = ScriptedPair::start().await;
     let design = Design::new().config_map("one", "piped-fleet", &[]);
     let patch = serde_json::json!({"target": "ConfigMap/one", "merge": "data: {colour: red}"});
     let fleet = serde_json::json!({
@@ -79,39 +73,40 @@ async fn plan_of_a_fleet_with_overrides_can_be_piped_into_one_execute() {
     let events = call(pair.executor.address(), "ExecutorService/Execute", &plan).await;
 
     assert!(events.contains("VERDICT_SUCCEEDED"), "{events}");
-    for (cluster, colour) in [(pair.world.east(), "blue"), (pair.world.west(), "red")] {
-        let maps =
-            kube::Api::<ConfigMap>::namespaced(cluster.client().await.unwrap(), "piped-fleet");
-        assert_eq!(maps.get("one").await.unwrap().data.unwrap()["colour"], colour);
+    for (cluster, colour) in [(&pair.east, "blue"), (&pair.west, "red")] {
+        let object = cluster.scripted().get("/api/v1/namespaces/piped-fleet/configmaps/one");
+        assert_eq!(object.unwrap()["data"]["colour"], colour);
     }
 }
 
 #[tokio::test]
 async fn both_services_report_what_they_are_and_how_they_are() {
-    let pair = Pair::shared().await;
+    let pair = ScriptedPair::start().await;
     let grpcurl = grpcurl().await;
     for (address, service) in [
         (pair.planner.address(), "switchyard.v1.PlannerService"),
         (pair.executor.address(), "switchyard.v1.ExecutorService"),
     ] {
         let address = address.to_string();
-        let listed = response_of(Command::new(&grpcurl).args(["-plaintext", &address, "list"]), "");
+        let listed =
+            response_of(Command::new(&grpcurl).args(["-plaintext", &address, "list"]), "").await;
         for wanted in [service, "grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection"] {
             assert!(listed.contains(wanted), "{listed}");
         }
         let question = serde_json::json!({"service": service}).to_string();
         let health = ["-plaintext", "-d", &question, &address, "grpc.health.v1.Health/Check"];
-        assert!(response_of(Command::new(&grpcurl).args(health), "").contains("SERVING"));
+        assert!(response_of(Command::new(&grpcurl).args(health), "").await.contains("SERVING"));
         let capabilities = format!("{service}/GetCapabilities");
         let reported =
-            response_of(Command::new(&grpcurl).args(["-plaintext", &address, &capabilities]), "");
+            response_of(Command::new(&grpcurl).args(["-plaintext", &address, &capabilities]), "")
+                .await;
         assert!(
             reported.contains(env!("CARGO_PKG_VERSION")) && reported.contains("encoded"),
             "{reported}"
         );
         // Codes are described without a proto file, too.
         let codes = ["-plaintext", &address, "describe", "switchyard.v1.ErrorReason"];
-        let reported = response_of(Command::new(&grpcurl).args(codes), "");
+        let reported = response_of(Command::new(&grpcurl).args(codes), "").await;
         assert!(reported.contains("ERROR_REASON_RUN_CONFLICT"), "{reported}");
     }
 }
@@ -119,7 +114,7 @@ async fn both_services_report_what_they_are_and_how_they_are() {
 /// Contexts are listed by name, without their contents.
 #[tokio::test]
 async fn executor_says_what_it_can_reach() {
-    let pair = Pair::shared().await;
+    let pair = ScriptedPair::start().await;
     let request = v1::ExecutorServiceGetCapabilitiesRequest {};
     let reported =
         pair.client().await.executor().get_capabilities(request).await.unwrap().into_inner();
@@ -137,15 +132,15 @@ async fn executor_says_what_it_can_reach() {
 /// Violations in error details are readable, not in encoded form.
 #[tokio::test]
 async fn the_details_of_a_refusal_are_readable() {
-    let pair = Pair::shared().await;
     let grpcurl = grpcurl().await;
     let design = Design::new().config_map("lonely", "default", &["nobody"]);
     let request = serde_json::json!({"design": {"document": design.text()}, "clusters": ["east"]})
         .to_string();
-    let address = pair.planner.address().to_string();
+    let address = planner().await.address().to_string();
     let output = Command::new(&grpcurl)
         .args(["-plaintext", "-d", &request, &address, "switchyard.v1.PlannerService/Plan"])
         .output()
+        .await
         .unwrap();
     let said = String::from_utf8(output.stderr).unwrap();
     for wanted in

@@ -1,18 +1,20 @@
-//! One traced planner and one traced executor for all tests of this binary, with the shared
-//! clusters as contexts.
+//! A planner and an executor as processes, with the clusters `east` and `west` as contexts. The
+//! clusters are the shared real ones, or scripted ones of a single test.
 
-use std::sync::LazyLock;
+use std::{convert::identity, sync::LazyLock};
 
+use switchyard_proto::v1::PlanRequest;
 use switchyard_tests::{
-    client::Client,
-    programs::{Program, Running},
+    client::{Client, Outcome},
+    fault::Proxy,
+    programs::{Preparation, Program, Running},
     sandbox::{Folder, Sandbox},
 };
 use tokio::sync::OnceCell;
 
-use crate::world::LIMIT;
+use crate::{stage::scripted_cluster, world::LIMIT};
 
-/// Both programs and their environment.
+/// Both programs on the shared real clusters.
 pub(crate) struct Pair {
     pub(crate) world: &'static Sandbox,
     pub(crate) planner: Running,
@@ -24,60 +26,134 @@ pub(crate) struct Pair {
 /// time.
 pub(crate) const WITHOUT_FRAMES: &str = "trace,h2=info";
 
+/// The namespace that both clusters of a [`ScriptedPair`] have.
+pub(crate) const SHOP: &str = "shop";
+
+/// Allows any adapter of the tests, including a host name that does not exist.
+const ANY_ADAPTER: &str = "--adapter-allow=127.0.0.1:*,[::1]:*,*.invalid:*";
+
 static PAIR: LazyLock<OnceCell<Pair>> = LazyLock::new(OnceCell::new);
 
 impl Pair {
-    /// Returns the executor's log once it has a message about a run or trace. Lines may be written
-    /// after the response.
-    pub(crate) async fn log_with(&self, message: &str, id: &str) -> String {
-        let deadline = std::time::Instant::now() + LIMIT;
-        loop {
-            let log = self.executor.log();
-            if log
-                .lines()
-                .any(|line| line.contains(message) && line.contains(id) && line.ends_with('}'))
-            {
-                return log;
-            }
-            assert!(std::time::Instant::now() < deadline, "`{message}` is not logged for {id}");
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        }
+    /// Returns the pair that exports spans and logs at level trace. It is started on first use and
+    /// ends with the process.
+    pub(crate) async fn shared() -> &'static Self {
+        PAIR.get_or_init(|| async {
+            Self::start(Some(WITHOUT_FRAMES)).await.expect("the pair starts")
+        })
+        .await
     }
 
-    /// Returns the pair, which is started on first use and ends with the process.
-    pub(crate) async fn shared() -> &'static Self {
-        PAIR.get_or_init(|| async { Self::start(WITHOUT_FRAMES).await.expect("the pair starts") })
-            .await
+    /// Returns the pair for tests that read neither log nor spans, which needs less processor time.
+    pub(crate) async fn plain() -> &'static Self {
+        static PLAIN: OnceCell<Pair> = OnceCell::const_new();
+        PLAIN.get_or_init(|| async { Self::start(None).await.expect("the pair starts") }).await
     }
 
     /// Starts a pair whose executor logs everything, for a test that searches the log for secrets.
     pub(crate) async fn logging_everything() -> Self {
-        Self::start("trace").await.expect("the pair starts")
+        Self::start(Some("trace")).await.expect("the pair starts")
     }
 
-    async fn start(log: &str) -> anyhow::Result<Self> {
+    /// Starts a pair. With a log filter for the executor, both programs also export spans.
+    async fn start(log: Option<&str>) -> anyhow::Result<Self> {
         let world = Sandbox::shared().await?;
         let folder = Folder::new("pair")?;
         let kubeconfig =
             folder.write("kubeconfig.yaml", &world.control_plane().kubeconfig().to_string())?;
-        let otlp = world.collector().otlp_url();
-        let planner = Program::Planner.prepare().traced(&otlp).start().await?;
-        let executor = Program::Executor
-            .prepare()
-            .arg("--kubeconfig")
-            .arg(&kubeconfig)
-            // Any adapter of the tests, including a host name that does not exist.
-            .arg("--adapter-allow=127.0.0.1:*,[::1]:*,*.invalid:*")
-            .arg("--log")
-            .arg(log)
-            .traced(&otlp)
-            .start()
-            .await?;
+
+        let mut planner = Program::Planner.prepare();
+        let mut executor =
+            Program::Executor.prepare().arg("--kubeconfig").arg(&kubeconfig).arg(ANY_ADAPTER);
+        if let Some(log) = log {
+            let otlp = world.collector().otlp_url();
+            planner = planner.traced(&otlp);
+            executor = executor.arg("--log").arg(log).traced(&otlp);
+        }
+
+        let planner = planner.start().await?;
+        let executor = executor.start().await?;
         Ok(Self { world, planner, executor, _folder: folder })
     }
 
     /// Returns a client of both.
     pub(crate) async fn client(&self) -> Client {
         Client::connect(&self.planner.url(), &self.executor.url()).await.expect("both listen")
+    }
+}
+
+/// The shared planner, and an executor and two scripted clusters for one test. The clusters run in
+/// the test's runtime, which must not be blocked.
+pub(crate) struct ScriptedPair {
+    pub(crate) planner: &'static Running,
+    pub(crate) executor: Running,
+    pub(crate) east: Proxy,
+    pub(crate) west: Proxy,
+    /// An executor with the clusters as contexts, and no other flag.
+    prepared: Preparation,
+    _folder: Folder,
+}
+
+impl ScriptedPair {
+    pub(crate) async fn start() -> Self {
+        Self::start_with(identity).await
+    }
+
+    /// Starts a pair whose executor has further flags or variables.
+    pub(crate) async fn start_with(change: impl FnOnce(Preparation) -> Preparation) -> Self {
+        let east = Proxy::before_scripted(&scripted_cluster("east")).await.unwrap();
+        let west = Proxy::before_scripted(&scripted_cluster("west")).await.unwrap();
+        let folder = Folder::new("pair").unwrap();
+        let kubeconfig = east.kubeconfig().merge(west.kubeconfig()).to_string();
+        let kubeconfig = folder.write("kubeconfig.yaml", &kubeconfig).unwrap();
+
+        let prepared = Program::Executor.prepare().arg("--kubeconfig").arg(kubeconfig);
+        let executor = change(prepared.clone().arg(ANY_ADAPTER)).start_serving().await.unwrap();
+        Self { planner: planner().await, executor, east, west, prepared, _folder: folder }
+    }
+
+    /// Prepares a further executor with the same contexts. It allows no adapter.
+    pub(crate) fn another_executor(&self) -> Preparation {
+        self.prepared.clone()
+    }
+
+    /// Returns a client of both.
+    pub(crate) async fn client(&self) -> Client {
+        self.client_of(&self.executor).await
+    }
+
+    /// Returns a client of the planner and of this executor.
+    pub(crate) async fn client_of(&self, executor: &Running) -> Client {
+        Client::connect(&self.planner.url(), &executor.url()).await.expect("both listen")
+    }
+
+    /// Plans a design, and runs the plan to its end.
+    pub(crate) async fn run(&self, request: PlanRequest) -> Outcome {
+        self.client().await.run(request, vec![]).await.expect("the run is reported to its end")
+    }
+}
+
+/// Returns a planner that is started on first use and ends with the process. It needs no cluster.
+pub(crate) async fn planner() -> &'static Running {
+    static PLANNER: OnceCell<Running> = OnceCell::const_new();
+    PLANNER
+        .get_or_init(|| async { Program::Planner.prepare().start().await.expect("it starts") })
+        .await
+}
+
+/// Returns an executor's log once it has a message about a run or trace. Lines may be written after
+/// the response.
+pub(crate) async fn log_with(executor: &Running, message: &str, id: &str) -> String {
+    let deadline = std::time::Instant::now() + LIMIT;
+    loop {
+        let log = executor.log();
+        if log
+            .lines()
+            .any(|line| line.contains(message) && line.contains(id) && line.ends_with('}'))
+        {
+            return log;
+        }
+        assert!(std::time::Instant::now() < deadline, "`{message}` is not logged for {id}");
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
 }

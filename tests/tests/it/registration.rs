@@ -11,12 +11,13 @@ use switchyard_proto::v1::{ListModelsResponse, ModelSource, plan_step::Route};
 use switchyard_tests::{
     adapter::Adapter,
     client::{self, Client},
+    fault::Proxy,
     programs::{Preparation, Program, Running},
     registration::{ROUTE, body, listed, register, send, server},
-    sandbox::{Folder, Sandbox},
+    sandbox::Folder,
 };
 
-use crate::{command::User, design::Design, world::RUNS_OUT};
+use crate::{command::User, design::Design, pair::SHOP, stage::scripted_cluster, world::RUNS_OUT};
 
 fn planner(registry: &Folder) -> Preparation {
     let planner = Program::Planner.prepare().arg("--registry").arg(registry.path());
@@ -59,7 +60,8 @@ async fn registered_adapter_gets_its_component_if_the_executor_allows_it_and_is_
     let address = adapter.address();
     register(&server(&planner).unwrap(), address, &entity("mesh", "ConfigMap")).await.unwrap();
     listed(&planner, "mesh", |entries| !entries.is_empty()).await.unwrap();
-    let (user, namespace) = User::of(Sandbox::shared().await.unwrap().east(), "registered").await;
+    let east = Proxy::before_scripted(&scripted_cluster("east")).await.unwrap();
+    let user = User::in_namespace(&east.kubeconfig(), SHOP);
     user.write(
         "design.yaml",
         &Design::new().of_model("mesh", "one", ("v1", "ConfigMap"), &[], "{data: {a: b}}").text(),
@@ -77,7 +79,7 @@ async fn registered_adapter_gets_its_component_if_the_executor_allows_it_and_is_
     let deploy = format!("deploy -f design.yaml --yes --adapter-allow {address}");
     run(&deploy)
         .await
-        .ends(0, &[&format!("ConfigMap {namespace}/one mesh adapter {address} succeeded")]);
+        .ends(0, &[&format!("ConfigMap {SHOP}/one mesh adapter {address} succeeded")]);
     assert!(!adapter.calls().is_empty());
     adapter.kill();
     run(&format!("{deploy} --timeout {RUNS_OUT}s"))

@@ -2,19 +2,20 @@
 
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
-use kube::{Api, api::DeleteParams};
+use bytes::Bytes;
 use serde_json::Value;
 use switchyard_proto::v1::{Change, Outcome, PlanRequest, Readiness, RunOptions, Verdict};
-use switchyard_tests::{chart, client, sandbox::Cluster};
+use switchyard_tests::{chart, client, fault::Proxy, sandbox::Cluster};
 
 use super::{
     CONFIG_MAP, MESH, POLICY, ThroughAdapter, adapter, by_adapter, config_map, deploy, failure,
-    get, namespace, of, policy, run, seen, undeploy, up_and_down, within,
+    namespace, of, policy, run, seen, stored, undeploy, up_and_down, within,
 };
 use crate::{
     design::Design,
-    pair::Pair,
+    pair::{Pair, SHOP, ScriptedPair},
+    stage::scripted_cluster,
+    user::User,
     world::{LIMIT, RUNS_OUT, RUNS_OUT_MS},
 };
 
@@ -28,10 +29,10 @@ fn routes_and_front(namespace: &str) -> Design {
 /// An OK without any effect is not a success, and dependents are withheld.
 #[tokio::test]
 async fn ok_with_nothing_done_is_indeterminate() {
-    let namespace = namespace("ok-nothing").await;
+    let pair = ScriptedPair::start().await;
     let adapter = adapter(&["--ok-nothing"]).await;
-    let request = deploy(&routes_and_front(&namespace), of(&adapter));
-    let outcome = run(request.clone()).await;
+    let request = deploy(&routes_and_front(SHOP), of(&adapter));
+    let outcome = pair.run(request.clone()).await;
     let outcomes = outcome.outcomes();
     assert_eq!(
         (outcomes["routes"], outcomes["front"], outcomes["aside"]),
@@ -43,7 +44,7 @@ async fn ok_with_nothing_done_is_indeterminate() {
         adapter.address()
     );
     assert!(message.starts_with(&wanted), "{message}");
-    up_and_down(&request).await;
+    pair.up_and_down(&request).await;
 }
 
 /// The adapter returns UNKNOWN without a message, after half of the clusters were written.
@@ -77,11 +78,10 @@ async fn failure_without_a_word_says_what_each_cluster_holds() {
 /// The deadline passes, the adapter writes anyway, and the result is neither success nor failure.
 #[tokio::test]
 async fn what_an_adapter_writes_after_the_deadline_is_indeterminate() {
-    let pair = Pair::shared().await;
-    let namespace = namespace("late").await;
+    let pair = ScriptedPair::start().await;
     let adapter = adapter(&[&format!("--write-late={}s", RUNS_OUT + 2)]).await;
-    let request = deploy(&routes_and_front(&namespace), of(&adapter));
-    let outcome = run(within(request.clone(), RUNS_OUT)).await;
+    let request = deploy(&routes_and_front(SHOP), of(&adapter));
+    let outcome = pair.run(within(request.clone(), RUNS_OUT)).await;
     assert_eq!(outcome.outcomes()["routes"], Outcome::Indeterminate);
     assert_eq!(outcome.outcomes()["front"], Outcome::Withheld);
     let (reason, message) = failure(&outcome, "routes");
@@ -91,17 +91,17 @@ async fn what_an_adapter_writes_after_the_deadline_is_indeterminate() {
     assert!(call.deadline.is_some_and(|left| (1_000..RUNS_OUT_MS).contains(&left)), "{call:#?}");
     let written = adapter.wait_for(LIMIT, |entry| entry.event == "written").await.unwrap();
     assert!(written.left);
-    assert!(get(pair.world.west(), &namespace, "routes").await.is_some(), "as the message said");
-    up_and_down(&request).await;
+    assert!(stored(&pair.west, "routes").is_some(), "as the message said");
+    pair.again_and_down(&request).await;
 }
 
 /// An adapter that dies after its work is called once, and the check of the clusters decides.
 #[tokio::test]
 async fn adapter_that_dies_after_the_work_is_judged_by_what_is_there() {
-    let namespace = namespace("dies-after").await;
+    let pair = ScriptedPair::start().await;
     let adapter = adapter(&["--die-mid-call"]).await;
-    let request = deploy(&routes_and_front(&namespace), of(&adapter));
-    let outcome = run(request.clone()).await;
+    let request = deploy(&routes_and_front(SHOP), of(&adapter));
+    let outcome = pair.run(request.clone()).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     let target = by_adapter(&outcome, "routes");
     assert!(
@@ -109,17 +109,17 @@ async fn adapter_that_dies_after_the_work_is_judged_by_what_is_there() {
         "{target:#?}"
     );
     assert_eq!(adapter.calls().len(), 1);
-    up_and_down(&request).await;
+    pair.again_and_down(&request).await;
 }
 
 /// An adapter that dies before its work is also called only once, and the check of the clusters
 /// decides.
 #[tokio::test]
 async fn adapter_that_dies_before_the_work_is_indeterminate_and_not_asked_again() {
-    let namespace = namespace("dies-before").await;
+    let pair = ScriptedPair::start().await;
     let adapter = adapter(&["--ok-nothing", "--die-mid-call"]).await;
-    let request = deploy(&routes_and_front(&namespace), of(&adapter));
-    let outcome = run(request.clone()).await;
+    let request = deploy(&routes_and_front(SHOP), of(&adapter));
+    let outcome = pair.run(request.clone()).await;
     assert_eq!(outcome.outcomes()["routes"], Outcome::Indeterminate);
     assert_eq!(outcome.outcomes()["front"], Outcome::Withheld);
     let (_, message) = failure(&outcome, "routes");
@@ -131,17 +131,18 @@ async fn adapter_that_dies_before_the_work_is_indeterminate_and_not_asked_again(
     assert_eq!(calls.len(), 1);
     assert_eq!(calls[0].run, outcome.summary.run_id, "a call says what it belongs to");
     assert_eq!(calls[0].step, outcome.result("routes").unwrap().step_id);
-    up_and_down(&request).await;
+    pair.up_and_down(&request).await;
 }
 
 /// A component that is no object of any cluster cannot be checked.
 #[tokio::test]
 async fn component_that_no_cluster_knows_is_acknowledged_with_a_warning() {
+    let pair = ScriptedPair::start().await;
     let adapter = adapter(&["--ok-nothing"]).await;
     let design = Design::new().mesh("the-mesh", MESH, &[], "{spec: {profile: demo}}");
     let request = deploy(&design, of(&adapter));
     for request in [request.clone(), undeploy(&request)] {
-        let outcome = run(request).await;
+        let outcome = pair.run(request).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
         let target = by_adapter(&outcome, "the-mesh");
         assert_eq!(target.change(), Change::Acknowledged);
@@ -155,11 +156,11 @@ async fn component_that_no_cluster_knows_is_acknowledged_with_a_warning() {
 /// A removal that left the object is a failure, whatever the adapter answered.
 #[tokio::test]
 async fn removal_that_left_the_object_failed() {
-    let namespace = namespace("kept").await;
+    let pair = ScriptedPair::start().await;
     let adapter = adapter(&["--keep-on-delete"]).await;
-    let request = deploy(&routes_and_front(&namespace), of(&adapter));
-    assert_eq!(run(request.clone()).await.verdict(), Verdict::Succeeded);
-    let outcome = run(undeploy(&request)).await;
+    let request = deploy(&routes_and_front(SHOP), of(&adapter));
+    assert_eq!(pair.run(request.clone()).await.verdict(), Verdict::Succeeded);
+    let outcome = pair.run(undeploy(&request)).await;
     assert_eq!(outcome.outcomes()["routes"], Outcome::Failed);
     let (_, message) = failure(&outcome, "routes");
     assert!(
@@ -167,7 +168,7 @@ async fn removal_that_left_the_object_failed() {
             && message.contains("cluster east has the object"),
         "{message}"
     );
-    up_and_down(&request).await;
+    pair.again_and_down(&request).await;
 }
 
 /// A refusal that the adapter swallows is not a success, but a first creation is.
@@ -239,22 +240,22 @@ async fn fields_that_differ_are_reported_without_secret_values() {
 /// An adapter skips what it cannot parse, and returns OK.
 #[tokio::test]
 async fn skipped_object_is_indeterminate_though_an_older_one_is_there() {
-    let namespace = namespace("skipped").await;
+    let pair = ScriptedPair::start().await;
     let adapter = adapter(&["--only-process-oam"]).await;
-    let design = Design::new().mesh("routes", POLICY, &[], &policy(&namespace));
+    let design = Design::new().mesh("routes", POLICY, &[], &policy(SHOP));
     let request = deploy(&design, of(&adapter));
-    assert_eq!(run(request.clone()).await.verdict(), Verdict::Succeeded);
+    assert_eq!(pair.run(request.clone()).await.verdict(), Verdict::Succeeded);
     let text = design
         .text()
         .replace("spec: {podSelector: {}, policyTypes: [Egress]}", "spec: 'podSelector: {}'");
     assert_ne!(text, design.text());
-    let second =
-        run(PlanRequest { design: client::deploy(text, &["east"]).design, ..request.clone() })
-            .await;
+    let second = pair
+        .run(PlanRequest { design: client::deploy(text, &["east"]).design, ..request.clone() })
+        .await;
     assert_eq!(second.outcomes()["routes"], Outcome::Indeterminate);
     let (_, message) = failure(&second, "routes");
     assert!(message.contains("not as declared: spec is "), "{message}");
-    up_and_down(&request).await;
+    pair.again_and_down(&request).await;
 }
 
 /// Adapters of ProcessOAM create objects from the spec only.
@@ -384,33 +385,32 @@ async fn object_that_the_api_server_filled_in_and_spelt_otherwise_is_as_declared
 
 #[tokio::test]
 async fn component_without_a_namespace_gets_the_default_one() {
-    let namespace = namespace("unnamed").await;
+    let pair = ScriptedPair::start().await;
     let adapter = adapter(&["--need-namespace"]).await;
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], "{data: {colour: blue}}");
     let mut request = deploy(&design, of(&adapter));
-    request.options =
-        Some(RunOptions { default_namespace: namespace.clone(), ..RunOptions::default() });
+    request.options = Some(RunOptions { default_namespace: SHOP.into(), ..RunOptions::default() });
     for (request, change) in
         [(request.clone(), Change::Created), (undeploy(&request), Change::Removed)]
     {
-        let outcome = run(request).await;
+        let outcome = pair.run(request).await;
         assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
         assert_eq!(by_adapter(&outcome, "routes").change(), change);
     }
-    assert_eq!(adapter.calls()[0].component["configuration"]["metadata"]["namespace"], *namespace);
-    up_and_down(&request).await;
+    assert_eq!(adapter.calls()[0].component["configuration"]["metadata"]["namespace"], SHOP);
+    pair.up_and_down(&request).await;
 }
 
 /// An object that is gone counts as removed, whatever the adapter answers.
 #[tokio::test]
 async fn failed_removal_of_what_is_gone_is_removed_with_the_adapters_words() {
-    let namespace = namespace("fails-after").await;
+    let pair = ScriptedPair::start().await;
     let good = adapter(&[]).await;
-    let request = deploy(&routes_and_front(&namespace), of(&good));
-    assert_eq!(run(request.clone()).await.verdict(), Verdict::Succeeded);
+    let request = deploy(&routes_and_front(SHOP), of(&good));
+    assert_eq!(pair.run(request.clone()).await.verdict(), Verdict::Succeeded);
     let adapter = adapter(&["--fail-after=the release is stuck"]).await;
     let down =
-        run(undeploy(&PlanRequest { registry: Some(of(&adapter)), ..request.clone() })).await;
+        pair.run(undeploy(&PlanRequest { registry: Some(of(&adapter)), ..request.clone() })).await;
     assert_eq!(down.verdict(), Verdict::Succeeded, "{:#?}", down.summary);
     let target = by_adapter(&down, "routes");
     assert_eq!(target.change(), Change::Removed);
@@ -418,40 +418,37 @@ async fn failed_removal_of_what_is_gone_is_removed_with_the_adapters_words() {
         target.warnings.iter().any(|warning| warning.contains("the release is stuck")),
         "{target:#?}"
     );
-    up_and_down(&request).await;
+    pair.up_and_down(&request).await;
 }
 
 /// If no object exists, the adapter is not called, and so no namespace is created.
 #[tokio::test]
 async fn second_undeploy_calls_nobody_and_leaves_no_namespace() {
-    let world = Pair::shared().await.world;
-    let namespace = format!("made-{}", uuid::Uuid::new_v4().simple());
+    let pair = ScriptedPair::start().await;
+    let namespace = "made";
     let adapter = adapter(&["--namespace-on-delete", "--fail-on-absent"]).await;
-    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
-    let outcome = run(undeploy(&deploy(&design, of(&adapter)))).await;
+    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(namespace));
+    let outcome = pair.run(undeploy(&deploy(&design, of(&adapter)))).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(by_adapter(&outcome, "routes").change(), Change::Absent);
     let seen = seen(outcome.result("routes").unwrap());
     assert_eq!(["east", "west"].map(|cluster| seen[cluster].change()), [Change::Absent; 2]);
     assert_eq!(adapter.calls(), []);
-    for cluster in [world.east(), world.west()] {
-        let api = Api::<Namespace>::all(cluster.client().await.unwrap());
-        assert!(api.get_opt(&namespace).await.unwrap().is_none());
+    for cluster in [&pair.east, &pair.west] {
+        assert_eq!(cluster.scripted().get(&format!("/api/v1/namespaces/{namespace}")), None);
     }
 }
 
 #[tokio::test]
 async fn removal_is_asked_for_on_the_clusters_that_hold_the_object() {
-    let pair = Pair::shared().await;
-    let namespace = namespace("half").await;
+    let pair = ScriptedPair::start().await;
     let adapter = adapter(&["--fail-on-absent"]).await;
-    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
+    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let request = deploy(&design, of(&adapter));
-    assert_eq!(run(request.clone()).await.verdict(), Verdict::Succeeded);
-    let west = pair.world.west();
-    let api = Api::<ConfigMap>::namespaced(west.client().await.unwrap(), &namespace);
-    api.delete("routes", &DeleteParams::default()).await.unwrap();
-    let down = run(undeploy(&request)).await;
+    assert_eq!(pair.run(request.clone()).await.verdict(), Verdict::Succeeded);
+    let removal = http::Request::delete(format!("/api/v1/namespaces/{SHOP}/configmaps/routes"));
+    assert_eq!(pair.west.bypass(removal.body(Bytes::new()).unwrap()).await.code(), 200);
+    let down = pair.run(undeploy(&request)).await;
     assert_eq!(down.verdict(), Verdict::Succeeded, "{:#?}", down.summary);
     let seen = seen(down.result("routes").unwrap());
     assert_eq!(
@@ -459,31 +456,27 @@ async fn removal_is_asked_for_on_the_clusters_that_hold_the_object() {
         [Change::Removed, Change::Absent]
     );
     let calls = adapter.calls();
-    assert_eq!(
-        calls.last().unwrap().servers,
-        [vec![pair.world.east().url().to_owned()]],
-        "{calls:#?}"
-    );
-    up_and_down(&request).await;
+    assert_eq!(calls.last().unwrap().servers, [vec![pair.east.url()]], "{calls:#?}");
+    pair.up_and_down(&request).await;
 }
 
 /// Objects of adapters are waited for too, and their readiness is reported beside the outcome.
 #[tokio::test]
 async fn what_an_adapter_made_is_waited_for_until_it_is_ready() {
-    let namespace = namespace("adapted-ready").await;
+    let pair = ScriptedPair::start().await;
     let adapter = adapter(&[]).await;
     let balanced = format!(
-        "{{metadata: {{namespace: {namespace}}}, spec: {{type: LoadBalancer, \
+        "{{metadata: {{namespace: {SHOP}}}, spec: {{type: LoadBalancer, \
          ports: [{{port: 80}}]}}}}"
     );
     let design = Design::new()
-        .mesh("routes", CONFIG_MAP, &[], &config_map(&namespace))
+        .mesh("routes", CONFIG_MAP, &[], &config_map(SHOP))
         .mesh("front", ("v1", "Service"), &[], &balanced)
-        .config_map("behind", &namespace, &["front"]);
+        .config_map("behind", SHOP, &["front"]);
     let plain = deploy(&design, of(&adapter));
     let mut request = within(plain.clone(), RUNS_OUT);
     request.options.as_mut().unwrap().wait_until_ready = true;
-    let outcome = run(request).await;
+    let outcome = pair.run(request).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.results);
     for (component, readiness) in [("routes", Readiness::Ready), ("front", Readiness::Progressing)]
     {
@@ -491,13 +484,13 @@ async fn what_an_adapter_made_is_waited_for_until_it_is_ready() {
         let found = ["east", "west"].map(|cluster| seen[cluster].readiness());
         assert_eq!(found, [readiness; 2], "{component}: {seen:#?}");
     }
-    up_and_down(&plain).await;
+    pair.again_and_down(&plain).await;
 }
 
 /// The check also forgets a kind that is no longer served.
 #[tokio::test]
 async fn kind_that_has_gone_is_not_looked_for_under_its_old_path() {
-    let pair = Pair::shared().await;
+    let pair = Pair::plain().await;
     let namespace = namespace("gone-kind").await;
     let group = format!("{namespace}.example.com");
     let widgets = format!("/apis/{group}/v1/namespaces/{namespace}/widgets");
@@ -529,7 +522,7 @@ async fn kind_that_has_gone_is_not_looked_for_under_its_old_path() {
 /// An object is the same in all versions of its kind, so one that exists in another version exists.
 #[tokio::test]
 async fn removal_that_left_an_object_of_another_version_failed() {
-    let pair = Pair::shared().await;
+    let pair = Pair::plain().await;
     let namespace = namespace("other-version").await;
     let group = format!("{namespace}.example.com");
     let widgets = format!("/apis/{group}/v1/namespaces/{namespace}/widgets");
@@ -580,8 +573,9 @@ async fn until_served(cluster: &Cluster, path: &str, is_served: bool) {
 #[tokio::test]
 async fn component_that_only_its_adapter_knows_counts_as_deployed() {
     let adapter = adapter(&["--ok-nothing"]).await;
-    let (user, name) =
-        crate::user::User::of(crate::world::World::shared().await.cluster(), "adapter-only").await;
+    let east = Proxy::before_scripted(&scripted_cluster("east")).await.unwrap();
+    let user = User::in_namespace(&east.kubeconfig(), SHOP);
+    let name = "adapter-only";
     let host = adapter.address().ip();
     let port = adapter.address().port();
     let registrants = format!("registrants: [{{name: mesh, host: '{host}', port: {port}}}]");

@@ -6,14 +6,18 @@ use switchyard_proto::v1::{AdapterProtocol, Change, Outcome, PlanRequest, Route,
 use switchyard_tests::{
     adapter::{self, Adapter},
     client::{self, TraceParent},
-    sandbox::{Cluster, Trace},
+    sandbox::{Cluster, Collector, Trace},
 };
 
 use super::{
     CONFIG_MAP, MESH, ThroughAdapter, by_adapter, config_map, deploy, failure, foreign, get,
-    namespace, of, run, undeploy, up_and_down,
+    namespace, of, planning_client, run, stored, undeploy, up_and_down,
 };
-use crate::{design::Design, pair::Pair, world::LIMIT};
+use crate::{
+    design::Design,
+    pair::{Pair, SHOP, ScriptedPair},
+    world::LIMIT,
+};
 
 const ADAPTER: &str = "reference-adapter";
 
@@ -35,7 +39,7 @@ fn writes(cluster: &Cluster, namespace: &str, verbs: &[&str]) -> Vec<(String, bo
 /// Each component is removed by whoever created it, in the inverse order, on the same clusters.
 #[tokio::test]
 async fn mixed_design_goes_up_on_both_clusters_and_down_again_in_the_inverse_order() {
-    let pair = Pair::shared().await;
+    let pair = Pair::plain().await;
     let namespace = namespace("mixed").await;
     let adapter = super::adapter(&["--slow=200ms"]).await;
     let design = Design::new()
@@ -88,7 +92,7 @@ async fn mixed_design_goes_up_on_both_clusters_and_down_again_in_the_inverse_ord
 /// One path defines kinds and the other path uses them, without declared dependencies.
 #[tokio::test]
 async fn kind_that_one_path_brings_is_there_for_the_other() {
-    let pair = Pair::shared().await;
+    let pair = Pair::plain().await;
     let namespace = namespace("kinds").await;
     let adapter = super::adapter(&[]).await;
     let id = &uuid::Uuid::new_v4().simple().to_string()[..8];
@@ -126,18 +130,17 @@ async fn kind_that_one_path_brings_is_there_for_the_other() {
 /// If an adapter is down, the dependencies of its component stay in place.
 #[tokio::test]
 async fn adapter_that_is_down_at_undeploy_holds_back_what_its_component_needs() {
-    let pair = Pair::shared().await;
-    let namespace = namespace("down").await;
+    let pair = ScriptedPair::start().await;
     let adapter = super::adapter(&[]).await;
     let design = Design::new()
-        .config_map("base", &namespace, &[])
-        .mesh("routes", CONFIG_MAP, &["base"], &config_map(&namespace))
-        .config_map("aside", &namespace, &[]);
+        .config_map("base", SHOP, &[])
+        .mesh("routes", CONFIG_MAP, &["base"], &config_map(SHOP))
+        .config_map("aside", SHOP, &[]);
     let request = deploy(&design, of(&adapter));
-    assert_eq!(run(request.clone()).await.verdict(), Verdict::Succeeded);
+    assert_eq!(pair.run(request.clone()).await.verdict(), Verdict::Succeeded);
     let address = adapter.kill();
 
-    let down = run(undeploy(&request)).await;
+    let down = pair.run(undeploy(&request)).await;
     let outcomes = down.outcomes();
     assert_eq!(
         (outcomes["routes"], outcomes["base"], outcomes["aside"]),
@@ -146,14 +149,14 @@ async fn adapter_that_is_down_at_undeploy_holds_back_what_its_component_needs() 
     let (reason, message) = failure(&down, "routes");
     assert_eq!(reason, "ADAPTER_UNREACHABLE", "{message}");
     assert!(message.contains(&address.to_string()), "{message}");
-    assert!(get(pair.world.east(), &namespace, "base").await.is_some());
-    up_and_down(&request).await;
+    assert!(stored(&pair.east, "base").is_some());
+    pair.again_and_down(&request).await;
 }
 
 /// A dry run asks the clusters and never calls the adapter, whose address need not even be usable.
 #[tokio::test]
 async fn dry_run_asks_the_clusters_and_never_the_adapter() {
-    let pair = Pair::shared().await;
+    let pair = Pair::plain().await;
     let namespace = namespace("dry").await;
     let adapter = super::adapter(&[]).await;
     let design = Design::new()
@@ -194,7 +197,7 @@ async fn dry_run_asks_the_clusters_and_never_the_adapter() {
 /// not have.
 #[tokio::test]
 async fn dry_run_for_an_adapter_does_not_predict_what_only_a_patch_comes_to() {
-    let world = Pair::shared().await.world;
+    let world = Pair::plain().await.world;
     let namespace = namespace("rehearsed").await;
     foreign::create(world.east(), &namespace, "routes").await;
     let adapter = super::adapter(&[]).await;
@@ -247,11 +250,10 @@ async fn dry_run_for_an_adapter_does_not_predict_what_only_a_patch_comes_to() {
 
 #[tokio::test]
 async fn adapters_own_span_hangs_below_the_call_in_the_trace() {
-    let pair = Pair::shared().await;
-    let namespace = namespace("traced").await;
-    let adapter =
-        Adapter::prepare().traced(&pair.world.collector().otlp_url()).start().await.unwrap();
-    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
+    let collector = Collector::start().await.unwrap();
+    let pair = ScriptedPair::start_with(|executor| executor.traced(&collector.otlp_url())).await;
+    let adapter = Adapter::prepare().traced(&collector.otlp_url()).start().await.unwrap();
+    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let parent = TraceParent::random();
     let client = pair.client().await.traced(parent.clone());
     let request = deploy(&design, of(&adapter));
@@ -260,7 +262,7 @@ async fn adapters_own_span_hangs_below_the_call_in_the_trace() {
     let name = "meshes.MeshService/Provision";
     let complete =
         |trace: &Trace| trace.named(name).count() == 2 && trace.named("run").count() == 1;
-    let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let trace = collector.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let ours = trace.named(name).find(|span| span.service != "adapter").unwrap();
     let theirs = trace.named(name).find(|span| span.service == "adapter").unwrap();
     assert_eq!(theirs.parent.as_ref(), Some(&ours.id), "{}", trace.tree());
@@ -268,14 +270,13 @@ async fn adapters_own_span_hangs_below_the_call_in_the_trace() {
     assert_eq!(ours.attribute("server.address"), Some("127.0.0.1"));
     assert_eq!(ours.attribute("server.port"), Some(adapter.address().port().to_string().as_str()));
     assert!(adapter.calls()[0].traceparent.contains(parent.trace_id()));
-    up_and_down(&request).await;
+    pair.again_and_down(&request).await;
 }
 
 #[tokio::test]
 async fn same_design_takes_the_path_that_the_registry_gives_it() {
-    let pair = Pair::shared().await;
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map("default"));
-    let client = pair.client().await;
+    let client = planning_client().await;
     let mut registry = adapter::registry_at("127.0.0.1", 10_000.0, AdapterProtocol::Auto);
     let with_port = client.plan(deploy(&design, registry.clone())).await.unwrap();
     registry.registrants[0].port = None;
@@ -287,7 +288,6 @@ async fn same_design_takes_the_path_that_the_registry_gives_it() {
 
 #[tokio::test]
 async fn one_object_on_both_paths_is_refused() {
-    let pair = Pair::shared().await;
     let design = Design::new().config_map("twin", "default", &[]).mesh(
         "twin",
         CONFIG_MAP,
@@ -296,7 +296,7 @@ async fn one_object_on_both_paths_is_refused() {
     );
     let request =
         deploy(&design, adapter::registry_at("127.0.0.1", 10_000.0, AdapterProtocol::Auto));
-    let status = pair.client().await.plan(request).await.unwrap_err();
+    let status = planning_client().await.plan(request).await.unwrap_err();
     let details = tonic_types::StatusExt::get_error_details(&status);
     let violations = &details.bad_request().unwrap().field_violations;
     assert!(

@@ -10,10 +10,9 @@ use switchyard_proto::v1::{
 };
 use switchyard_tests::{
     adapter::{self, Adapter},
-    client::{self, Client, TraceParent},
+    client::{self, TraceParent},
     prerequisites::Prerequisite,
-    programs::Program,
-    sandbox::{Cluster, Folder, Trace},
+    sandbox::{Collector, Trace},
 };
 use tokio::{
     io::AsyncWriteExt,
@@ -21,35 +20,29 @@ use tokio::{
 };
 use tonic::Code;
 
-use super::{
-    CONFIG_MAP, ThroughAdapter, config_map, deploy, failure, namespace, of, run, up_and_down,
-    within,
-};
+use super::{CONFIG_MAP, ThroughAdapter, config_map, deploy, failure, of, planning_client, within};
 use crate::{
     design::Design,
-    pair::Pair,
-    world::{LIMIT, RUNS_OUT, RUNS_OUT_MS},
+    pair::{SHOP, ScriptedPair, log_with},
+    world::{LIMIT, RUNS_OUT, RUNS_OUT_MS, eventually},
 };
 
 /// Many components of an unreachable adapter fail at once, and the run goes on.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn components_of_an_adapter_that_is_not_there_fail_with_its_address_and_the_run_goes_on() {
-    let namespace = namespace("not-there").await;
+    let pair = ScriptedPair::start().await;
     let address = adapter::free_address().unwrap();
-    let mut design = Design::new().config_map("direct", &namespace, &[]).config_map(
-        "behind",
-        &namespace,
-        &["m0"],
-    );
+    let mut design =
+        Design::new().config_map("direct", SHOP, &[]).config_map("behind", SHOP, &["m0"]);
     for number in 0..50 {
-        design = design.mesh(&format!("m{number}"), CONFIG_MAP, &[], &config_map(&namespace));
+        design = design.mesh(&format!("m{number}"), CONFIG_MAP, &[], &config_map(SHOP));
     }
     let began = Instant::now();
     let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
-    let outcome = run(request.clone()).await;
+    let outcome = pair.run(request.clone()).await;
     // An address rests for five seconds after a dial that failed.
-    let dials = failed_dials(&outcome, address).await;
+    let dials = failed_dials(&pair, &outcome, address).await;
     assert!((1..=1 + began.elapsed().as_secs() / 5).contains(&dials), "{dials} dials");
     assert_eq!(outcome.verdict(), Verdict::Partial);
     assert_eq!(outcome.outcomes()["direct"], Outcome::Succeeded);
@@ -63,32 +56,32 @@ async fn components_of_an_adapter_that_is_not_there_fail_with_its_address_and_th
         );
         assert!(message.contains(&address.to_string()) && message.contains("refused"), "{message}");
     }
-    up_and_down(&request).await;
+    pair.up_and_down(&request).await;
 }
 
 /// A host name that does not resolve is a usable address that does not answer.
 #[tokio::test]
 async fn host_that_does_not_exist_fails_its_component_alone() {
-    let namespace = namespace("no-host").await;
-    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace)).config_map(
+    let pair = ScriptedPair::start().await;
+    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP)).config_map(
         "direct",
-        &namespace,
+        SHOP,
         &[],
     );
     let registry = adapter::registry_at("does-not-exist.invalid", 10_000.0, AdapterProtocol::Auto);
     let request = deploy(&design, registry);
-    let outcome = run(request.clone()).await;
+    let outcome = pair.run(request.clone()).await;
     assert_eq!(outcome.outcomes()["direct"], Outcome::Succeeded);
     let (reason, message) = failure(&outcome, "routes");
     assert_eq!(reason, "ADAPTER_UNREACHABLE");
     assert!(message.contains("does-not-exist.invalid:10000"), "{message}");
-    up_and_down(&request).await;
+    pair.up_and_down(&request).await;
 }
 
 /// If nothing answers a dial, its timeout ends the wait, once for all components.
 #[tokio::test]
 async fn black_holed_address_fails_at_the_bound_of_the_dial() {
-    let namespace = namespace("black-hole").await;
+    let pair = ScriptedPair::start().await;
     // A listener with a full queue: the kernel drops further connection attempts.
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -100,18 +93,19 @@ async fn black_holed_address_fails_at_the_bound_of_the_dial() {
     {
         queue.push(stream);
     }
-    let design = Design::new().mesh("one", CONFIG_MAP, &[], &config_map(&namespace)).mesh(
+    let design = Design::new().mesh("one", CONFIG_MAP, &[], &config_map(SHOP)).mesh(
         "two",
         CONFIG_MAP,
         &[],
-        &config_map(&namespace),
+        &config_map(SHOP),
     );
     let began = Instant::now();
     let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
-    let outcome = tokio::time::timeout(LIMIT, run(request.clone())).await.expect("the dial ends");
+    let outcome =
+        tokio::time::timeout(LIMIT, pair.run(request.clone())).await.expect("the dial ends");
     let took = began.elapsed();
     assert!(took > Duration::from_secs(4), "{took:?}");
-    assert_eq!(failed_dials(&outcome, address).await, 1, "one for both components");
+    assert_eq!(failed_dials(&pair, &outcome, address).await, 1, "one for both components");
     for component in ["one", "two"] {
         let (reason, message) = failure(&outcome, component);
         assert_eq!(reason, "ADAPTER_UNREACHABLE");
@@ -120,64 +114,65 @@ async fn black_holed_address_fails_at_the_bound_of_the_dial() {
             "{message}"
         );
     }
-    up_and_down(&request).await;
+    pair.up_and_down(&request).await;
 }
 
 /// An adapter that accepts a connection and never answers fails at the step's timeout, and may have
 /// acted.
 #[tokio::test]
 async fn peer_that_accepts_and_stays_silent_ends_with_the_steps_time() {
-    let namespace = namespace("silent").await;
+    let pair = ScriptedPair::start().await;
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
+    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
     // Without the step's timeout it would take ten minutes.
-    let outcome = tokio::time::timeout(LIMIT, run(within(request.clone(), RUNS_OUT)))
+    let outcome = tokio::time::timeout(LIMIT, pair.run(within(request.clone(), RUNS_OUT)))
         .await
         .expect("the run ends");
     assert_ne!(outcome.outcomes()["routes"], Outcome::Succeeded);
     let (_, message) = failure(&outcome, "routes");
     assert!(message.contains(&address.to_string()), "{message}");
-    up_and_down(&request).await;
+    pair.up_and_down(&request).await;
 }
 
 /// A hanging adapter learns the deadline, and that the caller is gone.
 #[tokio::test]
 async fn adapter_that_hangs_is_told_the_deadline_and_that_we_left() {
-    let namespace = namespace("hangs").await;
+    let pair = ScriptedPair::start().await;
     let adapter = super::adapter(&["--hang"]).await;
-    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
+    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let request = deploy(&design, of(&adapter));
-    let outcome = run(within(request.clone(), RUNS_OUT)).await;
+    let outcome = pair.run(within(request.clone(), RUNS_OUT)).await;
     assert_eq!(outcome.outcomes()["routes"], Outcome::Indeterminate);
     assert_eq!(failure(&outcome, "routes").0, "ADAPTER_TIMEOUT");
     let end = adapter.wait_for(LIMIT, |entry| entry.event == "end").await.unwrap();
     assert!(end.left);
     assert!(adapter.calls()[0].deadline.is_some_and(|left| left < RUNS_OUT_MS));
-    up_and_down(&request).await;
+    pair.up_and_down(&request).await;
 }
 
 /// A channel to a restarted peer serves the next call; if the peer is gone, nothing was sent.
 #[tokio::test]
 async fn adapter_that_restarts_between_two_calls_is_not_noticed_and_one_that_is_gone_is_unreachable()
  {
-    let namespace = namespace("restart").await;
+    let pair = ScriptedPair::start().await;
     let adapter = super::adapter(&[]).await;
-    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
+    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let request = deploy(&design, of(&adapter));
-    assert_eq!(run(request.clone()).await.verdict(), Verdict::Succeeded);
+    assert_eq!(pair.run(request.clone()).await.verdict(), Verdict::Succeeded);
     let address = adapter.kill();
-    let adapter = Adapter::prepare().at(address).start().await.unwrap();
-    let second = run(request.clone()).await;
+    // The object is there already, so this one need not write.
+    let adapter = Adapter::prepare().knob("--ok-nothing").at(address).start().await.unwrap();
+    let second = pair.run(request.clone()).await;
     assert_eq!(second.verdict(), Verdict::Succeeded, "{:#?}", second.summary);
     assert_eq!(adapter.calls().len(), 1);
     adapter.kill();
-    let third = run(request.clone()).await;
+    let third = pair.run(request.clone()).await;
     assert_eq!(third.outcomes()["routes"], Outcome::Failed);
     let (reason, message) = failure(&third, "routes");
     assert_eq!(reason, "ADAPTER_UNREACHABLE", "{message}");
-    up_and_down(&request).await;
+    pair.again_and_down(&request).await;
 }
 
 /// Answers every connection with these bytes, or none, and closes it.
@@ -200,8 +195,8 @@ fn responding_with(bytes: &'static [u8]) -> std::net::SocketAddr {
 /// A peer with another protocol has done nothing, and is named.
 #[tokio::test]
 async fn peer_that_is_no_grpc_service_fails_its_component_and_is_named() {
-    let namespace = namespace("no-grpc").await;
-    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
+    let pair = ScriptedPair::start().await;
+    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let peers: [(&'static [u8], &str, &str); 4] = [
         (b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n", "NOT_GRPC", "HTTP/1"),
         (b"SSH-2.0-OpenSSH_9.9\r\n", "NOT_GRPC", "SSH"),
@@ -211,37 +206,37 @@ async fn peer_that_is_no_grpc_service_fails_its_component_and_is_named() {
     for (bytes, reason, what) in peers {
         let address = responding_with(bytes);
         let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
-        let outcome = run(request.clone()).await;
+        let outcome = pair.run(request.clone()).await;
         assert_eq!(outcome.outcomes()["routes"], Outcome::Failed, "{what}: {:#?}", outcome.summary);
         let (reported, message) = failure(&outcome, "routes");
         assert_eq!(reported, reason, "{message}");
         assert!(message.contains(&address.to_string()) && message.contains(what), "{message}");
         assert!(!message.contains("may have acted"), "{message}");
-        up_and_down(&request).await;
+        pair.up_and_down(&request).await;
     }
 }
 
 /// An address is given a rest within a run; a new run dials it again.
 #[tokio::test]
 async fn adapter_that_was_started_since_serves_the_next_run() {
-    let namespace = namespace("started-since").await;
+    let pair = ScriptedPair::start().await;
     let address = adapter::free_address().unwrap();
-    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
+    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
-    let first = run(request.clone()).await;
+    let first = pair.run(request.clone()).await;
     assert_eq!(failure(&first, "routes").0, "ADAPTER_UNREACHABLE");
     let _adapter = Adapter::prepare().at(address).start().await.unwrap();
-    let second = run(request.clone()).await;
+    let second = pair.run(request.clone()).await;
     assert_eq!(second.verdict(), Verdict::Succeeded, "{:#?}", second.summary);
-    up_and_down(&request).await;
+    pair.again_and_down(&request).await;
 }
 
 #[tokio::test]
 async fn adapter_that_cannot_be_reached_is_in_the_trace_and_in_the_log() {
-    let pair = Pair::shared().await;
-    let namespace = namespace("unreached").await;
+    let collector = Collector::start().await.unwrap();
+    let pair = ScriptedPair::start_with(|executor| executor.traced(&collector.otlp_url())).await;
     let address = adapter::free_address().unwrap();
-    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
+    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let parent = TraceParent::random();
     let client = pair.client().await.traced(parent.clone());
     let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
@@ -250,13 +245,13 @@ async fn adapter_that_cannot_be_reached_is_in_the_trace_and_in_the_log() {
     let complete = |trace: &Trace| {
         trace.named("run").count() == 1 && trace.named("connect to adapter").count() == 1
     };
-    let trace = pair.world.collector().wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
+    let trace = collector.wait_for(parent.trace_id(), LIMIT, complete).await.unwrap();
     let span = trace.named("connect to adapter").next().unwrap();
     assert_eq!(span.attribute("server.address"), Some("127.0.0.1"));
     assert_eq!(span.attribute("server.port"), Some(address.port().to_string().as_str()));
     assert!(trace.is_below(span, trace.named("step routes").next().unwrap()), "{}", trace.tree());
-    assert_eq!(failed_dials(&outcome, address).await, 1);
-    up_and_down(&request).await;
+    assert_eq!(failed_dials(&pair, &outcome, address).await, 1);
+    pair.up_and_down(&request).await;
 }
 
 #[tokio::test]
@@ -264,45 +259,44 @@ async fn ipv6_literal_is_an_address() {
     if !Prerequisite::Ipv6.is_met() {
         return Prerequisite::Ipv6.skip();
     }
-    let namespace = namespace("six").await;
+    let pair = ScriptedPair::start().await;
     let adapter = Adapter::prepare().at("[::1]:0".parse().unwrap()).start().await.unwrap();
-    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
+    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let request = deploy(&design, of(&adapter));
-    let outcome = run(request.clone()).await;
+    let outcome = pair.run(request.clone()).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     let row = &outcome.summary.rows[0];
     assert_eq!(row.fulfilled_by, [adapter.address().to_string()]);
-    up_and_down(&request).await;
+    pair.again_and_down(&request).await;
 }
 
 /// In the planner, an address that cannot be dialled stops everything, and is named.
 #[tokio::test]
 async fn address_that_is_not_usable_is_refused_at_planning_and_only_a_warning_in_a_dry_run() {
-    let pair = Pair::shared().await;
+    let client = planning_client().await;
     let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map("default"));
     for (host, port) in
         [("", 10_000.0), ("mesh", 0.0), ("mesh", 70_000.0), ("me sh", 1.0), ("http://x", 1.0)]
     {
         let mut request = deploy(&design, adapter::registry_at(host, port, AdapterProtocol::Auto));
-        let status = pair.client().await.plan(request.clone()).await.unwrap_err();
+        let status = client.plan(request.clone()).await.unwrap_err();
         assert_eq!(status.code(), Code::FailedPrecondition, "{host}:{port}");
         let details = tonic_types::StatusExt::get_error_details(&status);
         assert_eq!(details.error_info().unwrap().reason, "REGISTRANT_ADDRESS_INVALID");
         let violation = &details.precondition_failure().unwrap().violations[0];
         assert!(violation.subject.contains("model mesh, registrant mesh"), "{violation:?}");
         request.dry_run = true;
-        let plan = pair.client().await.plan(request).await.unwrap();
+        let plan = client.plan(request).await.unwrap();
         assert!(!plan.header.warnings.is_empty(), "{host}:{port}");
     }
 }
 
-/// The executor refuses a plan with an address that cannot be dialled before it touches any
-/// cluster.
+/// The executor refuses a plan with an address that cannot be dialled before it reads an object of
+/// the plan or writes anything.
 #[tokio::test]
 async fn plan_with_an_address_that_is_not_usable_touches_no_cluster() {
-    let pair = Pair::shared().await;
-    let name = format!("untouched-{}", uuid::Uuid::new_v4().simple());
-    let design = Design::new().config_map(&name, "default", &[]).mesh(
+    let pair = ScriptedPair::start().await;
+    let design = Design::new().config_map("direct", "default", &[]).mesh(
         "routes",
         CONFIG_MAP,
         &[],
@@ -330,8 +324,9 @@ async fn plan_with_an_address_that_is_not_usable_touches_no_cluster() {
         assert_eq!(status.code(), Code::FailedPrecondition, "{host}:{port}: {status:?}");
         assert_eq!(details.error_info().unwrap().reason, "REGISTRANT_ADDRESS_INVALID");
     }
-    let events = pair.world.east().audit().unwrap();
-    assert!(!events.iter().any(|event| event.uri.contains(&name)));
+    for cluster in [&pair.east, &pair.west] {
+        assert_eq!(cluster.count(|seen| seen.is_write() || seen.path.ends_with("/direct")), 0);
+    }
 }
 
 /// Callers choose the adapter's address, so the executor's own credentials go only to adapters that
@@ -339,13 +334,10 @@ async fn plan_with_an_address_that_is_not_usable_touches_no_cluster() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation_does_not_name() {
-    let pair = Pair::shared().await;
+    let pair = ScriptedPair::start().await;
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let address = listener.local_addr().unwrap();
-    let folder = Folder::new("not-allowed").unwrap();
-    let own = pair.world.control_plane().kubeconfig().to_string();
-    let own = folder.write("kubeconfig.yaml", &own).unwrap();
     let other = format!(
         "--adapter-allow=localhost:*,127.0.0.1:{}",
         if address.port() == 1 { 2 } else { 1 }
@@ -359,10 +351,10 @@ async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation
             &config_map("default"),
         );
         let request = deploy(&design, adapter::registry(address, AdapterProtocol::Auto));
-        let executor = Program::Executor.prepare().arg("--kubeconfig").arg(&own);
+        let executor = pair.another_executor();
         let executor =
             flags.iter().fold(executor, |executor, flag| executor.arg(flag)).start().await.unwrap();
-        let client = Client::connect(&pair.planner.url(), &executor.url()).await.unwrap();
+        let client = pair.client_of(&executor).await;
         for access in
             [vec![], vec![client::context("west", "east"), client::context("east", "west")]]
         {
@@ -385,21 +377,22 @@ async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation
         };
         assert!(targets.len() == 2 && targets.iter().all(warned), "{targets:#?}");
         assert!(listener.accept().is_err(), "nobody dialled");
-        let events = pair.world.east().audit().unwrap();
-        let asked = events.iter().filter(|event| event.uri.contains(&name) && event.is_write());
+        let seen = pair.east.seen();
+        let asked = seen.iter().filter(|seen| seen.path.contains(&name) && seen.is_write());
         assert!(
             asked.clone().count() > 0
-                && asked.clone().all(|event| event.uri.contains("dryRun=All"))
+                && asked.clone().all(|seen| seen.query.contains("dryRun=All"))
         );
         // Credentials from the caller go wherever the caller wants.
-        let sent = |cluster: &Cluster| {
-            client::kubeconfig(cluster.name(), cluster.kubeconfig_admin().to_string())
-        };
-        let sent = vec![sent(pair.world.east()), sent(pair.world.west())];
-        client.run(within(request.clone(), RUNS_OUT), sent).await.unwrap();
-        assert!(listener.accept().is_ok(), "the adapter was dialled");
+        let sent = [("east", &pair.east), ("west", &pair.west)]
+            .map(|(name, cluster)| client::kubeconfig(name, cluster.kubeconfig().to_string()));
+        // The connection is closed at once, so that the run need not wait for its timeout.
+        let dialled = eventually("the adapter is dialled", async || listener.accept().is_ok());
+        let (outcome, ()) =
+            tokio::join!(client.run(within(request.clone(), RUNS_OUT), sent.into()), dialled);
+        outcome.unwrap();
         while listener.accept().is_ok() {}
-        up_and_down(&request).await;
+        pair.up_and_down(&request).await;
     }
 }
 
@@ -407,26 +400,17 @@ async fn credentials_of_the_executors_own_go_to_no_adapter_that_the_installation
 /// rest as not started.
 #[tokio::test]
 async fn executor_that_goes_down_during_a_call_says_so() {
-    let pair = Pair::shared().await;
-    let namespace = namespace("going-down").await;
+    let pair = ScriptedPair::start().await;
     let adapter = super::adapter(&["--slow=1h"]).await;
-    let files = Folder::new("going-down").unwrap();
-    let kubeconfig =
-        files.write("kubeconfig", &pair.world.control_plane().kubeconfig().to_string()).unwrap();
-    let executor = Program::Executor
-        .prepare()
-        .arg("--kubeconfig")
-        .arg(kubeconfig)
-        .arg("--grace-period")
-        .arg("12s");
+    let executor = pair.another_executor().arg("--grace-period").arg("12s");
     let executor = executor.arg("--adapter-allow").arg(adapter.address().to_string());
     let mut executor = executor.start().await.unwrap();
-    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace)).config_map(
+    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP)).config_map(
         "behind",
-        &namespace,
+        SHOP,
         &["routes"],
     );
-    let client = Client::connect(&pair.planner.url(), &executor.url()).await.unwrap();
+    let client = pair.client_of(&executor).await;
     let request = deploy(&design, of(&adapter));
     let plan = client.plan(request.clone()).await.unwrap();
     let execution = client.execute(plan, vec![]).await.unwrap();
@@ -446,13 +430,17 @@ async fn executor_that_goes_down_during_a_call_says_so() {
     let row = outcome.summary.rows.iter().find(|row| row.component == "routes").unwrap();
     assert!(row.fulfilled_by.is_empty(), "{row:?}");
     adapter.kill();
-    up_and_down(&request).await;
+    pair.up_and_down(&request).await;
 }
 
 /// Returns the number of failed dials of an address in the executor's log, once that has the end of
 /// the run.
-async fn failed_dials(outcome: &client::Outcome, address: std::net::SocketAddr) -> u64 {
-    let log = Pair::shared().await.log_with("run ended", &outcome.summary.run_id).await;
+async fn failed_dials(
+    pair: &ScriptedPair,
+    outcome: &client::Outcome,
+    address: std::net::SocketAddr,
+) -> u64 {
+    let log = log_with(&pair.executor, "run ended", &outcome.summary.run_id).await;
     let reported = |line: &&str| {
         line.contains("adapter cannot be reached") && line.contains(&address.to_string())
     };

@@ -7,10 +7,13 @@ use switchyard_proto::v1::{
 };
 
 use super::{
-    CONFIG_MAP, ThroughAdapter as _, adapter, by_adapter, config_map, deploy, get, namespace, of,
-    run, seen, undeploy,
+    CONFIG_MAP, ThroughAdapter as _, adapter, by_adapter, config_map, deploy, namespace, of, run,
+    seen, stored, undeploy,
 };
-use crate::{design::Design, pair::Pair};
+use crate::{
+    design::Design,
+    pair::{SHOP, ScriptedPair},
+};
 
 /// Gives the ConfigMap `one` other data on a cluster.
 fn with_override(request: PlanRequest, cluster: &str, data: &serde_json::Value) -> PlanRequest {
@@ -32,31 +35,27 @@ fn with_override(request: PlanRequest, cluster: &str, data: &serde_json::Value) 
 
 #[tokio::test]
 async fn each_call_has_the_declaration_and_the_kubeconfig_of_its_own_clusters() {
-    let world = Pair::shared().await.world;
-    let namespace = namespace("variants").await;
+    let pair = ScriptedPair::start().await;
     let adapter = adapter(&[]).await;
-    let design = Design::new().mesh("one", CONFIG_MAP, &[], &config_map(&namespace));
+    let design = Design::new().mesh("one", CONFIG_MAP, &[], &config_map(SHOP));
     let request = with_override(deploy(&design, of(&adapter)), "west", &json!({"colour": "red"}));
 
-    let up = run(request.clone()).await;
+    let up = pair.run(request.clone()).await;
 
     assert_eq!(
         (up.verdict(), by_adapter(&up, "one").change()),
         (Verdict::Succeeded, Change::Created)
     );
     assert_eq!(adapter.calls().iter().map(|call| call.kubeconfigs).collect::<Vec<_>>(), [1, 1]);
-    for (cluster, colour) in [(world.east(), "blue"), (world.west(), "red")] {
-        assert_eq!(get(cluster, &namespace, "one").await.unwrap().data.unwrap()["colour"], colour);
+    for (cluster, colour) in [(&pair.east, "blue"), (&pair.west, "red")] {
+        assert_eq!(stored(cluster, "one").unwrap()["data"]["colour"], colour);
     }
-    let down = run(undeploy(&request)).await;
+    let down = pair.run(undeploy(&request)).await;
     assert_eq!(
         (down.verdict(), by_adapter(&down, "one").change()),
         (Verdict::Succeeded, Change::Removed)
     );
-    assert!(
-        get(world.east(), &namespace, "one").await.is_none()
-            && get(world.west(), &namespace, "one").await.is_none()
-    );
+    assert!(stored(&pair.east, "one").is_none() && stored(&pair.west, "one").is_none());
 }
 
 #[tokio::test]

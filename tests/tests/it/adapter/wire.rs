@@ -1,23 +1,25 @@
 //! The requests to adapters and their concurrency.
 
 use k8s_openapi::api::networking::v1::NetworkPolicy;
-use kube::Api;
 use switchyard_proto::{
     meshes::{ProvisionRequest, mesh_service_client::MeshServiceClient},
     v1::{AdapterProtocol, Outcome, Verdict},
 };
 use switchyard_tests::{
     adapter::{self, Adapter},
-    client::{self, Client, TraceParent},
-    programs::Program,
+    client::{self, TraceParent},
     sandbox::{Folder, Sandbox, Trace, certs::Authority},
 };
 
 use super::{
-    CONFIG_MAP, POLICY, ThroughAdapter, config_map, deploy, failure, namespace, of, policy, run,
+    CONFIG_MAP, POLICY, ThroughAdapter, config_map, deploy, failure, namespace, of, policy,
     undeploy, up_and_down,
 };
-use crate::{design::Design, pair::Pair, world::LIMIT};
+use crate::{
+    design::Design,
+    pair::{Pair, SHOP, ScriptedPair},
+    world::LIMIT,
+};
 
 /// Returns the methods of the calls that reached an adapter, including unknown ones.
 fn methods(adapter: &Adapter) -> Vec<String> {
@@ -32,23 +34,20 @@ fn methods(adapter: &Adapter) -> Vec<String> {
 /// AUTO detects the adapter's protocol, and remembers it.
 #[tokio::test]
 async fn adapter_that_knows_only_process_oam_is_asked_for_provision_once() {
-    let pair = Pair::shared().await;
-    let namespace = namespace("oam").await;
+    let pair = ScriptedPair::start().await;
     let adapter = super::adapter(&["--only-process-oam"]).await;
-    let design = Design::new().mesh("first", POLICY, &[], &policy(&namespace)).mesh(
+    let design = Design::new().mesh("first", POLICY, &[], &policy(SHOP)).mesh(
         "second",
         POLICY,
         &["first"],
-        &policy(&namespace),
+        &policy(SHOP),
     );
     let request = deploy(&design, of(&adapter));
-    let up = run(request.clone()).await;
+    let up = pair.run(request.clone()).await;
     assert_eq!(up.verdict(), Verdict::Succeeded, "{:#?}", up.summary);
+    let path = format!("/apis/networking.k8s.io/v1/namespaces/{SHOP}/networkpolicies/second");
     let object: NetworkPolicy =
-        Api::namespaced(pair.world.west().client().await.unwrap(), &namespace)
-            .get("second")
-            .await
-            .unwrap();
+        serde_json::from_value(pair.west.scripted().get(&path).unwrap()).unwrap();
     assert_eq!(
         object.spec.unwrap().policy_types.unwrap(),
         ["Egress"],
@@ -62,7 +61,7 @@ async fn adapter_that_knows_only_process_oam_is_asked_for_provision_once() {
     ] {
         assert_eq!(annotations[key], "NetworkPolicy");
     }
-    let down = run(undeploy(&request)).await;
+    let down = pair.run(undeploy(&request)).await;
     assert_eq!(down.verdict(), Verdict::Succeeded, "{:#?}", down.summary);
     assert_eq!(
         methods(&adapter),
@@ -74,25 +73,25 @@ async fn adapter_that_knows_only_process_oam_is_asked_for_provision_once() {
     let reported: Vec<_> =
         reported.iter().map(|(name, deletes)| (name.as_str(), *deletes)).collect();
     assert_eq!(reported, [("first", false), ("second", false), ("second", true), ("first", true)]);
-    up_and_down(&request).await;
+    pair.up_and_down(&request).await;
 }
 
 /// If the registry names a protocol, only that one is tried.
 #[tokio::test]
 async fn protocol_of_the_registry_is_the_only_one() {
-    let namespace = namespace("pinned").await;
+    let pair = ScriptedPair::start().await;
     let both = super::adapter(&[]).await;
     let old = super::adapter(&["--only-process-oam"]).await;
-    let design = Design::new().mesh("routes", POLICY, &[], &policy(&namespace));
+    let design = Design::new().mesh("routes", POLICY, &[], &policy(SHOP));
     let through = |adapter: &Adapter, protocol| {
         deploy(&design, adapter::registry(adapter.address(), protocol))
     };
     assert_eq!(
-        run(through(&both, AdapterProtocol::ProcessOam)).await.verdict(),
+        pair.run(through(&both, AdapterProtocol::ProcessOam)).await.verdict(),
         Verdict::Succeeded
     );
     assert_eq!(methods(&both), ["ProcessOAM"]);
-    let outcome = run(through(&old, AdapterProtocol::Provision)).await;
+    let outcome = pair.run(through(&old, AdapterProtocol::Provision)).await;
     assert_eq!(outcome.outcomes()["routes"], Outcome::Failed);
     let (_, message) = failure(&outcome, "routes");
     assert!(
@@ -100,25 +99,25 @@ async fn protocol_of_the_registry_is_the_only_one() {
         "{message}"
     );
     assert_eq!(methods(&old), ["Provision"]);
-    up_and_down(&through(&both, AdapterProtocol::Auto)).await;
+    pair.again_and_down(&through(&both, AdapterProtocol::Auto)).await;
 }
 
 /// Two runs at once never cause two calls at once, and the requests contain what adapters can
 /// process.
 #[tokio::test]
 async fn calls_to_one_address_never_overlap() {
-    let namespace = namespace("overlap").await;
+    let pair = ScriptedPair::start().await;
     let adapter = super::adapter(&["--crash-on-two", "--slow=50ms"]).await;
     let design = |run: &str| {
         let names = (0..5).map(|number| format!("{run}-{number}"));
         names.fold(Design::new(), |design, name| {
-            design.mesh(&name, CONFIG_MAP, &[], &config_map(&namespace))
+            design.mesh(&name, CONFIG_MAP, &[], &config_map(SHOP))
         })
     };
     let one = design("one");
     let two = design("two");
     let requests = [deploy(&one, of(&adapter)), deploy(&two, of(&adapter))];
-    let (one, two) = tokio::join!(run(requests[0].clone()), run(requests[1].clone()));
+    let (one, two) = tokio::join!(pair.run(requests[0].clone()), pair.run(requests[1].clone()));
     for outcome in [one, two] {
         assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     }
@@ -140,7 +139,7 @@ async fn calls_to_one_address_never_overlap() {
     }
     let connections = adapter.entries().iter().filter(|entry| entry.event == "connection").count();
     assert_eq!(connections, 1, "one channel an address");
-    tokio::join!(up_and_down(&requests[0]), up_and_down(&requests[1]));
+    tokio::join!(pair.again_and_down(&requests[0]), pair.again_and_down(&requests[1]));
 }
 
 /// After a call without a response in time, the adapter is given some rest. The next call is made
@@ -148,42 +147,42 @@ async fn calls_to_one_address_never_overlap() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn call_after_one_that_timed_out_comes_later_and_says_so() {
-    let namespace = namespace("rests").await;
+    let pair = ScriptedPair::start().await;
     let adapter = super::adapter(&["--slow=8s"]).await;
     let requests = ["first", "second", "third"].map(|name| {
-        deploy(&Design::new().mesh(name, CONFIG_MAP, &[], &config_map(&namespace)), of(&adapter))
+        deploy(&Design::new().mesh(name, CONFIG_MAP, &[], &config_map(SHOP)), of(&adapter))
     });
     let [first, second, third] = requests.clone();
-    let first = run(super::within(first, 7)).await;
+    let first = pair.run(super::within(first, 7)).await;
     assert_eq!(first.outcomes()["first"], Outcome::Indeterminate, "{:#?}", first.summary);
 
     // The step's time is enough for three calls, and the address rests for a third of it.
-    let second = run(super::within(second, 45)).await;
+    let second = pair.run(super::within(second, 45)).await;
     assert_eq!(second.outcomes()["second"], Outcome::Succeeded, "{:#?}", second.summary);
     let warnings = &super::by_adapter(&second, "second").warnings;
     let text = format!("the previous call to the adapter at {} timed out", adapter.address());
     assert!(warnings.iter().any(|warning| warning.contains(&text)), "{warnings:?}");
     assert_eq!(adapter.calls()[1].running, 1, "the first has come to its end");
 
-    let third = run(third).await;
+    let third = pair.run(third).await;
     assert!(super::by_adapter(&third, "third").warnings.is_empty(), "{:#?}", third.results);
     for request in &requests {
-        up_and_down(request).await;
+        pair.again_and_down(request).await;
     }
 }
 
 #[tokio::test]
 async fn request_that_is_too_large_fails_and_is_not_sent() {
-    let namespace = namespace("large").await;
+    let pair = ScriptedPair::start().await;
     let adapter = super::adapter(&[]).await;
     let large = "x".repeat(4 * 1024 * 1024);
     let design = Design::new().mesh(
         "large",
         CONFIG_MAP,
         &[],
-        &format!("{{metadata: {{namespace: {namespace}}}, data: {{text: {large}}}}}"),
+        &format!("{{metadata: {{namespace: {SHOP}}}, data: {{text: {large}}}}}"),
     );
-    let outcome = run(deploy(&design, of(&adapter))).await;
+    let outcome = pair.run(deploy(&design, of(&adapter))).await;
     assert_eq!(outcome.outcomes()["large"], Outcome::Failed);
     let (reason, message) = failure(&outcome, "large");
     assert_eq!(reason, "TOO_LARGE", "{message}");
@@ -195,27 +194,27 @@ async fn request_that_is_too_large_fails_and_is_not_sent() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn adapter_without_room_is_asked_again() {
-    let namespace = namespace("busy").await;
+    let pair = ScriptedPair::start().await;
     let adapter = super::adapter(&["--busy=1", "--slow=10s"]).await;
     let channel =
         tonic::transport::Endpoint::from_shared(format!("http://{}", adapter.address())).unwrap();
     let mut other = MeshServiceClient::new(channel.connect().await.unwrap());
     let occupied = tokio::spawn(async move { other.provision(ProvisionRequest::default()).await });
     adapter.wait_for(LIMIT, |entry| entry.event == "call").await.unwrap();
-    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace)).config_map(
+    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP)).config_map(
         "direct",
-        &namespace,
+        SHOP,
         &[],
     );
     let request = deploy(&design, of(&adapter));
-    let outcome = run(request.clone()).await;
+    let outcome = pair.run(request.clone()).await;
     occupied.await.unwrap().unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     assert_eq!(outcome.results[0].component.as_ref().unwrap().name, "direct");
     let refused =
         adapter.entries().iter().filter(|entry| entry.code == "ResourceExhausted").count();
     assert!(refused >= 1);
-    up_and_down(&request).await;
+    pair.again_and_down(&request).await;
 }
 
 /// Credentials that an adapter quotes are not passed on.
@@ -269,8 +268,7 @@ async fn credentials_that_an_adapter_quotes_are_in_no_result_span_or_log_line() 
 /// `--adapter-ca`, `--adapter-cert`, `--adapter-key`: mutual TLS.
 #[tokio::test]
 async fn adapter_is_spoken_to_over_mutual_tls_when_the_executor_is_told_so() {
-    let pair = Pair::shared().await;
-    let namespace = namespace("tls").await;
+    let pair = ScriptedPair::start().await;
     let files = Folder::new("adapter-tls").unwrap();
     let authority = Authority::new("adapters").unwrap();
     let server = authority.server(&["127.0.0.1"]).unwrap();
@@ -285,17 +283,16 @@ async fn adapter_is_spoken_to_over_mutual_tls_when_the_executor_is_told_so() {
         &format!("--tls-client-ca={ca}"),
     ])
     .await;
-    let kubeconfig = write("kubeconfig", &pair.world.control_plane().kubeconfig().to_string());
-    let executor = Program::Executor.prepare().arg("--kubeconfig").arg(kubeconfig);
-    let executor = executor.arg("--adapter-allow=127.0.0.1:*").arg("--adapter-ca").arg(ca);
+    let executor =
+        pair.another_executor().arg("--adapter-allow=127.0.0.1:*").arg("--adapter-ca").arg(ca);
     let anonymous = executor.clone().start().await.unwrap();
     let executor = executor.arg("--adapter-cert").arg(write("own-cert", &own.certificate));
     let executor =
         executor.arg("--adapter-key").arg(write("own-key", &own.key)).start().await.unwrap();
-    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(&namespace));
+    let design = Design::new().mesh("routes", CONFIG_MAP, &[], &config_map(SHOP));
     let request = deploy(&design, of(&adapter));
     for refused in [&anonymous, &pair.executor] {
-        let client = Client::connect(&pair.planner.url(), &refused.url()).await.unwrap();
+        let client = pair.client_of(refused).await;
         let outcome = client.run(request.clone(), vec![]).await.unwrap();
         assert_ne!(outcome.outcomes()["routes"], Outcome::Succeeded);
         assert!(
@@ -305,8 +302,8 @@ async fn adapter_is_spoken_to_over_mutual_tls_when_the_executor_is_told_so() {
         );
     }
     assert_eq!(methods(&adapter), Vec::<String>::new());
-    let client = Client::connect(&pair.planner.url(), &executor.url()).await.unwrap();
+    let client = pair.client_of(&executor).await;
     let outcome = client.run(request.clone(), vec![]).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
-    up_and_down(&request).await;
+    pair.again_and_down(&request).await;
 }

@@ -11,7 +11,10 @@ use tonic::{
     transport::Channel,
 };
 
-use crate::{design::Design, pair::Pair};
+use crate::{
+    design::Design,
+    pair::{SHOP, ScriptedPair},
+};
 
 /// The contract when encoded plans were introduced: `buf build --exclude-source-info` of that
 /// state.
@@ -64,7 +67,12 @@ impl Client {
     }
 
     /// Plans a design, passes each part on as the client understood it, and returns the verdict.
-    async fn run(&self, pair: &Pair, document: String, encoded: bool) -> Result<i32, Status> {
+    async fn run(
+        &self,
+        pair: &ScriptedPair,
+        document: String,
+        encoded: bool,
+    ) -> Result<i32, Status> {
         let mut design = DynamicMessage::new(self.descriptor("Design"));
         design.set_field_by_name("document", Value::String(document));
         let mut request = DynamicMessage::new(self.descriptor("PlanRequest"));
@@ -160,12 +168,10 @@ impl Decoder for Raw {
 #[tokio::test]
 async fn plan_of_today_goes_through_a_client_of_earlier_protos() {
     const SUCCEEDED: i32 = 1;
-    let pair = Pair::shared().await;
-    let namespace = pair.world.east().namespace_for("earlier").await.unwrap();
+    let pair = ScriptedPair::start().await;
     // A warning has a position, which these protos lack.
-    let configuration = format!(
-        "{{metadata: {{namespace: {namespace}, generateName: x-}}, data: {{colour: blue}}}}"
-    );
+    let configuration =
+        format!("{{metadata: {{namespace: {SHOP}, generateName: x-}}, data: {{colour: blue}}}}");
     let design = Design::new().component("settings", ("v1", "ConfigMap"), &[], &configuration);
     for (unknown, encoded) in [
         (Unknown::Kept, false),
@@ -174,7 +180,7 @@ async fn plan_of_today_goes_through_a_client_of_earlier_protos() {
         (Unknown::Dropped, false),
     ] {
         let client = Client { pool: DescriptorPool::decode(CONTRACT).unwrap(), unknown };
-        let verdict = client.run(pair, design.text(), encoded).await;
+        let verdict = client.run(&pair, design.text(), encoded).await;
         assert_eq!(verdict.unwrap(), SUCCEEDED, "{unknown:?}, encoded: {encoded}");
     }
 }

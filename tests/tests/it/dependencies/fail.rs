@@ -11,17 +11,16 @@ use crate::world::heavy;
 /// A failed install withholds nothing; if the component fails because of it, both are reported.
 #[tokio::test]
 async fn failure_of_what_is_needed_withholds_nothing() {
-    let stand = Stand::shared().await;
-    let namespace = namespace("charts_fail").await;
-    let host = stand.host().await;
+    let stand = ScriptedStand::start().await;
+    let host = &stand.host;
     let missing = host.url("missing-1.0.0.tgz");
     let kind = format!("{}.example/v1", unique("g"));
-    let widget = format!("{{metadata: {{namespace: {namespace}}}}}");
+    let widget = format!("{{metadata: {{namespace: {SHOP}}}}}");
     let design = Design::new()
-        .needs("m", "a", &namespace, &[])
-        .config_map("b", &namespace, &["a"])
+        .needs("m", "a", SHOP, &[])
+        .config_map("b", SHOP, &["a"])
         .of_model("m", "widget", (&kind, "Widget"), &[], &widget)
-        .config_map("follower", &namespace, &["widget"]);
+        .config_map("follower", SHOP, &["widget"]);
     let outcome = stand.run(deploy(&design, &["east"], &[("m", &missing, "")])).await;
     let (reason, message) = failure(&outcome, "a");
     assert_eq!(reason, "CHART_UNFETCHABLE");
@@ -52,10 +51,9 @@ async fn helm_that_is_not_there_is_the_reason() {
     let folder = Folder::new("no-helm").unwrap();
     let helm = folder.path().join("helm");
     std::fs::copy(real_helm().await, &helm).unwrap();
-    let stand = Stand::with_helm(helm.to_str().unwrap()).await;
+    let stand = ScriptedStand::with_helm(&helm).await;
     std::fs::remove_file(&helm).unwrap();
-    let namespace = namespace("charts_no_helm").await;
-    let design = Design::new().needs("m", "component", &namespace, &[]);
+    let design = Design::new().needs("m", "component", SHOP, &[]);
     let request =
         deploy(&design, &["east"], &[("m", &format!("oci://{}/x", closed_address()), "1.0.0")]);
     let outcome = stand.run(request.clone()).await;
@@ -64,10 +62,8 @@ async fn helm_that_is_not_there_is_the_reason() {
     assert!(message.contains(helm.to_str().unwrap()), "{message}");
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
 
-    let pair = Pair::shared().await;
-    let without = Stand::executor(pair, &stand.folder, &stand.authority).await.unwrap();
-    let without = without.env("PATH", "/nowhere").start().await.unwrap();
-    let client = Client::connect(&pair.planner.url(), &without.url()).await.unwrap();
+    let without = stand.pair.another_executor().env("PATH", "/nowhere").start().await.unwrap();
+    let client = stand.pair.client_of(&without).await;
     let outcome = client.run(request, vec![]).await.unwrap();
     let (reason, message) = failure(&outcome, "component");
     assert_eq!(reason, "HELM_MISSING");

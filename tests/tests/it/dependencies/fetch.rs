@@ -14,9 +14,8 @@ use crate::world::heavy;
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn host_that_does_not_deliver_is_reported_within_the_time() {
     let _cores = heavy().await;
-    let stand = Stand::shared().await;
-    let namespace = namespace("charts_hosts").await;
-    let host = stand.host().await;
+    let stand = ScriptedStand::start().await;
+    let host = &stand.host;
     let cases = [
         ("silent", host.respond_with("silent.tgz", Serving::Silence), "it took longer than"),
         ("slow", host.respond_with("slow.tgz", Serving::Drip), "it took longer than"),
@@ -32,8 +31,8 @@ async fn host_that_does_not_deliver_is_reported_within_the_time() {
     ];
     let models: Vec<_> = cases.iter().map(|(name, url, _)| (*name, url.as_str(), "")).collect();
     let design = models.iter().fold(Design::new(), |design, (name, ..)| {
-        let design = design.needs(name, name, &namespace, &[]);
-        design.config_map(&format!("follows-{name}"), &namespace, &[name])
+        let design = design.needs(name, name, SHOP, &[]);
+        design.config_map(&format!("follows-{name}"), SHOP, &[name])
     });
     let outcome = stand.run(within(deploy(&design, &["east"], &models), 20)).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
@@ -92,11 +91,10 @@ async fn archive_of_another_version_than_the_registry_names_is_refused() {
 /// An endless response is stopped by helm's memory limit.
 #[tokio::test]
 async fn endless_response_is_ended_by_its_size() {
-    let stand = Stand::shared().await;
-    let namespace = namespace("charts_endless").await;
-    let host = stand.host().await;
+    let stand = ScriptedStand::start().await;
+    let host = &stand.host;
     let url = host.respond_with("endless.tgz", Serving::Endless);
-    let design = Design::new().needs("m", "a", &namespace, &[]);
+    let design = Design::new().needs("m", "a", SHOP, &[]);
     let outcome = stand.run(deploy(&design, &["east"], &[("m", &url, "")])).await;
     let (reason, message) = failure(&outcome, "a");
     assert_eq!(reason, "CHART_UNFETCHABLE");
@@ -107,26 +105,25 @@ async fn endless_response_is_ended_by_its_size() {
 /// An archive with the wrong digest is refused.
 #[tokio::test]
 async fn chart_by_digest_is_that_chart_or_none() {
-    let stand = Stand::shared().await;
-    let namespace = namespace("charts_digest").await;
+    let stand = ScriptedStand::start().await;
     let name = unique("digest");
-    let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
+    let registry = Registry::start(&stand.authority, None).await.unwrap();
+    let url = registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();
     let wrong = format!("{url}@sha256:{}", "0".repeat(64));
-    let design = Design::new().needs("m", "a", &namespace, &[]);
+    let design = Design::new().needs("m", "a", SHOP, &[]);
     let outcome = stand.run(deploy(&design, &["east"], &[("m", &wrong, "")])).await;
     let (reason, message) = failure(&outcome, "a");
     assert_eq!(reason, "CHART_UNFETCHABLE", "{message}");
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
-    assert_eq!(releases(stand.pair.world.east(), &namespace).await, []);
+    stand.assert_no_release();
 }
 
 /// Malicious archives are refused before helm reads them.
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn hostile_archive_is_refused() {
-    let stand = Stand::with_helm(real_helm().await.to_str().unwrap()).await;
-    let namespace = namespace("charts_hostile").await;
-    let host = stand.host().await;
+    let stand = ScriptedStand::start().await;
+    let host = &stand.host;
     let archive = || Archive::new("hostile").unwrap();
     // Slightly more than the limit.
     let bomb = archive().zeros("hostile/bomb", 128 << 20).unwrap().bytes().unwrap();
@@ -160,9 +157,8 @@ async fn hostile_archive_is_refused() {
         .map(|(name, bytes, _)| (*name, host.respond_with(name, Serving::Bytes(bytes.clone()))))
         .collect();
     let models: Vec<_> = served.iter().map(|(name, url)| (*name, url.as_str(), "")).collect();
-    let design = models
-        .iter()
-        .fold(Design::new(), |design, (name, ..)| design.needs(name, name, &namespace, &[]));
+    let design =
+        models.iter().fold(Design::new(), |design, (name, ..)| design.needs(name, name, SHOP, &[]));
     let outcome = stand.run(deploy(&design, &["east"], &models)).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:#?}", outcome.summary);
     for (name, _, wanted) in &cases {
@@ -170,21 +166,21 @@ async fn hostile_archive_is_refused() {
         assert_eq!(reason, "CHART_REFUSED", "{message}");
         assert!(message.contains(wanted), "{message}");
     }
-    assert_eq!(releases(stand.pair.world.east(), &namespace).await, []);
-    assert_eq!(stand.scratch(), Vec::<String>::new(), "nothing is left on disk");
+    stand.assert_no_release();
+    assert_eq!(scratch(&stand.folder), Vec::<String>::new(), "nothing is left on disk");
 }
 
 /// Strings that helm would not treat as the location of a chart never reach it.
 #[tokio::test]
 async fn only_https_and_oci_are_fetched_from() {
-    let stand = Stand::shared().await;
-    let namespace = namespace("charts_scheme").await;
-    let url = stand.registry.push(&Chart::new(&unique("scheme"))).await.unwrap();
-    let design = Design::new().needs("m", "a", &namespace, &[]);
-    let client = stand.client().await;
+    let stand = ScriptedStand::start().await;
+    let url = stand.host.url("scheme-1.0.0.tgz");
+    let design = Design::new().needs("m", "a", SHOP, &[]);
+    let client = stand.pair.client().await;
     let plan = client.plan(deploy(&design, &["east"], &[("m", &url, "")])).await.unwrap();
     let plain = format!("http://{}/x.tgz", closed_address());
-    for url in [&*plain, "file:///etc/passwd", "--post-renderer=sh", "/etc/passwd"] {
+    let path = stand.folder.write("local.tgz", "").unwrap().display().to_string();
+    for url in [&*plain, &format!("file://{path}"), "--post-renderer=sh", &path] {
         let mut plan = plan.clone();
         plan.steps[0].chart.as_mut().unwrap().url = url.into();
         let outcome =

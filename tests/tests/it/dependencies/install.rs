@@ -292,20 +292,15 @@ async fn release_that_somebody_else_installed_is_left_as_it_is() {
 /// Plain Kubernetes models have no charts, and charts of models are ignored unless requested.
 #[tokio::test]
 async fn nothing_is_installed_that_is_not_carried_or_not_asked_for() {
-    let stand = Stand::shared().await;
-    let namespace = namespace("charts_none").await;
-    let url = stand
-        .registry
-        .push(&Chart::new(&unique("none")).config_map("settings", "a"))
-        .await
-        .unwrap();
-    let design =
-        Design::new().needs("m", "component", &namespace, &[]).config_map("plain", &namespace, &[]);
+    let stand = ScriptedStand::start().await;
+    let url =
+        stand.host.serve(&Chart::new(&unique("none")).config_map("settings", "a")).await.unwrap();
+    let design = Design::new().needs("m", "component", SHOP, &[]).config_map("plain", SHOP, &[]);
     let asked = deploy(&design, &["east"], &[("m", &url, "")]);
     let outcome = stand.run(PlanRequest { include_dependencies: false, ..asked }).await;
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     assert!(outcome.results.iter().all(|result| result.prerequisites.is_empty()));
-    assert_eq!(releases(stand.pair.world.east(), &namespace).await, []);
+    stand.assert_no_release();
 }
 
 /// The dry run shows what would be installed; components that need it are indeterminate. Nothing
@@ -363,7 +358,7 @@ async fn dry_run_asks_what_would_be_installed_and_installs_nothing() {
 /// Each call of helm is a span below the step's.
 #[tokio::test]
 async fn what_helm_does_is_in_the_trace() {
-    let stand = Stand::shared().await;
+    let stand = Stand::with_telemetry(&real_helm().await, "info").await;
     let namespace = namespace("charts_trace").await;
     let name = unique("traced");
     let url = stand.registry.push(&Chart::new(&name).config_map("settings", "a")).await.unwrap();

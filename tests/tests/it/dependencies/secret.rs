@@ -37,7 +37,7 @@ pub(super) async fn watched(folder: &Folder) -> PathBuf {
 async fn credentials_reach_helm_in_private_files_that_are_gone_afterwards() {
     let _cores = heavy().await;
     let folder = Folder::new("watched").unwrap();
-    let stand = Stand::with_helm(watched(&folder).await.to_str().unwrap()).await;
+    let stand = Stand::with_telemetry(&watched(&folder).await, "trace").await;
     let namespace = namespace("charts_secret").await;
     let guarded = Registry::start(&stand.authority, Some(("robot", PASSWORD))).await.unwrap();
     let first = unique("guarded");

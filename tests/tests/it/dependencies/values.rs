@@ -172,7 +172,7 @@ async fn models_that_share_a_release_must_agree_on_its_values() {
 async fn values_reach_helm_in_a_private_file_and_are_never_shown() {
     let _cores = heavy().await;
     let folder = Folder::new("watched").unwrap();
-    let stand = Stand::with_helm(watched(&folder).await.to_str().unwrap()).await;
+    let stand = Stand::with_telemetry(&watched(&folder).await, "trace").await;
     let namespace = namespace("charts_masked").await;
     let url = stand.registry.push(&chart(&unique("masked"))).await.unwrap();
     let request =
