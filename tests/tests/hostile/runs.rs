@@ -9,6 +9,7 @@ use switchyard_tests::{
     fault::{Canned, Fault, Gate, Proxy, Rule},
     plan::Draft,
     sandbox::Sandbox,
+    scripted::ScriptedCluster,
 };
 
 use super::victim::Victim;
@@ -50,7 +51,7 @@ async fn finish(execution: Execution) -> client::Outcome {
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_refusal_with_many_causes_and_dependents_is_reported_briefly() {
-    let east = Proxy::before(Sandbox::shared().await.unwrap().east()).await.unwrap();
+    let east = Proxy::before_scripted(&ScriptedCluster::new("east")).await.unwrap();
     let cause = |number| {
         json!({
             "field": format!("spec.f{number}"),
@@ -86,7 +87,7 @@ async fn a_refusal_with_many_causes_and_dependents_is_reported_briefly() {
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn cancels_with_long_reasons_and_by_the_thousand_are_reported_briefly() {
-    let east = Proxy::before(Sandbox::shared().await.unwrap().east()).await.unwrap();
+    let east = Proxy::before_scripted(&ScriptedCluster::new("east")).await.unwrap();
     let gate = Gate::shut();
     east.add(Rule::patch("/root", Fault::Hold(gate.clone())));
     let mut victim = Victim::start(&[]).await;
@@ -119,7 +120,7 @@ async fn cancels_with_long_reasons_and_by_the_thousand_are_reported_briefly() {
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn readers_who_do_not_read_hold_up_nobody() {
-    let east = Proxy::before(Sandbox::shared().await.unwrap().east()).await.unwrap();
+    let east = Proxy::before_scripted(&ScriptedCluster::new("east")).await.unwrap();
     east.add(Rule::patch(
         "/root",
         Fault::Respond(Canned::refusal(403, "Forbidden", &"no ".repeat(1000), json!(null))),

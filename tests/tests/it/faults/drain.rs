@@ -1,16 +1,17 @@
-//! A client that does not read, and the shutdown, both with the real program.
+//! A client that does not read, and the shutdown. Memory, signals and exit codes are those of the
+//! real program.
 
 use switchyard_proto::v1::{
     CancelRunRequest, CancelledBy, ListRunsRequest, Outcome, execute_request::Part,
 };
-use switchyard_service::status::Reason;
+use switchyard_service::{serve::Drained, status::Reason};
 use switchyard_tests::{
     client,
     fault::{Fault, Gate, Rule, Seen},
     plan::Draft,
     programs::{Program, Running},
-    sandbox::Sandbox,
 };
+use tokio::time::Instant;
 
 use crate::stage::{Stage, chain, check, eventually, refused, run_id, watch, within};
 use crate::world::{LIMIT, heavy};
@@ -22,27 +23,19 @@ use crate::world::{LIMIT, heavy};
 async fn a_slow_reader_holds_up_nothing_and_misses_nothing() {
     let _cores = heavy().await;
     const STEPS: usize = 1_500;
-    let stage = Stage::set("slow-reader").await;
+    let stage = Stage::on_loopback().await;
     let mut program = Program::Executor.prepare().start().await.unwrap();
     let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
-    let direct = vec![client::kubeconfig(
-        "east",
-        Sandbox::shared().await.unwrap().east().kubeconfig_admin().to_string(),
-    )];
     let draft = (0..STEPS).fold(Draft::on(&["east"]), |draft, number| {
         let name = format!("map-{number}");
         draft.apply(&name, &[], &stage.config_map(&name))
     });
-    client
-        .execute(chain(&stage, &["east"], 1).seal(), direct.clone())
-        .await
-        .unwrap()
-        .finish()
-        .await
-        .unwrap();
+    let access = stage.access_for(&draft);
+    let warm_up = Draft::on(&["east"]).apply("first", &[], &stage.config_map("first"));
+    client.execute(warm_up.seal(), access.clone()).await.unwrap().finish().await.unwrap();
     let before = resident(&mut program);
 
-    let execution = client.execute(draft.seal(), direct).await.unwrap();
+    let execution = client.execute(draft.seal(), access).await.unwrap();
     let mut other =
         client::Client::connect(&program.url(), &program.url()).await.unwrap().executor();
     eventually("the run to end", async || {
@@ -68,13 +61,12 @@ fn resident(program: &mut Running) -> u64 {
 }
 
 /// Near the end of the grace period nothing new starts, requests in flight end, the stream is
-/// notified, and the program exits cleanly, whatever other connections there are.
-#[tokio::test]
+/// notified, and the drain is clean, whatever other connections there are.
+#[tokio::test(start_paused = true)]
 async fn a_drain_lets_writes_end_and_tells_the_client() {
-    let stage = Stage::set("drain").await;
-    let mut program = Program::Executor.prepare().arg("--grace-period=30s").start().await.unwrap();
-    let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
-    let idle = tokio::net::TcpStream::connect(program.address()).await.unwrap();
+    let stage = Stage::in_memory_with(&["--grace-period=30s"]).await.with_locks_apart();
+    let client = &stage.client;
+    let idle = stage.executor.client().await.unwrap();
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
     let draft = chain(&stage, &["east"], 5);
@@ -82,7 +74,8 @@ async fn a_drain_lets_writes_end_and_tells_the_client() {
     let mut silent = client.open(vec![Part::Header(draft.seal().header)]).await.unwrap();
     stage.east.wait_for(2, Seen::is_write).await.unwrap();
 
-    program.process().signal(rustix::process::Signal::TERM);
+    let began = Instant::now();
+    stage.executor.shutdown().drain();
     // An incomplete plan is not waited for.
     refused(&within(silent.next()).await.unwrap_err(), Reason::ShuttingDown);
     refused(&client.execute(draft.seal(), vec![]).await.unwrap_err(), Reason::ShuttingDown);
@@ -90,6 +83,7 @@ async fn a_drain_lets_writes_end_and_tells_the_client() {
     while outcome.results.len() < 4 {
         outcome.take(within(execution.next()).await.unwrap().unwrap());
     }
+    assert_eq!(began.elapsed().as_secs(), 20, "the run may go on until then");
     gate.open();
     while let Some(event) = within(execution.next()).await.unwrap() {
         outcome.take(event);
@@ -108,17 +102,18 @@ async fn a_drain_lets_writes_end_and_tells_the_client() {
     assert!(outcome.result("map-4").unwrap().error.as_ref().unwrap().retryable);
     assert_eq!(stage.east.count(Seen::is_write), 2);
     assert!(stage.east.about_locks().iter().any(Seen::is_write), "the run has taken a Lease");
-    let status = program.process().wait(LIMIT).await;
-    assert_eq!(status.and_then(|status| status.code()), Some(0), "{}", program.log());
+    assert_eq!(within(stage.executor.drain()).await.unwrap(), Drained::Clean);
     drop(idle);
 }
 
+/// The program then exits with 0, even if a connection has never sent anything.
 #[tokio::test]
 async fn a_drain_lets_a_run_finish() {
-    let stage = Stage::set("drain-finishes").await;
+    let stage = Stage::on_loopback().await;
     let gate = Gate::shut();
     let mut program = Program::Executor.prepare().arg("--grace-period=1h").start().await.unwrap();
     let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
+    let idle = tokio::net::TcpStream::connect(program.address()).await.unwrap();
     stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
     let draft = chain(&stage, &["east"], 3);
     let execution = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
@@ -129,14 +124,16 @@ async fn a_drain_lets_a_run_finish() {
     gate.open();
 
     assert_eq!(within(execution.finish()).await.unwrap().summary.counts["succeeded"], 3);
-    assert!(program.process().wait(LIMIT).await.unwrap().success());
+    let status = program.process().wait(LIMIT).await;
+    assert_eq!(status.and_then(|status| status.code()), Some(0), "{}", program.log());
+    drop(idle);
 }
 
 /// A hanging write and a client that never reads delay the exit at most by the grace period, and a
 /// second signal ends the program at once.
 #[tokio::test]
 async fn a_drain_ends_with_the_grace_period_or_a_second_signal() {
-    let stage = Stage::set("drain-hangs").await;
+    let stage = Stage::on_loopback().await;
     for (grace, signals) in [("1s", 1), ("10m", 2)] {
         let mut program =
             Program::Executor.prepare().arg("--grace-period").arg(grace).start().await.unwrap();
@@ -165,16 +162,13 @@ async fn a_drain_ends_with_the_grace_period_or_a_second_signal() {
 /// happens shortly before the end of the grace period, or on a second signal.
 #[tokio::test]
 async fn a_drain_that_runs_out_of_time_gives_every_run_its_account() {
-    let stage = Stage::set_with("drain-account", &[]).await;
-    for (grace, signals) in [("12s", 1), ("10m", 2)] {
+    for (grace, signals) in [("4s", 1), ("10m", 2)] {
+        let stage = Stage::on_loopback_with(&[]).await;
         let mut program =
             Program::Executor.prepare().arg("--grace-period").arg(grace).start().await.unwrap();
         let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
-        stage.east.forget();
         stage.east.add(Rule::patch("/map-1", Fault::Ignore));
-        let draft =
-            chain(&stage, &["east", "west"], 3).design(&format!("design-{}", uuid::Uuid::new_v4()));
-        let draft = draft.step_timeout(3_600_000);
+        let draft = chain(&stage, &["east", "west"], 3).step_timeout(3_600_000);
         let mut execution = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
         stage.east.wait_for(1, |seen| seen.path.contains("/map-1")).await.unwrap();
         let mut outcome = client::Outcome::default();
@@ -218,9 +212,9 @@ async fn a_drain_that_runs_out_of_time_gives_every_run_its_account() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn runs_are_listed_watched_and_cancelled_while_the_executor_drains() {
-    let stage = Stage::set("drain-runs").await;
+    let stage = Stage::in_memory().await;
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
     let draft = chain(&stage, &["east"], 2);

@@ -1,7 +1,11 @@
 //! A Lease in each cluster prevents two concurrent runs of one design, also across executors.
+//!
+//! Real API servers decide between two executors, tell the age of a Lease, and check rights. The
+//! other tests have scripted clusters.
 
-use std::time::Duration;
+use std::{fs, time::Duration};
 
+use bytes::Bytes;
 use serde_json::{Value, json};
 use switchyard_proto::v1::{CancelledBy, Outcome, Verdict};
 use switchyard_service::status::Reason;
@@ -10,9 +14,10 @@ use switchyard_tests::{
     embedded::Executor,
     fault::{Canned, Fault, Gate, Loss, Rule},
     plan::Draft,
-    programs::{Program, Running},
+    programs::Program,
     sandbox::Sandbox,
 };
+use tokio::time::Instant;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
@@ -41,18 +46,6 @@ async fn is_free(stage: &Stage, cluster: &str, design: &str) -> bool {
 
 fn design() -> String {
     format!("design-{}", uuid::Uuid::new_v4())
-}
-
-/// Starts an executor that renews its Leases every second, and relies on a renewal for this number
-/// of seconds, if given.
-async fn with_short_terms(held_for: Option<u64>) -> (Running, client::Client) {
-    let mut program = Program::Executor.prepare().env("SWITCHYARD_TEST_LEASE_RENEWAL", "1");
-    if let Some(seconds) = held_for {
-        program = program.env("SWITCHYARD_TEST_LEASE_HELD_FOR", seconds.to_string());
-    }
-    let program = program.start().await.unwrap();
-    let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
-    (program, client)
 }
 
 fn conflict_with(status: &Status) -> String {
@@ -150,14 +143,15 @@ async fn left_behind(stage: &Stage, design: &str, term: u64) -> String {
     path
 }
 
+/// Gives a Lease to another holder, under the field manager that its executor would have.
 async fn take_over(stage: &Stage, path: &str, holder: &str, term: u64) {
-    let name = path.rsplit('/').next().unwrap();
-    let lease = json!({
-        "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
-        "metadata": {"name": name, "namespace": "kube-system"},
-        "spec": {"holderIdentity": holder, "leaseDurationSeconds": term},
-    });
-    stage.seize_as(&format!("switchyard-{holder}"), path, &lease).await;
+    let change = json!({"spec": {"holderIdentity": holder, "leaseDurationSeconds": term}});
+    let request = http::Request::patch(format!("{path}?fieldManager=switchyard-{holder}"))
+        .header("content-type", "application/merge-patch+json")
+        .body(Bytes::from(change.to_string()));
+
+    let response = stage.east.bypass(request.unwrap()).await;
+    assert_eq!(response.code(), 200, "{response:?}");
 }
 
 /// The Lease of a dead executor is free when its term has ended by the API server's clock, and not
@@ -183,15 +177,14 @@ async fn lock_of_a_dead_executor_ends_by_itself() {
 }
 
 /// A run that others take for dead stops, and does not touch their Lease.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn run_whose_lock_was_taken_over_stops() {
-    let stage = Stage::set_with("taken-over", &[]).await;
+    let stage = Stage::in_memory_with(&[]).await;
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())).times(1));
     let id = design();
     let draft = chain(&stage, &["east"], 2).design(&id);
-    let (_program, client) = with_short_terms(None).await;
-    let mut execution = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
+    let mut execution = stage.client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
     run_id(&mut execution).await;
     stage.east.wait_for(1, |seen| seen.is_apply_of("/map-0")).await.unwrap();
     let name = leases(&stage, "east", &id).await.remove(0)["metadata"]["name"]
@@ -227,26 +220,24 @@ async fn run_whose_lock_was_taken_over_stops() {
     assert_eq!(outcome.summary.cancelled_by(), CancelledBy::LockLost);
     let lease = stage.read(&stage.east, &path).await.unwrap();
     assert_eq!(lease["spec"]["holderIdentity"], "other");
-    stage.delete(&stage.east, &path).await;
 }
 
 /// A conflict on one cluster leaves no locks on the others.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn clusters_are_locked_together_or_not_at_all() {
-    let stage = Stage::set_with("together", &[]).await;
+    let stage = Stage::in_memory_with(&[]).await;
     let id = design();
-    let path = left_behind(&stage, &id, 3600).await;
+    left_behind(&stage, &id, 3600).await;
     let draft = chain(&stage, &["west", "east"], 1).design(&id);
     let status = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap_err();
     assert_eq!(conflict_with(&status), "dead");
     assert!(leases(&stage, "west", &id).await.is_empty());
-    stage.delete(&stage.east, &path).await;
 }
 
 /// A client that disconnects while the clusters are being locked leaves no lock.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lock_that_nobody_waits_for_is_let_go_of() {
-    let stage = Stage::set_with("nobody-waits", &[]).await;
+    let stage = Stage::in_memory_with(&[]).await;
     let gate = Gate::shut();
     stage.west.add(Rule::patch("/leases/", Fault::Hold(gate.clone())));
     let id = design();
@@ -263,10 +254,9 @@ async fn lock_that_nobody_waits_for_is_let_go_of() {
     assert_eq!(stage.east.applies("/map-0"), 0);
 }
 
-#[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[tokio::test(start_paused = true)]
 async fn cluster_that_takes_seconds_to_write_a_lease_is_locked() {
-    let stage = Stage::set_with("slow-lease", &[]).await;
+    let stage = Stage::in_memory_with(&[]).await;
     stage
         .east
         .add(Rule::patch("/kube-system/leases/", Fault::Delay(Duration::from_secs(6))).times(1));
@@ -314,11 +304,11 @@ async fn lock_needs_its_namespace_and_not_the_right() {
 }
 
 /// A lock that is held by another run, or may be, is respected even without permission to read it.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lock_that_is_held_and_cannot_be_looked_at_is_not_passed_by() {
-    let stage = Stage::set_with("held-unseen", &[]).await;
+    let stage = Stage::in_memory_with(&[]).await;
     let id = design();
-    let path = left_behind(&stage, &id, 3600).await;
+    left_behind(&stage, &id, 3600).await;
     let forbidden =
         Canned::refusal(403, "Forbidden", "User cannot get resource \"leases\"", Value::Null);
     stage.east.add(Rule::get("/leases/", Fault::Respond(forbidden)));
@@ -326,16 +316,15 @@ async fn lock_that_is_held_and_cannot_be_looked_at_is_not_passed_by() {
     let status = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap_err();
     let why = &unusable(&status)["east"];
     assert!(why.contains("another run may hold it"), "{why}");
-    stage.delete(&stage.east, &path).await;
 }
 
 /// A lock is held and released even if the response to taking it came late or not at all.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lock_whose_taking_got_no_response_is_taken_and_let_go_of() {
-    let stage = Stage::set_with("taking-lost", &[]).await;
     let unavailable = Fault::Respond(Canned::status(503));
     for (name, fault) in [("lost", Fault::Lose(Loss::BeforeHeaders)), ("unavailable", unavailable)]
     {
+        let stage = Stage::in_memory_with(&[]).await;
         let id = design();
         let draft = chain(&stage, &["east"], 1).design(&id);
         // One request creates it, and the other takes the existing one.
@@ -354,33 +343,26 @@ async fn lock_whose_taking_got_no_response_is_taken_and_let_go_of() {
 
 /// The pause is as long as a run relies on a Lease, so the Leases of both clusters have to be
 /// renewed before it begins.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn long_retry_after_delays_the_taking_of_a_lease_and_fails_nothing() {
-    let stage = Stage::set_with("taking-throttled", &[]).await;
-    let (_program, client) = with_short_terms(Some(10)).await;
+    let stage = Stage::in_memory_with(&[]).await;
     let lock = "/kube-system/leases/";
-    stage.east.add(Rule::patch(lock, Fault::Respond(Canned::status(429).retry_after(10))).times(1));
+    stage.east.add(Rule::patch(lock, Fault::Respond(Canned::status(429).retry_after(25))).times(1));
     let id = design();
     let draft = chain(&stage, &["east", "west"], 1).design(&id);
 
-    let outcome = client
-        .execute(draft.seal(), stage.access_for(&draft))
-        .await
-        .unwrap()
-        .finish()
-        .await
-        .unwrap();
+    let outcome = stage.run(&draft).await;
 
     assert_eq!(outcome.verdict(), Verdict::Succeeded, "{:?}", outcome.summary);
     let sent: Vec<_> =
         stage.east.seen().into_iter().filter(|seen| seen.path.contains(lock)).collect();
-    assert!(sent[1].at - sent[0].at >= Duration::from_secs(10));
+    assert!(sent[1].at - sent[0].at >= Duration::from_secs(25));
     assert!(is_free(&stage, "east", &id).await && is_free(&stage, "west", &id).await);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn long_retry_after_delays_the_release_of_a_lease_and_leaves_none_behind() {
-    let stage = Stage::set_with("release-throttled", &[]).await;
+    let stage = Stage::in_memory_with(&[]).await;
     let id = design();
     let draft = chain(&stage, &["east"], 1).design(&id);
     assert_eq!(stage.run(&draft).await.verdict(), Verdict::Succeeded);
@@ -396,9 +378,9 @@ async fn long_retry_after_delays_the_release_of_a_lease_and_leaves_none_behind()
     assert!(is_free(&stage, "east", &id).await);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn failed_run_warns_of_left_overs_only_if_the_design_was_there_before() {
-    let stage = Stage::set_with("failed-first", &[]).await;
+    let stage = Stage::in_memory_with(&[]).await;
     let id = design();
     let fail = async |draft: Draft| {
         stage.east.add(Rule::patch("/refused", Fault::Respond(Canned::status(403))));
@@ -474,30 +456,30 @@ fn assert_lost(stage: &Stage, outcome: &client::Outcome, why: &str) {
 
 /// A run whose renewals fail while its writes succeed starts nothing more before its lock's term
 /// ends.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn run_that_cannot_renew_its_lock_starts_nothing_more() {
-    let stage = Stage::set_with("no-renewal", &[]).await;
+    let stage = Stage::in_memory_with(&[]).await;
     stage
         .east
         .add(Rule::patch("/kube-system/leases/", Fault::Respond(Canned::status(503))).after(1));
-    let (_program, client) = with_short_terms(Some(11)).await;
-    let locked = Locked::begin(&stage, &client).await;
+    let began = Instant::now();
+    let locked = Locked::begin(&stage, &stage.client).await;
     let design = locked.design.clone();
     let outcome = locked.end_after(|| stage.east.clear()).await;
+    assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
     assert_lost(
         &stage,
         &outcome,
-        "its Lease on cluster east was not renewed for 11 s (it answered 503",
+        "its Lease on cluster east was not renewed for 25 s (it answered 503",
     );
     assert!(is_free(&stage, "east", &design).await, "it is let go of all the same");
 }
 
 /// A deleted Lease is not created again, since another run may have started and ended meanwhile.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn run_whose_lock_has_gone_stops_and_makes_none_anew() {
-    let stage = Stage::set_with("lock-gone", &[]).await;
-    let (_program, client) = with_short_terms(None).await;
-    let locked = Locked::begin(&stage, &client).await;
+    let stage = Stage::in_memory_with(&[]).await;
+    let locked = Locked::begin(&stage, &stage.client).await;
     let design = locked.design.clone();
     let name = leases(&stage, "east", &design).await.remove(0)["metadata"]["name"]
         .as_str()
@@ -511,14 +493,13 @@ async fn run_whose_lock_has_gone_stops_and_makes_none_anew() {
 }
 
 /// A renewal whose response is lost affects neither the run nor the next one.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn renewal_whose_response_is_lost_is_made_up_for() {
-    let stage = Stage::set_with("renewal-lost", &[]).await;
+    let stage = Stage::in_memory_with(&[]).await;
     stage.east.add(
         Rule::patch("/kube-system/leases/", Fault::Lose(Loss::GatewayTimeout)).after(1).times(1),
     );
-    let (_program, client) = with_short_terms(None).await;
-    let locked = Locked::begin(&stage, &client).await;
+    let locked = Locked::begin(&stage, &stage.client).await;
     let design = locked.design.clone();
     // Two requests create it.
     within(
@@ -539,20 +520,23 @@ async fn renewal_whose_response_is_lost_is_made_up_for() {
 /// whatever is left to do.
 #[tokio::test]
 async fn process_that_was_paused_beyond_its_locks_term_writes_nothing() {
-    let stage = Stage::set_with("paused", &[]).await;
-    let (mut program, client) = with_short_terms(Some(10)).await;
+    let stage = Stage::on_loopback_with(&[]).await;
+    let program = Program::Executor
+        .prepare()
+        .env("SWITCHYARD_TEST_LEASE_RENEWAL", "1")
+        .env("SWITCHYARD_TEST_LEASE_HELD_FOR", "6");
+    let mut program = program.start().await.unwrap();
+    let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
     let locked = Locked::begin(&stage, &client).await;
 
     program.process().signal(rustix::process::Signal::STOP);
+    let pid = program.process().id();
+    eventually("the process to stand still", async || stands_still(pid)).await;
     // The response is waiting for the process, so the next component could start as soon as it
     // resumes.
     locked.gate.open();
-    // The term is shortened too, and still ends after the process has ceased to rely on it.
-    let lease = leases(&stage, "east", &locked.design).await.remove(0);
-    let name = lease["metadata"]["name"].as_str().unwrap();
-    let path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{name}");
-    take_over(&stage, &path, lease["spec"]["holderIdentity"].as_str().unwrap(), 12).await;
-    // Another executor can start when the term has ended by the API server's clock.
+    // Another executor can start when the term has ended by the cluster's clock. It is shortened
+    // too, and still ends after the process has ceased to rely on it.
     let second = chain(&stage, &["east"], 1).design(&locked.design);
     eventually("another executor to be let in", async || {
         tokio::time::sleep(Duration::from_millis(500)).await;
@@ -572,10 +556,18 @@ async fn process_that_was_paused_beyond_its_locks_term_writes_nothing() {
     assert_eq!(stage.east.applies("/map-1"), 0);
 }
 
+/// Reports whether all threads of a process have stopped. Each goes on for a moment after SIGSTOP.
+fn stands_still(pid: u32) -> bool {
+    fs::read_dir(format!("/proc/{pid}/task")).unwrap().all(|thread| {
+        let stat = fs::read_to_string(thread.unwrap().path().join("stat"));
+        stat.is_ok_and(|stat| stat.contains(") T "))
+    })
+}
+
 /// A dry run changes nothing, so it takes no locks.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dry_run_takes_no_lock() {
-    let stage = Stage::set_with("dry-lock", &[]).await;
+    let stage = Stage::in_memory_with(&[]).await;
     let draft: Draft = chain(&stage, &["east"], 1).design(&design()).dry_run();
     let outcome = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap();
     assert_eq!(outcome.verdict(), Verdict::Succeeded);

@@ -67,7 +67,7 @@ async fn run(client: &Client, draft: &Draft) -> Result<switchyard_tests::client:
 /// Environment, arguments and output of a failing plugin are neither reported nor logged.
 #[tokio::test]
 async fn plugin_that_fails_is_not_quoted() {
-    let stage = Stage::set("plugin-fails").await;
+    let stage = Stage::on_loopback().await;
     let folder = Folder::new("plugin-fails").unwrap();
     let fails = "echo out-canary-7f1; echo err-canary-7f1 $PLUGIN_KEY >&2; exit 3";
     let missing = "echo '{\"kind\": \"out-canary-7f1\"}'";
@@ -93,7 +93,7 @@ async fn plugin_that_fails_is_not_quoted() {
 /// of requests.
 #[tokio::test]
 async fn plugin_that_hangs_is_in_nobodys_way() {
-    let stage = Stage::set("plugin-hangs").await;
+    let stage = Stage::on_loopback().await;
     let folder = Folder::new("plugin-hangs").unwrap();
     let hung = folder.path().join("hung");
     let made = folder.path().join("made");
@@ -129,7 +129,7 @@ async fn plugin_that_hangs_is_in_nobodys_way() {
 #[tokio::test]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn credential_of_a_plugin_is_kept_until_it_expires_or_is_rejected() {
-    let stage = Stage::set("plugin-kept").await;
+    let stage = Stage::on_loopback().await;
     let folder = Folder::new("plugin-kept").unwrap();
     let lasting = folder.path().join("lasting");
     let expired = folder.path().join("expired");
@@ -140,7 +140,9 @@ async fn credential_of_a_plugin_is_kept_until_it_expires_or_is_rejected() {
     let contexts = contexts.each_ref().map(|(name, shell)| (*name, shell.as_str()));
     let executor = executor(&stage, &folder, &contexts).await;
     let client = Client::connect(&executor.url(), &executor.url()).await.unwrap();
-    let draft = |context: &str| Draft::on(&[context]).apply("map", &[], &stage.config_map("map"));
+    let draft = |context: &str| {
+        Draft::on(&[context]).design("one").apply("map", &[], &stage.config_map("map"))
+    };
     let writes_with = |token: &str| {
         stage.east.count(|seen| seen.is_write() && seen.authorization == format!("Bearer {token}"))
     };

@@ -17,7 +17,7 @@ fn is_undisturbed(listener: &TcpListener) -> bool {
 /// that does not: all get the same refusal, and no connection is made.
 #[tokio::test]
 async fn kubeconfig_of_a_request_leads_to_no_private_address() {
-    let stage = Stage::set_with("private", &["--deny-private-addresses"]).await;
+    let stage = Stage::on_loopback_with(&["--deny-private-addresses"]).await;
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let port = listener.local_addr().unwrap().port();

@@ -1,16 +1,19 @@
 //! The Lease of a design stays between runs and records what the design has on the cluster.
 
+use std::time::Duration;
+
 use http::Method;
 use serde_json::{Value, json};
 use switchyard_proto::v1::Verdict;
+use switchyard_service::status::Reason;
 use switchyard_tests::{
     client,
     fault::{Fault, Gate, Rule, Seen},
     plan::Draft,
-    programs::Program,
 };
+use tokio::time::sleep;
 
-use crate::stage::{Stage, eventually, run_id, within};
+use crate::stage::{Stage, refused, run_id, within};
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 
@@ -101,30 +104,29 @@ async fn lease_stays_between_runs_and_says_what_the_design_has_and_how_its_last_
     assert!(said(&stage, "east", &id).await.is_none(), "with the design goes its Lease");
 }
 
-#[tokio::test]
-#[cfg_attr(not(exhaustive), ignore = "exhaustive")]
+#[tokio::test(start_paused = true)]
 async fn run_before_that_never_ended_is_reported() {
-    let stage = Stage::set_with("never-ended", &[]).await;
-    let mut program = Program::Executor.prepare().start().await.unwrap();
-    let client = client::Client::connect(&program.url(), &program.url()).await.unwrap();
-    let gate = Gate::shut();
-    stage.east.add(Rule::patch("/map", Fault::Hold(gate.clone())).times(1));
+    let stage = Stage::in_memory_with(&[]).await;
+    let first_executor = stage.another_executor(&[]);
+    let client = first_executor.client().await.unwrap();
+    let proxy = stage.another_proxy(&stage.east);
+    proxy.add(Rule::patch("/map", Fault::Ignore));
     let draft = Draft::on(&["east"]);
     let id = draft.design_id().to_owned();
     let draft = draft.apply("map", &[], &with_ownership_label(stage.config_map("map"), &id));
-    let mut execution = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
+    let access = vec![client::kubeconfig("east", proxy.kubeconfig().to_string())];
+    let mut execution = client.execute(draft.seal(), access).await.unwrap();
     let run = run_id(&mut execution).await;
     assert_eq!(said(&stage, "east", &id).await.unwrap().last_run["verdict"], "GOING_ON");
-    program.process().kill();
-    gate.open();
 
-    let mut outcome = None;
-    eventually("its term to be over", async || {
-        outcome = stage.try_run(&draft, stage.access_for(&draft)).await.ok();
-        outcome.is_some()
-    })
-    .await;
-    let outcome = outcome.unwrap();
+    // To the cluster, an executor that no longer reaches it is dead. Its term lasts 30 s.
+    drop(proxy);
+    sleep(Duration::from_secs(29)).await;
+    let early = stage.try_run(&draft, stage.access_for(&draft)).await.unwrap_err();
+    refused(&early, Reason::RunConflict);
+    sleep(Duration::from_secs(3)).await;
+    let outcome = stage.run(&draft).await;
+
     assert_eq!(outcome.verdict(), Verdict::Succeeded);
     let warnings = &outcome.started().unwrap().warnings;
     let wanted = format!(
@@ -136,9 +138,9 @@ async fn run_before_that_never_ended_is_reported() {
 }
 
 /// A refused run does not overwrite the record of the last one.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn run_that_is_refused_leaves_the_record_as_it_was() {
-    let stage = Stage::set_with("refused", &[]).await;
+    let stage = Stage::in_memory_with(&[]).await;
     let draft = Draft::on(&["west", "east"]);
     let id = draft.design_id().to_owned();
     let both = draft.apply("map", &[], &with_ownership_label(stage.config_map("map"), &id));
@@ -153,7 +155,7 @@ async fn run_that_is_refused_leaves_the_record_as_it_was() {
     let mut execution =
         stage.client.execute(on_east.seal(), stage.access_for(&on_east)).await.unwrap();
     run_id(&mut execution).await;
-    let other = switchyard_tests::embedded::Executor::start(&[]).await.unwrap();
+    let other = stage.another_executor(&[]);
     let client = other.client().await.unwrap();
     let refused =
         client.execute(both.seal(), stage.access_for(&both)).await.unwrap().finish().await;

@@ -185,7 +185,7 @@ fn started(event: v1::ExecuteResponse) -> Option<String> {
 /// Simultaneous calls are one run, and each gets all events.
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_that_come_at_once_are_one_run() {
-    let stage = Stage::set_with("at-once-named", &[]).await;
+    let stage = Stage::on_loopback_with(&[]).await;
     let draft = chain(&stage, &["east", "west"], 3);
     let start = start("the-same", &[]);
     let outcomes = futures::future::join_all((0..8).map(|_| finish(&stage, &start, &draft))).await;
@@ -206,9 +206,9 @@ async fn calls_that_come_at_once_are_one_run() {
 }
 
 /// A request id stands for one plan; its run goes on as long as one of its callers is connected.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_run_stops_when_the_last_of_its_callers_has_gone() {
-    let stage = Stage::set("last-caller").await;
+    let stage = Stage::in_memory().await;
     let [gate, last] = [Gate::shut(), Gate::shut()];
     stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
     stage.east.add(Rule::patch("/map-3", Fault::Hold(last.clone())));
@@ -244,9 +244,9 @@ async fn a_run_stops_when_the_last_of_its_callers_has_gone() {
 }
 
 /// A call that is cut before its run starts leaves nothing that would block the next one.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_call_that_is_cut_before_its_run_began_is_in_nobodys_way() {
-    let stage = Stage::set_with("cut-early", &[]).await;
+    let stage = Stage::in_memory_with(&[]).await;
     let gate = Gate::shut();
     // One cluster is locked and the other is not yet, so the run has not started.
     stage.west.add(Rule::patch("/leases/", Fault::Hold(gate.clone())).times(1));
@@ -273,9 +273,9 @@ async fn a_call_that_is_cut_before_its_run_began_is_in_nobodys_way() {
 
 /// The labels of a run are in all messages about it; invalid ones, by size or characters, are
 /// refused.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn labels_are_reported_and_bounded() {
-    let stage = Stage::set("labels").await;
+    let stage = Stage::in_memory().await;
     let draft = chain(&stage, &["east"], 1);
     let labels = [("team", "web"), ("example.com/ticket", "4711")];
     let outcome = finish(&stage, &start("", &labels), &draft).await.unwrap();
@@ -301,13 +301,15 @@ async fn labels_are_reported_and_bounded() {
 }
 
 /// Pages of runs, newest first, and one run with everything that is kept of it.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn runs_are_listed_in_pages_and_shown_one_by_one() {
-    let stage = Stage::set("pages").await;
+    let stage = Stage::in_memory().await;
     let gate = Gate::shut();
     let mut ids = Vec::new();
     for number in 0..5 {
-        let draft = chain(&stage, &[if number == 3 { "west" } else { "east" }], 1);
+        let name = format!("map-{number}");
+        let cluster = if number == 3 { "west" } else { "east" };
+        let draft = Draft::on(&[cluster]).apply(&name, &[], &stage.config_map(&name));
         let draft = if number == 4 { draft.design("of-its-own").dry_run() } else { draft };
         ids.push(stage.run(&draft).await.summary.run_id);
     }
@@ -385,9 +387,9 @@ async fn runs_are_listed_in_pages_and_shown_one_by_one() {
 
 /// A client that starts reading at the end of a run gets its outcome, and one that starts beyond it
 /// is refused.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reading_from_the_end_of_a_run_ends_with_its_summary() {
-    let stage = Stage::set("at-the-end").await;
+    let stage = Stage::in_memory().await;
     let outcome = stage.run(&chain(&stage, &["east"], 1)).await;
     let id = outcome.summary.run_id.clone();
     let last = outcome.events.last().unwrap().clone();

@@ -19,9 +19,9 @@ use crate::stage::{
 };
 
 /// If a client disconnects, nothing more is started; requests in flight end and are recorded.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_client_that_vanishes_stops_the_run_and_no_write() {
-    let stage = Stage::set("vanishes").await;
+    let stage = Stage::in_memory().await;
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/map-2", Fault::Hold(gate.clone())));
     let draft = chain(&stage, &["east"], 10);
@@ -52,9 +52,9 @@ async fn a_client_that_vanishes_stops_the_run_and_no_write() {
 }
 
 /// With `on_disconnect: CONTINUE` the run goes on to its end, and can be read there.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_run_that_is_to_go_on_without_its_client_does() {
-    let stage = Stage::set("goes-on").await;
+    let stage = Stage::in_memory().await;
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
     let draft = chain(&stage, &["east"], 5)
@@ -73,12 +73,16 @@ async fn a_run_that_is_to_go_on_without_its_client_does() {
 }
 
 /// Disconnected clients leave neither runs nor connections behind.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn clients_that_vanish_leave_nothing_behind() {
-    let stage = Stage::set_with("leaves-nothing", &["--max-runs", "20"]).await;
-    for _ in 0..30 {
-        let draft = chain(&stage, &["east"], 3);
+    let stage = Stage::in_memory_with(&["--max-runs", "20"]).await;
+    for number in 0..30 {
+        let [first, second, third] = ["a", "b", "c"].map(|part| format!("map-{number}-{part}"));
+        let draft = Draft::on(&["east"])
+            .apply(&first, &[], &stage.config_map(&first))
+            .apply(&second, &[&first], &stage.config_map(&second))
+            .apply(&third, &[&second], &stage.config_map(&third));
         let client = stage.executor.client().await.unwrap();
         let mut execution = client.execute(draft.seal(), stage.access_for(&draft)).await.unwrap();
         run_id(&mut execution).await;
@@ -100,9 +104,9 @@ async fn clients_that_vanish_leave_nothing_behind() {
 }
 
 /// After a cancel nothing more is started, and a second cancel changes nothing.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cancel_stops_what_was_not_begun() {
-    let stage = Stage::set("cancel").await;
+    let stage = Stage::in_memory().await;
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
     let draft = chain(&stage, &["east", "west"], 4);
@@ -134,9 +138,9 @@ async fn a_cancel_stops_what_was_not_begun() {
 }
 
 /// Covers ListRuns, WatchRun from any event on, CancelRun, and unknown runs.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn runs_can_be_listed_read_again_and_cancelled_by_id() {
-    let stage = Stage::set("runs").await;
+    let stage = Stage::in_memory().await;
     let finished = stage.run(&chain(&stage, &["west"], 2)).await;
     let finished_id = finished.summary.run_id.clone();
     let gate = Gate::shut();
@@ -191,9 +195,9 @@ async fn runs_can_be_listed_read_again_and_cancelled_by_id() {
 
 /// A second run of one design on one cluster is refused with the id of the first; all others are
 /// accepted.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_second_run_of_one_design_on_one_cluster_is_refused() {
-    let stage = Stage::set("conflicting").await;
+    let stage = Stage::in_memory().await;
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())).times(1));
     let first = chain(&stage, &["east"], 1).design("one-design");
@@ -213,19 +217,17 @@ async fn a_second_run_of_one_design_on_one_cluster_is_refused() {
         stage.run(&chain(&stage, &["west"], 1).design("one-design")).await.verdict(),
         Verdict::Succeeded
     );
-    assert_eq!(
-        stage.run(&chain(&stage, &["east"], 1).design("another")).await.verdict(),
-        Verdict::Succeeded
-    );
+    let another = Draft::on(&["east"]).apply("other", &[], &stage.config_map("other"));
+    assert_eq!(stage.run(&another).await.verdict(), Verdict::Succeeded);
     gate.open();
     assert_eq!(within(execution.finish()).await.unwrap().verdict(), Verdict::Succeeded);
     assert_eq!(stage.run(&again).await.verdict(), Verdict::Succeeded);
 }
 
 /// The number of concurrent runs is limited, and a refused caller learns when to retry.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn more_runs_than_permitted_are_refused() {
-    let stage = Stage::set_with("too-many", &["--max-runs", "1"]).await;
+    let stage = Stage::in_memory_with(&["--max-runs", "1"]).await;
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())).times(1));
     let first = chain(&stage, &["east"], 1);
@@ -244,9 +246,9 @@ async fn more_runs_than_permitted_are_refused() {
 }
 
 /// Concurrent runs on one API server share its writes in flight, and none is left without any.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn runs_on_one_cluster_share_what_it_is_given_at_once() {
-    let stage = Stage::set("sharing").await;
+    let stage = Stage::in_memory().await;
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/held-", Fault::Hold(gate.clone())));
     let held = |run: &str| {

@@ -49,7 +49,7 @@ impl Trap {
 /// cluster is used instead, nothing is run, no file is read, and no connection is made.
 #[tokio::test]
 async fn a_kubeconfig_that_is_broken_or_more_than_data_is_refused_and_nothing_else_used() {
-    let stage = Stage::set("kubeconfigs").await;
+    let stage = Stage::on_loopback().await;
     let in_cluster = Trap::set().await;
     let proxy = Trap::set().await;
     let target = Trap::set().await;
@@ -153,9 +153,9 @@ fn reported(outcome: &client::Outcome) -> String {
 
 /// If an API server quotes a Secret, its message is passed on without the values, plain or encoded,
 /// whole or truncated, but with path and reason; other texts stay readable.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn secret_values_in_refusals_are_masked_and_the_rest_is_readable() {
-    let stage = Stage::set("quoted").await;
+    let stage = Stage::in_memory().await;
     let plain = "canary-plain-81f";
     let second = "canary-second-line-of-many-82f";
     let encoded = BASE64_STANDARD.encode(plain);

@@ -9,11 +9,9 @@ use switchyard_proto::v1::{
 use switchyard_service::status::{Reason, reason_of};
 use switchyard_tests::{
     client,
-    embedded::Executor,
     fault::{Canned, Fault, Gate, Rule, Seen},
     plan::Draft,
     sandbox::Folder,
-    sandbox::Sandbox,
 };
 use tonic::{Request, codec::CompressionEncoding};
 use tonic_types::StatusExt as _;
@@ -30,9 +28,9 @@ fn parts(draft: &Draft, access: Vec<ClusterAccess>) -> Vec<Part> {
 
 /// Headers arrive before the client sends anything; each event arrives when it happens, even if no
 /// other follows.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn headers_and_events_come_at_once() {
-    let stage = Stage::set("at-once").await;
+    let stage = Stage::in_memory().await;
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
     let draft = chain(&stage, &["east"], 1);
@@ -51,9 +49,9 @@ async fn headers_and_events_come_at_once() {
 }
 
 /// While a step waits, the client learns for what, even if nothing else happens.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn waits_are_reported_while_nothing_else_happens() {
-    let stage = Stage::set("waits").await;
+    let stage = Stage::in_memory().await;
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
     let draft = chain(&stage, &["east", "west"], 1);
@@ -81,9 +79,9 @@ async fn waits_are_reported_while_nothing_else_happens() {
 }
 
 /// An incomplete plan starts nothing, wherever it was cut.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_plan_that_is_cut_short_starts_nothing() {
-    let stage = Stage::set("cut-short").await;
+    let stage = Stage::in_memory().await;
     let draft = chain(&stage, &["east"], 3);
     let all = parts(&draft, stage.access_for(&draft));
 
@@ -110,9 +108,9 @@ fn is_check(seen: &Seen) -> bool {
 }
 
 /// The clusters are checked while the plan is still arriving, and not again when it is complete.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn clusters_are_checked_before_the_plan_is_complete() {
-    let stage = Stage::set("checked-early").await;
+    let stage = Stage::in_memory().await;
     let draft = chain(&stage, &["east"], 2);
     let mut rest = parts(&draft, stage.access_for(&draft));
     let first = rest.drain(..3).collect();
@@ -127,18 +125,13 @@ async fn clusters_are_checked_before_the_plan_is_complete() {
 }
 
 /// Access may arrive as late as just before the trailer.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn access_that_arrives_last_is_the_one_that_counts() {
-    let stage = Stage::set("access-last").await;
+    let stage = Stage::in_memory().await;
     // Without the access that is sent, this name means another cluster.
     let folder = Folder::new("access-last").unwrap();
-    let own = folder
-        .write(
-            "kubeconfig",
-            &Sandbox::shared().await.unwrap().east().kubeconfig_admin().to_string(),
-        )
-        .unwrap();
-    let executor = Executor::start(&["--kubeconfig", own.to_str().unwrap()]).await.unwrap();
+    let own = folder.write("kubeconfig", &stage.east.kubeconfig().to_string()).unwrap();
+    let executor = stage.another_executor(&["--kubeconfig", own.to_str().unwrap()]);
     let draft = chain(&stage, &["east"], 2);
     let mut parts = parts(&draft, vec![]);
     parts.insert(3, Part::Cluster(client::kubeconfig("east", stage.west.kubeconfig().to_string())));
@@ -149,9 +142,9 @@ async fn access_that_arrives_last_is_the_one_that_counts() {
 }
 
 /// If the client closes its side after the trailer, the run is not cancelled.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_half_closed_stream_goes_on_after_the_trailer() {
-    let stage = Stage::set("half-closed").await;
+    let stage = Stage::in_memory().await;
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/map-0", Fault::Hold(gate.clone())));
     let draft = chain(&stage, &["east"], 3);
@@ -167,13 +160,10 @@ async fn a_half_closed_stream_goes_on_after_the_trailer() {
 }
 
 /// The caller's deadline stops the run, and the status reports it after the complete summary.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_callers_deadline_stops_the_run() {
-    // After the deadline the run has only a second to end, which a busy API server can take for one
-    // request. So the run has no Lease to release, and the API server does its part of the write
-    // before.
-    let stage = Stage::set_with("deadline", &["--run-lock", "process"]).await;
-    let gate = Gate::shut_for_responses();
+    let stage = Stage::in_memory().await;
+    let gate = Gate::shut();
     stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
     let draft = chain(&stage, &["east"], 5);
     let mut events = with_timeout(&stage, &draft).await;
@@ -200,9 +190,9 @@ async fn the_callers_deadline_stops_the_run() {
 
 /// A hanging write does not delay the response beyond the caller's deadline; the run is recorded
 /// anyway.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_write_that_hangs_does_not_hold_the_caller_beyond_the_deadline() {
-    let stage = Stage::set("deadline-hangs").await;
+    let stage = Stage::in_memory().await;
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
     let draft = chain(&stage, &["east"], 5).step_timeout(600_000);
@@ -228,9 +218,9 @@ async fn a_write_that_hangs_does_not_hold_the_caller_beyond_the_deadline() {
 
 /// For a run that continues without its client, the caller's deadline ends only the stream, not the
 /// run.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn deadline_ends_only_the_reading_of_a_run_that_goes_on_without_its_client() {
-    let stage = Stage::set("deadline-goes-on").await;
+    let stage = Stage::in_memory().await;
     let gate = Gate::shut();
     stage.east.add(Rule::patch("/map-1", Fault::Hold(gate.clone())));
     let draft = chain(&stage, &["east"], 3)
@@ -268,10 +258,10 @@ async fn with_timeout(stage: &Stage, draft: &Draft) -> tonic::Streaming<v1::Exec
 
 /// Ten megabytes pass through the stream; a message above the limit is refused and the connection
 /// stays.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn large_plans_go_through_and_a_message_too_large_is_refused() {
-    let stage = Stage::set("large-plan").await;
+    let stage = Stage::in_memory().await;
     let filled = |name: &str, bytes: usize| {
         let mut map = stage.config_map(name);
         map["data"]["key"] = json!("x".repeat(bytes));
@@ -292,19 +282,16 @@ async fn large_plans_go_through_and_a_message_too_large_is_refused() {
 }
 
 /// A summary that is too large for one message comes in several, and only the last is complete.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 #[cfg_attr(not(exhaustive), ignore = "exhaustive")]
 async fn a_large_summary_comes_in_several_messages() {
-    let stage = Stage::set("large-summary").await;
+    let stage = Stage::in_memory().await;
     let long = format!("admission webhook \"a.b\" denied the request: {}", "no ".repeat(1400));
     stage.east.add(Rule::patch(
         "/configmaps/",
         Fault::Respond(Canned::refusal(403, "Forbidden", &long, json!(null))),
     ));
-    // A debug build is slow to mask these messages. Many at once would occupy every thread, and the
-    // Lease would not be renewed in time.
-    let one_at_a_time = Draft::on(&["east"]).options(|options| options.max_in_flight = 1);
-    let draft = (0..600).fold(one_at_a_time, |draft, number| {
+    let draft = (0..600).fold(Draft::on(&["east"]), |draft, number| {
         let name = format!("map-{number}");
         draft.apply(&name, &[], &stage.config_map(&name))
     });
@@ -347,9 +334,9 @@ async fn a_large_summary_comes_in_several_messages() {
 }
 
 /// Any violation of the protocol before the trailer is refused, and nothing is started.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_breaks_the_protocol_is_refused() {
-    let stage = Stage::set("protocol").await;
+    let stage = Stage::in_memory().await;
     let draft = chain(&stage, &["east"], 2);
     let plan = draft.seal();
     let access = stage.access_for(&draft);
@@ -415,12 +402,13 @@ async fn what_breaks_the_protocol_is_refused() {
 
 /// One stream carries one plan. After the trailer, any part but a cancel ends the stream with an
 /// error, and the run goes on, whatever `on_disconnect` is.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_second_plan_on_one_stream_is_refused_and_the_run_goes_on() {
-    let stage = Stage::set("second-plan").await;
+    let stage = Stage::in_memory().await;
     for policy in [OnDisconnect::Stop, OnDisconnect::Continue] {
-        let draft =
-            chain(&stage, &["east"], 2).options(|options| options.set_on_disconnect(policy));
+        let draft = chain(&stage, &["east"], 2)
+            .design("one")
+            .options(|options| options.set_on_disconnect(policy));
         let plan = draft.seal();
         let access = stage.access_for(&draft).remove(0);
         let strays = [
@@ -462,9 +450,9 @@ async fn a_second_plan_on_one_stream_is_refused_and_the_run_goes_on() {
     assert_eq!(runs.len(), 8);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_compressed_plan_is_carried_out() {
-    let stage = Stage::set("gzip").await;
+    let stage = Stage::in_memory().await;
     let draft = chain(&stage, &["east"], 2);
     let messages = parts(&draft, stage.access_for(&draft))
         .into_iter()

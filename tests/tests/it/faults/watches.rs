@@ -49,17 +49,17 @@ async fn watches(stage: &Stage) -> (usize, usize) {
     (paths.len() - of_all, of_all)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn objects_in_many_namespaces_are_watched_together_and_beside_the_writes() {
-    let stage = Stage::set("many-namespaces").await;
+    let stage = Stage::in_memory().await;
     let before = stage.east.dials();
     assert_eq!(watches(&stage).await, (10, 1));
     assert_eq!(stage.east.dials() - before, 2, "one connection for writes and one for watches");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn who_may_not_watch_all_namespaces_watches_each() {
-    let stage = Stage::set("own-namespaces").await;
+    let stage = Stage::in_memory().await;
     let refusal = Canned::refusal(403, "Forbidden", "not all of them", json!(null));
     stage.east.add(Rule::watch("/apis/apps/v1/deployments", Fault::Respond(refusal)).whole());
     assert_eq!(watches(&stage).await, (NAMESPACES, 1));
